@@ -1,4 +1,4 @@
-//! Time of a placement decision, with the list of servers that it needs.
+//! Time of a placement decision.
 //!
 //! `cargo bench -p tests --bench placement`.
 
@@ -21,7 +21,7 @@ const PER_ROUND: u32 = 50;
 fn main() -> anyhow::Result<ExitCode> {
     headline(format!("one placement decision; {}", machine()));
     let mut targets = PerformanceTargets::new("the placement");
-    for n_servers in [10, 100, 500, 1000] {
+    for n_servers in [10, 100, 500, 5000] {
         for (what, factor) in [("normal load", 1.0), ("farm full", 3.0)] {
             let took = measure(n_servers, factor)?;
             let what = format!("{n_servers} servers, {what}");
@@ -47,14 +47,17 @@ fn measure(n_servers: usize, factor: f64) -> anyhow::Result<Duration> {
     median(N_ROUNDS, || {
         let begun = now();
         for user in black_box(&users) {
-            let servers = members.iter().zip(&states).map(|(member, state)| Server {
-                node: &member.node,
-                state,
-                placed: Some(state.counts.reserved),
-                suspect: false,
-            });
-            let servers: Vec<Server<'_>> = servers.collect();
-            let mut placement = Placement::begin(user, &servers, Averages::default(), key);
+            let server_at = |idx: usize| {
+                let state = states.get(idx)?;
+                Some(Server {
+                    node: &members.get(idx)?.node,
+                    state,
+                    placed: Some(state.counts.reserved),
+                    suspect: false,
+                })
+            };
+            let averages = Averages::default();
+            let mut placement = Placement::begin(user, n_servers, server_at, averages, key);
             black_box(placement.step());
         }
         Ok(begun.elapsed() / PER_ROUND)

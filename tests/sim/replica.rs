@@ -114,17 +114,16 @@ impl Replica {
         let known: Vec<_> = nodes
             .zip(self.views.iter().map(View::with_logins))
             .collect();
-        let listed: Vec<Server<'_>> = known
-            .iter()
-            .zip(&self.views)
-            .map(|((node, state), view)| Server {
+        let server_at = |idx: usize| {
+            let (node, state) = &known[idx];
+            Some(Server {
                 node,
                 state,
-                placed: Some(view.logins.len() as u32),
+                placed: Some(self.views[idx].logins.len() as u32),
                 suspect: false,
             })
-            .collect();
-        let mut placement = Placement::begin(user, &listed, averages, KEY);
+        };
+        let mut placement = Placement::begin(user, known.len(), server_at, averages, KEY);
         let mut n_asks = 0;
         let mut answers: Vec<(usize, NodeState)> = Vec::new();
         let server = loop {

@@ -22,26 +22,28 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns whether a client can be promised a key: every server that it may be sent to must
-    /// install it. `installs` returns whether a host installs keys, or None if it has no live
-    /// agent.
-    pub fn is_certain(&self, installs: impl Fn(&ProfileHost) -> Option<bool>) -> bool {
-        let hosts = &self.profile.hosts;
+    /// install it. `hosts` stand for all hosts of the profile. `installs` returns whether a host installs
+    /// keys, or None if it has no live agent.
+    pub fn is_certain(
+        &self,
+        hosts: &[&ProfileHost],
+        installs: impl Fn(&ProfileHost) -> Option<bool>,
+    ) -> bool {
         // Clients get the first host of a SHADOW profile even if its agent is down.
-        if self.profile.is_shadow() && hosts.first().and_then(&installs) != Some(true) {
+        let first = self.profile.hosts.first();
+        if self.profile.is_shadow() && first.and_then(&installs) != Some(true) {
             return false;
         }
-        let with_agent: Vec<bool> = hosts.iter().filter_map(&installs).collect();
-        let all_install = with_agent.iter().all(|installs_key| *installs_key);
-        !with_agent.is_empty() && all_install && self.passes_proxy(installs)
+        hosts.iter().all(|host| installs(host) != Some(false)) && self.is_possible(hosts, installs)
     }
 
     /// Returns whether at least one server would install the key.
-    pub fn is_possible(&self, installs: impl Fn(&ProfileHost) -> Option<bool>) -> bool {
-        self.profile
-            .hosts
-            .iter()
-            .any(|host| installs(host) == Some(true))
-            && self.passes_proxy(installs)
+    pub fn is_possible(
+        &self,
+        hosts: &[&ProfileHost],
+        installs: impl Fn(&ProfileHost) -> Option<bool>,
+    ) -> bool {
+        hosts.iter().any(|host| installs(host) == Some(true)) && self.passes_proxy(installs)
     }
 
     /// Returns whether the client can log in to the SSH proxy, if it needs the key there, too.
@@ -147,9 +149,10 @@ mod tests {
             let profiles = profiles(more);
             let config = config(true);
             let plan = Plan::of(profiles.get("a").unwrap(), &config).unwrap();
+            let hosts: Vec<&ProfileHost> = plan.profile.hosts.iter().collect();
             let found = (
-                plan.is_certain(installs(agents)),
-                plan.is_possible(installs(agents)),
+                plan.is_certain(&hosts, installs(agents)),
+                plan.is_possible(&hosts, installs(agents)),
             );
             assert_eq!(found, (promised, tried), "{more:?} {agents}");
         }

@@ -32,7 +32,7 @@ use crate::farm::names::{HostIndex, Resolved};
 use crate::placement::Averages;
 use crate::profiles::{ProfileHost, SessionProfile};
 use nodes::Nodes;
-use profile_servers::ProfileServers;
+use profile_servers::{Cache, Kind, LookedUp};
 use user_index::UserIndex;
 pub use user_index::UserOnServer;
 
@@ -97,8 +97,8 @@ pub struct FarmView {
     nodes: Nodes<NodeView>,
     user_index: UserIndex,
     hosts: Arc<HostIndex>,
-    /// A cache, which is valid only for these `hosts` and places in `nodes`.
-    profile_servers: Arc<ProfileServers>,
+    /// Valid only for these `hosts`, and the places and kinds of these `nodes`.
+    profile_servers: Arc<Cache>,
     /// When this replica started to follow the farm.
     started: Option<Instant>,
     averages: Averages,
@@ -115,18 +115,22 @@ impl FarmView {
         self.nodes.get(node)
     }
 
-    /// Returns the hosts of a profile that are servers of the mesh, without duplicates.
-    #[must_use]
-    pub fn servers_of<'a>(
-        &'a self,
-        profile: &'a SessionProfile,
-    ) -> Vec<(&'a ProfileHost, &'a NodeView)> {
-        let place_of = |node: &NodeId| self.nodes.place(node);
-        self.profile_servers
-            .places(profile, &self.hosts, place_of)
-            .iter()
-            .filter_map(|&(idx, place)| Some((profile.hosts.get(idx)?, &**self.nodes.at(place)?)))
-            .collect()
+    pub fn servers_of<'a>(&'a self, profile: &'a SessionProfile) -> ProfileServers<'a> {
+        let find = |node: &NodeId| {
+            let place = self.nodes.place(node)?;
+            let server = self.nodes.at(place)?;
+            let installs_keys = server.installs_keys;
+            let kind = match server.live {
+                true => Kind::Live { installs_keys },
+                false => Kind::Down,
+            };
+            Some((place, kind))
+        };
+        ProfileServers {
+            nodes: &self.nodes,
+            hosts: &profile.hosts,
+            found: self.profile_servers.look_up(profile, &self.hosts, find),
+        }
     }
 
     /// The client of a server's agent; None if the server is down.
@@ -265,6 +269,51 @@ impl FarmView {
     #[must_use]
     pub fn averages(&self) -> Averages {
         self.averages
+    }
+}
+
+/// The hosts of a profile that are servers of the mesh: without duplicates, in the order of the profile.
+#[derive(Clone, Debug)]
+pub struct ProfileServers<'a> {
+    nodes: &'a Nodes<NodeView>,
+    hosts: &'a [ProfileHost],
+    found: Arc<LookedUp>,
+}
+
+impl<'a> ProfileServers<'a> {
+    pub fn count(&self) -> usize {
+        self.found.mesh.len()
+    }
+
+    pub fn at(&self, position: usize) -> Option<(&'a ProfileHost, &'a NodeView)> {
+        let &(idx, place) = self.found.mesh.get(position)?;
+        Some((self.hosts.get(idx)?, self.nodes.at(place)?))
+    }
+
+    pub fn position(&self, node: &NodeId) -> Option<usize> {
+        self.found.positions.get(&self.nodes.place(node)?).copied()
+    }
+
+    /// Returns those of the sessions that can be resumed on these servers, in the order of the servers.
+    pub fn resumable<'s>(&self, sessions: &'s [PlacedSession]) -> Vec<&'s PlacedSession> {
+        let mut here: Vec<&PlacedSession> = sessions
+            .iter()
+            .filter(|placed| self.position(&placed.node).is_some() && placed.session.is_resumable())
+            .collect();
+        here.sort_by_key(|placed| self.position(&placed.node));
+        here
+    }
+
+    /// Returns the other hosts of the profile: those that the mesh does not know.
+    pub fn unknown_hosts(&self) -> impl Iterator<Item = &'a ProfileHost> {
+        let indices = self.found.unknown.iter();
+        indices.filter_map(|idx| self.hosts.get(*idx))
+    }
+
+    /// Returns one host of the profile for each way to treat temporary keys: it stands for all others of its kind.
+    pub fn host_of_each_kind(&self) -> Vec<&'a ProfileHost> {
+        let indices = self.found.of_kind.values();
+        indices.filter_map(|idx| self.hosts.get(*idx)).collect()
     }
 }
 

@@ -83,7 +83,8 @@ fn ranking(
             suspect: false,
         })
         .collect();
-    Placement::begin(user, &usable, view.averages(), key)
+    let server_at = |idx: usize| usable.get(idx).copied();
+    Placement::begin(user, usable.len(), server_at, view.averages(), key)
         .ranking()
         .cloned()
         .collect()

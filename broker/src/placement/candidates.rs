@@ -3,12 +3,13 @@
 //! Each server has a distance to each user, computed from both names and the server's capacity. The nearest
 //! servers are the candidates. So replicas agree without communication, larger servers get more users in
 //! proportion to their capacity, and adding or removing a server affects only users with that candidate.
+//! In large farms, the candidates come from a sample of the servers, which is different for each user.
 
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::Hasher;
 
-use proto::{NodeId, Username};
+use proto::Username;
 use siphasher::sip::SipHasher24;
 
 use super::server::Server;
@@ -55,19 +56,26 @@ pub(super) struct Rendezvous {
 }
 
 impl Rendezvous {
+    /// Returns each index of a list of servers once, in the order in which a login of the user looks at them.
+    /// The steps divide the list in the golden ratio. So the first indices are spread evenly over it, and do not
+    /// all belong to one rack or one purchase.
+    pub(super) fn sample(&self, n_servers: usize) -> impl Iterator<Item = usize> + use<> {
+        let first = usize::try_from(self.draw("") >> 32).unwrap_or_default();
+        let step = (n_servers * 618 / 1000..)
+            .find(|step| gcd(*step, n_servers) == 1)
+            .unwrap_or(1);
+        (0..n_servers).map(move |n_steps| (first % n_servers + n_steps * step) % n_servers)
+    }
+
     /// Returns a server with its distance. The nearest servers are the candidates. Distances are
     /// exponentially distributed over users, with the server's capacity as rate.
-    pub(super) fn near<'s>(&self, server_idx: usize, server: &'s Server<'s>) -> Near<'s> {
+    pub(super) fn near<'s>(&self, server_idx: usize, server: Server<'s>) -> Near<'s> {
+        let fraction = unit(self.draw(server.node.as_str()));
         Near {
             server_idx,
             server,
-            distance: -(1.0 - self.fraction(server.node)).ln() / server.capacity(),
+            distance: -(1.0 - fraction).ln() / server.capacity(),
         }
-    }
-
-    /// Returns a number from 0 to 1 for the user and this server: random, but the same on all replicas.
-    fn fraction(&self, node: &NodeId) -> f64 {
-        unit(self.draw(node.as_str()))
     }
 
     /// Hashes the names of the user and this server.
@@ -82,7 +90,7 @@ impl Rendezvous {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Near<'s> {
     pub(super) server_idx: usize,
-    pub(super) server: &'s Server<'s>,
+    pub(super) server: Server<'s>,
     distance: f64,
 }
 
@@ -94,26 +102,9 @@ impl Near<'_> {
     }
 }
 
-/// Returns the nearest servers, nearest first, at most [`MAX_CANDIDATES`].
-pub(super) fn nearest<'s>(
-    rendezvous: &Rendezvous,
-    eligible: &[(usize, &'s Server<'s>)],
-) -> Vec<Near<'s>> {
-    let mut nearest: Vec<Near<'s>> = Vec::with_capacity(MAX_CANDIDATES + 1);
-    for &(server_idx, server) in eligible {
-        // Excludes most distant servers without computing a logarithm: -ln(1 - x) is at least x.
-        if let Some(farthest) = nearest.get(MAX_CANDIDATES - 1) {
-            let min_distance = rendezvous.fraction(server.node) / server.capacity();
-            if min_distance > farthest.distance {
-                continue;
-            }
-        }
-        let near = rendezvous.near(server_idx, server);
-        let position = nearest.partition_point(|other| other.order(&near).is_lt());
-        nearest.insert(position, near);
-        nearest.truncate(MAX_CANDIDATES);
-    }
-    nearest
+/// Returns the greatest common divisor.
+fn gcd(a: usize, b: usize) -> usize {
+    if b == 0 { a } else { gcd(b, a % b) }
 }
 
 /// Maps a hash to [0, 1) with 53 bits of precision.
@@ -127,6 +118,9 @@ fn unit(hash: u64) -> f64 {
 /// would be less balanced.
 pub(super) const MAX_CANDIDATES: usize = 8;
 
+/// A login looks at no more servers once it has found so many that take sessions.
+pub(super) const SAMPLE_SIZE: usize = 128;
+
 /// Separator that occurs in no user name, so that different pairs of names have different input.
 const BETWEEN_NAMES: u8 = 0xff;
 
@@ -136,14 +130,18 @@ mod tests {
 
     use proto::Username;
 
-    use super::{MAX_CANDIDATES, Near, nearest, unit};
+    use super::{MAX_CANDIDATES, Near, SAMPLE_SIZE, unit};
     use crate::placement::testing::{KEY, Member, farm, servers, sized, user};
 
     fn candidates(name: &Username, members: &[Member]) -> Vec<String> {
-        let servers = servers(members);
-        let eligible: Vec<_> = servers.iter().enumerate().collect();
-        nearest(&KEY.rendezvous(name), &eligible)
-            .iter()
+        let rendezvous = KEY.rendezvous(name);
+        let mut all: Vec<Near<'_>> = servers(members)
+            .into_iter()
+            .map(|server| rendezvous.near(0, server))
+            .collect();
+        all.sort_by(Near::order);
+        all.iter()
+            .take(MAX_CANDIDATES)
             .map(|near| near.server.node.to_string())
             .collect()
     }
@@ -156,25 +154,25 @@ mod tests {
     }
 
     #[test]
-    fn candidates_equal_those_of_a_full_sort() {
-        let mut members = farm(100);
-        for i in 0..200 {
-            let name = user(&format!("u{i}"));
-            let rendezvous = KEY.rendezvous(&name);
-            let servers = servers(&members);
-            let mut sorted: Vec<Near<'_>> = servers
-                .iter()
-                .enumerate()
-                .map(|(idx, server)| rendezvous.near(idx, server))
-                .collect();
-            sorted.sort_by(|a, b| a.order(b));
-            let expected: Vec<String> = sorted
-                .iter()
-                .take(MAX_CANDIDATES)
-                .map(|near| near.server.node.to_string())
-                .collect();
-            assert_eq!(candidates(&name, &members), expected);
-            members.rotate_left(7);
+    fn sample_has_each_server_once() {
+        let rendezvous = KEY.rendezvous(&user("alice"));
+        for n_servers in (0..300).chain([2310, 5000]) {
+            let mut all: Vec<usize> = rendezvous.sample(n_servers).collect();
+            all.sort_unstable();
+            assert!(all.into_iter().eq(0..n_servers), "{n_servers} servers");
+        }
+    }
+
+    #[test]
+    fn sample_has_servers_from_each_part_of_the_list() {
+        for n_servers in [200, 1000, 2310, 5000, 14_000] {
+            let mut n_in_tenth = [0; 10];
+            let sample = KEY.rendezvous(&user("alice")).sample(n_servers);
+            for idx in sample.take(SAMPLE_SIZE) {
+                n_in_tenth[idx * 10 / n_servers] += 1;
+            }
+            let is_even = n_in_tenth.iter().all(|n| (8..=18).contains(n));
+            assert!(is_even, "{n_servers} servers: {n_in_tenth:?}");
         }
     }
 
@@ -188,7 +186,7 @@ mod tests {
         let distance = |name: &str, node: &str| {
             let members = [Member::new(node, sized(4, 0.0))];
             let servers = servers(&members);
-            KEY.rendezvous(&user(name)).near(0, &servers[0]).distance
+            KEY.rendezvous(&user(name)).near(0, servers[0]).distance
         };
         assert!((distance("a", "bc") - distance("ab", "c")).abs() > 1e-9);
     }

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use proto::{NodeId, NodeState, Username};
 
 use super::averages::Averages;
-use super::candidates::{MAX_CANDIDATES, Near, PlacementKey, Rendezvous, nearest};
+use super::candidates::{MAX_CANDIDATES, Near, PlacementKey, SAMPLE_SIZE};
 use super::score::Score;
 use super::server::Server;
 use super::share::Neighbours;
@@ -20,26 +20,25 @@ use super::share::Neighbours;
 #[derive(Clone, Debug)]
 pub struct Placement<'s> {
     averages: Averages,
-    rendezvous: Rendezvous,
     /// Whether a usable server has reported its load, so that those without load are excluded.
     needs_load: bool,
-    /// The servers that could take the session, with their indices in the list of the caller.
-    eligible: Vec<(usize, &'s Server<'s>)>,
-    /// The others, and why they can't.
+    /// The servers of the sample that could take the session, but are not candidates.
+    reserve: Vec<Near<'s>>,
+    /// Those that can't take it, and why.
     excluded: Vec<(&'s NodeId, &'static str)>,
     neighbours: Neighbours,
     candidates: Vec<Candidate<'s>>,
     asking: Option<Ask>,
     n_asked: u32,
     n_refusals: u32,
-    /// Whether the best of all servers was already added to the candidates.
+    /// Whether the best of the reserve was already added to the candidates.
     scanned: bool,
 }
 
 /// The server to ask next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ask {
-    /// Index in the list passed to [`Placement::begin`].
+    /// The index that [`Placement::begin`] has got the server with.
     pub server_idx: usize,
     /// The server must not refuse because of too many concurrent logins.
     pub forced: bool,
@@ -55,13 +54,6 @@ struct Candidate<'s> {
     last_ask: Option<u32>,
 }
 
-/// A server that is not a candidate yet.
-struct Scored<'s> {
-    server_idx: usize,
-    server: &'s Server<'s>,
-    score: Score,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     NotAsked,
@@ -75,42 +67,56 @@ enum Outcome {
 }
 
 impl<'s> Placement<'s> {
-    /// Starts the placement of this user's session on one of these servers.
+    /// Starts the placement of this user's session on one of `n_servers` servers. `server_at` returns the one
+    /// with an index, unless it is to be ignored. It is called only for a sample, so that a login takes the
+    /// same time in a farm of any size.
     pub fn begin(
         user: &Username,
-        servers: &'s [Server<'s>],
+        n_servers: usize,
+        server_at: impl Fn(usize) -> Option<Server<'s>>,
         averages: Averages,
         key: PlacementKey,
     ) -> Self {
         let rendezvous = key.rendezvous(user);
-        let needs_load = servers
-            .iter()
-            .any(|server| server.exclusion_with_load().is_none());
-        let mut eligible = Vec::with_capacity(servers.len());
+        let mut sample = Vec::new();
+        let mut n_with_load = 0;
+        for idx in rendezvous.sample(n_servers) {
+            let Some(server) = server_at(idx) else {
+                continue;
+            };
+            sample.push(rendezvous.near(idx, server));
+            n_with_load += usize::from(server.exclusion_with_load().is_none());
+            if n_with_load == SAMPLE_SIZE {
+                break;
+            }
+        }
+        let needs_load = n_with_load > 0;
+        let mut reserve = Vec::new();
         let mut excluded = Vec::new();
         let mut neighbours = Neighbours::default();
-        for (server_idx, server) in servers.iter().enumerate() {
+        for near in sample {
             let exclusion = match needs_load {
-                true => server.exclusion_with_load(),
-                false => server.exclusion(),
+                true => near.server.exclusion_with_load(),
+                false => near.server.exclusion(),
             };
             match exclusion {
-                Some(why) => excluded.push((server.node, why)),
+                Some(why) => excluded.push((near.server.node, why)),
                 None => {
-                    neighbours.add(server);
-                    eligible.push((server_idx, server));
+                    neighbours.add(&near.server);
+                    reserve.push(near);
                 }
             }
         }
-        let candidates = nearest(&rendezvous, &eligible)
-            .into_iter()
-            .map(|near| Candidate::new(near, score(near.server, &neighbours, &averages)))
+        excluded.sort_unstable();
+        reserve.sort_unstable_by(Near::order);
+        let candidates = reserve
+            .drain(..reserve.len().min(MAX_CANDIDATES))
+            .map(|near| Candidate::new(near, &neighbours, &averages))
             .collect();
         Self {
             averages,
-            rendezvous,
             needs_load,
-            eligible,
+            reserve,
             excluded,
             neighbours,
             candidates,
@@ -151,7 +157,7 @@ impl<'s> Placement<'s> {
         let current = Server {
             state,
             suspect: false,
-            ..*candidate.near.server
+            ..candidate.near.server
         };
         let outcome = match current.exclusion() {
             Some(exclusion) => Outcome::Failed(exclusion),
@@ -218,45 +224,26 @@ impl<'s> Placement<'s> {
         Some(ask)
     }
 
-    /// Adds the best of all servers if the candidates are full or exhausted.
+    /// Adds the best server of the reserve if the candidates are full or exhausted.
     fn add_best_server_if_needed(&mut self) {
-        if self.eligible.len() <= MAX_CANDIDATES {
-            // All are candidates already.
-            return;
-        }
         let is_needed = match self.best_not_asked() {
             Some(best) => best.score.total() > FULL && !self.scanned,
             None => true,
         };
-        if is_needed {
-            self.scanned = true;
-            if let Some(best) = self.best_new_candidate() {
-                self.candidates.push(best);
-            }
+        if !is_needed {
+            return;
         }
-    }
-
-    /// Returns the best eligible server that is not a candidate yet.
-    fn best_new_candidate(&self) -> Option<Candidate<'s>> {
-        let is_new = |idx: usize| self.candidates.iter().all(|one| one.near.server_idx != idx);
-        // The distance takes time to compute, so it is compared only if scores are equal.
-        let near = |scored: &Scored<'s>| self.rendezvous.near(scored.server_idx, scored.server);
+        self.scanned = true;
         let best = self
-            .eligible
+            .reserve
             .iter()
-            .filter(|(server_idx, _)| is_new(*server_idx))
-            .map(|&(server_idx, server)| Scored {
-                server_idx,
-                server,
-                score: score(server, &self.neighbours, &self.averages),
-            })
-            .min_by(|a, b| {
-                a.score
-                    .total()
-                    .total_cmp(&b.score.total())
-                    .then_with(|| near(a).order(&near(b)))
-            })?;
-        Some(Candidate::new(near(&best), best.score))
+            .map(|near| Candidate::new(*near, &self.neighbours, &self.averages))
+            .min_by(Candidate::order);
+        if let Some(best) = best {
+            self.reserve
+                .retain(|near| near.server_idx != best.near.server_idx);
+            self.candidates.push(best);
+        }
     }
 
     /// Returns the best candidate that was not asked yet.
@@ -298,10 +285,13 @@ impl<'s> Placement<'s> {
 }
 
 impl<'s> Candidate<'s> {
-    fn new(near: Near<'s>, score: Score) -> Self {
+    fn new(near: Near<'s>, neighbours: &Neighbours, averages: &Averages) -> Self {
         Self {
             near,
-            score,
+            score: Score {
+                over_share: neighbours.is_exceeded_by(&near.server),
+                ..Score::of(near.server.state, averages)
+            },
             outcome: Outcome::NotAsked,
             last_ask: None,
         }
@@ -316,22 +306,15 @@ impl<'s> Candidate<'s> {
     }
 }
 
-fn score(server: &Server<'_>, neighbours: &Neighbours, averages: &Averages) -> Score {
-    Score {
-        over_share: neighbours.is_exceeded_by(server),
-        ..Score::of(server.state, averages)
-    }
-}
-
 /// Servers may refuse a login this often because of too many concurrent logins, or a failed start. The next
 /// server must accept it.
 const MAX_REFUSALS: u32 = 2;
 
-/// Maximum number of requests per login: all candidates, and some servers from full scans. After
+/// Maximum number of requests per login: all candidates, and some servers of the reserve. After
 /// that, the user is told that there is no server.
 const MAX_ASKS: u32 = 12;
 
-/// The score of a full server. If the best candidate is full, all servers are considered.
+/// The score of a full server. If the best candidate is full, the reserve is considered.
 const FULL: f64 = 1.0;
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ impl Default for CapacityBounds {
     }
 }
 
-/// Sums over the eligible servers, to compare one with the others.
+/// Sums over the servers that could take a session, to compare one with the others.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Neighbours {
     n_servers: u32,

@@ -82,7 +82,8 @@ pub(super) const KEY: PlacementKey = PlacementKey::new(*b"sixteen bytes ok");
 
 /// Starts a placement on a farm that consists of these servers.
 pub(super) fn begin<'s>(user: &Username, servers: &'s [Server<'s>]) -> Placement<'s> {
-    Placement::begin(user, servers, Averages::default(), KEY)
+    let server_at = |idx: usize| servers.get(idx).copied();
+    Placement::begin(user, servers.len(), server_at, Averages::default(), KEY)
 }
 
 /// Returns the name of the server to ask, followed by `!` if forced, or `none`.

@@ -71,7 +71,10 @@ pub fn list_sessions<'a>(
     let of_user = user.map(|user| view.of_user(user)).unwrap_or_default();
     profiles
         .map(|profile| {
-            let mut on_hosts = sessions_on(profile, view, &of_user.sessions);
+            let mut on_hosts = match profile.is_shadow() {
+                true => Vec::new(),
+                false => view.servers_of(profile).resumable(&of_user.sessions),
+            };
             on_hosts.extend(legacy.get(&profile.id).into_iter().flatten());
             Listed {
                 profile,
@@ -82,42 +85,6 @@ pub fn list_sessions<'a>(
             }
         })
         .collect()
-}
-
-/// Returns the sessions on the hosts of a profile in host order, without duplicates.
-fn sessions_on<'a>(
-    profile: &SessionProfile,
-    view: &FarmView,
-    sessions: &'a [PlacedSession],
-) -> Vec<&'a PlacedSession> {
-    if sessions.is_empty() || profile.is_shadow() {
-        return Vec::new();
-    }
-    let mut on_hosts: Vec<&PlacedSession> = Vec::new();
-    for node in profile
-        .hosts
-        .iter()
-        .filter_map(|host| view.hosts().resolve(host))
-    {
-        for placed in of_node(sessions, node) {
-            // Two hosts of a profile may be names of the same server.
-            if !on_hosts.iter().any(|known| std::ptr::eq(*known, placed)) {
-                on_hosts.push(placed);
-            }
-        }
-    }
-    on_hosts
-}
-
-/// Returns the sessions on a server that can be resumed.
-fn of_node<'a>(
-    sessions: &'a [PlacedSession],
-    node: &NodeId,
-) -> impl Iterator<Item = &'a PlacedSession> {
-    // The node comes first: few hosts have a session of the user, and the other check parses its ID.
-    sessions
-        .iter()
-        .filter(move |placed| placed.node == *node && placed.session.is_resumable())
 }
 
 fn best_of(on_hosts: &[&PlacedSession]) -> Option<ListedSession> {

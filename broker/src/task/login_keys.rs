@@ -43,8 +43,9 @@ pub(super) fn promise_keys(
     {
         let mode = profile.query_mode.unwrap_or(backend.query_mode);
         let installs = |host: &ProfileHost| installs_keys(mode, host, view, services.warm_up);
+        let hosts = view.servers_of(profile).host_of_each_kind();
         *autologin = profile.shared_account().is_none_or(is_allowed)
-            && plan_of(profile, backend).is_some_and(|plan| plan.is_certain(installs));
+            && plan_of(profile, backend).is_some_and(|plan| plan.is_certain(&hosts, installs));
     }
     if profiles.iter().any(|listed| listed.autologin) {
         services.keys.prepare();
@@ -75,7 +76,8 @@ pub(super) async fn give_key(
     // The agent of this host can't install keys on others.
     let is_local = matches!(agent, SelectedAgent::Legacy(_)) && mode == AgentQueryMode::Local;
     let installs = |host: &ProfileHost| installs_keys(mode, host, &view, services.warm_up);
-    if is_local || !plan.is_possible(installs) {
+    let hosts = view.servers_of(profile).host_of_each_kind();
+    if is_local || !plan.is_possible(&hosts, installs) {
         return GivenKey::Nothing;
     }
     let (key, given) = match &request.pubkey {

@@ -157,8 +157,6 @@ async fn select_server(
         return Box::pin(pick_without_agent(services, &view, profile, user)).await;
     }
 
-    let mut hosts = view.servers_of(profile);
-    hosts.extend(legacy.iter().map(|legacy| (legacy.host, &legacy.view)));
     let selection = Selection {
         services,
         view: &view,
@@ -167,8 +165,9 @@ async fn select_server(
         of_user: view.of_user(user),
         offered: backend.clients.offered,
         proof,
-        hosts,
+        mesh: &view.servers_of(profile),
         legacy: &legacy,
+        only_port: None,
         only_new: false,
     };
     let max_of_user = backend.accounts.max_sessions.map(|max| UserLimit {

@@ -42,17 +42,16 @@ pub(super) fn simulate(
         let Ok(user) = Username::parse(&format!("login{number}")) else {
             break;
         };
-        let listed: Vec<Server<'_>> = servers
-            .iter()
-            .map(|server| Server {
+        let server_at = |idx: usize| {
+            servers.get(idx).map(|server| Server {
                 node: server.node,
                 state: &server.state,
                 placed: Some(server.n_logins),
                 // A server that was too slow once is avoided for seconds only.
                 suspect: false,
             })
-            .collect();
-        let selected = Placement::begin(&user, &listed, view.averages(), key)
+        };
+        let selected = Placement::begin(&user, servers.len(), server_at, view.averages(), key)
             .step()
             .and_then(|ask| servers.get_mut(ask.server_idx));
         match selected {
@@ -86,7 +85,7 @@ struct Simulated<'a> {
     n_logins: u32,
 }
 
-/// Takes about 50 ms in a farm of 500 servers.
+/// Takes less than 50 ms.
 const MAX_LOGINS: u32 = 1000;
 
 #[cfg(test)]

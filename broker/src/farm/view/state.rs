@@ -330,6 +330,9 @@ impl FarmState {
         if may_have_new_name || current.live != next.live || current.names() != next.names() {
             self.names_changed = true;
         }
+        if current.installs_keys != next.installs_keys {
+            self.view.profile_servers = Arc::default();
+        }
         self.view.nodes.insert(&current.node, Arc::new(next));
     }
 

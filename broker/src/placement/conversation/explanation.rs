@@ -30,7 +30,7 @@ impl Placement<'_> {
 
     fn write_result(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let n = self.candidates.len();
-        let n_servers = self.eligible.len();
+        let n_servers = n + self.reserve.len();
         let Some(chosen) = self.chosen() else {
             let text = if n_servers == 0 && self.excluded.is_empty() {
                 "no server is known"
@@ -90,7 +90,7 @@ impl fmt::Display for Placement<'_> {
         if self.excluded.len() > MAX_NAMED {
             write!(f, " and {} more", self.excluded.len() - MAX_NAMED)?;
         }
-        if !self.eligible.is_empty() && !self.needs_load {
+        if !self.candidates.is_empty() && !self.needs_load {
             f.write_str("; no server has reported its load")?;
         }
         Ok(())

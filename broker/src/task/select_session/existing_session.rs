@@ -2,16 +2,13 @@
 
 use std::cmp::Reverse;
 
-use proto::NodeId;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::ask::{ServerAnswer, ask};
 use super::selection::{Progress, Selection};
 use crate::farm::agents::text_of;
-use crate::farm::view::NodeView;
 use crate::placement::{Prior, Reason, best_first};
-use crate::profiles::ProfileHost;
 use crate::task::selected::Selected;
 
 /// Asks the servers on which the user has a session or a reservation, in order of preference,
@@ -25,7 +22,7 @@ pub(super) async fn try_servers_with_sessions<'a>(
         if Instant::now() >= progress.deadline {
             return None;
         }
-        let Some((host, node)) = live_host(selection, prior.node) else {
+        let Some((host, node)) = selection.live_host_of(prior.node) else {
             continue;
         };
         match ask(selection, progress, host, node, false).await {
@@ -49,7 +46,7 @@ fn prior_servers<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
     let mut found = Vec::new();
     for placed in &selection.of_user.sessions {
         if placed.session.is_resumable()
-            && let Some((_, server)) = live_host(selection, &placed.node)
+            && let Some((_, server)) = selection.live_host_of(&placed.node)
         {
             found.push(Prior {
                 reason: placed.session.state.into(),
@@ -63,7 +60,7 @@ fn prior_servers<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
     }
     // Their order is known, but not their times: the latest reservation is the last one.
     for (node, number) in selection.of_user.reservations.iter().zip(0..) {
-        if let Some((_, server)) = live_host(selection, node) {
+        if let Some((_, server)) = selection.live_host_of(node) {
             found.push(Prior {
                 reason: Reason::Reserved,
                 last_used: Reverse(number),
@@ -88,15 +85,4 @@ fn prior_legacy_servers<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
         }
     }
     found
-}
-
-fn live_host<'a>(
-    selection: &Selection<'a>,
-    node: &NodeId,
-) -> Option<(&'a ProfileHost, &'a NodeView)> {
-    selection
-        .hosts
-        .iter()
-        .copied()
-        .find(|(_, view)| view.node == *node && view.live)
 }

@@ -8,7 +8,6 @@ use super::existing_session::try_servers_with_sessions;
 use super::limits::{UserLimit, check_limits};
 use super::place::place;
 use super::selection::{Progress, Selection};
-use crate::farm::names::address_for_client;
 use crate::farm::view::UserSessions;
 use crate::task::selected::{NewSession, Selected};
 
@@ -26,19 +25,14 @@ pub(super) async fn server_for_new_session(
             Err(_) => NewSession::Refused,
         };
     }
-    // Clients use one port for both servers.
-    let mut hosts = selection.hosts.clone();
-    hosts.retain(|(host, _)| {
-        let address = address_for_client(host, selection.profile.sshport);
-        address.port == selected.server.port
-    });
     let for_new_session = Selection {
         only_new: true,
         of_user: UserSessions {
             sessions: Vec::new(),
             ..selection.of_user.clone()
         },
-        hosts,
+        // Clients use one port for both servers.
+        only_port: Some(selected.server.port),
         ..*selection
     };
     // A reservation from a login in the last minute counts for the limits, but is for this session.

@@ -43,9 +43,12 @@ async fn other_sessions(
     except: &NodeId,
     server: &ServerAddress,
 ) -> Vec<SessionRecord> {
-    let others = selection.hosts.iter().filter(|(_, view)| {
-        view.live && view.node != *except && selection.has_session_on(&view.node)
-    });
+    let mut sessions = selection.mesh.resumable(&selection.of_user.sessions);
+    sessions.dedup_by(|a, b| a.node == b.node);
+    let others = sessions
+        .iter()
+        .filter(|placed| placed.node != *except)
+        .filter_map(|placed| selection.live_host_of(&placed.node));
     let mut asked = JoinSet::new();
     for (idx, (host, view)) in others.take(MAX_OTHERS).enumerate() {
         let at = address_for_client(host, selection.profile.sshport);

@@ -29,14 +29,14 @@ pub(super) async fn place<'a>(
 
 /// Whether a server refused this session, or refuses all new sessions.
 pub(super) fn any_server_refused(selection: &Selection<'_>, progress: &Progress<'_>) -> bool {
-    let refuses_all = |node: &NodeView| node.live && node.state.readiness != Readiness::Ready;
-    !progress.refused.is_empty() || selection.hosts.iter().any(|(_, node)| refuses_all(node))
+    let refuses_all = |node: &NodeView| node.state.readiness != Readiness::Ready;
+    !progress.refused.is_empty() || selection.live_servers().any(refuses_all)
 }
 
 fn has_unasked_suspects(selection: &Selection<'_>, progress: &Progress<'_>) -> bool {
-    selection.hosts.iter().any(|(_, node)| {
-        node.live && node.is_suspect() && !progress.unresponsive.contains(&node.node)
-    })
+    selection
+        .live_servers()
+        .any(|node| node.is_suspect() && !progress.unresponsive.contains(&node.node))
 }
 
 async fn place_among<'a>(
@@ -45,23 +45,20 @@ async fn place_among<'a>(
     suspects: Suspects,
 ) -> Result<Selected, NoServer> {
     let is_avoided = |node: &NodeView| matches!(suspects, Suspects::Excluded) && node.is_suspect();
-    let live = selection.hosts.iter().filter(|(_, node)| node.live);
-    let (hosts, servers): (Vec<_>, Vec<_>) = live
-        .map(|&(host, node)| {
-            let server = Server {
-                node: &node.node,
-                state: &node.state,
-                placed: node.placed,
-                suspect: is_avoided(node) || progress.unresponsive.contains(&node.node),
-            };
-            ((host, node), server)
+    let server_at = |idx| {
+        selection.live_host(idx).map(|(_, node)| Server {
+            node: &node.node,
+            state: &node.state,
+            placed: node.placed,
+            suspect: is_avoided(node) || progress.unresponsive.contains(&node.node),
         })
-        .unzip();
-    let services = selection.services;
+    };
+    let Selection { services, user, .. } = *selection;
     let averages = selection.view.averages();
-    let mut placement = Placement::begin(selection.user, &servers, averages, services.key);
+    let mut placement =
+        Placement::begin(user, selection.n_hosts(), server_at, averages, services.key);
     while let Some(Ask { server_idx, forced }) = placement.step() {
-        let Some(&(host, node)) = hosts.get(server_idx) else {
+        let Some((host, node)) = selection.live_host(server_idx) else {
             break;
         };
         if Instant::now() >= progress.deadline {
@@ -78,7 +75,7 @@ async fn place_among<'a>(
             }
             ServerAnswer::Refused(refusal, state) => {
                 let text = text_of(refusal);
-                debug!(user = %selection.user, node = %node.node, refusal = text, "a server refused");
+                debug!(%user, node = %node.node, refusal = text, "a server refused");
                 match refusal {
                     Refusal::NoAccount => placement.failed(text),
                     Refusal::StartFailed => placement.start_failed_before(&state),

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::config::Offered;
-use crate::farm::view::{FarmView, NodeView, UserSessions};
+use crate::farm::names::address_for_client;
+use crate::farm::view::{FarmView, NodeView, ProfileServers, UserSessions};
 use crate::legacy_agents::LegacyServer;
 use crate::profiles::{ProfileHost, SessionProfile};
 use crate::task::services::FarmServices;
@@ -26,10 +27,11 @@ pub(super) struct Selection<'a> {
     pub(super) offered: Offered,
     /// Shows agents that the user has logged in.
     pub(super) proof: Option<&'a LoginProof>,
-    /// The profile's hosts with an agent, and what is known about these servers.
-    pub(super) hosts: Vec<(&'a ProfileHost, &'a NodeView)>,
+    pub(super) mesh: &'a ProfileServers<'a>,
     /// The hosts with a legacy agent.
     pub(super) legacy: &'a [LegacyServer<'a>],
+    /// Ignore the hosts with another SSH port.
+    pub(super) only_port: Option<u16>,
     /// Select a server for a new session although the user can resume one.
     pub(super) only_new: bool,
 }
@@ -53,7 +55,35 @@ pub(super) struct NoServer {
     pub(super) is_limit: bool,
 }
 
-impl Selection<'_> {
+impl<'a> Selection<'a> {
+    /// Returns the number of the profile's hosts with an agent: those of the mesh, and then the legacy ones.
+    pub(super) fn n_hosts(&self) -> usize {
+        self.mesh.count() + self.legacy.len()
+    }
+
+    /// Returns one of these hosts with its server, if that is live.
+    pub(super) fn live_host(&self, idx: usize) -> Option<(&'a ProfileHost, &'a NodeView)> {
+        let (host, server) = match idx.checked_sub(self.mesh.count()) {
+            None => self.mesh.at(idx)?,
+            Some(idx) => self.legacy.get(idx).map(|one| (one.host, &one.view))?,
+        };
+        let has_port = |port| address_for_client(host, self.profile.sshport).port == port;
+        (server.live && self.only_port.is_none_or(has_port)).then_some((host, server))
+    }
+
+    /// Like [`Self::live_host`], by the name of the server.
+    pub(super) fn live_host_of(&self, node: &NodeId) -> Option<(&'a ProfileHost, &'a NodeView)> {
+        let among_legacy = || {
+            let idx = self.legacy.iter().position(|one| one.view.node == *node)?;
+            Some(self.mesh.count() + idx)
+        };
+        self.live_host(self.mesh.position(node).or_else(among_legacy)?)
+    }
+
+    pub(super) fn live_servers(&self) -> impl Iterator<Item = &'a NodeView> {
+        (0..self.n_hosts()).filter_map(|idx| Some(self.live_host(idx)?.1))
+    }
+
     /// Returns whether the user can resume a session on this server of the mesh, according to the view.
     pub(super) fn has_session_on(&self, node: &NodeId) -> bool {
         self.of_user

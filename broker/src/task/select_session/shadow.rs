@@ -58,10 +58,12 @@ async fn host_with_desktop<'p>(
     user: &Username,
     proof: Option<&LoginProof>,
 ) -> Option<&'p ProfileHost> {
+    let all = view.servers_of(profile);
     // Servers that are down or timed out recently would only delay the user.
-    let mut servers = view.servers_of(profile);
-    servers.retain(|(_, node)| node.live && !node.is_suspect());
-    servers.truncate(MAX_ASKED);
+    let servers = (0..all.count())
+        .filter_map(|position| all.at(position))
+        .filter(|(_, node)| node.live && !node.is_suspect())
+        .take(MAX_ASKED);
     let calls = TaskTracker::new();
     let mut answers = Vec::new();
     for (host, node) in servers {

@@ -4,7 +4,7 @@
 //! then asked again. If suspending failed, the session is offered all the same: the command
 //! x2goresume-session suspends it, too.
 
-use proto::{NodeId, SessionId, SessionRecord, SessionState};
+use proto::{SessionId, SessionRecord, SessionState};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -68,13 +68,7 @@ pub(super) fn session_to_suspend(
 
 /// Returns the number of the user's sessions on the profile's servers, according to the view.
 fn n_sessions(selection: &Selection<'_>) -> usize {
-    let is_here = |node: &NodeId| selection.hosts.iter().any(|(_, view)| view.node == *node);
-    let on_mesh = selection
-        .of_user
-        .sessions
-        .iter()
-        .filter(|placed| placed.session.is_resumable() && is_here(&placed.node))
-        .count();
+    let on_mesh = selection.mesh.resumable(&selection.of_user.sessions).len();
     let on_legacy = selection
         .legacy
         .iter()
