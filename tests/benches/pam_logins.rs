@@ -5,6 +5,8 @@
 //! `listsessions` with a password over keep-alive HTTP. The passwords are hashed with few rounds, so
 //! that the bench measures the brokers and not crypt(3).
 //!
+//! The CPU time of a login is compared with that of `only_pam.c`, which is started for each password.
+//!
 //! The cost of proofs is measured with `selectsession`: one broker has an authservice that signs proofs
 //! and an agent that checks them, another one has neither.
 
@@ -22,13 +24,13 @@ use tests::binaries;
 use tests::http::HttpClient;
 use tests::lab::{SERVICE, farm_user, password, write_accounts};
 use tests::plain::{list_sessions, select_session};
-use tests::process::{Process, command, run};
+use tests::process::{Process, command, own_cpu, own_cpu_of_children, run};
 use tests::site::{PROFILES_FILE, Replica, Server, Site};
 use tests::wait::{Progress, now, wait_until};
 
 fn main() -> anyhow::Result<ExitCode> {
-    if std::env::var_os(INSIDE).is_some() {
-        return measure();
+    if let Some(only_pam) = std::env::var_os(INSIDE) {
+        return measure(Path::new(&only_pam));
     }
     if run(command("unshare").args(["--mount", "true"])).is_err() {
         headline("skipped: logins with PAM, which need root");
@@ -36,6 +38,11 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let layer = tempfile::tempdir().context("creating a temporary folder")?;
     write_layer(layer.path())?;
+    let only_pam = layer.path().join("only_pam");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/only_pam.c");
+    run(command("cc")
+        .args([source, "-O2", "-lpam", "-o"])
+        .arg(&only_pam))?;
     // Build the programs here, because the sandbox has no network.
     let programs = binaries::folder()?;
     binaries::add_authservice()?;
@@ -43,7 +50,9 @@ fn main() -> anyhow::Result<ExitCode> {
     inside.args(["--mount", "--net", "--pid", "--fork", "--kill-child"]);
     inside.args(["--mount-proc", "bash", "-ec", SANDBOX, "sandbox"]);
     inside.arg(layer.path()).arg(std::env::current_exe()?);
-    inside.env(INSIDE, "1").env("X2GOBROKER_BIN_DIR", programs);
+    inside
+        .env(INSIDE, only_pam)
+        .env("X2GOBROKER_BIN_DIR", programs);
     let status = inside.status().context("starting the sandbox")?;
     Ok(match status.success() {
         true => ExitCode::SUCCESS,
@@ -51,7 +60,7 @@ fn main() -> anyhow::Result<ExitCode> {
     })
 }
 
-fn measure() -> anyhow::Result<ExitCode> {
+fn measure(only_pam: &Path) -> anyhow::Result<ExitCode> {
     headline(format!("logins with PAM; {}", machine()));
     let site = Site::create();
     site.write(PROFILES_FILE, PROFILES);
@@ -69,6 +78,7 @@ fn measure() -> anyhow::Result<ExitCode> {
             targets.at_most("their p99", p99, Duration::from_millis(3200));
         }
     }
+    compare_with_pam(&broker, only_pam, &mut targets)?;
     let logins = broker.print_logins_during_failures()?;
     let slowest = logins.quantile(1000);
     targets.at_most("slowest login during failures", slowest, MAX_DELAY);
@@ -93,13 +103,73 @@ fn measure() -> anyhow::Result<ExitCode> {
     Ok(targets.finish())
 }
 
+/// Compares the CPU time of logins with that of processes that only call PAM. They run in turns,
+/// so that other work of this machine affects both.
+fn compare_with_pam(
+    broker: &Broker,
+    only_pam: &Path,
+    targets: &mut PerformanceTargets,
+) -> anyhow::Result<()> {
+    let mut of_login = Duration::ZERO;
+    let mut of_pam = Duration::ZERO;
+    for _ in 0..N_TURNS {
+        let before = broker.cpu()?;
+        let n_logins = u32::try_from(broker.logins(N_AT_ONCE)?.count())?;
+        of_login += (broker.cpu()? - before) / (n_logins * N_TURNS);
+        let before = own_cpu()? + own_cpu_of_children()?;
+        let checks = repeat(N_AT_ONCE, |user, password| {
+            move || {
+                let status = command(only_pam).args([&user, &password]).status()?;
+                ensure!(status.success(), "PAM has refused {user}");
+                Ok(())
+            }
+        })?;
+        let n_checks = u32::try_from(checks.count())?;
+        of_pam += (own_cpu()? + own_cpu_of_children()? - before) / (n_checks * N_TURNS);
+    }
+    let what = "CPU time of a login, compared with PAM alone";
+    targets.at_most_times(what, of_login, of_pam, 1.25);
+    Ok(())
+}
+
+/// Runs clients with different users, which log in repeatedly for [`ROUND`]. `client` gets name and password, and
+/// returns the function for one login.
+fn repeat<F: FnMut() -> anyhow::Result<()>>(
+    n_clients: u32,
+    client: impl Fn(String, String) -> F + Sync,
+) -> anyhow::Result<Answers> {
+    let begun = now();
+    let run_client = |user: String| {
+        let mut log_in = client(user.clone(), password(&user));
+        let mut took = Vec::new();
+        while begun.elapsed() < ROUND {
+            let sent = now();
+            log_in()?;
+            took.push(sent.elapsed());
+        }
+        anyhow::Ok(took)
+    };
+    let latencies = thread::scope(|scope| {
+        let run_client = &run_client;
+        let clients: Vec<_> = (1..=n_clients)
+            .map(|number| scope.spawn(move || run_client(farm_user(number))))
+            .collect();
+        let mut all = Vec::new();
+        for client in clients {
+            all.extend(client.join().ok().context("a client panicked")??);
+        }
+        anyhow::Ok(all)
+    })?;
+    Ok(Answers::of(latencies, begun.elapsed()))
+}
+
 /// Returns the logins per second with 32 clients at each broker, measured in turns, so that other
 /// work of this machine affects both.
 fn compare(first: &Broker, second: &Broker) -> anyhow::Result<[f64; 2]> {
     let mut rates = [0.0; 2];
     for _ in 0..N_TURNS {
         for (rate, broker) in rates.iter_mut().zip([first, second]) {
-            *rate += broker.logins(1, 32)?.per_second() / f64::from(N_TURNS);
+            *rate += broker.logins(32)?.per_second() / f64::from(N_TURNS);
         }
     }
     Ok(rates)
@@ -206,13 +276,7 @@ impl Broker {
         HttpClient::new(self.replica.http)
     }
 
-    fn log_in(
-        &self,
-        client: &mut HttpClient,
-        user: &str,
-        password: &str,
-    ) -> anyhow::Result<Duration> {
-        let begun = now();
+    fn log_in(&self, client: &mut HttpClient, user: &str, password: &str) -> anyhow::Result<()> {
         let answer = match self.server {
             Some(server) => {
                 let answer = select_session(client, user, password, "farm")?;
@@ -223,39 +287,21 @@ impl Broker {
             None => list_sessions(client, user, password)?,
         };
         ensure!(answer.granted, "{user}: {} {}", answer.status, answer.text);
-        Ok(begun.elapsed())
+        Ok(())
     }
 
     /// Runs `n_clients` clients with different users, which log in repeatedly for [`ROUND`].
-    fn logins(&self, first_user: u32, n_clients: u32) -> anyhow::Result<Answers> {
-        let begun = now();
-        let latencies = thread::scope(|scope| {
-            let clients: Vec<_> = (first_user..first_user + n_clients)
-                .map(|number| {
-                    scope.spawn(move || {
-                        let user = farm_user(number);
-                        let (password, mut client) = (password(&user), self.client());
-                        let mut took = Vec::new();
-                        while begun.elapsed() < ROUND {
-                            took.push(self.log_in(&mut client, &user, &password)?);
-                        }
-                        Ok::<_, anyhow::Error>(took)
-                    })
-                })
-                .collect();
-            let mut all = Vec::new();
-            for client in clients {
-                all.extend(client.join().ok().context("a client panicked")??);
-            }
-            Ok::<_, anyhow::Error>(all)
-        })?;
-        Ok(Answers::of(latencies, begun.elapsed()))
+    fn logins(&self, n_clients: u32) -> anyhow::Result<Answers> {
+        repeat(n_clients, |user, password| {
+            let mut client = self.client();
+            move || self.log_in(&mut client, &user, &password)
+        })
     }
 
     /// Measures logins with this number of clients.
     fn print_rate(&self, n_clients: u32) -> anyhow::Result<Answers> {
         let before = self.cpu()?;
-        let answers = self.logins(1, n_clients)?;
+        let answers = self.logins(n_clients)?;
         let cpu = (self.cpu()? - before) / u32::try_from(answers.count())?.max(1);
         note(format!(
             "{n_clients:2} clients: {:5.1} logins per second, p50 {}, p99 {}, CPU per login {}",
@@ -291,7 +337,7 @@ impl Broker {
                 }
                 usize::MAX
             });
-            let answers = self.logins(1, 1);
+            let answers = self.logins(1);
             done.store(true, Ordering::Relaxed);
             (answers, wrong.join())
         });
@@ -323,6 +369,7 @@ fn write_layer(layer: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Is set in the sandbox, to the path of the program of `only_pam.c`.
 const INSIDE: &str = "X2GOBROKER_BENCH_INSIDE";
 /// Mounts the files of `$1` over `/etc`.
 const SANDBOX: &str = r#"
@@ -348,6 +395,8 @@ const SOCKET_FOLDER: &str = "/run/x2gobroker";
 /// 32 users who log in, and the users with wrong passwords.
 const N_USERS: u32 = 80;
 const ROUND: Duration = Duration::from_secs(10);
+/// Enough clients to keep the cores of a small machine busy.
+const N_AT_ONCE: u32 = 8;
 /// Rounds of each broker when two are compared.
 const N_TURNS: u32 = 3;
 /// A longer delay would disturb users.

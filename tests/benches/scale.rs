@@ -3,7 +3,7 @@
 //! `cargo bench -p tests --bench scale`, or with some sizes: `-- 100 500`. Real replicas and one real
 //! agent; this process simulates the other servers and the clients, and needs about as much CPU time as
 //! a replica. Prints how long a replica needs to know all servers, CPU time and memory of a replica and
-//! the agent at rest, and the latencies of 1,000 logins in 10 s. With 1,000 servers, it also restarts all
+//! the agent at rest, and latencies and CPU time of 1,000 logins in 10 s. With 1,000 servers, it also restarts all
 //! agents within a minute while users log in.
 
 use std::collections::HashMap;
@@ -40,25 +40,37 @@ fn main() -> anyhow::Result<ExitCode> {
     };
     headline(machine());
     let mut targets = PerformanceTargets::new("large farms");
+    let n_replicas = n_replicas(sizes.iter().copied().max().unwrap_or(0))?;
+    let mut cpu_of_login = HashMap::new();
     for n_servers in sizes {
-        measure(n_servers, &mut targets)?;
+        cpu_of_login.insert(n_servers, measure(n_servers, n_replicas, &mut targets)?);
+    }
+    if let Some(small) = cpu_of_login.get(&500)
+        && let Some(large) = cpu_of_login.get(&5000)
+    {
+        headline("5000 servers, compared with 500");
+        targets.at_most_times("CPU time of a login", *large, *small, 1.3);
     }
     Ok(targets.finish())
 }
 
-fn measure(n_servers: usize, targets: &mut PerformanceTargets) -> anyhow::Result<()> {
+/// Returns the number of replicas that the limit of open files allows in the largest farm. All farms get the
+/// same, so that they can be compared.
+fn n_replicas(n_servers: usize) -> anyhow::Result<usize> {
     // Each server has a listener, and a connection of each replica.
     let n_open = |n_replicas: usize| u64::try_from(n_servers * (1 + n_replicas) + 1000);
-    let n_replicas = if max_open_files()? < n_open(N_REPLICAS)? {
-        1
-    } else {
-        N_REPLICAS
-    };
-    ensure!(
-        max_open_files()? >= n_open(n_replicas)?,
-        "run: ulimit -n {}",
-        n_open(N_REPLICAS)?
-    );
+    let limit = max_open_files()?;
+    let wanted = n_open(N_REPLICAS)?;
+    ensure!(limit >= n_open(1)?, "run: ulimit -n {wanted}");
+    Ok(if limit < wanted { 1 } else { N_REPLICAS })
+}
+
+/// Returns the CPU time that replicas need for a login.
+fn measure(
+    n_servers: usize,
+    n_replicas: usize,
+    targets: &mut PerformanceTargets,
+) -> anyhow::Result<Duration> {
     headline(format!("{n_servers} servers, {n_replicas} replica(s)"));
     let site = Site::create();
     let mut servers = Server::many(n_servers, N_SESSIONS / n_servers)?;
@@ -99,7 +111,12 @@ fn measure(n_servers: usize, targets: &mut PerformanceTargets) -> anyhow::Result
         1000 => {
             targets.at_most("all servers are known", joined, Duration::from_secs(10));
             targets.at_most_mb("memory of a replica", first.rss_kb()?, 120);
-            targets.at_most_n("percent of a core at rest", at_rest, 10);
+            targets.at_most_n("percent of a core at rest", at_rest.div_ceil(10), 10);
+        }
+        5000 => {
+            note(format!("all servers are known after {joined:.1?}"));
+            targets.at_most_mb("memory of a replica", first.rss_kb()?, 220);
+            targets.at_most_n("percent of a core at rest", at_rest.div_ceil(10), 15);
         }
         _ => note(format!("all servers are known after {joined:.1?}")),
     }
@@ -111,6 +128,9 @@ fn measure(n_servers: usize, targets: &mut PerformanceTargets) -> anyhow::Result
     headline("1,000 logins in 10 s");
     let logins = clients.log_in(0..N_LOGINS, Duration::from_millis(10))?;
     targets.at_most_n("errors", logins.n_refused, 0);
+    let also_at_rest = logins.took * u32::try_from(at_rest * n_replicas)? / 1000;
+    let cpu_of_login = logins.cpu.saturating_sub(also_at_rest) / u32::try_from(N_LOGINS)?;
+    note(format!("CPU time of a login: {}", ms(cpu_of_login)));
     let most = N_SESSIONS / n_servers + logins.of_servers.values().max().unwrap_or(&0);
     let percent = most * n_servers * 100 / (N_SESSIONS + N_LOGINS);
     if n_servers == 500 {
@@ -128,10 +148,10 @@ fn measure(n_servers: usize, targets: &mut PerformanceTargets) -> anyhow::Result
     }
     let memory = mb(first.rss_kb()?);
     note(format!("memory of a replica at the end: {memory}"));
-    Ok(())
+    Ok(cpu_of_login)
 }
 
-/// Prints the cost of a replica and an agent. Returns that of the replica, in percent of a core.
+/// Prints the cost of a replica and an agent. Returns that of the replica, in permille of a core.
 fn cost_at_rest(replica: &Process, agent: &Process) -> anyhow::Result<usize> {
     let began = now();
     let cpu = || anyhow::Ok((replica.cpu()?, agent.cpu()?, own_cpu()?));
@@ -149,7 +169,7 @@ fn cost_at_rest(replica: &Process, agent: &Process) -> anyhow::Result<usize> {
     ));
     note(format!("agent at rest: {}, {agent}", percent(of_agent)));
     note(format!("simulation: {}", percent(of_simulation)));
-    Ok(of_replica.div_ceil(10))
+    Ok(of_replica)
 }
 
 fn permille(cpu: Duration, of: Duration) -> usize {
@@ -164,6 +184,9 @@ struct Clients<'a> {
 
 struct Logins {
     answers: Answers,
+    took: Duration,
+    /// The CPU time of all replicas meanwhile.
+    cpu: Duration,
     /// Users who got no server.
     n_refused: usize,
     of_servers: HashMap<String, usize>,
@@ -223,6 +246,8 @@ impl Clients<'_> {
         ));
         Ok(Logins {
             answers,
+            took,
+            cpu: of_replicas - replicas_before,
             n_refused,
             of_servers,
         })

@@ -23,6 +23,11 @@ pub fn own_cpu() -> anyhow::Result<Duration> {
     cpu_time(std::process::id()).context("/proc has no data about this process")
 }
 
+/// Returns the CPU time of the processes that this one has started and waited for.
+pub fn own_cpu_of_children() -> anyhow::Result<Duration> {
+    cpu_time_of_children(std::process::id()).context("/proc has no data about this process")
+}
+
 /// A child process that writes its output to a log file.
 ///
 /// Dropping this value kills and reaps the process. During a panic it also prints the end of the log,

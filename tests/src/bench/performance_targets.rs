@@ -41,6 +41,17 @@ impl PerformanceTargets {
         self.record(what, &result, measured <= limit);
     }
 
+    /// Compares the ratio of two durations with its upper limit.
+    pub fn at_most_times(&mut self, what: &str, measured: Duration, base: Duration, limit: f64) {
+        let times = measured.div_duration_f64(base);
+        let result = format!(
+            "{} is {times:.2} times {} (target: at most {limit} times)",
+            ms(measured),
+            ms(base)
+        );
+        self.record(what, &result, times <= limit);
+    }
+
     /// Compares a rate with its lower limit.
     pub fn at_least_per_second(&mut self, what: &str, measured: f64, limit: f64) {
         let result = format!("{measured:.0}/s (target: at least {limit:.0}/s)");
@@ -137,11 +148,13 @@ mod tests {
         targets.at_most("a time at its limit", second, second);
         targets.at_most_mb("a size at its limit", 15_625, 16);
         targets.at_least_per_second("a rate at its limit", 5.0, 5.0);
-        assert_eq!((targets.n_met, targets.missed.len()), (3, 0));
+        targets.at_most_times("a ratio at its limit", second * 2, second, 2.0);
+        assert_eq!((targets.n_met, targets.missed.len()), (4, 0));
         targets.at_most("a time above it", second * 2, second);
         targets.at_most_mb("a size above it", 15_626, 16);
         targets.at_least_per_second("a rate below it", 4.9, 5.0);
-        assert_eq!((targets.n_met, targets.missed.len()), (3, 3));
+        targets.at_most_times("a ratio above it", second * 3, second, 2.0);
+        assert_eq!((targets.n_met, targets.missed.len()), (4, 4));
     }
 
     #[test]
