@@ -130,7 +130,7 @@ fn sessions_in_postgresql_are_offered_and_survive_the_move_to_sqlite() {
     let status =
         "sqlite3 /var/lib/x2go/x2go_sessions 'SELECT status FROM sessions WHERE display = 62'";
     assert_eq!(site.script(S1, status), "S\n");
-    lab.exec(S1, "root", &["x2gocleansessions"]).unwrap();
+    lab.start_session_cleaner(S1).unwrap();
     let left = sql(
         lab,
         "postgres",

@@ -321,9 +321,8 @@ const NEW_BUTTON: [&str; 2] = ["480", "355"];
 const RESUMING: &str = "x2goresume-session";
 /// The client reacts to a click within a second, unless the window was not ready yet.
 const CLICK_LIMIT: Duration = Duration::from_secs(10);
-/// On a busy machine, the client sometimes shows a desktop without its programs, and x2goserver forgets sessions
-/// that take more than ten seconds to start. Longer waits do not help then.
-const SEEN_LIMIT: Duration = Duration::from_secs(100);
+/// On a busy machine, the client sometimes shows a desktop without its programs. Longer waits do not help then.
+const SEEN_LIMIT: Duration = Duration::from_secs(150);
 /// x2goclient logs this when it sends the password.
 const REQUEST: &str = "Starting broker request";
 /// After this time without a request, the keys were lost.

@@ -55,6 +55,13 @@ impl Lab {
             .filter_map(|line| parse_line(server, line))
             .collect())
     }
+
+    /// Starts x2gocleansessions on a server. It removes sessions from the database whose start takes more than ten
+    /// seconds, as on a busy machine. So here it gets its next list of sessions only when none is starting.
+    pub fn start_session_cleaner(&self, server: HostName) -> anyhow::Result<()> {
+        let argv = ["unshare", "--mount", "sh", "-ec", PATIENT_CLEANER];
+        self.exec(server, "root", &argv).map(drop)
+    }
 }
 
 /// Creates the session database, unless the servers share one, and starts x2gocleansessions and
@@ -63,7 +70,7 @@ pub(crate) fn set_up(lab: &mut Lab, name: HostName) -> anyhow::Result<()> {
     if !lab.has_shared_database() {
         lab.exec(name, "root", &["x2godbadmin", "--createdb"])?;
     }
-    lab.exec(name, "root", &["x2gocleansessions"])?;
+    lab.start_session_cleaner(name)?;
     let mut sshd = lab.start(name, "root", "sshd", &["/usr/sbin/sshd", "-D", "-e"])?;
     sshd.wait_for_log(&["Server listening"])?;
     lab.add_service(name, sshd)
@@ -94,6 +101,16 @@ fn parse_line(server: HostName, line: &str) -> Option<ListedSession> {
     })
 }
 
+/// Runs in a mount namespace of its own, so all other programs get the list as usual.
+const PATIENT_CLEANER: &str = r#"
+    list=$(x2gopath libexec)/x2golistsessions_sql
+    cp "$list" "$list.now"
+    printf '%s\n' '#!/bin/sh' \
+        'while pgrep -x x2gostartagent >/dev/null; do sleep 1; done' \
+        'exec "$0.now" "$@"' >"$list.later"
+    chmod 755 "$list.later"
+    mount --bind "$list.later" "$list"
+    exec x2gocleansessions"#;
 /// The path that `x2godbadmin --createdb` uses.
 const SESSION_DATABASE: &str = "/var/lib/x2go/x2go_sessions";
 /// Works with SQLite and PostgreSQL.
