@@ -78,6 +78,7 @@ pub fn wait_for<T>(
 ) -> Result<T, WaitError> {
     let (begun, mut pause) = (now(), FIRST_PAUSE);
     loop {
+        let probed = now();
         let progress = probe();
         let after = begun.elapsed();
         match progress {
@@ -87,7 +88,8 @@ pub fn wait_for<T>(
                 return Err(WaitError::TimedOut { limit, last });
             }
             Progress::NotYet(_) => {
-                std::thread::sleep(pause.min(limit.saturating_sub(after)));
+                let rest = (probed.elapsed() * 3).clamp(pause, LONGEST_REST);
+                std::thread::sleep(rest.min(limit.saturating_sub(after)));
                 pause = (pause * 2).min(LONGEST_PAUSE);
             }
         }
@@ -110,6 +112,9 @@ pub const LIMIT: Duration = Duration::from_secs(240);
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 /// Long, so that waiting uses almost no CPU.
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
+/// After a slow probe, such as one that starts programs, the pause is three times as long as the probe, up to
+/// this limit. Otherwise waiting tests would take the CPU from what they wait for.
+const LONGEST_REST: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
