@@ -1,19 +1,28 @@
-//! A copy of the last good session profiles, for a start with a file that can't be used.
+//! Copies of the last good session profiles, for a start with a file that can't be used.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use runtime::files::{PRIVATE, write_file};
+use runtime::files::{FileError, PRIVATE, cannot, write_file};
 use tracing::warn;
 
 use crate::config::{InifileConfig, load};
 use crate::profiles::SessionProfiles;
 
-/// The copy of one broker.
+/// The copies of one broker.
 #[derive(Debug)]
 pub(super) struct LastGood {
+    /// The last file that was used as it is written.
+    complete: SavedText,
+    /// A later file that was used, but with a profile hidden or in its old form.
+    partial: SavedText,
+}
+
+#[derive(Debug)]
+struct SavedText {
     path: PathBuf,
-    /// The text in the file.
-    saved: Option<String>,
+    /// None if there is no such file.
+    text: Option<String>,
 }
 
 impl LastGood {
@@ -24,33 +33,73 @@ impl LastGood {
             site => format!("sessionprofiles.{site}.conf"),
         };
         let path = state_directory.join(name);
-        let saved = load::read(&path).ok().map(|file| file.text);
-        Self { path, saved }
+        Self {
+            partial: SavedText::read(path.with_extension("partial")),
+            complete: SavedText::read(path),
+        }
     }
 
-    /// Returns the profiles in the copy, if there are any.
-    pub(super) fn profiles(&self, inifile: &InifileConfig) -> Option<SessionProfiles> {
-        let text = self.saved.as_deref()?;
+    /// Returns the profiles in the copies. Each has the rules of the last file that was used.
+    pub(super) fn profiles(&self, inifile: &InifileConfig) -> SessionProfiles {
+        let complete = self.complete.profiles(inifile);
+        if self.partial.text.is_none() {
+            return complete;
+        }
+        let mut profiles = self.partial.profiles(inifile);
+        profiles.keep_old(&complete);
+        profiles
+    }
+
+    /// Saves the text of a file that is used as it is written.
+    pub(super) fn save_complete(&mut self, text: String) {
+        let saved = self.complete.write(text);
+        warn_of_failure(saved.and_then(|()| self.partial.remove()));
+    }
+
+    /// Saves the text of a file that is used with a profile hidden or in its old form.
+    pub(super) fn save_partial(&mut self, text: String) {
+        warn_of_failure(self.partial.write(text));
+    }
+}
+
+impl SavedText {
+    fn read(path: PathBuf) -> Self {
+        let text = load::read(&path).ok().map(|file| file.text);
+        Self { path, text }
+    }
+
+    fn profiles(&self, inifile: &InifileConfig) -> SessionProfiles {
+        let text = self.text.as_deref().unwrap_or_default();
         let file = self.path.display().to_string();
-        let parsed = SessionProfiles::parse_with(inifile.plain_values, &file, text);
-        let (profiles, _problems) = parsed.ok()?;
-        if profiles.is_empty() {
-            return None;
-        }
-        Some(profiles)
+        SessionProfiles::parse_with(inifile.plain_values, &file, text)
+            .map(|(profiles, _problems)| profiles)
+            .unwrap_or_default()
     }
 
-    /// Saves the text of profiles that are in use.
-    pub(super) fn save(&mut self, text: String) {
-        if self.saved.as_ref() == Some(&text) {
-            return;
+    fn write(&mut self, text: String) -> Result<(), FileError> {
+        if self.text.as_ref() != Some(&text) {
+            write_file(&self.path, &text, PRIVATE)?;
+            self.text = Some(text);
         }
-        match write_file(&self.path, &text, PRIVATE) {
-            Ok(()) => self.saved = Some(text),
-            Err(error) => warn!(
-                error = runtime::chain_text(&error),
-                "the session profiles can't be saved for the next start; the next reload tries it again"
-            ),
+        Ok(())
+    }
+
+    fn remove(&mut self) -> Result<(), FileError> {
+        if let Err(error) = std::fs::remove_file(&self.path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(cannot("remove", &self.path)(error));
         }
+        self.text = None;
+        Ok(())
+    }
+}
+
+fn warn_of_failure(saved: Result<(), FileError>) {
+    if let Err(error) = saved {
+        warn!(
+            error = runtime::chain_text(&error),
+            "the session profiles can't be saved for the next start; the next reload tries it again"
+        );
     }
 }

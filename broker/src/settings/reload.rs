@@ -61,7 +61,7 @@ impl SettingsReloader {
         board: Board,
     ) -> (Self, SettingsWatch) {
         let last_good = LastGood::of_broker(&config.mesh.state_directory, site);
-        let profiles = last_good.profiles(&config.inifile).unwrap_or_default();
+        let profiles = last_good.profiles(&config.inifile);
         let (published, settings) =
             watch::channel(Arc::new(Settings::new(config, profiles.into())));
         let mut reloader = Self {
@@ -164,8 +164,10 @@ impl SettingsReloader {
             Ok((config, found, problems)) => {
                 self.report(problems);
                 warn_of_restart(&self.config, &config);
-                if let Some(text) = found.good_text {
-                    self.last_good.save(text);
+                match found.text {
+                    Some(text) if found.are_old => self.last_good.save_partial(text),
+                    Some(text) => self.last_good.save_complete(text),
+                    None => {}
                 }
                 let [config_file, ..] = before;
                 // Once the file has existed, its absence is an error.
@@ -221,9 +223,9 @@ impl SettingsReloader {
         problems.extend(effects);
         // A profile that was hidden by an earlier read is no longer among the old ones.
         let are_old = replaces_old || profiles.hide_any();
-        let good_text = (!are_old && !profiles.is_empty()).then_some(file.text);
+        let text = (are_old || !profiles.is_empty()).then_some(file.text);
         Ok(FoundProfiles {
-            good_text,
+            text,
             profiles,
             problems,
             are_old,
@@ -252,8 +254,8 @@ struct FoundProfiles {
     problems: Vec<Problem>,
     /// Whether a profile that was in use can't be used as the file has it, or a profile is hidden.
     are_old: bool,
-    /// The text of the file, if it has profiles and `are_old` is false.
-    good_text: Option<String>,
+    /// The text of the file, if it has or hides profiles.
+    text: Option<String>,
 }
 
 /// Reloads the settings of all brokers when their files change, and on SIGHUP, until `stop`. SIGHUP
