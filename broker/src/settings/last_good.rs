@@ -50,6 +50,17 @@ impl LastGood {
         profiles
     }
 
+    /// Whether there is a copy, and this file has another text than the newest one.
+    pub(super) fn differs_from(&self, path: &Path) -> bool {
+        let newest = self.partial.text.as_ref().or(self.complete.text.as_ref());
+        newest.is_some_and(|text| load::read(path).is_ok_and(|file| file.text != *text))
+    }
+
+    /// Returns the path of the file that tells the next process about a writer.
+    pub(super) fn marker_of_writer(&self) -> PathBuf {
+        self.complete.path.with_extension("writing")
+    }
+
     /// Saves the text of a file that is used as it is written.
     pub(super) fn save_complete(&mut self, text: String) {
         let saved = self.complete.write(text);

@@ -52,9 +52,20 @@ type States = [Option<FileState>; 3];
 
 impl SettingsReloader {
     /// Starts with a configuration that was already read. `site` is the name of the broker. If the session
-    /// profiles are unusable, the last good ones of an earlier process are used. Problems in the files are
-    /// reported to the board.
+    /// profiles are unusable or incomplete, the last good ones of an earlier process are used. Problems in the
+    /// files are reported to the board. Blocks for a second if the profiles have changed since that process.
     pub fn open(
+        origin: Origin,
+        config: &Config,
+        site: &str,
+        board: Board,
+    ) -> (Self, SettingsWatch) {
+        let (mut reloader, settings) = Self::with_last_good(origin, config, site, board);
+        reloader.check_at_start(|| std::thread::sleep(CHECK_INTERVAL));
+        (reloader, settings)
+    }
+
+    fn with_last_good(
         origin: Origin,
         config: &Config,
         site: &str,
@@ -64,21 +75,31 @@ impl SettingsReloader {
         let profiles = last_good.profiles(&config.inifile);
         let (published, settings) =
             watch::channel(Arc::new(Settings::new(config, profiles.into())));
-        let mut reloader = Self {
+        let reloader = Self {
             origin,
             config: config.clone(),
             profiles_file: config.inifile.session_profiles.clone(),
             read_states: None,
             checked_states: [None; 3],
-            writing: Writing::default(),
+            writing: Writing::new(last_good.marker_of_writer()),
             n_waits: 0,
             last_good,
             board,
             check: format!("configuration {site}"),
             published,
         };
-        reloader.read_if_changed();
         (reloader, settings)
+    }
+
+    /// Does the first check. Session profiles that no earlier process has used must stay quiet during `pause`.
+    fn check_at_start(&mut self, pause: impl FnOnce()) {
+        self.checked_states = self.states();
+        if self.last_good.differs_from(&self.profiles_file)
+            && !self.writing.is_going_on(&self.profiles_file)
+        {
+            pause();
+        }
+        self.check();
     }
 
     /// Reads the files if one has changed, unless one may be incomplete: it has changed since the last check,

@@ -46,13 +46,20 @@ impl Files {
     }
 
     fn open_with(&self, board: Board) -> (SettingsReloader, SettingsWatch) {
+        self.open_during(board, || {})
+    }
+
+    /// `pause` is what happens while the start waits for a quiet file.
+    fn open_during(&self, board: Board, pause: impl FnOnce()) -> (SettingsReloader, SettingsWatch) {
         let origin = Origin {
             config_file: self.path("x2gobroker.conf"),
             defaults_file: self.path("defaults.conf"),
             ..Origin::for_test()
         };
         let (config, _) = origin.read().unwrap();
-        SettingsReloader::open(origin, &config, "", board)
+        let (mut reloader, settings) = SettingsReloader::with_last_good(origin, &config, "", board);
+        reloader.check_at_start(pause);
+        (reloader, settings)
     }
 }
 
@@ -397,6 +404,49 @@ fn changes_are_used_when_the_file_is_quiet_and_closed() {
     assert_eq!(after_checks(5), 2);
     drop(file);
     assert_eq!(after_checks(1), 1);
+}
+
+#[test]
+fn file_that_is_being_written_is_not_used_after_a_restart() {
+    let files = Files::new();
+    files.write("profiles", TWO);
+    let (mut reloader, _settings) = files.open();
+    let mut file = std::fs::File::create(files.path("profiles")).unwrap();
+    file.write_all(ONE.as_bytes()).unwrap();
+    reloader.check();
+    drop(reloader);
+
+    let (mut reloader, settings) = files.open();
+    for _ in 0..5 {
+        assert_eq!(n_profiles(&settings), 2);
+        reloader.check();
+    }
+    let copy = files.path("sessionprofiles.conf");
+    assert_eq!(std::fs::read_to_string(copy).unwrap(), TWO);
+    drop(file);
+    reloader.check();
+    assert_eq!(n_profiles(&settings), 1);
+
+    // The writer delays no later start.
+    files.write("profiles", TWO);
+    assert_eq!(n_profiles(&files.open().1), 2);
+}
+
+#[test]
+fn changed_file_is_used_at_the_start_only_if_it_is_quiet() {
+    let files = Files::new();
+    files.write("profiles", TWO);
+    drop(files.open());
+    let mut file = std::fs::File::create(files.path("profiles")).unwrap();
+    file.write_all(ONE.as_bytes()).unwrap();
+    let board = Board::new("b1", Clock::system());
+    let write_more = || file.write_all(b"acl-users-allow=ALL\n").unwrap();
+    let (mut reloader, settings) = files.open_during(board, write_more);
+    reloader.check();
+    assert_eq!(n_profiles(&settings), 2);
+    drop(file);
+    reloader.check();
+    assert_eq!(n_profiles(&settings), 1);
 }
 
 #[test]
