@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::access::names::{Entry, ListedNames, Meaning};
+use crate::access::names::{Entry, Identity, ListedNames, Meaning};
 use crate::access::system::{self, Answer, Kind};
 use crate::config::{AuthConfig, Config, Mechanism};
 use crate::ini::Problem;
@@ -40,6 +40,9 @@ struct Names {
     found: HashMap<Name, Meaning>,
     /// Names for which a part of the name service did not answer, and known names that it no longer finds.
     uncertain: HashSet<Name>,
+    /// Whom uncertain names meant before, by ID. They may be deleted and their IDs used again, or their part of
+    /// the name service is down. So they count in deny lists only.
+    former: HashMap<Name, HashMap<u32, Identity>>,
     /// Whether a lookup had another result than before.
     have_changed: bool,
     /// When all names are looked up again.
@@ -140,6 +143,7 @@ impl Names {
             .chain(others)
             .collect();
         self.found.retain(|name, _| self.wanted.contains(name));
+        self.former.retain(|name, _| self.wanted.contains(name));
         self.uncertain.retain(|name| self.wanted.contains(name));
     }
 
@@ -214,15 +218,21 @@ impl Names {
         }
         if answer.is_certain {
             self.uncertain.remove(&name);
+            self.have_changed |= self.former.remove(&name).is_some();
         } else {
             self.uncertain.insert(name.clone());
-            if self.found.contains_key(&name) {
-                return;
-            }
         }
-        if self.found.get(&name) != Some(&answer.meaning) {
-            self.have_changed = true;
-            self.found.insert(name, answer.meaning);
+        if self.found.get(&name) == Some(&answer.meaning) {
+            return;
+        }
+        self.have_changed = true;
+        if let Some(earlier) = self.found.insert(name.clone(), answer.meaning)
+            && !answer.is_certain
+        {
+            let former = self.former.entry(name).or_default();
+            for identity in earlier.into_identities() {
+                former.insert(identity.id, identity);
+            }
         }
     }
 
@@ -236,6 +246,12 @@ impl Names {
                 (Kind::Group, entry) => listed.groups.add_group(entry, meaning),
             }
         }
+        for ((kind, entry), identities) in &self.former {
+            match kind {
+                Kind::User => listed.users.add_possible(entry, identities.values()),
+                Kind::Group => listed.groups.add_possible(entry, identities.values()),
+            }
+        }
         listed
     }
 }
@@ -246,6 +262,7 @@ impl Default for Names {
             wanted: BTreeSet::new(),
             found: HashMap::new(),
             uncertain: HashSet::new(),
+            former: HashMap::new(),
             have_changed: false,
             refresh_at: Instant::now() + MIN_PAUSE,
             permits: Arc::new(Semaphore::new(MAX_AT_ONCE)),

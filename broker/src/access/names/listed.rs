@@ -75,15 +75,24 @@ impl Listed {
                 self.add_for(identity, &certain);
             }
             Some(Meaning::Unknown(guess)) if guess.can_be_name => {
-                let possible = Matching {
-                    possible: vec![Arc::clone(entry)],
-                    ..Matching::default()
-                };
-                for (_, identity) in &guess.probable {
-                    self.add_for(identity, &possible);
-                }
+                self.add_possible(entry, guess.probable.iter().map(|(_, identity)| identity));
             }
             Some(Meaning::Unknown(_)) | None => self.open.push(Arc::clone(entry)),
+        }
+    }
+
+    /// Adds users or groups that an entry may mean.
+    pub fn add_possible<'a>(
+        &mut self,
+        entry: &Entry,
+        identities: impl Iterator<Item = &'a Identity>,
+    ) {
+        let possible = Matching {
+            possible: vec![Arc::clone(entry)],
+            ..Matching::default()
+        };
+        for identity in identities {
+            self.add_for(identity, &possible);
         }
     }
 

@@ -77,6 +77,14 @@ impl Meaning {
         }
         Ok(Self::Unknown(guess))
     }
+
+    /// Returns the users or groups that are meant, certainly or probably.
+    pub fn into_identities(self) -> Vec<Identity> {
+        match self {
+            Self::Known(identity) => vec![identity],
+            Self::Unknown(guess) => guess.probable.into_iter().map(|(_, one)| one).collect(),
+        }
+    }
 }
 
 /// Looks a name up in each of its [spellings](spellings_of), until one is known.

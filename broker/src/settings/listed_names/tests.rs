@@ -43,3 +43,40 @@ async fn group_that_vanishes_for_a_moment_keeps_its_meaning() {
     assert_eq!(members_of_3000(&names), 0);
     assert!(names.have_changed);
 }
+
+#[tokio::test(start_paused = true)]
+async fn id_that_a_name_may_have_lost_counts_in_deny_lists_only() {
+    for kind in [Kind::User, Kind::Group] {
+        let name = (kind, "staff".into());
+        let mut names = Names::default();
+        names.wanted.insert(name.clone());
+        // Each answer, then the number of certain and of possible entries for the ID 3000.
+        for (step, (id, is_certain, expected)) in [
+            (Some(3000), true, (1, 0)),
+            (None, false, (1, 0)),
+            (None, false, (0, 1)),
+            (None, false, (0, 1)),
+            // Another spelling of the name is found.
+            (Some(3001), false, (0, 1)),
+            (Some(3000), true, (1, 0)),
+            (Some(3001), false, (0, 1)),
+            (Some(3001), true, (0, 0)),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let found = Answer {
+                is_certain,
+                ..answer(id)
+            };
+            names.record(name.clone(), Ok(found));
+            let listed = names.listed();
+            let entries = match kind {
+                Kind::User => listed.users.of_account(&[3000], &["carl"]),
+                Kind::Group => listed.groups.of_account(&[3000], &[]),
+            };
+            let n_entries = (entries.certain.len(), entries.possible.len());
+            assert_eq!(n_entries, expected, "{kind:?}, step {step}");
+        }
+    }
+}
