@@ -33,7 +33,8 @@ impl NamesOfKey {
         has_accounts: bool,
     ) -> Vec<Problem> {
         let must_be_known = match self.home {
-            Home::Users => has_accounts,
+            // Groups come only from this host, also for users without an account.
+            Home::Users => has_accounts || self.kind == Kind::Group,
             Home::Servers => false,
         };
         let mut texts = Vec::new();

@@ -176,9 +176,6 @@ fn groups_are_meant_as_people_write_them() {
         ),
     ] {
         for host in [Host::Files, Host::Directory, Host::NoAccounts] {
-            let is_only_missing =
-                warning.starts_with("no group") && matches!(host, Host::NoAccounts);
-            let warning = if is_only_missing { "" } else { warning };
             check(host, "groups", entry, [is_allowed, is_denied], warning);
         }
     }
