@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::operator::{Event, EventsRequest};
-use proto::{NodeId, Username, is_same_user};
+use proto::{NodeId, Username};
 use runtime::Clock;
+
+use crate::access::names::{has_normal_form, normal_form};
 
 /// Handle of the history. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -73,8 +75,9 @@ impl History {
 
     /// Returns the last events that fulfil the conditions, the oldest first.
     pub(super) fn find(&self, wanted: &EventsRequest) -> Vec<Event> {
+        let user = normal_form(&wanted.user);
         let is_wanted = |Entry { event, known_to }: &&Entry| {
-            (wanted.user.is_empty() || is_same_user(&event.user, &wanted.user))
+            (user.is_empty() || has_normal_form(&event.user, &user))
                 && (wanted.node.is_empty() || event.node == wanted.node)
                 && (*known_to == KnownTo::ThisReplica || !wanted.only_logins)
         };
@@ -133,6 +136,7 @@ mod tests {
             (1_000_002, "", "", false, 0, &[1_000_003]),
             (0, "dora", "", false, 0, &[1_000_003]),
             (0, "bob", "", false, 0, &[1_000_002]),
+            (0, "Bob", "", false, 0, &[1_000_002]),
             (0, "carol", "", false, 0, &[]),
             (0, "", "s1", false, 0, &[1_000_000, 1_000_001]),
             (0, "", "", true, 0, &[1_000_000, 1_000_002]),

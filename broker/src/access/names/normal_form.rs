@@ -5,11 +5,19 @@ use unicode_normalization::UnicodeNormalization as _;
 /// Returns a name without the differences that people don't see or don't mean: case, composed or separate
 /// accents, wide letters. Names in this form are compared only where no account decides who is meant.
 pub fn normal_form(name: &str) -> String {
+    in_normal_form(name).collect()
+}
+
+/// Returns whether `normal` is the [`normal_form`] of a name. Stops at the first difference.
+pub fn has_normal_form(name: &str, normal: &str) -> bool {
+    in_normal_form(name).eq(normal.chars())
+}
+
+fn in_normal_form(name: &str) -> impl Iterator<Item = char> {
     // By way of capitals, because some letters have two small ones, such as σ and ς.
     name.nfkc()
         .flat_map(char::to_uppercase)
         .flat_map(char::to_lowercase)
-        .collect()
 }
 
 /// Returns whether two names differ at most in case. Faster than [`normal_form`] for many names.

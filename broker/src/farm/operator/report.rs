@@ -8,6 +8,7 @@ use proto::operator::{Replica, Server, Session, SessionsRequest, StatusRequest};
 use proto::{LabelCondition, LabelError, Load, NodeId, Readiness, SessionState, is_same_user};
 use tokio::time::Instant;
 
+use crate::access::names::{has_normal_form, normal_form};
 use crate::farm::names::Resolved;
 use crate::farm::view::{FarmView, NodeView};
 use crate::profiles::ProfileHost;
@@ -89,8 +90,9 @@ pub(crate) fn sessions(
         "" => None,
         name => Some(resolve(view, name)?),
     };
+    let user = normal_form(&wanted.user);
     let is_wanted = |session: &proto::Session| {
-        (wanted.user.is_empty() || is_same_user(session.user.as_str(), &wanted.user))
+        (user.is_empty() || has_normal_form(session.user.as_str(), &user))
             && (wanted.id.is_empty() || session.id.as_str() == wanted.id)
     };
     let mut found: Vec<Session> = Vec::new();
@@ -103,6 +105,11 @@ pub(crate) fn sessions(
                 found.push(session(node, known));
             }
         }
+    }
+    // On the servers, names that differ only in case can be those of two accounts.
+    let is_exact = |session: &Session| is_same_user(&session.user, &wanted.user);
+    if found.iter().any(is_exact) {
+        found.retain(is_exact);
     }
     found.sort_by(|a, b| (&a.node, &a.user, &a.id).cmp(&(&b.node, &b.user, &b.id)));
     Ok(found)

@@ -121,6 +121,27 @@ fn sessions_are_found_by_user_server_and_id() {
 }
 
 #[test]
+fn sessions_are_found_in_any_case_unless_the_exact_name_has_some() {
+    let on_s1 = vec![
+        session("ben", "ben-50"),
+        session("ann", "ann-51"),
+        session("Ann", "Ann-52"),
+    ];
+    let members = Members::from_iter([member("s1", true)]);
+    let all = vec![("s1", state(1, 1, 3), on_s1)];
+    let view = view_of(&[members], all, Instant::now());
+    for (user, expected) in [("Ben", "ben-50"), ("ann", "ann-51"), ("Ann", "Ann-52")] {
+        let wanted = SessionsRequest {
+            user: user.to_owned(),
+            ..SessionsRequest::default()
+        };
+        let found = sessions(&view, &wanted).unwrap();
+        let ids: Vec<&str> = found.iter().map(|session| session.id.as_str()).collect();
+        assert_eq!(ids, [expected], "{user}");
+    }
+}
+
+#[test]
 fn servers_are_selected_by_their_labels() {
     let labelled = |name: &str, labels: &str| {
         let member = member(name, true);
