@@ -132,6 +132,33 @@ fn login_rules_are_for_users_of_a_directory_in_every_spelling() {
     assert!(select("alice", "carol").server().is_err());
 }
 
+#[test]
+#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+fn group_with_seventy_thousand_members_allows_and_denies_them() {
+    let setup = Setup {
+        servers: 1,
+        open: true,
+        profiles: "[allowed]\nname=Allowed\nhost=s1\nacl-groups-allow=crowd\n\
+                   [denied]\nname=Denied\nhost=s1\nacl-groups-allow=ALL\nacl-groups-deny=crowd\n",
+        ..Setup::default()
+    };
+    let lab = setup.hosts();
+    install_directory(&lab, BROKER, &["-DLARGE"]);
+    let site = Site::start(lab, setup);
+    for (user, is_member) in [
+        ("alice", true),
+        ("bob", false),
+        ("member1", true),
+        ("member70000", true),
+        ("member70001", false),
+    ] {
+        let answer = site.caller.list(BROKER, user).answer.unwrap();
+        let sees = |id| answer.profile(id).is_some();
+        let seen = (sees("allowed"), sees("denied"));
+        assert_eq!(seen, (is_member, !is_member), "{user}");
+    }
+}
+
 /// Looking up all names one by one takes 25 seconds.
 #[test]
 #[ignore = "needs root and the packages in tests/farm/packages.txt"]

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { ALICE = 2001, CONTRACTORS = 7203 };
+enum { ALICE = 2001, CONTRACTORS = 7203, CROWD = 7204 };
 
 static int is_called(const char *asked, const char *name) {
   const char *start = strncasecmp(asked, "CORP\\", 5) ? asked : asked + 5;
@@ -31,7 +31,30 @@ static enum nss_status group(struct group *found, char *buffer, size_t size, int
   return NSS_STATUS_SUCCESS;
 }
 
+#ifdef LARGE /* A group of alice that lists 70,000 members without an account. They need 1.4 MB. */
+static enum nss_status crowd(struct group *found, char *buffer, size_t size, int *error) {
+  enum { N_MEMBERS = 70000, NAME_SIZE = sizeof "member70000" };
+  if (size < (N_MEMBERS + 2) * (sizeof(char *) + NAME_SIZE)) {
+    *error = ERANGE;
+    return NSS_STATUS_TRYAGAIN;
+  }
+  char **members = (char **)(((size_t)buffer + sizeof(char *) - 1) & ~(sizeof(char *) - 1));
+  char *names = (char *)(members + N_MEMBERS + 1);
+  for (unsigned i = 0; i < N_MEMBERS; i++) {
+    members[i] = names + i * NAME_SIZE;
+    snprintf(members[i], NAME_SIZE, "member%u", i + 1);
+  }
+  members[N_MEMBERS] = NULL;
+  *found = (struct group){"crowd@corp.example", "*", CROWD, members};
+  return NSS_STATUS_SUCCESS;
+}
+#endif
+
 enum nss_status _nss_lab_getgrnam_r(const char *name, struct group *found, char *buffer, size_t size, int *error) {
+#ifdef LARGE
+  if (is_called(name, "crowd"))
+    return crowd(found, buffer, size, error);
+#endif
   return is_called(name, "contractors") ? group(found, buffer, size, error) : NSS_STATUS_NOTFOUND;
 }
 
@@ -73,7 +96,7 @@ enum nss_status _nss_lab_initgroups_dyn(const char *user, gid_t skipped, long *s
                                         long limit, int *error) {
   if (!is_called(user, "alice"))
     return NSS_STATUS_NOTFOUND;
-  if (*start == *size) {
+  if (*start + 2 > *size) {
     gid_t *more = realloc(*groups, (*size + 8) * sizeof(gid_t));
     if (!more) {
       *error = ENOMEM;
@@ -83,5 +106,8 @@ enum nss_status _nss_lab_initgroups_dyn(const char *user, gid_t skipped, long *s
     *size += 8;
   }
   (*groups)[(*start)++] = CONTRACTORS;
+#ifdef LARGE
+  (*groups)[(*start)++] = CROWD;
+#endif
   return NSS_STATUS_SUCCESS;
 }
