@@ -1,8 +1,9 @@
 //! Access rules with a directory service, and while a script writes the session profiles.
 
+use std::cell::Cell;
 use std::time::Duration;
 
-use tests::lab::{HostName, Lab, password};
+use tests::lab::{HostName, Lab, farm_user, password};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::PROFILES_PATH;
@@ -175,26 +176,53 @@ fn five_thousand_names_in_a_slow_directory_do_not_delay_the_first_login() {
     };
     let lab = setup.hosts();
     install_directory(&lab, BROKER, &["-DSLOW"]);
+    let create = ["install", "-m", "666", "/dev/null", "/tmp/lookups"];
+    lab.exec(BROKER, "root", &create).unwrap();
     let site = Site::start(lab, setup);
-    let sees = |user: &str| {
-        let call = site.caller.list(BROKER, user);
-        println!("{user}: {:.1?}", call.took);
-        let answer = call.answer.unwrap();
-        (answer.profile("farm").is_some(), call.took)
+    let n_lookups = || -> u32 {
+        let size = site.script(BROKER, "stat -c %s /tmp/lookups");
+        size.trim().parse().unwrap()
     };
-    let (bob, first) = sees("bob");
-    assert!(bob);
-    assert!(!sees("alice").0);
-    assert!(!sees("person4999").0);
-    assert!(first < Duration::from_secs(10), "{first:.1?}");
+    let sees = |user: &str| {
+        let answer = site.caller.list(BROKER, user).answer.unwrap();
+        answer.profile("farm").is_some()
+    };
+    let n_users = Cell::new(0);
+    let first_login = || {
+        n_users.set(n_users.get() + 1);
+        let user = farm_user(n_users.get());
+        let call = site.caller.list(BROKER, &user);
+        assert!(call.answer.unwrap().profile("farm").is_some(), "{user}");
+        call.took
+    };
+    let median_of_first_logins = || {
+        let mut times: Vec<Duration> = (0..21).map(|_| first_login()).collect();
+        times.sort_unstable();
+        times[times.len() / 2]
+    };
+
+    let n_at_start = n_lookups();
+    assert!(n_at_start >= 5000, "{n_at_start} lookups before any login");
+    // The refresh in the background can coincide with some logins, but not with all.
+    wait_until(|| {
+        let before = n_lookups();
+        first_login();
+        let n_during = n_lookups() - before;
+        Progress::when(n_during == 0, || {
+            format!("{n_during} names of the list were looked up during a first login")
+        })
+    });
+    assert!(!sees("alice"));
+    assert!(!sees("person4999"));
+    let with_list = median_of_first_logins();
 
     site.reconfigure(Setup {
         profiles: profile,
         ..setup
     });
-    wait_until(|| Progress::when(sees("alice").0, || "the list is still used".to_owned()));
-    println!("carol, without the list:");
-    assert!(sees("carol").0);
+    wait_until(|| Progress::when(sees("alice"), || "the list is still used".to_owned()));
+    let without = median_of_first_logins();
+    println!("median of first logins: {with_list:.1?} with the list, {without:.1?} without");
 }
 
 /// Writes the file as a cron job does that asks a directory for the lists.

@@ -3,6 +3,7 @@
    Root also gets the hash of alice's password, so that PAM accepts it. */
 #define _GNU_SOURCE
 #include <errno.h>
+#include <fcntl.h>
 #include <grp.h>
 #include <nss.h>
 #include <pwd.h>
@@ -77,10 +78,15 @@ static const char *password(char *buffer, size_t size) {
 }
 
 enum nss_status _nss_lab_getpwnam_r(const char *name, struct passwd *found, char *buffer, size_t size, int *error) {
-#ifdef SLOW /* A distant directory of many people. */
+#ifdef SLOW /* A distant directory of many people. Each lookup of one of them adds a byte to /tmp/lookups. */
   unsigned number;
   usleep(5000);
   if (sscanf(name, "person%u", &number) == 1) {
+    int lookups = open("/tmp/lookups", O_WRONLY | O_APPEND | O_CLOEXEC);
+    if (lookups >= 0) {
+      write(lookups, ".", 1);
+      close(lookups);
+    }
     *found = (struct passwd){strcpy(buffer, name), "*", 100000 + number, 100000, "", "/", "/bin/sh"};
     return NSS_STATUS_SUCCESS;
   }
