@@ -52,33 +52,54 @@ type States = [Option<FileState>; 3];
 
 impl SettingsReloader {
     /// Starts with a configuration that was already read. `site` is the name of the broker. If the session
-    /// profiles are unusable, the last good ones of an earlier process are used. Problems in the files are
-    /// reported to the board.
+    /// profiles are unusable or incomplete, the last good ones of an earlier process are used. Problems in the
+    /// files are reported to the board. Blocks for a second if the profiles have changed since that process.
     pub fn open(
         origin: Origin,
         config: &Config,
         site: &str,
         board: Board,
     ) -> (Self, SettingsWatch) {
+        let (mut reloader, settings) = Self::with_last_good(origin, config, site, board);
+        reloader.check_at_start(|| std::thread::sleep(CHECK_INTERVAL));
+        (reloader, settings)
+    }
+
+    fn with_last_good(
+        origin: Origin,
+        config: &Config,
+        site: &str,
+        board: Board,
+    ) -> (Self, SettingsWatch) {
         let last_good = LastGood::of_broker(&config.mesh.state_directory, site);
-        let profiles = last_good.profiles(&config.inifile).unwrap_or_default();
+        let profiles = last_good.profiles(&config.inifile);
         let (published, settings) =
             watch::channel(Arc::new(Settings::new(config, profiles.into())));
-        let mut reloader = Self {
+        let reloader = Self {
             origin,
             config: config.clone(),
             profiles_file: config.inifile.session_profiles.clone(),
             read_states: None,
             checked_states: [None; 3],
-            writing: Writing::default(),
+            writing: Writing::new(last_good.marker_of_writer()),
             n_waits: 0,
             last_good,
             board,
             check: format!("configuration {site}"),
             published,
         };
-        reloader.read_if_changed();
         (reloader, settings)
+    }
+
+    /// Does the first check. Session profiles that no earlier process has used must stay quiet during `pause`.
+    fn check_at_start(&mut self, pause: impl FnOnce()) {
+        self.checked_states = self.states();
+        if self.last_good.differs_from(&self.profiles_file)
+            && !self.writing.is_going_on(&self.profiles_file)
+        {
+            pause();
+        }
+        self.check();
     }
 
     /// Reads the files if one has changed, unless one may be incomplete: it has changed since the last check,
@@ -164,8 +185,10 @@ impl SettingsReloader {
             Ok((config, found, problems)) => {
                 self.report(problems);
                 warn_of_restart(&self.config, &config);
-                if let Some(text) = found.good_text {
-                    self.last_good.save(text);
+                match found.text {
+                    Some(text) if found.are_old => self.last_good.save_partial(text),
+                    Some(text) => self.last_good.save_complete(text),
+                    None => {}
                 }
                 let [config_file, ..] = before;
                 // Once the file has existed, its absence is an error.
@@ -221,9 +244,9 @@ impl SettingsReloader {
         problems.extend(effects);
         // A profile that was hidden by an earlier read is no longer among the old ones.
         let are_old = replaces_old || profiles.hide_any();
-        let good_text = (!are_old && !profiles.is_empty()).then_some(file.text);
+        let text = (are_old || !profiles.is_empty()).then_some(file.text);
         Ok(FoundProfiles {
-            good_text,
+            text,
             profiles,
             problems,
             are_old,
@@ -252,8 +275,8 @@ struct FoundProfiles {
     problems: Vec<Problem>,
     /// Whether a profile that was in use can't be used as the file has it, or a profile is hidden.
     are_old: bool,
-    /// The text of the file, if it has profiles and `are_old` is false.
-    good_text: Option<String>,
+    /// The text of the file, if it has or hides profiles.
+    text: Option<String>,
 }
 
 /// Reloads the settings of all brokers when their files change, and on SIGHUP, until `stop`. SIGHUP
