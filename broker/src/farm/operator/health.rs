@@ -63,9 +63,15 @@ impl ProfileFiles {
     pub(crate) fn digest(&self) -> Vec<u8> {
         let mut lines = String::new();
         for path in self.0.iter() {
-            let Ok(text) = std::fs::read_to_string(path) else {
+            let Ok(bytes) = std::fs::read(path) else {
                 return Vec::new();
             };
+            // As when profiles are loaded, bytes that are not UTF-8 are Latin-1.
+            let mut text = String::new();
+            for chunk in bytes.utf8_chunks() {
+                text += chunk.valid();
+                text.extend(chunk.invalid().iter().copied().map(char::from));
+            }
             for line in text.lines().map(str::trim_end) {
                 if !line.is_empty() && !line.starts_with(['#', ';']) {
                     lines += line;
@@ -97,5 +103,19 @@ mod tests {
         let first = digest("[a]\nhost=s1\n");
         assert_eq!(digest("# of b2\n\n[a]\nhost=s1 \n"), first);
         assert_ne!(digest("[a]\nhost=s2\n"), first);
+    }
+
+    #[test]
+    fn profiles_in_latin_1_are_compared() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("profiles");
+        let files = ProfileFiles(Arc::new(vec![path.clone()]));
+        let digest = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).unwrap();
+            files.digest()
+        };
+        let first = digest(b"[a]\nname=B\xfcro\n");
+        assert_eq!(digest("[a]\nname=Büro\n".as_bytes()), first);
+        assert_ne!(digest(b"[a]\nname=B\xf6ro\n"), first);
     }
 }
