@@ -2,6 +2,7 @@
 //! checks it again and again, `x2gobroker check-config` once. Changes nothing.
 
 pub(crate) mod clocks;
+mod pam;
 pub(crate) mod profile_hosts;
 pub(crate) mod programs;
 pub(crate) mod replicas;
@@ -27,6 +28,7 @@ use crate::config::{Config, Mechanism, NamedBroker};
 use crate::daemon::audit::AuditTarget;
 use crate::ini::IGNORED_SETTING;
 use crate::scripts;
+use pam::PamDirectories;
 
 /// What the checks need to know.
 #[derive(Clone, Debug)]
@@ -201,14 +203,10 @@ fn authservice(host: &Host) -> Option<Problem> {
 }
 
 fn pam_service(host: &Host) -> Option<Problem> {
-    let is_there = PAM_SERVICES.iter().any(|path| Path::new(path).exists());
-    if is_there || !needs_pam(host) {
+    if !needs_pam(host) {
         return None;
     }
-    let [first, ..] = PAM_SERVICES;
-    let text = "the PAM service is missing, so PAM refuses all passwords";
-    let problem = Problem::of_file(first, text).with_code("pam-service-missing");
-    Some(problem.with_remedy("install the file of the package x2gobroker-daemon"))
+    PamDirectories::of_system().problem()
 }
 
 /// Returns the first group in the configuration that does not exist.
@@ -296,9 +294,6 @@ fn audit_file(host: &Host) -> Option<Problem> {
     };
     Some(problem.with_remedy(remedy))
 }
-
-/// Where Linux-PAM looks for the service that x2gobroker-authservice uses by default.
-const PAM_SERVICES: [&str; 2] = ["/etc/pam.d/x2gobroker", "/usr/lib/pam.d/x2gobroker"];
 
 /// 14 days, in seconds. Web certificates are usually renewed earlier.
 const SOON: u64 = 14 * 24 * 3600;

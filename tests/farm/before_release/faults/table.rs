@@ -181,7 +181,14 @@ const IN_FILES: [Fault; 14] = [
     ),
 ];
 
-const BETWEEN_HOSTS: [Fault; 6] = [
+const BETWEEN_HOSTS: [Fault; 7] = [
+    Fault::new(
+        "a PAM module is missing",
+        B1,
+        "echo 'auth required pam_lost.so' >>/etc/pam.d/x2gobroker",
+        &["/etc/pam.d/x2gobroker", "pam_lost.so", "install it"],
+        Command("sed -i /pam_lost/d /etc/pam.d/x2gobroker"),
+    ),
     Fault::new(
         "a section has no closing bracket",
         B1,

@@ -1,0 +1,185 @@
+//! What the PAM service of the authservice lacks: its file, files that it includes, and modules. See pam.conf(5).
+
+use std::path::{Path, PathBuf};
+
+use proto::Problem;
+
+use crate::config::load;
+
+/// The directories in which PAM looks for files with a relative name.
+#[derive(Debug)]
+pub(super) struct PamDirectories {
+    services: Vec<PathBuf>,
+    /// Empty on a system that has its modules in an unknown place.
+    modules: Vec<PathBuf>,
+}
+
+impl PamDirectories {
+    pub(super) fn of_system() -> Self {
+        let mut libraries = Vec::from(LIBRARIES.map(PathBuf::from));
+        // Debian has a directory for each architecture.
+        let entries = Path::new("/usr/lib").read_dir().into_iter().flatten();
+        libraries.extend(entries.flatten().map(|entry| entry.path()));
+        let modules = libraries.iter().map(|library| library.join("security"));
+        Self {
+            services: SERVICES.map(PathBuf::from).into(),
+            modules: modules.filter(|directory| directory.is_dir()).collect(),
+        }
+    }
+
+    /// Returns the worst of what is missing to check a password and an account.
+    pub(super) fn problem(&self) -> Option<Problem> {
+        let Some(service) = find(&self.services, SERVICE) else {
+            let text = "the PAM service is missing, so PAM refuses all passwords";
+            let problem = Problem::of_file(&self.services.first()?.join(SERVICE), text);
+            let remedy = "install the file of the package x2gobroker-daemon";
+            return Some(problem.with_code("pam-service-missing").with_remedy(remedy));
+        };
+        let mut problems = Vec::new();
+        let mut files = vec![(service.clone(), "account"), (service, "auth")];
+        for _ in 0..MAX_FILES {
+            let Some((path, kind)) = files.pop() else {
+                break;
+            };
+            // The authservice is root, and may be able to read it.
+            let text = load::read(&path).unwrap_or_default().text;
+            for line in lines(&text) {
+                match need(&line, kind) {
+                    Some(Need::File(name)) => match find(&self.services, name) {
+                        Some(included) => files.push((included, kind)),
+                        None => problems.push(missing(&path, "file", name)),
+                    },
+                    Some(Need::Module(name)) if self.lacks_module(name) => {
+                        problems.push(missing(&path, "module", name));
+                    }
+                    Some(Need::Alternative(name)) if self.lacks_module(name) => {
+                        problems.push(missing(&path, "module", name).as_warning());
+                    }
+                    _ => {}
+                }
+            }
+        }
+        problems
+            .into_iter()
+            .min_by_key(|problem| !problem.is_error())
+    }
+
+    fn lacks_module(&self, name: &str) -> bool {
+        // Only PAM knows the value of $ISA.
+        !self.modules.is_empty() && !name.contains("$ISA") && find(&self.modules, name).is_none()
+    }
+}
+
+/// What a line of a service needs.
+enum Need<'a> {
+    File(&'a str),
+    Module(&'a str),
+    /// A module without which other lines may still let some users in.
+    Alternative(&'a str),
+}
+
+/// Returns the lines without comments. A backslash at the end continues a line.
+fn lines(text: &str) -> Vec<String> {
+    let mut joined = String::new();
+    for line in text.lines() {
+        let line = line.split('#').next().unwrap_or_default().trim();
+        match line.strip_suffix('\\') {
+            Some(start) => joined.extend([start, " "]),
+            None => joined.extend([line, "\n"]),
+        }
+    }
+    joined.lines().map(str::to_owned).collect()
+}
+
+/// Parses `KIND CONTROL MODULE …` or `@include FILE`. Returns nothing for another kind, or an optional module.
+fn need<'a>(line: &'a str, kind: &str) -> Option<Need<'a>> {
+    let (first, rest) = line.split_once(char::is_whitespace)?;
+    let rest = rest.trim_start();
+    if first == "@include" {
+        return rest.split_whitespace().next().map(Need::File);
+    }
+    if !first.trim_start_matches('-').eq_ignore_ascii_case(kind) {
+        return None;
+    }
+    let (control, rest) = match rest.starts_with('[') {
+        true => rest.split_once(']')?,
+        false => rest.split_once(char::is_whitespace)?,
+    };
+    let name = rest.split_whitespace().next()?;
+    match control.to_ascii_lowercase().as_str() {
+        "include" | "substack" => Some(Need::File(name)),
+        // These fail also with a leading "-", which only keeps PAM from logging the missing module.
+        "required" | "requisite" => Some(Need::Module(name)),
+        "optional" => None,
+        _ if first.starts_with('-') => None,
+        _ => Some(Need::Alternative(name)),
+    }
+}
+
+/// Returns the first path with this name that may exist. The name can be an absolute path.
+fn find(directories: &[PathBuf], name: &str) -> Option<PathBuf> {
+    let mut paths = directories.iter().map(|directory| directory.join(name));
+    paths.find(|path| path.try_exists().unwrap_or(true))
+}
+
+fn missing(service: &Path, what: &str, name: &str) -> Problem {
+    let text = format!("the PAM {what} {name} is missing, so PAM refuses the users who need it");
+    Problem::of_file(service, text)
+        .with_code("pam-service-incomplete")
+        .with_remedy("install it, or remove its line")
+}
+
+/// The service that x2gobroker-authservice uses by default.
+const SERVICE: &str = "x2gobroker";
+const SERVICES: [&str; 2] = ["/etc/pam.d", "/usr/lib/pam.d"];
+const LIBRARIES: [&str; 4] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"];
+/// Files can include each other. The service of the package needs eight reads.
+const MAX_FILES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::PamDirectories;
+
+    #[test]
+    fn missing_modules_are_reported_if_logins_need_them() {
+        let folder = tempfile::tempdir().unwrap();
+        let here = folder.path();
+        let directories = PamDirectories {
+            services: vec![here.to_owned()],
+            modules: vec![here.to_owned()],
+        };
+        assert_eq!(directories.problem().unwrap().code, "pam-service-missing");
+        fs::write(here.join("here.so"), "").unwrap();
+        fs::write(here.join("common"), "account required lost.so\n").unwrap();
+        let error = "error: the PAM module lost.so";
+        let warning = "warning: the PAM module lost.so";
+        for (service, expected) in [
+            ("auth required here.so lost.so", ""),
+            ("auth [success=1 default=ignore]\there.so", ""),
+            ("# auth required lost.so", ""),
+            ("session required lost.so", ""),
+            ("auth optional lost.so", ""),
+            ("-auth sufficient lost.so", ""),
+            ("auth required /lib/security/$ISA/lost.so", ""),
+            ("auth include common", ""),
+            ("@include x2gobroker\n@include x2gobroker", ""),
+            ("auth required lost.so", error),
+            ("-auth required lost.so", error),
+            ("Account Requisite \\\n  lost.so # why", error),
+            ("@include common", error),
+            ("account include common", error),
+            ("auth sufficient other.so\naccount substack common", error),
+            ("auth [success=1 default=ignore] lost.so", warning),
+            ("@include lost", "error: the PAM file lost"),
+        ] {
+            fs::write(here.join("x2gobroker"), service).unwrap();
+            let found = directories.problem().map_or(String::new(), |problem| {
+                format!("{}: {}", problem.severity, problem.text)
+            });
+            let cause = found.split(" is missing").next().unwrap();
+            assert_eq!(cause, expected, "{service}");
+        }
+    }
+}
