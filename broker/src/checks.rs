@@ -67,10 +67,11 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 9] = [
+const CHECKS: [(&str, Check); 10] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("certificate of the gateway", gateway_certificate),
+    ("files of the gateway", gateway_files),
     ("key of the web certificate", public_https_key),
     ("authservice", authservice),
     ("PAM service", pam_service),
@@ -132,6 +133,38 @@ fn gateway_certificate(host: &Host) -> Option<Problem> {
     let is_used = gateway.login.is_some();
     let files = gateway.tls.as_ref().filter(|_| is_used)?;
     expiry(&files.certificate, &host.clock).ok()?
+}
+
+/// Returns the first missing file of a gateway that runs on this host. Only the gateway's own account could tell
+/// whether it can read one that exists.
+fn gateway_files(host: &Host) -> Option<Problem> {
+    let gateway = &host.config.gateway;
+    // Hosts without a gateway can have the same configuration.
+    if !gateway.operator_socket.exists() {
+        return None;
+    }
+    let named = [
+        ("users", &gateway.users, "find its users"),
+        (
+            "web-directory",
+            &gateway.web_directory,
+            "serve the HTML5 client",
+        ),
+    ];
+    named.into_iter().find_map(|(key, path, task)| {
+        let path = path.as_ref()?;
+        if path.try_exists().ok()? {
+            return None;
+        }
+        let text = format!("this does not exist, so the xpra gateway can't {task}");
+        let problem = Problem::of_file(path, text).as_warning();
+        let remedy = format!("create it, or correct [gateway] {key} in x2gobroker.conf");
+        Some(
+            problem
+                .with_code("gateway-file-missing")
+                .with_remedy(remedy),
+        )
+    })
 }
 
 /// Returns a problem if a web certificate expires soon.
@@ -303,7 +336,7 @@ mod tests {
     use runtime::Clock;
     use tokio::runtime::Handle;
 
-    use super::{CHECKS, Host};
+    use super::{CHECKS, Host, gateway_files};
     use crate::config::load::Origin;
 
     #[tokio::test]
@@ -347,6 +380,36 @@ mod tests {
             let (_, run) = CHECKS.iter().find(|(name, _)| *name == check).unwrap();
             let found = run(&host).unwrap().to_string();
             assert!(found.starts_with(&expected), "{found}");
+        }
+    }
+
+    #[tokio::test]
+    async fn missing_files_of_the_gateway_are_reported_where_it_runs() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name).display().to_string();
+        let config = format!(
+            "[gateway]\nlogin=users\nusers={}\nweb-directory={}\noperator-socket={}\n",
+            path("users"),
+            path("www"),
+            path("socket"),
+        );
+        let origin = Origin::for_test();
+        let (config, _) = origin.parse(&config, "").unwrap();
+        let host = Host {
+            origin,
+            config,
+            clock: Clock::system(),
+            runtime: Handle::current(),
+        };
+        assert_eq!(gateway_files(&host), None);
+        for (created, missing) in [
+            ("socket", Some("users")),
+            ("users", Some("www")),
+            ("www", None),
+        ] {
+            std::fs::write(path(created), "").unwrap();
+            let found = gateway_files(&host).map(|problem| problem.file);
+            assert_eq!(found, missing.map(path));
         }
     }
 }
