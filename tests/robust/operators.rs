@@ -64,6 +64,57 @@ fn operator_needs_only_the_address_of_a_replica() {
 }
 
 #[test]
+fn forgotten_server_is_in_neither_status_nor_doctor() {
+    let mut farm = SmallFarm::up(Plan {
+        profiles: Some("[farm]\nhost=@all=yes\nsshport=22001\n"),
+        ..FARM
+    });
+    let forget = |farm: &SmallFarm| run(farm.site.ctl(&[farm.seed]).args(["forget", "s2"]));
+    wait_for_states(&farm, &["ready", "ready"]);
+    let refused = format!("{:#}", forget(&farm).unwrap_err());
+    assert!(refused.contains("s2 is up"), "{refused}");
+
+    farm.agents.pop().unwrap().kill().unwrap();
+    wait_for_states(&farm, &["ready", "down"]);
+    let names_s2 = |found: &str| {
+        let mut lines = found.lines().filter_map(|line| line.split_once(": "));
+        lines.any(|(hosts, _)| hosts.split(", ").any(|host| host == "s2"))
+    };
+    wait_for_doctor(&farm, names_s2);
+
+    let forgotten = forget(&farm).unwrap();
+    assert!(
+        forgotten.starts_with("s2 is no longer listed by "),
+        "{forgotten}"
+    );
+    wait_for_states(&farm, &["ready"]);
+    wait_for_doctor(&farm, |found| !names_s2(found));
+}
+
+/// Waits until `status` lists servers with these states, and no others.
+fn wait_for_states(farm: &SmallFarm, expected: &[&str]) {
+    wait_until(|| {
+        let text = run(farm.site.ctl(&[farm.seed]).args(["status", "--json"])).unwrap();
+        let status: Value = serde_json::from_str(&text).unwrap();
+        let servers = status["servers"].as_array().unwrap().iter();
+        let states: Vec<&str> = servers
+            .map(|server| server["state"].as_str().unwrap())
+            .collect();
+        Progress::when(states == expected, || text)
+    });
+}
+
+/// Waits until `doctor` has checked the farm, and prints what is expected. It also prints what this machine lacks.
+fn wait_for_doctor(farm: &SmallFarm, is_expected: impl Fn(&str) -> bool) {
+    wait_until(|| {
+        let output = farm.site.ctl(&[farm.seed]).arg("doctor").output().unwrap();
+        let found = String::from_utf8_lossy(&output.stdout);
+        let is_checked = !found.is_empty() && !found.contains("the farm can't be checked");
+        Progress::when(is_checked && is_expected(&found), || format!("{output:?}"))
+    });
+}
+
+#[test]
 #[ignore = "needs Prometheus"]
 fn prometheus_alerts_when_a_server_dies() {
     let rules = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus");
