@@ -4,6 +4,7 @@ mod x2goserver;
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
 use gossip::unreachable_seeds;
 use nix::unistd::geteuid;
@@ -53,6 +54,10 @@ pub(crate) fn of_agent(server: &Server) -> Checks {
         let server = server.clone();
         checks.add(name, move || check(&server));
     }
+    let socket = server.config.file.sessions_socket.clone();
+    checks.add("socket of users", move || {
+        Vec::from_iter(missing_socket(&socket))
+    });
     let runtime = server.runtime.clone();
     checks.add_expensive("x2goserver", move || x2goserver::missing_modules(&runtime));
     checks
@@ -121,6 +126,18 @@ fn session_database(server: &Server) -> Vec<Problem> {
     let text = format!("x2goserver's session database {path} can't be read: {error}");
     let remedy = "if it is missing, run: x2godbadmin --createdb";
     vec![Problem::error("sessions-unreadable", text).with_remedy(remedy)]
+}
+
+/// Checks the only socket without which the agent starts. Its default directory exists only while the agent runs.
+fn missing_socket(path: &Path) -> Option<Problem> {
+    if path.exists() {
+        return None;
+    }
+    let text = "this socket is missing, so users can't list their sessions on other servers";
+    let problem = Problem::of_file(path, text).as_warning();
+    let remedy =
+        "set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd";
+    Some(problem.with_code("socket-missing").with_remedy(remedy))
 }
 
 /// Checks that the groups in the configuration exist.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 use tests::http::{HttpClient, percent};
 use tests::process::{command, run};
+use tests::session_db::SessionDatabase;
 use tests::wait::{Progress, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm, field};
@@ -89,6 +90,21 @@ fn forgotten_server_is_in_neither_status_nor_doctor() {
     );
     wait_for_states(&farm, &["ready"]);
     wait_for_doctor(&farm, |found| !names_s2(found));
+}
+
+#[test]
+fn doctor_names_a_socket_that_an_agent_could_not_open() {
+    let farm = SmallFarm::up(Plan {
+        servers: &[],
+        ..Plan::ONE_SERVER
+    });
+    SessionDatabase::create(&farm.site.session_database("s1"), "s1").unwrap();
+    let config = farm.site.agent("s1", &[farm.seed]);
+    let config = config.replace("sessions.sock", "lost/sessions.sock");
+    let _agent = farm.site.start("s1", &mut farm.site.agentd("s1", &config));
+    wait_for_doctor(&farm, |found| {
+        found.contains("lost/sessions.sock: this socket is missing")
+    });
 }
 
 /// Waits until `status` lists servers with these states, and no others.
