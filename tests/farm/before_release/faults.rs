@@ -85,8 +85,8 @@ fn false_alarms(hosts: &Hosts<'_>) -> String {
         runs.into_iter().map(|runs| runs.join().unwrap()).collect()
     });
     println!("a thousand runs took {:.0?}", begun.elapsed());
-    if found.is_empty() {
-        return found;
+    if found.trim() == "1000 No problems found." {
+        return String::new();
     }
     format!("false alarms: {found}")
 }
@@ -188,10 +188,11 @@ const PATIENCE: Duration = Duration::from_secs(800);
 
 const RUNS_OF_DOCTOR: &str = "
     for run in $(seq 1000); do
-        x2gobrokerctl doctor || :
-    done | grep --invert-match '^No problems found.$' | sort | uniq --count || :";
+        x2gobrokerctl doctor 2>/run/errors || { echo exit status $?; cat /run/errors; }
+    done | sort | uniq --count";
 
-const RUNS_OF_AGENT: &str = "x2gobroker-agentd --check --times 1000 2>&1 | sort | uniq --count";
+const RUNS_OF_AGENT: &str = "
+    { x2gobroker-agentd --check --times 1000 2>&1 || echo exit status $?; } | sort | uniq --count";
 
 /// Members that restart more often are ignored for a while.
 const PAUSE: &str = "sleep 20";
