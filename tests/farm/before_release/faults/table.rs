@@ -66,7 +66,7 @@ const IN_FILES: [Fault; 14] = [
         B2,
         "sed -i '/^\\[global\\]/a select_session_scripts = lost' $settings
         $restart x2gobroker-daemon",
-        &["hook script", "/etc/x2go/broker/scripts/lost"],
+        &["hook script", "/etc/x2go/broker/scripts/lost", "install it, or remove its name"],
         Command("sed -i '/= lost$/d' $settings; $restart x2gobroker-daemon"),
     ),
     Fault::new(
@@ -89,7 +89,7 @@ const IN_FILES: [Fault; 14] = [
         "the PAM service is missing",
         B2,
         "mv /etc/pam.d/x2gobroker /root/pam",
-        &["/etc/pam.d/x2gobroker", "missing"],
+        &["/etc/pam.d/x2gobroker", "missing", "install the file of the package"],
         Command("mv /root/pam /etc/pam.d/x2gobroker"),
     ),
     Fault::new(
@@ -108,14 +108,14 @@ const IN_FILES: [Fault; 14] = [
         printf 'X2GOBROKER_SSL_CERTFILE=%s\\n' $PWD/ssl/broker.crt >>defaults.conf
         printf 'X2GOBROKER_SSL_KEYFILE=%s\\n' $PWD/ssl/broker.key >>defaults.conf
         $restart x2gobroker-daemon",
-        &["/etc/x2go/broker/ssl/broker.crt", "expires"],
+        &["/etc/x2go/broker/ssl/broker.crt", "expires", "get a new one"],
         Command("cp /root/defaults.conf /etc/x2go/broker; $restart x2gobroker-daemon"),
     ),
     Fault::new(
         "brokers have different profiles",
         B2,
         "printf '\\n[second]\\nname=Second\\nhost=s2\\n' >>$profiles",
-        &["profiles", "broker1"],
+        &["profiles", "broker1", "copy the file"],
         Command("cp /root/x2gobroker-sessionprofiles.conf $profiles"),
     ),
     Fault::new(
@@ -214,7 +214,7 @@ const BETWEEN_HOSTS: [Fault; 7] = [
         printf ' FAKETIME_DONT_FAKE_MONOTONIC=1\\n' >>clock.conf
         systemctl daemon-reload
         $restart x2gobroker-agentd",
-        &["clock"],
+        &["clock", "timedatectl"],
         Command(
             "rm -r /etc/systemd/system/x2gobroker-agentd.service.d
             systemctl daemon-reload
