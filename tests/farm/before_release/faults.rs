@@ -34,6 +34,8 @@ fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
         }
         failures.push(until_healthy(&hosts));
     }
+    failures.push(stopped_socket(&hosts[&S2]));
+    failures.push(until_healthy(&hosts));
     failures.push(false_alarms(&hosts));
     failures.retain(|failure| !failure.is_empty());
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
@@ -65,6 +67,18 @@ fn farm(lab: &Lab) -> Hosts<'_> {
         run(&hosts[&broker], LOG_IN_WITH_KEYS);
     }
     hosts
+}
+
+/// Stops the socket for privileged tasks for a moment. Other hosts see only that the agent stops with it, but
+/// `doctor` on the server must name it. Returns the failure.
+fn stopped_socket(server: &Booted<'_>) -> String {
+    shell(server, "systemctl stop x2gobroker-task.socket");
+    let found = doctor(server);
+    shell(server, "systemctl start x2gobroker-agentd");
+    if found.contains("x2gobroker-task.socket does not run") {
+        return String::new();
+    }
+    format!("the stopped socket is not named: {found}")
 }
 
 /// Does all checks a thousand times, while members restart. Returns what they find.

@@ -104,17 +104,27 @@ fn stopped_services() -> Vec<Problem> {
     };
     let mut problems = Vec::new();
     for unit in enabled.lines().filter_map(|line| line.split(' ').next()) {
-        let state = systemctl(&["is-active", unit]).unwrap_or_default();
-        let state = state.trim();
-        if state != "active" {
-            let text = format!(
-                "{unit} does not run ({state}); for the reason, see: journalctl -eu {unit}"
-            );
-            let problem = Problem::error("service-down", text);
-            problems.push(problem.with_remedy(format!("run: systemctl restart {unit}")));
+        let Some(problem) = stopped_unit(unit) else {
+            continue;
+        };
+        problems.push(problem);
+        // This socket is not enabled: systemd starts it for the agent, and stops the agent with it.
+        if unit == "x2gobroker-agentd.service" {
+            problems.extend(stopped_unit("x2gobroker-task.socket"));
         }
     }
     problems
+}
+
+fn stopped_unit(unit: &str) -> Option<Problem> {
+    let state = systemctl(&["is-active", unit]).unwrap_or_default();
+    let state = state.trim();
+    if state == "active" {
+        return None;
+    }
+    let text = format!("{unit} does not run ({state}); for the reason, see: journalctl -eu {unit}");
+    let problem = Problem::error("service-down", text);
+    Some(problem.with_remedy(format!("run: systemctl restart {unit}")))
 }
 
 /// Returns what systemctl prints.
