@@ -2,6 +2,7 @@
 //! checks it again and again, `x2gobroker check-config` once. Changes nothing.
 
 pub(crate) mod clocks;
+mod pam;
 pub(crate) mod profile_hosts;
 pub(crate) mod programs;
 pub(crate) mod replicas;
@@ -27,6 +28,7 @@ use crate::config::{Config, Mechanism, NamedBroker};
 use crate::daemon::audit::AuditTarget;
 use crate::ini::IGNORED_SETTING;
 use crate::scripts;
+use pam::PamDirectories;
 
 /// What the checks need to know.
 #[derive(Clone, Debug)]
@@ -65,10 +67,11 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 9] = [
+const CHECKS: [(&str, Check); 10] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("certificate of the gateway", gateway_certificate),
+    ("files of the gateway", gateway_files),
     ("key of the web certificate", public_https_key),
     ("authservice", authservice),
     ("PAM service", pam_service),
@@ -130,6 +133,38 @@ fn gateway_certificate(host: &Host) -> Option<Problem> {
     let is_used = gateway.login.is_some();
     let files = gateway.tls.as_ref().filter(|_| is_used)?;
     expiry(&files.certificate, &host.clock).ok()?
+}
+
+/// Returns the first missing file of a gateway that runs on this host. Only the gateway's own account could tell
+/// whether it can read one that exists.
+fn gateway_files(host: &Host) -> Option<Problem> {
+    let gateway = &host.config.gateway;
+    // Hosts without a gateway can have the same configuration.
+    if !gateway.operator_socket.exists() {
+        return None;
+    }
+    let named = [
+        ("users", &gateway.users, "find its users"),
+        (
+            "web-directory",
+            &gateway.web_directory,
+            "serve the HTML5 client",
+        ),
+    ];
+    named.into_iter().find_map(|(key, path, task)| {
+        let path = path.as_ref()?;
+        if path.try_exists().ok()? {
+            return None;
+        }
+        let text = format!("this does not exist, so the xpra gateway can't {task}");
+        let problem = Problem::of_file(path, text).as_warning();
+        let remedy = format!("create it, or correct [gateway] {key} in x2gobroker.conf");
+        Some(
+            problem
+                .with_code("gateway-file-missing")
+                .with_remedy(remedy),
+        )
+    })
 }
 
 /// Returns a problem if a web certificate expires soon.
@@ -201,14 +236,10 @@ fn authservice(host: &Host) -> Option<Problem> {
 }
 
 fn pam_service(host: &Host) -> Option<Problem> {
-    let is_there = PAM_SERVICES.iter().any(|path| Path::new(path).exists());
-    if is_there || !needs_pam(host) {
+    if !needs_pam(host) {
         return None;
     }
-    let [first, ..] = PAM_SERVICES;
-    let text = "the PAM service is missing, so PAM refuses all passwords";
-    let problem = Problem::of_file(first, text).with_code("pam-service-missing");
-    Some(problem.with_remedy("install the file of the package x2gobroker-daemon"))
+    PamDirectories::of_system().problem()
 }
 
 /// Returns the first group in the configuration that does not exist.
@@ -297,9 +328,6 @@ fn audit_file(host: &Host) -> Option<Problem> {
     Some(problem.with_remedy(remedy))
 }
 
-/// Where Linux-PAM looks for the service that x2gobroker-authservice uses by default.
-const PAM_SERVICES: [&str; 2] = ["/etc/pam.d/x2gobroker", "/usr/lib/pam.d/x2gobroker"];
-
 /// 14 days, in seconds. Web certificates are usually renewed earlier.
 const SOON: u64 = 14 * 24 * 3600;
 
@@ -308,7 +336,7 @@ mod tests {
     use runtime::Clock;
     use tokio::runtime::Handle;
 
-    use super::{CHECKS, Host};
+    use super::{CHECKS, Host, gateway_files};
     use crate::config::load::Origin;
 
     #[tokio::test]
@@ -352,6 +380,36 @@ mod tests {
             let (_, run) = CHECKS.iter().find(|(name, _)| *name == check).unwrap();
             let found = run(&host).unwrap().to_string();
             assert!(found.starts_with(&expected), "{found}");
+        }
+    }
+
+    #[tokio::test]
+    async fn missing_files_of_the_gateway_are_reported_where_it_runs() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name).display().to_string();
+        let config = format!(
+            "[gateway]\nlogin=users\nusers={}\nweb-directory={}\noperator-socket={}\n",
+            path("users"),
+            path("www"),
+            path("socket"),
+        );
+        let origin = Origin::for_test();
+        let (config, _) = origin.parse(&config, "").unwrap();
+        let host = Host {
+            origin,
+            config,
+            clock: Clock::system(),
+            runtime: Handle::current(),
+        };
+        assert_eq!(gateway_files(&host), None);
+        for (created, missing) in [
+            ("socket", Some("users")),
+            ("users", Some("www")),
+            ("www", None),
+        ] {
+            std::fs::write(path(created), "").unwrap();
+            let found = gateway_files(&host).map(|problem| problem.file);
+            assert_eq!(found, missing.map(path));
         }
     }
 }

@@ -34,6 +34,8 @@ fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
         }
         failures.push(until_healthy(&hosts));
     }
+    failures.push(stopped_socket(&hosts[&S2]));
+    failures.push(until_healthy(&hosts));
     failures.push(false_alarms(&hosts));
     failures.retain(|failure| !failure.is_empty());
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
@@ -67,6 +69,18 @@ fn farm(lab: &Lab) -> Hosts<'_> {
     hosts
 }
 
+/// Stops the socket for privileged tasks for a moment. Other hosts see only that the agent stops with it, but
+/// `doctor` on the server must name it. Returns the failure.
+fn stopped_socket(server: &Booted<'_>) -> String {
+    shell(server, "systemctl stop x2gobroker-task.socket");
+    let found = doctor(server);
+    shell(server, "systemctl start x2gobroker-agentd");
+    if found.contains("x2gobroker-task.socket does not run") {
+        return String::new();
+    }
+    format!("the stopped socket is not named: {found}")
+}
+
 /// Does all checks a thousand times, while members restart. Returns what they find.
 fn false_alarms(hosts: &Hosts<'_>) -> String {
     let begun = now();
@@ -85,8 +99,8 @@ fn false_alarms(hosts: &Hosts<'_>) -> String {
         runs.into_iter().map(|runs| runs.join().unwrap()).collect()
     });
     println!("a thousand runs took {:.0?}", begun.elapsed());
-    if found.is_empty() {
-        return found;
+    if found.trim() == "1000 No problems found." {
+        return String::new();
     }
     format!("false alarms: {found}")
 }
@@ -188,10 +202,11 @@ const PATIENCE: Duration = Duration::from_secs(800);
 
 const RUNS_OF_DOCTOR: &str = "
     for run in $(seq 1000); do
-        x2gobrokerctl doctor || :
-    done | grep --invert-match '^No problems found.$' | sort | uniq --count || :";
+        x2gobrokerctl doctor 2>/run/errors || { echo exit status $?; cat /run/errors; }
+    done | sort | uniq --count";
 
-const RUNS_OF_AGENT: &str = "x2gobroker-agentd --check --times 1000 2>&1 | sort | uniq --count";
+const RUNS_OF_AGENT: &str = "
+    { x2gobroker-agentd --check --times 1000 2>&1 || echo exit status $?; } | sort | uniq --count";
 
 /// Members that restart more often are ignored for a while.
 const PAUSE: &str = "sleep 20";
