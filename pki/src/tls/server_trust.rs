@@ -5,7 +5,9 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::verify_tls13_signature_with_raw_key;
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, PeerMisbehaved, RootCertStore, SignatureScheme,
+};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::config::outside_provider;
@@ -54,7 +56,23 @@ impl ServerCertVerifier for ServerTrust {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = outside_provider().signature_verification_algorithms;
-        rustls::crypto::verify_tls12_signature(message, certificate, signature, &algorithms)
+        // In TLS 1.2, a scheme does not name the curve, so it can have several algorithms.
+        let (_, candidates) = algorithms
+            .mapping
+            .iter()
+            .find(|(scheme, _)| *scheme == signature.scheme)
+            .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+        // rustls has no function for raw keys and TLS 1.2. Each algorithm refuses keys of another form.
+        let key = read_facts(certificate)?.public_key;
+        let is_valid = candidates.iter().any(|algorithm| {
+            algorithm
+                .verify_signature(&key, message, signature.signature())
+                .is_ok()
+        });
+        if !is_valid {
+            return Err(CertificateError::BadSignature.into());
+        }
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn verify_tls13_signature(
@@ -64,11 +82,7 @@ impl ServerCertVerifier for ServerTrust {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = outside_provider().signature_verification_algorithms;
-        // Not with the whole certificate: rustls parses only version 3 of X.509, and the manual of PostgreSQL
-        // makes version 1.
-        let key = CertificateFacts::read(certificate)
-            .map_err(|_error| CertificateError::BadEncoding)?
-            .key_info;
+        let key = read_facts(certificate)?.key_info;
         verify_tls13_signature_with_raw_key(message, &key, signature, &algorithms)
     }
 
@@ -76,6 +90,11 @@ impl ServerCertVerifier for ServerTrust {
         let algorithms = outside_provider().signature_verification_algorithms;
         algorithms.supported_schemes()
     }
+}
+
+/// Parses a certificate. rustls parses only version 3 of X.509, and the manual of PostgreSQL makes version 1.
+fn read_facts(certificate: &CertificateDer<'_>) -> Result<CertificateFacts, rustls::Error> {
+    CertificateFacts::read(certificate).map_err(|_error| CertificateError::BadEncoding.into())
 }
 
 /// Returns a verifier that trusts only the root with this hash, which must be among the certificates.
@@ -99,8 +118,7 @@ fn check_time(
     certificate: &CertificateDer<'_>,
     now: UnixTime,
 ) -> Result<ServerCertVerified, rustls::Error> {
-    let facts =
-        CertificateFacts::read(certificate).map_err(|_error| CertificateError::BadEncoding)?;
+    let facts = read_facts(certificate)?;
     if now < facts.not_before {
         return Err(CertificateError::NotValidYet.into());
     }

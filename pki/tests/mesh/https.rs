@@ -7,10 +7,13 @@ use std::sync::Arc;
 
 use pki::{channel_binding_client_config, https_client_config, https_server_config};
 use runtime::chain_text;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{
     ClientConfig, ProtocolVersion, RootCertStore, ServerConfig, SupportedProtocolVersion,
 };
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tempfile::TempDir;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -141,6 +144,42 @@ async fn listed_certificate_is_trusted_itself() {
         let any = Arc::new(channel_binding_client_config().unwrap());
         connect(&server, any).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn listed_certificate_works_with_tls_1_2_if_the_server_has_its_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("server.pem");
+    let p521 = include_str!("https/p521.pem");
+    let rsa = include_str!("https/rsa8192.pem");
+    let other_key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    for (certificate, key, expected) in [
+        (VERSION_1, VERSION_1, true),
+        (p521, p521, true),
+        (rsa, rsa, true),
+        (VERSION_1, other_key.as_str(), false),
+        (VERSION_1, rsa, false),
+    ] {
+        fs::write(&path, certificate).unwrap();
+        let listed = https_client_config(&path).unwrap();
+        let found = connect(&tls_1_2_server(certificate, key), listed).await;
+        assert_eq!(found.is_ok(), expected, "{found:?}");
+    }
+}
+
+/// Returns a server without TLS 1.3. It does not check whether the key belongs to the certificate.
+fn tls_1_2_server(certificate: &str, key: &str) -> Arc<ServerConfig> {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+    let key = provider.key_provider.load_private_key(key).unwrap();
+    let resolver = SingleCertAndKey::from(CertifiedKey::new(vec![certificate], key));
+    let server = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&TLS12])
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(resolver));
+    Arc::new(server)
 }
 
 #[test]
