@@ -233,12 +233,10 @@ fn large_upload_of_a_browser_reaches_the_session() {
     assert!(received.join().unwrap() == [7; UPLOAD_BYTES]);
 }
 
-#[test]
-fn web_server_gets_requests_that_are_not_about_xpra() {
-    let site = Site::create();
+/// Starts a web server that answers with the request, and echoes what comes after an upgrade.
+fn start_web_server() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let web_server = listener.local_addr().unwrap();
-    // Answers with the request, and echoes what comes after an upgrade.
     thread::spawn(move || {
         for stream in listener.incoming() {
             let (mut stream, mut request) = (stream.unwrap(), Vec::new());
@@ -263,6 +261,38 @@ fn web_server_gets_requests_that_are_not_about_xpra() {
             }
         }
     });
+    web_server
+}
+
+#[test]
+fn web_server_gets_logins_that_are_not_for_the_gateway() {
+    let web_server = start_web_server();
+    let users = format!("root|x|nobody|nobody|tcp/{}||\n", start_session());
+    for has_pages in [false, true] {
+        let site = Site::create();
+        let mut settings = format!("web-server = http://{web_server}/\n");
+        if has_pages {
+            let pages = site.path("pages");
+            std::fs::create_dir(&pages).unwrap();
+            std::fs::write(pages.join("index.html"), "the HTML5 client").unwrap();
+            settings += &format!("web-directory = {}\n", pages.display());
+        }
+        let (_gateway, address) = start_gateway_with(&site, &users, &settings);
+        for (login, is_passed) in [("Basic cm9vdDp4", !has_pages), ("Bearer t0ken", true)] {
+            let request = format!(
+                "GET /shop HTTP/1.1\r\nHost: shop\r\nAuthorization: {login}\r\nConnection: close\r\n\r\n"
+            );
+            let answer = exchange(address, request.as_bytes()).text();
+            assert!(answer.contains("GET /shop "), "{answer}");
+            assert_eq!(answer.contains(login), is_passed, "{settings}{answer}");
+        }
+    }
+}
+
+#[test]
+fn web_server_gets_requests_that_are_not_about_xpra() {
+    let site = Site::create();
+    let web_server = start_web_server();
     let pages = site.path("pages");
     std::fs::create_dir(&pages).unwrap();
     std::fs::write(pages.join("index.html"), "the HTML5 client").unwrap();

@@ -185,7 +185,7 @@ const GATEWAY: &[KeyDoc] = &[
     key("operator-socket", "path", "/run/x2gobroker-gateway/operators", "The socket for x2gobroker-gateway --list, --end and --drain."),
     key("status", "off or [address:]port", "127.0.0.1:7468", "The address of /metrics, /healthz and /readyz of x2gobroker-gateway. They have no password."),
     key("web-directory", "path", "", "The directory with xpra's HTML5 client, such as /usr/share/xpra/www."),
-    key("web-server", "http://HOST[:PORT]", "", "The web server for all HTTP requests that are not about xpra, so that both share a port such as 443. It gets the address of the client in X-Forwarded-For."),
+    key("web-server", "http://HOST[:PORT]", "", "The web server for all HTTP requests that are not about xpra, so that both share a port such as 443. It gets the address of the client in X-Forwarded-For. With web-directory, it gets no passwords of Basic authentication, since they can be those for the gateway."),
 ];
 
 #[rustfmt::skip]

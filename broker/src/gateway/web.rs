@@ -25,7 +25,7 @@ use super::web_server;
 use super::websocket::{self, WebSocket};
 use crate::config::{GatewayLogin, HostAndPort};
 use crate::net::connection_limits::ConnectionPermit;
-use crate::net::without_port;
+use crate::net::{BasicLogin, without_port};
 
 /// Answers the requests of one connection.
 struct Site {
@@ -108,6 +108,10 @@ impl Site {
             let text = "This is an xpra gateway without web pages. Connect with xpra attach.\n";
             return (StatusCode::NOT_FOUND, text).into_response();
         };
+        // Browsers repeat the password for the gateway's own pages in each request to this host.
+        if self.files.is_some() && BasicLogin::read(request.headers()).is_some() {
+            request.headers_mut().remove(header::AUTHORIZATION);
+        }
         // At the limit of connections, a new one replaces one that waits. This one does not wait.
         let _processing = self.permit.process();
         let (response, upgraded) =

@@ -57,8 +57,6 @@ async fn pass_on(
         None
     };
     let headers = request.headers_mut();
-    // Browsers repeat the password for the gateway's own pages in each request to this host.
-    headers.remove(header::AUTHORIZATION);
     headers.append(FORWARDED_FOR, origin.address.to_string().parse()?);
     headers.insert(FORWARDED_PROTO, HeaderValue::from_static(protocol));
     let mut response = timeout(ANSWER_LIMIT, sender.send_request(request)).await??;
