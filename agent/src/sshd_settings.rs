@@ -6,7 +6,7 @@
 //! still type their passwords.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -44,11 +44,25 @@ impl Settings {
         Ok(Self::parse(&printed))
     }
 
+    /// Reads these files of sshd, up to their first `Match`. Skips those that can't be read.
+    fn of_files(paths: &[PathBuf]) -> Self {
+        let mut general = String::new();
+        for path in paths {
+            let text = fs::read_to_string(path).unwrap_or_default();
+            for line in text
+                .lines()
+                .take_while(|line| value_of(line, "match").is_none())
+            {
+                general.push_str(line);
+                general.push('\n');
+            }
+        }
+        Self::parse(&general)
+    }
+
     fn parse(printed: &str) -> Self {
         let value = |name: &str| {
-            let line = printed
-                .lines()
-                .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            let line = printed.lines().find_map(|line| value_of(line, name));
             line.unwrap_or_default()
                 .split_whitespace()
                 .filter(|word| *word != "none")
@@ -130,6 +144,34 @@ impl Settings {
     }
 }
 
+/// Returns the value in a line of settings, if the line has this keyword.
+fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
+    let separators = [' ', '\t', '='];
+    let (found, value) = line.trim_start().split_once(separators)?;
+    found
+        .eq_ignore_ascii_case(keyword)
+        .then_some(value.trim_start_matches(separators))
+}
+
+/// Returns the settings without `own_file`, if that hides their `AuthorizedKeysCommand`. This happens if a host
+/// is enrolled in FreeIPA after the set-up. `sshd -T` does not print hidden values, so this reads the files.
+fn hidden_by(own_file: &Path) -> Option<Settings> {
+    let included = own_file.parent()?;
+    let mut paths: Vec<PathBuf> = fs::read_dir(included)
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|ending| ending == "conf"))
+        .collect();
+    paths.sort();
+    paths.push(included.with_file_name("sshd_config"));
+    let in_force = Settings::of_files(&paths);
+    paths.retain(|path| path.as_path() != own_file);
+    let others = Settings::of_files(&paths);
+    let is_run = in_force.command.contains(others.command.first()?);
+    if is_run { None } else { Some(others) }
+}
+
 /// Changes the settings of sshd so that it finds temporary keys, if necessary. Returns what was
 /// done, for the operator.
 pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Result<String> {
@@ -137,11 +179,15 @@ pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Re
     if !wanted.contains(&KeyFile::default()) {
         wanted.push(KeyFile::default());
     }
-    let lines = Settings::read(None).await?.additions(mode, &wanted)?;
+    let own = Path::new(OWN_FILE);
+    let settings = match hidden_by(own) {
+        Some(hidden) if mode == KeysMode::Command => hidden,
+        _ => Settings::read(None).await?,
+    };
+    let lines = settings.additions(mode, &wanted)?;
     if lines.is_empty() {
         return Ok(String::new());
     }
-    let own = Path::new(OWN_FILE);
     write_file(own, format!("{TITLE}{lines}"), PUBLIC)?;
     let still_missing = Settings::read(None)
         .await
@@ -171,13 +217,22 @@ pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Re
     ))
 }
 
-/// Returns a problem if brokers have requested keys that sshd does not find. `own_key` is a private key of the
-/// agent.
+/// Returns a problem if brokers have requested keys that sshd does not find, or if our settings hide other keys.
+/// `own_key` is a private key of the agent.
 pub(crate) async fn check(
     mode: KeysMode,
     state_directory: &Path,
     own_key: &Path,
 ) -> Option<Problem> {
+    if mode == KeysMode::Command
+        && let Some(hidden) = hidden_by(Path::new(OWN_FILE))
+    {
+        let text = format!(
+            "{OWN_FILE} hides the AuthorizedKeysCommand {}, so users can't log in with its keys",
+            hidden.command.join(" ")
+        );
+        return Some(Problem::error("keys-hidden", text).with_remedy(REMEDY));
+    }
     let requested = requested_files(state_directory);
     if requested.is_empty() {
         return None;
@@ -207,9 +262,10 @@ pub(crate) async fn check(
     };
     let text = format!("{cause}, so users must type their passwords");
     let problem = Problem::error("keys-unread", text);
-    Some(problem.with_remedy("run: x2gobroker-agentd --set-up-sshd"))
+    Some(problem.with_remedy(REMEDY))
 }
 
+const REMEDY: &str = "run: x2gobroker-agentd --set-up-sshd";
 const SSHD: &str = "/usr/sbin/sshd";
 /// These programs take milliseconds, unless the name service is slow. Longer than the minute after which
 /// [`runtime::Checks`] reports that a check hangs.
@@ -222,10 +278,45 @@ const TITLE: &str = "# Written by x2gobroker-agentd --set-up-sshd, for temporary
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use proto::KeyFile;
 
-    use super::Settings;
+    use super::{Settings, hidden_by};
     use crate::keys::KeysMode;
+
+    #[test]
+    fn command_that_is_added_after_the_set_up_is_found_and_kept() {
+        let ipa = "AuthorizedKeysCommand /usr/bin/sss_ssh_authorizedkeys\n\
+                   AuthorizedKeysCommandUser nobody\n";
+        let other_spelling =
+            "authorizedkeyscommand = /bin/keys\n\tAuthorizedKeysCommandUser\tnobody\n";
+        for (name, text, is_hidden) in [
+            ("sshd_config.d/04-ipa.conf", ipa, true),
+            ("sshd_config", other_spelling, true),
+            ("sshd_config.d/00-first.conf", ipa, false),
+            ("sshd_config.d/04-ipa.conf.old", ipa, false),
+            ("sshd_config", "#AuthorizedKeysCommand /bin/keys\n", false),
+            ("sshd_config", "AuthorizedKeysCommand none\n", false),
+            (
+                "sshd_config",
+                "Match User git\nAuthorizedKeysCommand /bin/keys\n",
+                false,
+            ),
+        ] {
+            let folder = tempfile::tempdir().unwrap();
+            fs::create_dir(folder.path().join("sshd_config.d")).unwrap();
+            let own = folder.path().join("sshd_config.d/01-x2gobroker.conf");
+            fs::write(&own, Settings::default().lines_for_command().unwrap()).unwrap();
+            fs::write(folder.path().join(name), text).unwrap();
+            let hidden = hidden_by(&own);
+            assert_eq!(hidden.is_some(), is_hidden, "{name}: {text}");
+            if let Some(hidden) = hidden {
+                fs::write(&own, hidden.lines_for_command().unwrap()).unwrap();
+                assert_eq!(hidden_by(&own), None, "{name}: {text}");
+            }
+        }
+    }
 
     #[test]
     fn sshd_keeps_its_other_keys() {

@@ -37,6 +37,11 @@ fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     assert!(settings.contains(helper), "{settings}");
     log_in(lab).unwrap();
     assert_eq!(set_up(server, "command"), "");
+
+    run(server, AS_BEFORE_THE_DIRECTORY);
+    assert!(!run(server, "sshd -T").contains("directory_keys"));
+    assert!(set_up(server, "command").contains("Wrote "));
+    log_in(lab).unwrap();
 }
 
 /// Changes the settings of sshd for this way of temporary keys. Returns what was done.
@@ -78,3 +83,7 @@ const USE_DIRECTORY: &str = "
     echo 'AuthorizedKeysCommand /usr/bin/directory_keys' >04-directory.conf
     echo 'AuthorizedKeysCommandUser nobody' >>04-directory.conf
     systemctl reload ssh";
+
+/// Our file as it is if the host gets its directory only after the set-up.
+const AS_BEFORE_THE_DIRECTORY: &str = "
+    sed -i 's|--also /usr/bin/directory_keys ||' /etc/ssh/sshd_config.d/01-x2gobroker.conf";
