@@ -222,6 +222,20 @@ fn server_without_tls_for_the_agent_is_read() {
     );
 }
 
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn password_file_without_a_matching_line_is_named() {
+    let fixture = Fixture::start(&[]);
+    fs::write(fixture.path("password"), "other:5432:*:*:secret\n").unwrap();
+    let refused = fixture.database(PostgresTls::Off).poll(now(), false);
+    let error = refused.unwrap_err().to_string();
+    let wanted = format!(
+        "matches {}:5432:x2go_sessions:x2gobroker",
+        fixture.postgres.host()
+    );
+    assert!(error.contains(&wanted), "{error}");
+}
+
 /// Lets users connect over the network only as this line of pg_hba.conf says.
 fn allow(fixture: &Fixture, line: &str) {
     let hba = fixture.postgres.run("postgres", "SHOW hba_file").unwrap();

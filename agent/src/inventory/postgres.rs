@@ -58,6 +58,8 @@ pub enum PostgresError {
     Password { path: PathBuf, source: io::Error },
     #[error("other users may read the password file {}; set its mode to 600", path.display())]
     PublicPassword { path: PathBuf },
+    #[error("no line of the password file {} matches {wanted}; add one", path.display())]
+    NoMatchingLine { path: PathBuf, wanted: String },
     #[error(transparent)]
     Connect(#[from] ConnectError),
     /// The agent does not connect, since x2goserver needs the remaining connections.
@@ -170,8 +172,17 @@ impl Reader {
         access: &PostgresAccess,
     ) -> Result<Self, PostgresError> {
         let text = read_password(&access.password_file)?;
-        // Without lines as in `.pgpass`, the file has only the password.
-        let password = pgpass::password_in(&text, server, ROLE).unwrap_or(text);
+        let password = match pgpass::password_in(&text, server, ROLE) {
+            Some(password) => password,
+            None if pgpass::has_entries(&text) => {
+                return Err(PostgresError::NoMatchingLine {
+                    path: access.password_file.clone(),
+                    wanted: format!("{}:{}:x2go_sessions:{ROLE}", server.host, server.port),
+                });
+            }
+            // The file has only the password.
+            None => text,
+        };
         let connection = Connection::open(server, ROLE, &password, SETTINGS).await?;
         let client = &connection.client;
         let free: i64 = client.query_one(FREE_CONNECTIONS, &[]).await?.try_get(0)?;
@@ -313,4 +324,5 @@ const MAX_RETRY: Duration = Duration::from_secs(30);
 const MAX_TIMEOUT_RETRY: Duration = Duration::from_secs(5);
 /// x2goserver opens a connection for each query, and needs several for each new session.
 const MIN_FREE_CONNECTIONS: i64 = 10;
-const MAX_PASSWORD_BYTES: u64 = 1024;
+/// Enough for a `.pgpass` with hundreds of lines.
+const MAX_PASSWORD_BYTES: u64 = 64 * 1024;

@@ -19,6 +19,15 @@ pub(super) fn password_in(text: &str, server: &PostgresServer, role: &str) -> Op
     None
 }
 
+/// Returns whether the text has such lines, for any server. A mere password can have colons too, but hardly a
+/// port between them.
+pub(super) fn has_entries(text: &str) -> bool {
+    text.lines().any(|line| match values(line).as_slice() {
+        [_, port, _, _, _, ..] => port == "*" || port.parse::<u16>().is_ok(),
+        _ => false,
+    })
+}
+
 /// Splits a line at each `:` without a `\` before it.
 fn values(line: &str) -> Vec<String> {
     let mut values = Vec::new();
@@ -37,8 +46,16 @@ fn values(line: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::password_in;
+    use super::{has_entries, password_in};
     use crate::inventory::backend::{PostgresServer, PostgresTls};
+
+    #[test]
+    fn password_with_colons_is_no_entry() {
+        assert!(has_entries("# db\nother:5432:*:*:pw"));
+        assert!(has_entries("*:*:*:x2godbuser:pw"));
+        assert!(!has_entries("a:b:c:d:e"));
+        assert!(!has_entries("a:1:c"));
+    }
 
     #[test]
     fn first_matching_line_has_the_password() {
