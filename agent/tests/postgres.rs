@@ -58,9 +58,13 @@ impl Fixture {
     }
 
     fn database(&self, tls: PostgresTls) -> PostgresDatabase {
+        self.database_at(5432, tls)
+    }
+
+    fn database_at(&self, port: u16, tls: PostgresTls) -> PostgresDatabase {
         let server = PostgresServer {
             host: self.postgres.host(),
-            port: 5432,
+            port,
             tls,
         };
         let access = PostgresAccess {
@@ -234,6 +238,23 @@ fn password_file_without_a_matching_line_is_named() {
         fixture.postgres.host()
     );
     assert!(error.contains(&wanted), "{error}");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+fn sessions_are_read_through_pgbouncer() {
+    let fixture = Fixture::start(&[]);
+    let _pgbouncer = fixture
+        .postgres
+        .start_pgbouncer("x2gobroker", "secret")
+        .unwrap();
+    fixture.add("alice", "alice", "s1", 50, 'R');
+    let alice = ("alice", 50, SessionState::Running);
+    // The second connection can get the first one's connection to PostgreSQL.
+    for tls in [PostgresTls::Off, PostgresTls::Preferred] {
+        let mut database = fixture.database_at(6432, tls);
+        assert_eq!(sessions(&next(&mut database)), [alice], "{tls:?}");
+    }
 }
 
 /// Lets users connect over the network only as this line of pg_hba.conf says.

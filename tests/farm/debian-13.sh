@@ -4,8 +4,8 @@
 # Tests run concurrently, in several processes.
 exec 9>"$1.lock"
 flock 9
-# Debian 13 has no xpra, and no farm test uses haproxy. Its x2goserver needs the last package to resume sessions, but does not depend on it.
-packages=$(grep -vxE 'xpra|haproxy' "$(dirname "$0")/packages.txt" | paste -sd,),libencode-locale-perl
+# Debian 13 has no xpra, and no farm test uses haproxy or pgbouncer. Its x2goserver needs the last package to resume sessions, but does not depend on it.
+packages=$(grep -vxE 'xpra|haproxy|pgbouncer' "$(dirname "$0")/packages.txt" | paste -sd,),libencode-locale-perl
 if [ "$packages" = "$(cat "$1/packages" 2>&1)" ]; then exit; fi
 rm -rf "$1" "$1.new"
 mmdebstrap --quiet --variant=essential --include="$packages" \

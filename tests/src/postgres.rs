@@ -75,6 +75,27 @@ impl Postgres {
         Ok(())
     }
 
+    /// Starts PgBouncer for one role, on port 6432 of the same address and with the same certificate. It has its
+    /// default pool mode, `session`. Needs the Debian package pgbouncer.
+    pub fn start_pgbouncer(&self, role: &str, password: &str) -> anyhow::Result<Process> {
+        let path = self.folder.path().display();
+        let host = host();
+        let start = format!(
+            "cd '{path}'
+             umask 022
+             echo '\"{role}\" \"{password}\"' >users
+             printf '%s\\n' '[databases]' 'x2go_sessions = host={host} port=5432' '[pgbouncer]' \
+             listen_addr={host} listen_port=6432 unix_socket_dir= auth_type=scram-sha-256 \
+             auth_file=users client_tls_sslmode=allow client_tls_key_file=data/server.key \
+             client_tls_cert_file=data/server.crt >pgbouncer.ini
+             exec {AS_POSTGRES} /usr/sbin/pgbouncer pgbouncer.ini"
+        );
+        let log = self.folder.path().join("pgbouncer.log");
+        let mut process = Process::start("pgbouncer", command("sh").args(["-ec", &start]), &log)?;
+        process.wait_for_log(&["process up"])?;
+        Ok(process)
+    }
+
     fn sql(&self, database: &str, role: &str, sql: &str) -> anyhow::Result<String> {
         let mut psql = command(self.programs.join("psql"));
         psql.args(["-X", "-q", "-At", "-v", "ON_ERROR_STOP=1", "-U", role]);
