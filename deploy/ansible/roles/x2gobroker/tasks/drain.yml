@@ -17,4 +17,4 @@
   delegate_to: "{{ x2gobroker_operator }}"
   when: >-
     x2gobroker_update is changed and x2gobroker_status.rc == 0 and
-    (x2gobroker_status.stdout | from_json).servers[0].state == 'ready'
+    (x2gobroker_status.stdout | from_json).servers[0].state in ['ready', 'full']
