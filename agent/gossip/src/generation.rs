@@ -61,6 +61,21 @@ mod tests {
     }
 
     #[test]
+    fn released_generations_are_continued() {
+        let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released");
+        let (clock, _manual) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(9)));
+        for (state, stored) in [
+            ("a9e8612/broker-state", 1_798_098_263_525),
+            ("6c24205c/agent-state", 1_798_099_624_903),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            std::fs::copy(format!("{released}/{state}/{FILE}"), dir.path().join(FILE)).unwrap();
+            let next = next_generation(dir.path(), &clock).unwrap();
+            assert_eq!(next, Generation(stored + 1), "{state}");
+        }
+    }
+
+    #[test]
     fn damaged_file_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FILE), "\0\0\0").unwrap();

@@ -138,13 +138,13 @@ fn unknown_key_is_a_warning_with_its_line() {
 
 #[test]
 fn released_configuration_with_every_key_is_accepted() {
-    let released = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../tests/data/released/a9e8612/configuration/full.toml"
-    );
-    let (config, warnings) = RawConfig::read(std::path::Path::new(released)).unwrap();
-    assert_eq!(warnings, []);
-    config.check(HostDefaults::default()).unwrap();
+    let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
+    for version in ["a9e8612", "6c24205c"] {
+        let path = PathBuf::from(format!("{released}/{version}/configuration/full.toml"));
+        let (config, warnings) = RawConfig::read(&path).unwrap();
+        assert_eq!(warnings, [], "{version}");
+        config.check(HostDefaults::default()).unwrap();
+    }
 }
 
 #[test]

@@ -50,6 +50,17 @@ mod tests {
     use super::{Profiles, load, store};
 
     #[test]
+    fn released_file_is_read() {
+        let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("profiles");
+        std::fs::copy(format!("{released}/6c24205c/agent-state/profiles"), &file).unwrap();
+        let session = SessionId::parse("bob-53-1798099642_stDMATE_dp24").unwrap();
+        let profile = SessionProfileId::parse("s1only").unwrap();
+        assert_eq!(load(&file), Profiles::from([(session, profile)]));
+    }
+
+    #[test]
     fn profiles_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("profiles");

@@ -72,14 +72,19 @@ fn missing_file_has_defaults_unless_it_is_needed() {
 
 #[test]
 fn released_configuration_has_only_known_keys() {
-    let full = include_str!("../../../tests/data/released/a9e8612/configuration/full.conf");
-    let defaults = include_str!("../../../tests/data/released/a9e8612/configuration/full.defaults");
-    let parsed = Origin::for_test().parse(full, defaults);
-    // Files of that host are missing here.
-    let problems = parsed.map_or_else(|errors| errors, |(_, warnings)| warnings);
-    let is_unknown = |problem: &&Problem| problem.code == UNKNOWN_SETTING;
-    let unknown: Vec<&Problem> = problems.iter().filter(is_unknown).collect();
-    assert!(unknown.is_empty(), "{unknown:?}");
+    let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
+    for version in ["a9e8612", "6c24205c"] {
+        let [full, defaults] = ["conf", "defaults"].map(|ending| {
+            let path = format!("{released}/{version}/configuration/full.{ending}");
+            std::fs::read_to_string(path).unwrap()
+        });
+        let parsed = Origin::for_test().parse(&full, &defaults);
+        // Files of that host are missing here.
+        let problems = parsed.map_or_else(|errors| errors, |(_, warnings)| warnings);
+        let is_unknown = |problem: &&Problem| problem.code == UNKNOWN_SETTING;
+        let unknown: Vec<&Problem> = problems.iter().filter(is_unknown).collect();
+        assert!(unknown.is_empty(), "{version}: {unknown:?}");
+    }
 }
 
 #[test]

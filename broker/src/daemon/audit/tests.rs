@@ -1,5 +1,6 @@
 //! Tests of the record format, and of a writer whose disk is full.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -47,6 +48,21 @@ fn fields_have_a_fixed_order() {
         writer.queued.try_recv().unwrap(),
         r#"{"answer":"denied","broker":"","client":"10.77.0.20","login":null,"record":"authentication","replica":"broker1","time":"2026-11-22T07:30:00.000Z","user":"alice","why":"user or password is wrong, or the account is closed"}"#
     );
+}
+
+#[test]
+fn released_records_are_written_the_same_way() {
+    let log = include_str!("../../../../tests/data/released/a9e8612/broker-state/audit.log");
+    let farm = Farm::new("office");
+    for line in log.lines().filter(|line| !line.is_empty()) {
+        let fields: BTreeMap<&'static str, Value> = serde_json::from_str(line).unwrap();
+        let mut record = Record::new("", "", DESK);
+        for (key, value) in fields.iter().rev() {
+            record = record.with(key, value.clone());
+        }
+        let expected = line.replace(fields["time"].as_str().unwrap(), "2026-11-22T07:30:00.000Z");
+        assert_eq!(record.into_line("b1", &farm.clock), expected);
+    }
 }
 
 #[test]
