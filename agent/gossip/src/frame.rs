@@ -3,13 +3,19 @@
 //! A message has a digest, a delta or both. A digest says which version of each member the sender has, a
 //! delta has the changes that the recipient lacks.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
+use runtime::LogLimit;
 
 use crate::advert::{ADVERT_KEY, MAX_VALUE_BYTES};
 
 /// chitchat's own limit for its messages.
 pub(crate) const MAX_FRAME_BYTES: usize = 65_507;
+
+/// Gossip repeats an ignored advert in each round. Its name is not verified, so all names share one limit.
+static LONG_ADVERTS: LogLimit<()> = LogLimit::new(Duration::from_secs(60));
 
 /// Why a message can't be encoded or is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -162,6 +168,12 @@ pub(crate) fn read_change(rest: &mut &[u8]) -> Result<Change, FrameError> {
             // One that is too long is only ignored, so that it does not hide the other members.
             if text.len() <= MAX_VALUE_BYTES {
                 advert = Some((version, text));
+            } else if LONG_ADVERTS.record(()).is_some() {
+                tracing::warn!(
+                    node = %runtime::log_name(&id.node_id),
+                    bytes = text.len(),
+                    "ignored an advert that is too long; if that member has a later version, update this host"
+                );
             }
         }
     }

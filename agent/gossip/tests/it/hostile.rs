@@ -81,6 +81,25 @@ async fn restart_of_the_gossip_keeps_all_members() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn advert_that_is_too_long_is_logged_once_with_its_member() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt()
+        .with_writer(log.reopen().unwrap())
+        .finish();
+    let _logging = tracing::subscriber::set_default(subscriber);
+    let mut farm = Farm::memory();
+    let nodes = farm.of(2).await;
+    let advert = "x".repeat(60_000);
+    let frame = ack(("agent/later", 1, attacker()), &[(ADVERT_KEY, &advert, 1)]);
+    for node in &nodes {
+        farm.network.inject(attacker(), node.address, frame.clone());
+    }
+    farm.change_reaches_all(&nodes).await;
+    let lines = std::fs::read_to_string(log.path()).unwrap();
+    assert_eq!(lines.matches("agent/later").count(), 1, "{lines}");
+}
+
 /// Both would make chitchat panic or ignore a member. `frame.rs` tests the other kinds.
 #[tokio::test(start_paused = true)]
 async fn harmful_messages_are_refused() {
