@@ -223,6 +223,7 @@ fn check_password_change(broker: &Booted<'_>) {
         "{answer}\n{}",
         journals(broker, &[AUTHSERVICE])
     );
+    assert!(answer.contains("\nPASSWORD CHANGED: OK"), "{answer}");
     assert!(!listed(&old).contains("END_USER_SESSIONS"));
 }
 
