@@ -1,4 +1,4 @@
-"""Ends a session like a user, on a phone without JavaScript.
+"""Ends and suspends sessions like users, on a phone without JavaScript.
 
 Arguments: URL, server and ID of a session of another user, optional folder for pictures."""
 
@@ -43,6 +43,14 @@ def main(url, server, session, folder=None):
         browser.driver.add_cookie(cookie)
     browser.driver.get(url)
     browser.wait_for("Password")
+    print("alice has left", flush=True)
+
+    browser.driver.delete_all_cookies()
+    browser.driver.get(url)
+    browser.log_in("bob")
+    browser.wait_for("Running for")
+    browser.click("Suspend")
+    browser.wait_for("Suspended")
     browser.driver.quit()
     print("done", flush=True)
 

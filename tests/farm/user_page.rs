@@ -1,4 +1,4 @@
-//! The page where users end their own sessions, in Chromium. With X2GOBROKER_PICTURES=FOLDER, the test saves
+//! The page where users end and suspend their own sessions, in Chromium. With X2GOBROKER_PICTURES=FOLDER, the test saves
 //! pictures there.
 
 use tests::lab::{HostName, Lab, WebCa};
@@ -36,6 +36,7 @@ fn users_end_only_their_own_stuck_sessions_in_a_browser() {
     browse.extend([server.as_str(), &of_bob.id]);
     browse.extend(pictures.as_ref().map(|_| Lab::SHARED));
     let mut browser = site.lab.start(BROKER, "root", "browser", &browse).unwrap();
+    browser.wait_for_log(&["alice has left"]).unwrap();
     browser.wait_for_log(&["done"]).unwrap();
     save_pictures(&site.lab, &["stuck", "question", "ended"]);
 
@@ -47,7 +48,10 @@ fn users_end_only_their_own_stuck_sessions_in_a_browser() {
     let event = format!("alice ended a session on {server} in a browser");
     let explained = operate_farm(&site.lab, &["explain", "alice"]);
     assert!(explained.contains(&event), "{explained}");
-    // Its process does not keep memory either.
+    let event = format!("bob suspended a session on {server} in a browser");
+    let explained = operate_farm(&site.lab, &["explain", "bob"]);
+    assert!(explained.contains(&event), "{explained}");
+    // The process of the stuck session does not keep memory either.
     wait_until(|| {
         let find = format!("pgrep -f '^x2goagent .*{}' || echo ended", stuck.id);
         let found = site.script(HostName::server(1), &find);
