@@ -183,3 +183,19 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const CALL_LIMIT: Duration = Duration::from_secs(15);
 /// A host rarely has more than one IPv4 and one IPv6 address.
 const MAX_ADDRESSES: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::with_name;
+
+    #[tokio::test]
+    async fn name_of_the_ca_replaces_only_an_address_that_it_leads_to() {
+        for (address, expected) in [
+            ("127.0.0.1:7467", "localhost:7467"),
+            ("192.0.2.1:7467", "192.0.2.1:7467"),
+            ("ca.example.org:7467", "ca.example.org:7467"),
+        ] {
+            assert_eq!(with_name(address, "localhost").await, expected);
+        }
+    }
+}
