@@ -23,7 +23,8 @@ pub(super) struct Options {
     logins: Option<u32>,
 
     /// List the sessions that this suspended_session_limit in x2gobroker-agentd.toml(5) would end, such as 14d.
-    /// They end after suspended_session_notice, unless their users resume them.
+    /// They end after suspended_session_notice, unless their users resume them. The list ignores the limits of
+    /// groups and profiles in suspended_session_limits.
     #[arg(
         long,
         value_name = "TIME",
