@@ -58,9 +58,13 @@ impl Fixture {
     }
 
     fn database(&self, tls: PostgresTls) -> PostgresDatabase {
+        self.database_at(5432, tls)
+    }
+
+    fn database_at(&self, port: u16, tls: PostgresTls) -> PostgresDatabase {
         let server = PostgresServer {
             host: self.postgres.host(),
-            port: 5432,
+            port,
             tls,
         };
         let access = PostgresAccess {
@@ -220,6 +224,37 @@ fn server_without_tls_for_the_agent_is_read() {
         matches!(refused, Err(PostgresError::Connect(_))),
         "{refused:?}"
     );
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn password_file_without_a_matching_line_is_named() {
+    let fixture = Fixture::start(&[]);
+    fs::write(fixture.path("password"), "other:5432:*:*:secret\n").unwrap();
+    let refused = fixture.database(PostgresTls::Off).poll(now(), false);
+    let error = refused.unwrap_err().to_string();
+    let wanted = format!(
+        "matches {}:5432:x2go_sessions:x2gobroker",
+        fixture.postgres.host()
+    );
+    assert!(error.contains(&wanted), "{error}");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+fn sessions_are_read_through_pgbouncer() {
+    let fixture = Fixture::start(&[]);
+    let _pgbouncer = fixture
+        .postgres
+        .start_pgbouncer("x2gobroker", "secret")
+        .unwrap();
+    fixture.add("alice", "alice", "s1", 50, 'R');
+    let alice = ("alice", 50, SessionState::Running);
+    // The second connection can get the first one's connection to PostgreSQL.
+    for tls in [PostgresTls::Off, PostgresTls::Preferred] {
+        let mut database = fixture.database_at(6432, tls);
+        assert_eq!(sessions(&next(&mut database)), [alice], "{tls:?}");
+    }
 }
 
 /// Lets users connect over the network only as this line of pg_hba.conf says.
