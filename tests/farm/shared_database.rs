@@ -51,7 +51,7 @@ fn up() -> Site {
         lab.exec(server, "root", &write).unwrap();
     }
     lab.exec(S1, SERVICE, &check).unwrap();
-    // It deletes sessions that take more than 10 s to start, as on a busy machine.
+    // It must not run while sessions are moved.
     let stop = ["pkill", "-f", "x2gocleansessions"];
     lab.exec(S1, "root", &stop).unwrap();
     site

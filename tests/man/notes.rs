@@ -70,7 +70,8 @@ pub(crate) const PROFILES: &[Note] = &[
          status say so. A profile with an acl-* key that can't be read is hidden from all users, because \
          the key may deny anybody. After other errors, a profile stays as it was, but with the acl-* keys \
          of the file. If the file has no valid profile, the last good ones stay in use, also after a \
-         restart: a copy is in the state directory.",
+         restart: a copy is in the state directory. If the daemon restarts while a program writes the \
+         file, it waits for that program for at most four minutes.",
     ),
     (
         "USERS AND GROUPS",
@@ -82,7 +83,9 @@ pub(crate) const PROFILES: &[Note] = &[
          if it can't be a name, as in @staff. Names are looked up when the file is read, and again after \
          30 seconds to 10 minutes, the later the longer it takes. Long lists do not delay logins: 5,000 \
          names and groups with 70,000 members are tested. If the lookups take more than 10 seconds, the \
-         rest matches nobody in an allow list and everybody in a deny list until they have ended.",
+         rest matches nobody in an allow list and everybody in a deny list until they have ended. While a \
+         part of the name service does not run, users and groups that are no longer found still match in \
+         deny lists; in allow lists, only users match, by name.",
     ),
     (
         "VALUES",

@@ -37,8 +37,8 @@ enum Command {
     ///
     /// Checks x2gobroker.conf, defaults.conf, the session profiles, the files they refer to,
     /// the environment, and the settings of init scripts. Also checks what the broker needs to
-    /// start and to let users in: certificates, the authservice and the PAM service. Changes
-    /// nothing. Run it as root or as the user of the broker.
+    /// start and to let users in: certificates, the authservice, and the PAM service with its
+    /// modules. Changes nothing. Run it as root or as the user of the broker.
     ///
     /// Exit codes: 0 no errors and no warnings, but possibly notes; 1 errors or warnings;
     /// 2 wrong options.
