@@ -116,6 +116,35 @@ impl FarmView {
     }
 
     pub fn servers_of<'a>(&'a self, profile: &'a SessionProfile) -> ProfileServers<'a> {
+        ProfileServers {
+            nodes: &self.nodes,
+            hosts: &profile.hosts,
+            found: self.look_up(profile),
+        }
+    }
+
+    /// Returns the hosts of a profile that the mesh does not know.
+    pub fn unknown_hosts<'p>(&self, profile: &'p SessionProfile) -> Vec<&'p ProfileHost> {
+        let host = |idx: &usize| profile.hosts.get(*idx);
+        self.look_up(profile)
+            .unknown
+            .iter()
+            .filter_map(host)
+            .collect()
+    }
+
+    /// Returns up to four hosts of a profile: one that installs keys, one that does not, one that is down, and one
+    /// that the mesh does not know.
+    pub fn host_of_each_kind<'p>(&self, profile: &'p SessionProfile) -> Vec<&'p ProfileHost> {
+        let host = |idx: &usize| profile.hosts.get(*idx);
+        self.look_up(profile)
+            .of_kind
+            .values()
+            .filter_map(host)
+            .collect()
+    }
+
+    fn look_up(&self, profile: &SessionProfile) -> Arc<LookedUp> {
         let find = |node: &NodeId| {
             let place = self.nodes.place(node)?;
             let server = self.nodes.at(place)?;
@@ -126,11 +155,7 @@ impl FarmView {
             };
             Some((place, kind))
         };
-        ProfileServers {
-            nodes: &self.nodes,
-            hosts: &profile.hosts,
-            found: self.profile_servers.look_up(profile, &self.hosts, find),
-        }
+        self.profile_servers.look_up(profile, &self.hosts, find)
     }
 
     /// The client of a server's agent; None if the server is down.
@@ -302,18 +327,6 @@ impl<'a> ProfileServers<'a> {
             .collect();
         here.sort_by_key(|placed| self.position(&placed.node));
         here
-    }
-
-    /// Returns the other hosts of the profile: those that the mesh does not know.
-    pub fn unknown_hosts(&self) -> impl Iterator<Item = &'a ProfileHost> {
-        let indices = self.found.unknown.iter();
-        indices.filter_map(|idx| self.hosts.get(*idx))
-    }
-
-    /// Returns one host of the profile for each way to treat temporary keys: it stands for all others of its kind.
-    pub fn host_of_each_kind(&self) -> Vec<&'a ProfileHost> {
-        let indices = self.found.of_kind.values();
-        indices.filter_map(|idx| self.hosts.get(*idx)).collect()
     }
 }
 

@@ -73,7 +73,7 @@ pub fn legacy_hosts<'p>(
     let policy = profile.host_key_policy.unwrap_or(config.host_key_policy);
     let mut found: Vec<LegacyHost<'p>> = Vec::new();
     let now = Instant::now();
-    for host in view.servers_of(profile).unknown_hosts() {
+    for host in view.unknown_hosts(profile) {
         if !view.is_outside(host, warm_up, now) {
             continue;
         }

@@ -43,7 +43,7 @@ pub(super) fn promise_keys(
     {
         let mode = profile.query_mode.unwrap_or(backend.query_mode);
         let installs = |host: &ProfileHost| installs_keys(mode, host, view, services.warm_up);
-        let hosts = view.servers_of(profile).host_of_each_kind();
+        let hosts = view.host_of_each_kind(profile);
         *autologin = profile.shared_account().is_none_or(is_allowed)
             && plan_of(profile, backend).is_some_and(|plan| plan.is_certain(&hosts, installs));
     }
@@ -76,7 +76,7 @@ pub(super) async fn give_key(
     // The agent of this host can't install keys on others.
     let is_local = matches!(agent, SelectedAgent::Legacy(_)) && mode == AgentQueryMode::Local;
     let installs = |host: &ProfileHost| installs_keys(mode, host, &view, services.warm_up);
-    let hosts = view.servers_of(profile).host_of_each_kind();
+    let hosts = view.host_of_each_kind(profile);
     if is_local || !plan.is_possible(&hosts, installs) {
         return GivenKey::Nothing;
     }
