@@ -16,9 +16,11 @@ pub struct UserOnServer {
 }
 
 /// Users with their servers, in parts by the hash of the user. Snapshots share the parts, so that a
-/// change copies only one.
+/// change copies only one, and the list of parts, since most snapshots have the same users.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UserIndex(BTreeMap<u64, Arc<BTreeSet<(Username, NodeId)>>>);
+pub(super) struct UserIndex(Arc<BTreeMap<u64, Arc<Part>>>);
+
+type Part = BTreeSet<(Username, NodeId)>;
 
 impl UserIndex {
     /// Returns the servers of a user, sorted by name.
@@ -54,8 +56,9 @@ impl UserIndex {
         }
     }
 
-    fn part(&mut self, user: &Username) -> &mut BTreeSet<(Username, NodeId)> {
-        Arc::make_mut(self.0.entry(part_of(user)).or_default())
+    fn part(&mut self, user: &Username) -> &mut Part {
+        let parts = Arc::make_mut(&mut self.0);
+        Arc::make_mut(parts.entry(part_of(user)).or_default())
     }
 }
 
