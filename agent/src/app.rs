@@ -305,7 +305,7 @@ async fn serve(
     gossip: MtlsTransport,
     stop: CancellationToken,
 ) {
-    let served = mesh_server(ChannelLimits::default())
+    let served = mesh_server(ChannelLimits::of_agent())
         .timeout(REQUEST_LIMIT)
         .concurrency_limit_per_connection(REQUESTS_PER_CONNECTION)
         .max_concurrent_streams(STREAMS_PER_CONNECTION)

@@ -87,6 +87,17 @@ impl Default for ChannelLimits {
     }
 }
 
+impl ChannelLimits {
+    /// For the server of an agent. A replica answers the pings of all agents, and notices a dead one by its own
+    /// pings. An agent needs pings only to free the connections of lost hosts.
+    pub fn of_agent() -> Self {
+        Self {
+            keepalive_interval: AGENT_KEEPALIVE,
+            ..Self::default()
+        }
+    }
+}
+
 impl ConnectError {
     /// Finds the connection error among the sources of a failed call. None if the call failed for
     /// another reason.
@@ -223,3 +234,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_GIVEN_UP: usize = 4096;
 /// Interval and timeout of pings. A dead host is detected after twice this time.
 const KEEPALIVE: Duration = Duration::from_secs(5);
+/// Interval of the pings that agents send to their clients. A client that reconnects every ten seconds must not use
+/// up its few gossip streams meanwhile.
+const AGENT_KEEPALIVE: Duration = Duration::from_secs(30);

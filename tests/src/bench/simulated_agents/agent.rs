@@ -90,7 +90,7 @@ impl SimulatedAgent {
         let left = async move {
             let _ = is_leaving.wait_for(|is_leaving| *is_leaving).await;
         };
-        let served = mesh_server(ChannelLimits::default())
+        let served = mesh_server(ChannelLimits::of_agent())
             .add_service(AgentServer::new(self.clone()))
             .add_service(GossipServer::new(self.clone()))
             .serve_with_incoming_shutdown(listener.incoming(), left);
