@@ -9,7 +9,7 @@ use crate::store::REVOCATIONS;
 
 /// The serial numbers of revoked certificates, in hexadecimal.
 ///
-/// The CA service sends them over authenticated connections, so they need no signature. Unlike a CRL, the
+/// The CA service sends the list over authenticated connections, so the list needs no signature. Unlike a CRL, the
 /// list can contain certificates whose issuer no longer exists.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Revocations(BTreeSet<String>);
@@ -27,8 +27,9 @@ impl Revocations {
         files::write_file(&dir.join(REVOCATIONS), text, PUBLIC)
     }
 
-    /// Adds those of an earlier list, as many as a member keeps. A CA that was restored from a backup, or
-    /// whose clock is wrong, does not know all of them.
+    /// Adds the serial numbers of an earlier list, because a CA that was restored from a backup, or whose clock is
+    /// wrong, no longer lists every revoked certificate. All serial numbers of `self` stay. Earlier ones are added in
+    /// hexadecimal order until the list has [`MAX_SERIALS`].
     pub(crate) fn with_earlier(mut self, earlier: &Self) -> Self {
         let mut n_dropped = 0;
         for serial in &earlier.0 {
@@ -63,7 +64,8 @@ impl FromIterator<String> for Revocations {
     }
 }
 
-/// Serial numbers that a member keeps. They take 330 KB.
+/// Length at which a list takes no more serial numbers from earlier lists, so that it can't grow forever. The file
+/// then has 330 KB.
 const MAX_SERIALS: usize = 10_000;
 
 #[cfg(test)]

@@ -2,13 +2,22 @@
 //!
 //! What runs for a user must not use up the limits of the agent's unit, and needs privileges that
 //! the agent's unit does not have. So the agent connects to `x2gobroker-task.socket`, and systemd
-//! starts `x2gobroker-agentd --run-task` in a new unit for each connection. This process runs the
-//! program and answers with its result.
+//! starts `x2gobroker-agentd --run-task` in a new unit for each connection. The process in the new unit runs the
+//! setuid program, and answers with the program's result.
 //!
-//! Request: the operands, each followed by a zero byte, and with the first byte the descriptor of the
-//! program's standard input, if it has one. Answer: the wait status and the length of
-//! the standard output, each as four bytes, the standard output, and the standard error. If the program
-//! can't be started, the answer is only the negative number of the system's error.
+//! The request:
+//!
+//! - the operands, each followed by a zero byte
+//! - optionally, a descriptor for the program's standard input, passed along with the first byte
+//!
+//! The answer:
+//!
+//! - the wait status (`i32`, big-endian)
+//! - the length of the standard output (`u32`, big-endian)
+//! - the standard output
+//! - the standard error, up to the end of the stream
+//!
+//! If the program can't be started, the answer is only the negated `errno`, in place of the wait status.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -61,7 +70,7 @@ pub(super) async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> io::Re
     })
 }
 
-/// Runs `program` for the request on a connection, and writes the answer to it.
+/// Runs `program` for the request on a connection, and writes the answer to the connection.
 pub async fn run_task(
     program: &Path,
     connection: impl Into<std::os::unix::net::UnixStream>,
@@ -90,7 +99,8 @@ pub async fn run_task(
     connection.write_u32(n_bytes).await?;
     connection.write_all(&ended.out).await?;
     connection.write_all(&ended.err).await?;
-    // systemd keeps the connection of a unit that continues, such as a session.
+    // The agent reads up to the end of the stream. Closing our descriptor would not end the stream: systemd keeps a
+    // copy while the unit runs, and the unit of an xpra session outlives this process.
     connection.shutdown().await
 }
 

@@ -36,10 +36,10 @@ pub enum PamError {
     /// A message is malformed: the versions do not fit.
     #[error("the authservice and this broker use different message formats")]
     Message(#[from] MessageError),
-    /// The authservice has no certificate, or its version is older.
+    /// The authservice has no certificate, or is an older version that issues no proofs.
     #[error("the authservice issues no proofs of logins; see its log")]
     NoProof,
-    /// Its version is older.
+    /// The authservice is an older version that does not know requests for xpra sessions.
     #[error("the authservice can't open xpra sessions; restart it after the update")]
     NoXpra,
 }
@@ -128,14 +128,16 @@ impl Pam {
             ..PamQuestion::default()
         };
         let pam = self.clone().within(PROOF_DEADLINE);
+        // The request names no basis for a proof, so the authservice never grants it. A refusal counts as success:
+        // an authservice that can't issue proofs answers `Unavailable` instead.
         match pam.send(question, None).await?.verdict {
             PamVerdict::Unavailable => Err(PamError::NoProof),
             _ => Ok(()),
         }
     }
 
-    /// Asks PAM to change the password of this user from `old` to `new`. It may have done so even if
-    /// there is no answer.
+    /// Asks PAM to change the password of this user from `old` to `new`. PAM may have changed the
+    /// password even if there is no answer.
     pub async fn change(
         &self,
         user: &BrokerUser,
@@ -167,7 +169,8 @@ impl Pam {
         Ok(answer)
     }
 
-    /// Returns the answer, and the connection that was sent with it.
+    /// Sends a message to the authservice, and returns the answer. If the authservice has opened an xpra session,
+    /// also returns the descriptor of the session's socket.
     async fn exchange(
         &self,
         message: &[u8],
@@ -203,7 +206,7 @@ fn bytes(secret: &Secret) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(secret.expose().as_bytes().to_vec())
 }
 
-/// Longer than the authservice's own deadline for PAM, so that its answer arrives; shorter than
+/// Longer than the authservice's own deadline for PAM, so that the authservice can still answer; shorter than
 /// the timeout of X2Go Client.
 const DEADLINE: Duration = Duration::from_secs(25);
 

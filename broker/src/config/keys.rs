@@ -24,10 +24,11 @@ pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> V
     }
     for section in all_sections(defaults) {
         match section.name.as_str() {
+            // These sections have the same settings as the environment, so their keys are looked up under `ENV`.
             DEFAULT_SECTION | "common" | "daemon" => {
                 problems.extend(remarks(defaults_file, section, ENV));
             }
-            // For other programs.
+            // Other programs read these sections, so their keys are not checked here.
             "authservice" | "loadchecker" => {}
             _ => {
                 let text = "this section is not known; write [common] or [daemon]";
@@ -54,8 +55,9 @@ fn all_sections(ini: &Ini) -> impl Iterator<Item = &Section> {
     std::iter::once(ini.defaults()).chain(ini.sections())
 }
 
-/// Returns a problem for each key without effect. `known_as` is the name of the section in
-/// [`mod@super::reference`]: [`ENV`] for all sections of `defaults.conf`.
+/// Returns a problem for each key without effect. `known_as` is the section under which
+/// [`mod@super::reference`] lists the valid keys. The settings of `defaults.conf` can also be environment variables,
+/// and belong to no section of `x2gobroker.conf`; the reference lists them under the pseudo-section [`ENV`].
 fn remarks(file: &Path, section: &Section, known_as: &str) -> Vec<Problem> {
     let mut problems = Vec::new();
     for entry in section.entries() {
@@ -67,8 +69,8 @@ fn remarks(file: &Path, section: &Section, known_as: &str) -> Vec<Problem> {
     problems
 }
 
-/// Returns the code and the text of the warning for a section that is not known, if any. Its keys have none
-/// of their own.
+/// Returns the code and the text of the warning for a section with an unknown or old name. The keys of such a
+/// section get no separate warnings.
 fn section_remark(section: &Section) -> Option<(&'static str, String)> {
     let name = section.name.as_str();
     if let Some((_, new)) = OLD_SECTIONS.iter().find(|(old, _)| *old == name) {
@@ -183,8 +185,8 @@ const WITHOUT_EFFECT: &[WithoutEffect] = &[
     },
 ];
 
-/// Old and current names of sections. The X2Go wiki still describes the old ones, which x2gobroker 0.0.4.3
-/// ignores. Here they work, but without `auth-mech`, so that an update never switches off passwords.
+/// Old and current names of sections. The X2Go wiki still describes the old names, which x2gobroker 0.0.4.3
+/// ignores. Here the old names work, but without `auth-mech`, so that an update never switches off passwords.
 const OLD_SECTIONS: [(&str, &str); 2] = [
     ("inifile", "broker_inifile"),
     ("zeroconf", "broker_zeroconf"),

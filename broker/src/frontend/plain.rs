@@ -1,7 +1,7 @@
 //! Answers of the plain front end, byte for byte as in x2gobroker 0.0.4.3.
 //!
 //! Lines end with LF, since X2Go Client can't parse CR LF. An answer to `selectsession` always
-//! has a `SERVER:` line with a port, since the client exits without it.
+//! has a `SERVER:` line with a port, since the client exits without such a line.
 
 use proto::Username;
 
@@ -36,11 +36,11 @@ pub fn answer(reply: &Reply<'_>) -> String {
 /// Client shows its login form again for any answer without "Access granted".
 pub const DENIED: &str = "Access denied\n";
 
-/// X2Go Client after 4.1.2.3 crashes without this line. Others ignore it.
+/// X2Go Client after 4.1.2.3 crashes without this line. Older versions ignore the line.
 const PASSWORD_CHANGED: &str = "PASSWORD CHANGED: OK\n";
 
-/// The answer to `setpass` if the password did not change. After "Access granted", X2Go Client
-/// would use the new password.
+/// The answer to `setpass` if the password did not change. The answer must not contain "Access granted":
+/// X2Go Client would then use the new password.
 const PASSWORD_KEPT: &str = "Password not changed\n";
 
 /// Placeholder for a key that follows in the answer to `selectsession`.
@@ -49,11 +49,11 @@ pub const KEY_PROMISE: &str = "<will-be-exchanged-during-session-selection>";
 /// Server name in the answer for an unknown or forbidden profile.
 pub const NO_SUCH_PROFILE: &str = "no-server-available";
 
-/// Server name in the answer if no X2Go server of the profile is available.
+/// An error message disguised as a host name, for the answer if no X2Go server of the profile is available.
 ///
-/// X2Go Client 4.1.2.3 and later show a text of their own for names with `No servers available`. Older
-/// ones show the name, after they have looked up what follows the `@`. The dot at its end keeps them
-/// from finding it in a search domain.
+/// X2Go Client 4.1.2.3 and later recognize `No servers available`, and show their own message. Older versions
+/// look up the part after the `@` in DNS. This lookup is meant to fail, because the client then shows the name.
+/// The final dot keeps the resolver from appending a search domain, in which the lookup could succeed.
 const NO_SERVER: &str = "No servers available@no-X2Go-Server-available.";
 
 /// Returns the common start of all answers, which is the whole answer to unknown tasks.
@@ -89,7 +89,7 @@ pub fn list_sessions(
 
 /// Returns the answer to `selectsession`: the server, a private key if there is one, and the
 /// records of sessions to resume, the best one first. X2Go Client starts new sessions at the address
-/// in `SERVER:`. It resumes a session at the address in its record, but with the port in `SERVER:`.
+/// in `SERVER:`. The client resumes a session at the address in the session's record, but with the port in `SERVER:`.
 fn select_session(authid: Option<&str>, selected: &Selected) -> String {
     let Selected {
         server,
@@ -111,7 +111,7 @@ fn select_session(authid: Option<&str>, selected: &Selected) -> String {
     // sessions.
     let mut label = "SESSION_INFO:";
     for record in resume {
-        // The record has 14 fields here. X2Go Client shows the 15th in the column "User".
+        // `line` has 14 fields. The user is appended as a 15th field, which X2Go Client shows in the column "User".
         let line = record.line_for(&record.server);
         write_line(&mut answer, label, &format_args!("{line}|{}", record.user));
         label = "";

@@ -62,7 +62,8 @@ impl SshFrontend {
         };
         peer.socket = socket;
         let user = peer.user();
-        let notice = if requested.is_empty() || request::means(&requested, user.as_str()) {
+        let notice = if requested.is_empty() || request::is_name_of_user(&requested, user.as_str())
+        {
             String::new()
         } else {
             info!(%user, requested, "SSH request for another user; using the account of the client");

@@ -15,8 +15,8 @@ impl Ini {
         Scan::run(file.as_ref(), text)
     }
 
-    /// Like [`Self::parse`], for files without free texts: removes comments after values, and replaces
-    /// typographic quotes.
+    /// Like [`Self::parse`], but removes comments after values, and replaces typographic quotes. Not for session
+    /// profiles: in a value such as a display name or a command, `#`, `;` and quotes can be part of the text.
     pub fn parse_settings(file: &(impl AsRef<Path> + ?Sized), text: &str) -> (Self, Vec<Problem>) {
         let (mut ini, problems) = Self::parse(file, text);
         ini.map_values(|entry| without_comments(&with_plain_quotes(&entry.value)));
@@ -103,7 +103,7 @@ impl<'a> Scan<'a> {
         self.indent = indent;
         match section_name(content) {
             Some(name) => self.start_section(name),
-            None if content.starts_with('[') => self.start_unnamed_section(content),
+            None if content.starts_with('[') => self.start_section_with_incomplete_header(content),
             None => self.parse_key(content),
         }
     }
@@ -131,15 +131,15 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Starts a section whose header is incomplete, so that the keys below it do not become those of the section
-    /// above.
-    fn start_unnamed_section(&mut self, content: &str) {
+    /// Starts a section whose header is incomplete, such as `[name`, so that the keys below the header are not added
+    /// to the previous section. The name is only a guess for messages: the section can't be looked up by name.
+    fn start_section_with_incomplete_header(&mut self, content: &str) {
         self.in_value = false;
         self.n_errors_here = 0;
-        let name = content.trim_matches(|c: char| is_blank(c) || matches!(c, '[' | ']'));
+        let guessed_name = content.trim_matches(|c: char| is_blank(c) || matches!(c, '[' | ']'));
         self.ini.sections.push(Section {
             is_named: false,
-            ..Section::new(name.to_owned(), self.line)
+            ..Section::new(guessed_name.to_owned(), self.line)
         });
         self.current = Current::Section;
         self.error("expected [name]; until this line is corrected, its section is not used");
@@ -233,7 +233,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Parses `[name]`. Like Python, it ignores text after the last bracket.
+/// Parses `[name]`. Like Python, ignores text after the last bracket.
 fn section_name(content: &str) -> Option<&str> {
     let (name, _) = content.strip_prefix('[')?.rsplit_once(']')?;
     let name = name.trim_matches(is_blank);
@@ -243,14 +243,14 @@ fn section_name(content: &str) -> Option<&str> {
 /// Whether an indented line is `key = value`, `key: value`, `[section]` or `[section`, and not the next line of
 /// the value above.
 fn starts_anew(content: &str) -> bool {
-    let name = match content.strip_prefix('[') {
-        Some(name) if !name.contains(']') => Some(name),
+    let in_brackets = match content.strip_prefix('[') {
+        Some(after_bracket) if !after_bracket.contains(']') => Some(after_bracket),
         Some(_) if content.ends_with(']') => section_name(content),
         Some(_) | None => None,
     };
-    // `['a', 'b']` is a list, and `[fd00::1]` an address.
+    // `['a', 'b']` is a list, and `[fd00::1]` an address, so neither is a header.
     let is_header =
-        name.is_some_and(|name| !name.is_empty() && !name.contains(['\'', '"', ',', ':']));
+        in_brackets.is_some_and(|text| !text.is_empty() && !text.contains(['\'', '"', ',', ':']));
     let has_key_before = |separator: &str| {
         let Some((key, _)) = content.split_once(separator) else {
             return false;
@@ -293,8 +293,8 @@ pub const MAX_ERRORS_IN_SECTION: usize = 10;
 /// Maximum number of errors reported for a file; parsing stops there.
 pub const MAX_ERRORS: usize = 10_000;
 
-/// Soft hyphen, zero-width space, marks for text from left to right, word joiner, and byte order mark.
-/// Others belong to emojis and to text in some languages.
+/// The characters that are removed: soft hyphen, zero-width space, left-to-right mark, left-to-right embedding, word
+/// joiner, and byte order mark. Other invisible characters stay, because emojis and some languages need them.
 const INVISIBLE: [char; 6] = [
     '\u{ad}', '\u{200b}', '\u{200e}', '\u{202a}', '\u{2060}', '\u{feff}',
 ];

@@ -130,7 +130,7 @@ impl LegacyAgent {
 
 /// Returns whether `name`, from a session record or a server list, means this host. As in the mesh, a
 /// short name and a full name match if their first labels are equal.
-pub(super) fn is_called(host: &ProfileHost, name: &NodeId) -> bool {
+pub(super) fn host_has_name(host: &ProfileHost, name: &NodeId) -> bool {
     let no_names = HostNames::default();
     let index = HostIndex::build(std::iter::once((name, &no_names)));
     index.look_up(host) == Resolved::Node(name)
@@ -217,7 +217,7 @@ mod tests {
     use proto::NodeId;
 
     use super::testing::{legacy_hosts_of, profile};
-    use super::{LegacyHost, is_called};
+    use super::{LegacyHost, host_has_name};
     use crate::profiles::AgentQueryMode;
 
     fn names(found: &[LegacyHost<'_>]) -> Vec<String> {
@@ -266,7 +266,7 @@ mod tests {
             let name = NodeId::parse(name).unwrap();
             found
                 .iter()
-                .filter(|found| is_called(found.host, &name))
+                .filter(|found| host_has_name(found.host, &name))
                 .map(|found| found.node.to_string())
                 .collect()
         };

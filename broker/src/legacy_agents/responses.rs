@@ -1,5 +1,5 @@
-//! Queries all legacy servers of a profile, those with an agent of x2gobroker 0.0.4.3, for the sessions of
-//! one user.
+//! Queries all legacy servers of a profile for the sessions of one user. A legacy server has an agent of
+//! x2gobroker 0.0.4.3.
 
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -10,7 +10,7 @@ use proto::{NodeId, SessionRecord, Username};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::agent::{LegacyAgent, LegacyHost, Transport, is_called};
+use super::agent::{LegacyAgent, LegacyHost, Transport, host_has_name};
 use super::agents::LegacyAgents;
 use super::call::Call;
 use super::caller::CallError;
@@ -28,10 +28,10 @@ pub struct Responses(HashMap<LegacyAgent, Vec<SessionRecord>>);
 pub struct LegacyServer<'p> {
     pub host: &'p ProfileHost,
     pub agent: LegacyAgent,
-    /// Its state, for placement.
+    /// The server's state, for placement.
     pub view: NodeView,
-    /// The user's sessions on it, suspended ones first. None if its agent did not answer; an answer
-    /// counts as accepting the session.
+    /// The user's sessions on the server, suspended ones first. None if the agent did not answer. The login does not
+    /// ask a legacy server for admission: any `Some`, even an empty list, means that the server accepts the user.
     pub sessions: Option<Vec<SessionRecord>>,
 }
 
@@ -57,23 +57,25 @@ impl Responses {
     }
 }
 
-/// Returns the sessions that run on this host, of those that its agent has listed.
+/// Returns the sessions in `listed` that run on `host`.
 ///
-/// x2golistsessions(8) prints two more fields with SQLite, which contains only sessions of its own
-/// server. With PostgreSQL, each agent lists the whole farm.
+/// With PostgreSQL, each agent lists the whole farm, so the server name in a record decides. An SQLite database
+/// contains only the sessions of one server, and x2golistsessions(8) prints two more fields from it. So a record
+/// with these two fields belongs to the host on which the agent runs, whatever server name the record has.
 fn sessions_on(
     host: &ProfileHost,
     agent: &LegacyAgent,
     listed: &[SessionRecord],
 ) -> Vec<SessionRecord> {
-    // In LOCAL mode, the agent runs on the broker host instead.
-    let is_on_host = matches!(agent.transport, Transport::Ssh(_));
-    let is_here = |record: &&SessionRecord| {
+    // In LOCAL mode, the agent runs on the broker host, not on `host`.
+    let agent_runs_on_host = matches!(agent.transport, Transport::Ssh(_));
+    let belongs_to_host = |record: &&SessionRecord| {
         let is_from_sqlite = record.tekictrl_and_tekidata_ports.is_some();
-        let has_name = NodeId::parse(&record.server).is_ok_and(|server| is_called(host, &server));
-        has_name || (is_on_host && is_from_sqlite)
+        let record_names_host =
+            NodeId::parse(&record.server).is_ok_and(|server| host_has_name(host, &server));
+        record_names_host || (agent_runs_on_host && is_from_sqlite)
     };
-    listed.iter().filter(is_here).cloned().collect()
+    listed.iter().filter(belongs_to_host).cloned().collect()
 }
 
 /// Queries the agents of these hosts concurrently for the user's sessions, each agent once.
@@ -94,7 +96,7 @@ pub(crate) async fn ask_all(
 }
 
 /// Repeats the query to the servers that have not answered, for at most [`SLOW_DEADLINE`]. Returns
-/// the first one whose agent answers, and the user's sessions there.
+/// the first server whose agent answers, and the user's sessions there.
 pub(crate) async fn first_answer<'s, 'p>(
     agents: &LegacyAgents,
     servers: &'s [LegacyServer<'p>],
@@ -108,7 +110,7 @@ pub(crate) async fn first_answer<'s, 'p>(
     let mut asked = list_all(agents, slow_agents, user, SLOW_DEADLINE);
     while let Some(answer) = asked.join_next().await {
         if let Ok(Some((agent, listed))) = answer {
-            // In LOCAL mode, one agent answers for all servers. The user gets that with most of their sessions.
+            // In LOCAL mode, one agent answers for all servers. Choose the server with most sessions of the user.
             return slow
                 .into_iter()
                 .filter(|server| server.agent == agent)
@@ -119,7 +121,7 @@ pub(crate) async fn first_answer<'s, 'p>(
     None
 }
 
-/// Asks each of these agents once for the user's sessions. The tasks of those that fail return None.
+/// Asks each of these agents once for the user's sessions. A task returns None if its call fails.
 fn list_all<'a>(
     agents: &LegacyAgents,
     to_ask: impl Iterator<Item = &'a LegacyAgent>,
@@ -141,7 +143,7 @@ fn list_all<'a>(
 }
 
 /// Lists the user's sessions on all servers that the agent knows. The local agent is also asked
-/// for session counts: these are all that is known about the servers.
+/// for session counts, because it does not report the load of the servers: placement has only these counts.
 pub(super) async fn list(
     agents: &LegacyAgents,
     agent: &LegacyAgent,
@@ -198,10 +200,12 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
     let state = connection.state();
     let load = match host.agent.transport {
         Transport::Ssh(_) => state.figures.load(now),
-        // The local agent reports the load of this host.
+        // The local agent reports the load of the broker host, which says nothing about the server.
         Transport::Local => None,
     };
-    let n_sessions = state.figures.n_sessions(|name| is_called(host.host, name));
+    let n_sessions = state
+        .figures
+        .n_sessions(|name| host_has_name(host.host, name));
     let in_flight = state.in_flight(&host.node, now);
     NodeView {
         node: host.node.clone(),
@@ -217,7 +221,7 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
         unreachable: None,
         problems: Arc::default(),
         clock_difference: 0,
-        // Placement avoids suspect servers.
+        // Any `Some` marks the server as suspect, so that placement avoids it. The time in it does not matter here.
         suspect_until: if answered { None } else { Some(now) },
         changed_at: None,
         profiles: Arc::default(),

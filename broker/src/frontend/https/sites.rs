@@ -16,10 +16,12 @@ use super::respond::failure;
 use crate::config::Location;
 use crate::net::without_port;
 
+/// One broker in the daemon.
 #[derive(Clone, Debug)]
 pub struct Site {
+    /// The host names and the base path at which the broker answers.
     pub location: Location,
-    /// Its routes, without the base path.
+    /// The broker's routes, without the base path.
     pub app: Router,
 }
 
@@ -28,14 +30,15 @@ pub struct Site {
 pub struct Sites(Arc<[Site]>);
 
 impl Sites {
-    /// Sorts brokers by precedence: those with host names first, then by length of the base path.
+    /// Sorts brokers by precedence, since the first match gets a request: brokers with host names come first, and
+    /// within each group the longest base path comes first.
     pub fn new(mut sites: Vec<Site>) -> Self {
         sites.sort_by_key(|site| {
             let location = &site.location;
-            let path_bytes = location.base_path.len();
+            let base_path_length = location.base_path.len();
             (
                 location.host_names.is_empty(),
-                std::cmp::Reverse(path_bytes),
+                std::cmp::Reverse(base_path_length),
             )
         });
         Self(sites.into())
@@ -59,6 +62,7 @@ impl Sites {
                 None => return failure(StatusCode::NOT_FOUND).into_response(),
             }
         }
+        // The error type of a `Router` is `Infallible`, so this pattern always matches.
         let Ok(response) = site.app.clone().oneshot(request).await;
         response
     }

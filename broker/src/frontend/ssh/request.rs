@@ -19,7 +19,7 @@ pub(super) fn convert(sent: &LocalRequest, peer: &LocalPeer) -> Request {
         task_word,
         credentials: Credentials {
             user: user.to_owned(),
-            login: if means(&login, user) {
+            login: if is_name_of_user(&login, user) {
                 user.to_owned()
             } else {
                 login
@@ -35,12 +35,12 @@ pub(super) fn convert(sent: &LocalRequest, peer: &LocalPeer) -> Request {
 }
 
 /// Returns whether a name in a request means this user. X2Go Client does not quote names, so the shell
-/// removes the backslash of `DOMAIN\user`.
-pub(super) fn means(name: &str, user: &str) -> bool {
+/// removes the backslash of `DOMAIN\user`. Therefore `DOMAINuser` matches, too.
+pub(super) fn is_name_of_user(name: &str, user: &str) -> bool {
     name == user || name == user.replace('\\', "")
 }
 
-/// Parses the address of the client. Link-local ones include an interface name, as in `fe80::1%eth0`.
+/// Parses the address of the client. Drops the interface name of a link-local address, as in `fe80::1%eth0`.
 pub(super) fn client(text: &str) -> IpAddr {
     let address = text.split('%').next().unwrap_or_default();
     address
@@ -55,7 +55,7 @@ const THIS_HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 mod tests {
     use proto::Secret;
 
-    use super::{LocalRequest, client, convert, means};
+    use super::{LocalRequest, client, convert, is_name_of_user};
     use crate::auth::LocalPeer;
     use crate::task::request::{EventFields, Task};
 
@@ -83,7 +83,7 @@ mod tests {
             ("CORP\\ann", "CORPann", false),
             ("", "alice", false),
         ] {
-            assert_eq!(means(name, user), expected, "{name} {user}");
+            assert_eq!(is_name_of_user(name, user), expected, "{name} {user}");
         }
     }
 
