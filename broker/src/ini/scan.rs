@@ -269,8 +269,11 @@ fn without_invisible(line: &str) -> Cow<'_, str> {
     if line.is_ascii() {
         return line.into();
     }
+    // U+202C ends a run of text with a set direction. It stays only if the line has a start mark that stays, too.
+    let keeps_end_mark = line.contains(['\u{202b}', '\u{202d}', '\u{202e}']);
     line.chars()
         .filter(|c| !INVISIBLE.contains(c))
+        .filter(|&c| c != '\u{202c}' || keeps_end_mark)
         .map(|c| match c {
             '\u{a0}' | '\u{202f}' => ' ',
             c => c,

@@ -66,6 +66,15 @@ fn keys_and_names_may_be_indented() {
 fn invisible_characters_are_ignored() {
     let ini = parse("[\u{200e}s]\n\u{feff}k\u{a0}= a\u{200b}b\u{a0}\u{ad}c\u{200b}\n");
     assert_eq!(values(&ini, "s"), [("k", "ab c")]);
+    for (value, expected) in [
+        ("\u{202a}s1\u{202c}", "s1"),
+        ("s1\u{202c}", "s1"),
+        // Text from right to left needs its marks.
+        ("\u{202b}\u{5d0}\u{202c} 1", "\u{202b}\u{5d0}\u{202c} 1"),
+    ] {
+        let ini = parse(&format!("[s]\nk={value}\n"));
+        assert_eq!(values(&ini, "s"), [("k", expected)], "{value:?}");
+    }
 }
 
 #[test]
