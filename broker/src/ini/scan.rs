@@ -32,6 +32,8 @@ struct Scan<'a> {
     current: Current,
     /// The last line belongs to a value, so a deeper indented line can continue it.
     in_value: bool,
+    /// The last key is a duplicate, so the lines that continue its value are dropped.
+    is_duplicate_key: bool,
     /// Indentation of the last key or section header.
     indent: usize,
     line: u32,
@@ -57,6 +59,7 @@ impl<'a> Scan<'a> {
             errors: Vec::new(),
             current: Current::None,
             in_value: false,
+            is_duplicate_key: false,
             indent: 0,
             line: 0,
             n_errors_here: 0,
@@ -166,7 +169,8 @@ impl<'a> Scan<'a> {
         };
         if let Some(first) = section.get(key) {
             let first_line = first.line;
-            self.in_value = false;
+            self.in_value = true;
+            self.is_duplicate_key = true;
             return self.error(format!(
                 "the key {key} is already set in line {first_line}; remove one of them"
             ));
@@ -178,10 +182,11 @@ impl<'a> Scan<'a> {
             line,
         });
         self.in_value = true;
+        self.is_duplicate_key = false;
     }
 
     fn continue_value(&mut self, content: &str) {
-        if !self.in_value {
+        if !self.in_value || self.is_duplicate_key {
             return;
         }
         if let Some(entry) = self.section_mut().and_then(|s| s.entries.last_mut()) {

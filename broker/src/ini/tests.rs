@@ -186,6 +186,15 @@ fn all_errors_are_reported_and_valid_keys_are_kept() {
 }
 
 #[test]
+fn duplicate_key_is_dropped_with_its_continuation_lines() {
+    let text = "[s]\nk=1\nk=2\n  s1:2222\n\n  word\nl=3\n  4\n";
+    let (ini, errors) = Ini::parse("file", text);
+    let lines: Vec<_> = errors.iter().map(|error| error.line).collect();
+    assert_eq!(lines, [Some(3)], "{errors:?}");
+    assert_eq!(values(&ini, "s"), [("k", "1"), ("l", "3\n4")]);
+}
+
+#[test]
 fn size_limits_are_enforced() {
     let n_sections = MAX_SECTIONS + 1;
     let sections: String = (0..n_sections).map(|n| format!("[{n}]\n")).collect();
