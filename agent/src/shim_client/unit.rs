@@ -62,6 +62,9 @@ pub(super) async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> io::Re
     let mut out = Vec::new();
     let mut err = Vec::new();
     stream.take(n_bytes).read_to_end(&mut out).await?;
+    if (out.len() as u64) < n_bytes {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
     stream.take(MAX_ERROR_BYTES).read_to_end(&mut err).await?;
     Ok(RunOutput {
         status: ExitStatus::from_raw(status),
@@ -106,3 +109,29 @@ pub async fn run_task(
 
 /// More than a user name, a task and the longest line of a key file.
 const MAX_REQUEST: usize = 64 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::UnexpectedEof;
+
+    use super::read_answer;
+
+    #[tokio::test]
+    async fn answer_that_ends_within_the_output_is_an_error() {
+        for (sent, expected) in [
+            ("OK\nabc", Ok(6)),
+            ("OK\nabcwarning", Ok(6)),
+            ("OK\nab", Err(UnexpectedEof)),
+            ("", Err(UnexpectedEof)),
+        ] {
+            // Status 0, and six bytes of standard output.
+            let mut answer: Vec<u8> = vec![0, 0, 0, 0, 0, 0, 0, 6];
+            answer.extend_from_slice(sent.as_bytes());
+            let n_bytes = read_answer(&mut answer.as_slice())
+                .await
+                .map(|output| output.out.len())
+                .map_err(|error| error.kind());
+            assert_eq!(n_bytes, expected, "{sent:?}");
+        }
+    }
+}
