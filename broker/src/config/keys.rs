@@ -21,6 +21,10 @@ pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> V
             Some((code, text)) => problems.push(section.problem(file, text).with_code(code)),
             None => problems.extend(remarks(file, section, &section.name)),
         }
+        // A section with an old name is still read, so its keys are checked as under the current name.
+        if let Some(current_name) = current_name(&section.name) {
+            problems.extend(remarks(file, section, current_name));
+        }
     }
     for section in all_sections(defaults) {
         match section.name.as_str() {
@@ -69,11 +73,11 @@ fn remarks(file: &Path, section: &Section, known_as: &str) -> Vec<Problem> {
     problems
 }
 
-/// Returns the code and the text of the warning for a section with an unknown or old name. The keys of such a
-/// section get no separate warnings.
+/// Returns the code and the text of the warning for a section with an unknown or old name. The keys of an
+/// unknown section get no separate warnings.
 fn section_remark(section: &Section) -> Option<(&'static str, String)> {
     let name = section.name.as_str();
-    if let Some((_, new)) = OLD_SECTIONS.iter().find(|(old, _)| *old == name) {
+    if let Some(new) = current_name(name) {
         let mut text = format!("this is an old name of [{new}]; rename the section");
         if section.get("auth-mech").is_some() {
             text += ". Until then, its auth-mech has no effect";
@@ -90,6 +94,14 @@ fn section_remark(section: &Section) -> Option<(&'static str, String)> {
         None => "this section is not known; its keys have no effect".to_owned(),
     };
     Some((UNKNOWN_SETTING, text))
+}
+
+/// Returns the current name of a section, if `section` is an old name.
+fn current_name(section: &str) -> Option<&'static str> {
+    OLD_SECTIONS
+        .iter()
+        .find(|(old, _)| *old == section)
+        .map(|(_, new)| *new)
 }
 
 /// Returns the name that a section had before x2gobroker 0.0.4.

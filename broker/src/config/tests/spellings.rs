@@ -108,6 +108,18 @@ fn old_keys_and_sections_still_work() {
 }
 
 #[test]
+fn misspelled_keys_in_old_sections_get_a_warning() {
+    for section in ["inifile", "zeroconf"] {
+        let (_, problems) = parse(&format!("[{section}]\nenabel = true\n"));
+        let expected = format!(
+            "x2gobroker.conf:2: [{section}] enabel: this key is not known and has no effect; \
+             did you mean enable?"
+        );
+        assert!(problems.contains(&expected), "{problems:?}");
+    }
+}
+
+#[test]
 fn values_of_defaults_conf_may_be_quoted() {
     let defaults = "[common]\nX2GOBROKER_DEBUG=\"1\" ; for now\nX2GOBROKER_DAEMON_USER='broker'\n";
     let (config, problems) = read("", defaults, &[]).unwrap();
