@@ -21,13 +21,18 @@ pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> V
             Some((code, text)) => problems.push(section.problem(file, text).with_code(code)),
             None => problems.extend(remarks(file, section, &section.name)),
         }
+        // A section with an old name is still read, so its keys are checked as under the current name.
+        if let Some(current_name) = current_name(&section.name) {
+            problems.extend(remarks(file, section, current_name));
+        }
     }
     for section in all_sections(defaults) {
         match section.name.as_str() {
+            // These sections have the same settings as the environment, so their keys are looked up under `ENV`.
             DEFAULT_SECTION | "common" | "daemon" => {
                 problems.extend(remarks(defaults_file, section, ENV));
             }
-            // For other programs.
+            // Other programs read these sections, so their keys are not checked here.
             "authservice" | "loadchecker" => {}
             _ => {
                 let text = "this section is not known; write [common] or [daemon]";
@@ -54,8 +59,9 @@ fn all_sections(ini: &Ini) -> impl Iterator<Item = &Section> {
     std::iter::once(ini.defaults()).chain(ini.sections())
 }
 
-/// Returns a problem for each key without effect. `known_as` is the name of the section in
-/// [`mod@super::reference`]: [`ENV`] for all sections of `defaults.conf`.
+/// Returns a problem for each key without effect. `known_as` is the section under which
+/// [`mod@super::reference`] lists the valid keys. The settings of `defaults.conf` can also be environment variables,
+/// and belong to no section of `x2gobroker.conf`; the reference lists them under the pseudo-section [`ENV`].
 fn remarks(file: &Path, section: &Section, known_as: &str) -> Vec<Problem> {
     let mut problems = Vec::new();
     for entry in section.entries() {
@@ -67,11 +73,11 @@ fn remarks(file: &Path, section: &Section, known_as: &str) -> Vec<Problem> {
     problems
 }
 
-/// Returns the code and the text of the warning for a section that is not known, if any. Its keys have none
-/// of their own.
+/// Returns the code and the text of the warning for a section with an unknown or old name. The keys of an
+/// unknown section get no separate warnings.
 fn section_remark(section: &Section) -> Option<(&'static str, String)> {
     let name = section.name.as_str();
-    if let Some((_, new)) = OLD_SECTIONS.iter().find(|(old, _)| *old == name) {
+    if let Some(new) = current_name(name) {
         let mut text = format!("this is an old name of [{new}]; rename the section");
         if section.get("auth-mech").is_some() {
             text += ". Until then, its auth-mech has no effect";
@@ -88,6 +94,14 @@ fn section_remark(section: &Section) -> Option<(&'static str, String)> {
         None => "this section is not known; its keys have no effect".to_owned(),
     };
     Some((UNKNOWN_SETTING, text))
+}
+
+/// Returns the current name of a section, if `section` is an old name.
+fn current_name(section: &str) -> Option<&'static str> {
+    OLD_SECTIONS
+        .iter()
+        .find(|(old, _)| *old == section)
+        .map(|(_, new)| *new)
 }
 
 /// Returns the name that a section had before x2gobroker 0.0.4.
@@ -183,8 +197,8 @@ const WITHOUT_EFFECT: &[WithoutEffect] = &[
     },
 ];
 
-/// Old and current names of sections. The X2Go wiki still describes the old ones, which x2gobroker 0.0.4.3
-/// ignores. Here they work, but without `auth-mech`, so that an update never switches off passwords.
+/// Old and current names of sections. The X2Go wiki still describes the old names, which x2gobroker 0.0.4.3
+/// ignores. Here the old names work, but without `auth-mech`, so that an update never switches off passwords.
 const OLD_SECTIONS: [(&str, &str); 2] = [
     ("inifile", "broker_inifile"),
     ("zeroconf", "broker_zeroconf"),

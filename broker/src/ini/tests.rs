@@ -66,6 +66,15 @@ fn keys_and_names_may_be_indented() {
 fn invisible_characters_are_ignored() {
     let ini = parse("[\u{200e}s]\n\u{feff}k\u{a0}= a\u{200b}b\u{a0}\u{ad}c\u{200b}\n");
     assert_eq!(values(&ini, "s"), [("k", "ab c")]);
+    for (value, expected) in [
+        ("\u{202a}s1\u{202c}", "s1"),
+        ("s1\u{202c}", "s1"),
+        // Text from right to left needs its marks.
+        ("\u{202b}\u{5d0}\u{202c} 1", "\u{202b}\u{5d0}\u{202c} 1"),
+    ] {
+        let ini = parse(&format!("[s]\nk={value}\n"));
+        assert_eq!(values(&ini, "s"), [("k", expected)], "{value:?}");
+    }
 }
 
 #[test]
@@ -174,6 +183,15 @@ fn all_errors_are_reported_and_valid_keys_are_kept() {
     assert_eq!(values(&ini, "a"), [("k", "1")]);
     assert_eq!(values(&ini, "b"), [("k", "2")]);
     assert_eq!(values(&ini, "c"), [("k", "7")]);
+}
+
+#[test]
+fn duplicate_key_is_dropped_with_its_continuation_lines() {
+    let text = "[s]\nk=1\nk=2\n  s1:2222\n\n  word\nl=3\n  4\n";
+    let (ini, errors) = Ini::parse("file", text);
+    let lines: Vec<_> = errors.iter().map(|error| error.line).collect();
+    assert_eq!(lines, [Some(3)], "{errors:?}");
+    assert_eq!(values(&ini, "s"), [("k", "1"), ("l", "3\n4")]);
 }
 
 #[test]
