@@ -1,6 +1,6 @@
 //! Simulation of placement in farms where gossip delays the replicas' information.
 //!
-//! A discrete-event simulation of up to a hundred servers and five replicas with the real placement
+//! A discrete-event simulation of up to 5,000 servers and five replicas with the real placement
 //! code of the crate `broker`. It uses no sockets and no clock, and its random numbers are the same
 //! on all machines. For comparison, the same logins are also placed by two other policies: an ideal
 //! one with complete and current information, and a naive one, which proves that the simulation can
@@ -198,4 +198,25 @@ fn login_storm_on_10_servers_is_within_10_percent_of_ideal() {
         excess <= 0.10,
         "the worst server is {excess} above the ideal policy"
     );
+}
+
+/// Logins look only at a sample of so many servers. This takes a minute with `--release`.
+mod before_release {
+    use super::{Policy, Scenario, check_always, compare, excess};
+
+    #[test]
+    #[ignore = "needs a release build"]
+    fn limits_hold_on_5000_servers() {
+        for (scenario, limit) in [
+            (Scenario::Lecture, 0.12),
+            (Scenario::Storm, 0.16),
+            (Scenario::Reboot, 0.16),
+        ] {
+            let pairs = compare(scenario, 5000, 1..=1, [Policy::Broker, Policy::Ideal]);
+            check_always(&pairs[0][0]);
+            let excess = excess(&pairs);
+            println!("{scenario:?}: excess {excess:.3}");
+            assert!(excess <= limit, "{scenario:?}: {excess} above the ideal");
+        }
+    }
 }

@@ -1,13 +1,14 @@
 //! Tests of the placement state machine: tables and properties.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use proto::{Drain, Readiness};
 
-use super::{Ask, MAX_ASKS, Outcome, Placement};
-use crate::placement::testing::{Member, asked, begin, servers, sized, user};
+use super::{Ask, Averages, MAX_ASKS, Outcome, Placement, SAMPLE_SIZE};
+use crate::placement::testing::{KEY, Member, asked, begin, farm, servers, sized, user};
 
 /// Answers successive requests: `c` refused as crowded, `f` refused since the user's last session did not start,
 /// `d` refused as draining, `t` timed out.
@@ -54,6 +55,28 @@ fn graded(n: u32) -> Vec<Member> {
 fn first_of(name: &str, members: &[Member]) -> String {
     let servers = servers(members);
     asked(&mut begin(&user(name), &servers), &servers)
+}
+
+#[test]
+fn login_looks_at_a_sample_of_a_large_farm() {
+    let members = farm(5000);
+    let servers = servers(&members);
+    let n_looks = Cell::new(0);
+    let server_at = |idx: usize| {
+        n_looks.set(n_looks.get() + 1);
+        servers.get(idx).copied()
+    };
+    Placement::begin(&user("alice"), 5000, server_at, Averages::default(), KEY);
+    assert_eq!(n_looks.get(), SAMPLE_SIZE);
+}
+
+#[test]
+fn only_ready_server_of_a_large_farm_is_found() {
+    let mut members = farm(5000);
+    for member in &mut members {
+        member.suspect = member.node.as_str() != "s4711";
+    }
+    assert_eq!(talk(&members, ""), "s4711");
 }
 
 #[test]

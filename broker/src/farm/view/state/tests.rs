@@ -16,7 +16,7 @@ use crate::farm::history::History;
 use crate::farm::view::event::{Changes, RememberedServer, WatchUpdate};
 use crate::farm::view::testing::{empty_farm, member, node, session, snapshot, state, user};
 use crate::placement::CapacityBounds;
-use crate::profiles::ProfileHost;
+use crate::profiles::{ProfileHost, SessionProfiles};
 
 /// An update of s1, which has seven sessions.
 fn update(version: u64, changes: Changes) -> WatchUpdate {
@@ -261,6 +261,25 @@ fn server_without_gossip_is_down_only_when_its_stream_stays_closed() {
     farm.apply_members(&Members::default(), later);
     assert!(s1(&farm).live);
     assert_eq!(farm.view().installs_keys(&host("s1")), Some(false));
+}
+
+#[test]
+fn kinds_of_the_hosts_of_a_profile_follow_the_servers() {
+    let (mut farm, now) = farm();
+    let members = ["s1", "s2", "s3"].map(|name| member(name, name != "s3"));
+    farm.apply_members(&Members::from_iter(members), now);
+    let (profiles, _) = SessionProfiles::parse("p", "[a]\nhost=s1,s2,s3,s8,s9\n").unwrap();
+    let kinds = |farm: &FarmState| {
+        let hosts = farm.view().host_of_each_kind(profiles.get("a").unwrap());
+        Vec::from_iter(hosts.iter().map(|host| host.name.as_str())).join(" ")
+    };
+    assert_eq!(kinds(&farm), "s1 s3 s8");
+    let with_keys = WatchUpdate {
+        installs_keys: true,
+        ..snapshot(1, 1, vec![])
+    };
+    farm.watched(&node("s2"), with_keys, now);
+    assert_eq!(kinds(&farm), "s1 s2 s3 s8");
 }
 
 #[test]
