@@ -7,5 +7,6 @@ mod faults;
 mod hosts;
 mod logins;
 mod packages;
+mod readme;
 mod rolling_update;
 mod versions;
