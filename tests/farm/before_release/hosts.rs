@@ -54,7 +54,7 @@ pub(super) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a>
     host
 }
 
-/// Installs the packages in a folder on new hosts, and makes them a farm with the commands of the README. The
+/// Installs the packages in a folder on new hosts, and makes them a farm with commands that all versions know. The
 /// first broker host also has the CA.
 pub(super) fn set_up(packages: &str, brokers: &[&Booted<'_>], servers: &[&Booted<'_>]) {
     let (first, others) = brokers.split_first().unwrap();
@@ -64,11 +64,8 @@ pub(super) fn set_up(packages: &str, brokers: &[&Booted<'_>], servers: &[&Booted
     shell(first, CONFIGURE_BROKER);
     shell(first, "x2gobroker-ca init --farm office");
     shell(first, "systemctl enable --now x2gobroker-ca");
-    shell(
-        first,
-        r#"x2gobroker-join "$(x2gobroker-ca token --role broker --any-node)""#,
-    );
     let join = |role| join_command(first, &format!("--role {role} --any-node --uses 30"));
+    shell(first, &join("broker"));
     for host in others {
         install(host, packages, &["common", "daemon"]);
         shell(host, CONFIGURE_BROKER);
