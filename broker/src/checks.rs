@@ -13,6 +13,7 @@ use std::path::Path;
 
 use gossip::unreachable_seeds;
 use nix::errno::Errno;
+use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, eaccess};
 use pki::{Role, certificate_problem};
 use proto::Problem;
@@ -318,7 +319,8 @@ fn audit_file(host: &Host) -> Option<Problem> {
                 folder.display()
             )
         }
-        Some(folder) if error == Errno::EROFS => format!(
+        // The kernel reports missing permissions first, but giving them would not help.
+        Some(folder) if is_read_only(folder) => format!(
             "use a file in /var/log/x2gobroker, or let the service write here: systemctl edit \
              x2gobroker-daemon, [Service], ReadWritePaths={}",
             folder.display()
@@ -326,6 +328,10 @@ fn audit_file(host: &Host) -> Option<Problem> {
         _ => format!("let {user} write this file"),
     };
     Some(problem.with_remedy(remedy))
+}
+
+fn is_read_only(path: &Path) -> bool {
+    statvfs(path).is_ok_and(|mount| mount.flags().contains(FsFlags::ST_RDONLY))
 }
 
 /// 14 days, in seconds. Web certificates are usually renewed earlier.
