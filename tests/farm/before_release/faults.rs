@@ -62,7 +62,6 @@ fn farm(lab: &Lab) -> Hosts<'_> {
     for observer in OBSERVERS {
         shell(&hosts[&observer], &join);
     }
-    // Brokers request temporary keys, so that the check of sshd knows their files.
     for broker in [B1, B2] {
         run(&hosts[&broker], LOG_IN_WITH_KEYS);
     }
@@ -212,10 +211,16 @@ const RUNS_OF_AGENT: &str = "
 const PAUSE: &str = "sleep 20";
 
 /// For the scripts in the table.
-const NAMES: &str = "
+const NAMES: &str = r#"
     settings=/etc/x2go/x2gobroker.conf
     profiles=/etc/x2go/broker/x2gobroker-sessionprofiles.conf
-    restart='systemctl --no-block restart'";
+    restart='systemctl --no-block restart'
+    # For s2, where operators can drain the other servers.
+    log_in_here() {
+        x2gobrokerctl drain s1 s3
+        curl -sS -d "task=selectsession&sid=farm&user=$1&password=pw-$1" http://broker1:8080/plain/
+        x2gobrokerctl undrain s1 s3
+    }"#;
 
 const LOG_IN_WITH_KEYS: &str = "
     sed -i 's/^usebrokerpass=.*/broker-session-autologin=true/' $profiles

@@ -127,9 +127,10 @@ const IN_FILES: [Fault; 14] = [
     ),
     Fault::new(
         "sshd never reads the temporary keys",
-        S1,
+        S2,
         "rm /etc/ssh/sshd_config.d/01-x2gobroker.conf
-        systemctl reload ssh",
+        systemctl reload ssh
+        log_in_here bob",
         &["sshd", "x2gobroker-agentd --set-up-sshd"],
         Printed("x2gobroker-agentd --set-up-sshd"),
     ),
@@ -158,16 +159,13 @@ const IN_FILES: [Fault; 14] = [
     Fault::new(
         "a server lacks an account",
         S2,
-        "userdel carol
-        x2gobrokerctl drain s1 s3
-        curl -sS -d 'task=selectsession&sid=farm&user=carol&password=pw-carol' http://broker1:8080/plain/
-        x2gobrokerctl undrain s1 s3",
+        "userdel carol; log_in_here carol",
         &["carol", "account"],
         Command("useradd --shell /bin/bash carol"),
     ),
     Fault::new(
         "x2goserver lacks a Perl module",
-        S2,
+        S3,
         "mv /usr/share/perl5/X2Go/Utils.pm /root; $restart x2gobroker-agentd",
         &["X2Go::Utils", "apt-get install"],
         Command("mv /root/Utils.pm /usr/share/perl5/X2Go"),
