@@ -244,17 +244,23 @@ impl ShimClient {
         let program = Arc::clone(&self.program);
         let unfinished = Arc::clone(&self.unfinished);
         self.runs.spawn(async move {
-            let timed_out = run::to_end(&launcher, &program, &job_permit.job, input, done).await;
-            if let Some(run) = timed_out {
-                // The user may have stopped the process, so others get its permit, as long as not too many
-                // runs go on. Windows with messages stay open, and keep theirs.
-                if job_permit.job.kind != Kind::Message
-                    && let Ok(permit) = unfinished.try_acquire_owned()
-                {
-                    run_permit = permit;
-                }
-                run.wait().await;
+            let (result, timed_out) =
+                run::to_end(&launcher, &program, &job_permit.job, input).await;
+            let Some(run) = timed_out else {
+                // Before the result is sent, since the caller may repeat the task at once.
+                drop((run_permit, job_permit));
+                let _given_up = done.send(result);
+                return;
+            };
+            let _given_up = done.send(result);
+            // The user may have stopped the process, so others get its permit, as long as not too many
+            // runs go on. Windows with messages stay open, and keep theirs.
+            if job_permit.job.kind != Kind::Message
+                && let Ok(permit) = unfinished.try_acquire_owned()
+            {
+                run_permit = permit;
             }
+            run.wait().await;
             // The run counts towards the limits until it ends, however long that takes.
             drop((run_permit, job_permit));
         });

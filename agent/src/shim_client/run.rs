@@ -8,7 +8,6 @@ use std::time::Duration;
 use runtime::printable;
 use tokio::net::UnixStream;
 use tokio::process::Child;
-use tokio::sync::oneshot;
 
 use super::child::{RunOutput, end_of_child, start_child};
 use super::error::{RUN_LIMIT, ShimError};
@@ -31,15 +30,14 @@ pub(super) enum Run {
     Unit(UnixStream),
 }
 
-/// Runs the program and sends the result to `done`, after [`RUN_LIMIT`] at the latest. Returns
+/// Runs the program and returns the result, after [`RUN_LIMIT`] at the latest. Also returns
 /// the run if it has not ended by then. Without `input`, the program reads an empty file.
 pub(super) async fn to_end(
     launcher: &Launcher,
     program: &Path,
     job: &Job,
     input: Option<OwnedFd>,
-    done: oneshot::Sender<Result<Vec<u8>, ShimError>>,
-) -> Option<Run> {
+) -> (Result<Vec<u8>, ShimError>, Option<Run>) {
     let mut run = match Run::start(launcher, program, &job.operands, input).await {
         Ok(run) => run,
         Err(error) => {
@@ -47,15 +45,11 @@ pub(super) async fn to_end(
                 Launcher::Child => ShimError::Start(error),
                 Launcher::Unit(_) => ShimError::Socket(error),
             };
-            let _given_up = done.send(Err(error));
-            return None;
+            return (Err(error), None);
         }
     };
     let result = match tokio::time::timeout(RUN_LIMIT, run.end()).await {
-        Err(_elapsed) => {
-            let _given_up = done.send(Err(ShimError::TimedOut));
-            return Some(run);
-        }
+        Err(_elapsed) => return (Err(ShimError::TimedOut), Some(run)),
         // The unit was refused or killed, so the effect of the run is unknown.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
             Err(ShimError::InvalidAnswer)
@@ -67,8 +61,7 @@ pub(super) async fn to_end(
             text: first_line(&output.err),
         }),
     };
-    let _given_up = done.send(result);
-    None
+    (result, None)
 }
 
 impl Launcher {

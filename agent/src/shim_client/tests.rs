@@ -146,6 +146,15 @@ async fn duplicate_and_excess_runs_are_rejected() {
     assert_eq!(client.running_jobs.lock().unwrap().len(), 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn task_that_has_ended_can_be_repeated_at_once() {
+    let program = Program::new("");
+    let client = program.client();
+    for _ in 0..500 {
+        suspend(&client, "alice").await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn desktops_are_parsed_after_ok_line() {
     let alice = Username::parse("alice").unwrap();
