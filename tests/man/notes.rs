@@ -15,7 +15,8 @@ pub(crate) const BROKER: &[Note] = &[
          After the selection of a server, there are also server and port, which a script may change.\n\
          A script rejects the request with refuse and a reason. So does one that fails, or runs longer than \
          deadline. Over SSH, so does one that changes the user. Logins in a browser run no scripts.\n\
-         The restrictions in x2gobroker-daemon.service also apply to scripts. systemctl edit can lift them.",
+         The restrictions in x2gobroker-daemon.service also apply to scripts: the file system is read-only, \
+         homes are hidden, and setuid programs such as sudo gain no rights. systemctl edit can lift them.",
     ),
     (
         "WRONG PASSWORDS",
