@@ -1,6 +1,6 @@
 //! A server that gets another name, as for a directory service, while session profiles have the old one.
 
-use tests::lab::HostName;
+use tests::lab::{ClientRelease, HostName};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::{enrol, operate_farm};
@@ -30,6 +30,10 @@ fn users_of_a_renamed_server_resume_their_sessions() {
     });
     let (_desktop, session) = site.start_session(BROKER, "alice", "Farm");
     operate_farm(&site.lab, &["undrain", "s2"]);
-    let (_other, resumed) = site.start_session(BROKER, "alice", "Farm");
-    assert_eq!(resumed, session);
+    let _desktops = ClientRelease::ALL.map(|release| {
+        site.lab.use_client(release).unwrap();
+        let (desktop, resumed) = site.start_session(BROKER, "alice", "Farm");
+        assert_eq!(resumed, session);
+        desktop
+    });
 }

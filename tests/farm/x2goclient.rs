@@ -119,10 +119,16 @@ fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
         known.push(new.id);
     }
     operate_farm(&site.lab, &["drain", "s1", "s2"]);
-    let desktop = Desktop::log_in_with_texts(&site.lab, Login::new("bob", "Farm")).unwrap();
-    // Older clients report that they do not find the server `no-X2Go-Server-available`.
-    let shown = "There are no available X2Go Servers for this connection.";
-    desktop.wait_for_text(shown).unwrap();
+    for release in ClientRelease::ALL {
+        site.lab.use_client(release).unwrap();
+        let desktop = Desktop::log_in_with_texts(&site.lab, Login::new("bob", "Farm")).unwrap();
+        // From 4.1.2.3, clients have a text of their own. Older ones report a server that they do not find.
+        let known = ["no available X2Go Servers", "No servers available"];
+        wait_until(|| {
+            let shown = desktop.texts().unwrap_or_default().join("\n");
+            Progress::when(known.iter().any(|text| shown.contains(text)), || shown)
+        });
+    }
 }
 
 /// Each client takes over a session that the agent can't suspend.
