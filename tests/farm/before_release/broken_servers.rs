@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tests::lab::{CLIENT_HOST, HostName, farm_user};
-use tests::wait::{Progress, now, wait_for, wait_until};
+use tests::wait::{Progress, now, wait_until};
 
 use crate::autologin::{select, take_keys_only};
 use crate::mesh::operate_farm;
@@ -125,13 +125,16 @@ fn log_in(site: &Site, user: &str, key: &str) -> (String, bool) {
         return (name.to_owned(), false);
     };
     assert!(started.contains(user), "{started}");
-    // Without its desktop, the session ends within a second.
-    let ended = wait_for(Duration::from_secs(2), || {
+    // Without a client, the desktop would start only after a minute. If it is missing, the session ends at once.
+    let has_desktop = !site
+        .script(server, "command -v mate-session || :")
+        .is_empty();
+    wait_until(|| {
         let listed = site.lab.sessions(server, user).unwrap();
         let runs = listed.iter().any(|session| session.state == "R");
-        Progress::when(!runs, || "it runs".to_owned())
+        Progress::when(runs == has_desktop, || format!("{listed:?}"))
     });
-    (name.to_owned(), ended.is_err())
+    (name.to_owned(), has_desktop)
 }
 
 /// The commands of X2Go Client for a new session. The first one prints the display, the cookie, the process, the
