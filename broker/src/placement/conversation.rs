@@ -209,14 +209,19 @@ impl<'s> Placement<'s> {
             return None;
         }
         self.add_best_server_if_needed();
-        let ask = match self.best_not_asked() {
+        let to_force = self.best_to_force()?;
+        // A crowded server is better than one where sessions do not start.
+        let to_ask = self
+            .best_not_asked()
+            .filter(|best| !best.score.starts_fail || to_force.score.starts_fail);
+        let ask = match to_ask {
             Some(best) if self.n_refusals < MAX_REFUSALS => Ask {
                 server_idx: best.near.server_idx,
                 forced: false,
             },
-            // Enough servers have refused, or all candidates were asked.
+            // Enough servers have refused, or all good candidates were asked.
             _ => Ask {
-                server_idx: self.best_to_force()?.near.server_idx,
+                server_idx: to_force.near.server_idx,
                 forced: true,
             },
         };

@@ -71,6 +71,14 @@ fn login_looks_at_a_sample_of_a_large_farm() {
 }
 
 #[test]
+fn crowded_server_is_preferred_to_one_where_sessions_do_not_start() {
+    let mut members = farm(2);
+    members[1].state.counts.failed_starts = 2;
+    assert_eq!(talk(&members, "c"), "s0 s0!");
+    assert_eq!(talk(&members, "t"), "s0 s1");
+}
+
+#[test]
 fn only_ready_server_of_a_large_farm_is_found() {
     let mut members = farm(5000);
     for member in &mut members {
