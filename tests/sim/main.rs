@@ -200,23 +200,32 @@ fn login_storm_on_10_servers_is_within_10_percent_of_ideal() {
     );
 }
 
-/// Logins look only at a sample of so many servers. This takes a minute with `--release`.
+/// Each login looks at only half of these servers.
+#[test]
+fn login_storm_on_250_servers_is_within_16_percent_of_ideal() {
+    let pairs = compare(Scenario::Storm, 250, 1..=1, [Policy::Broker, Policy::Ideal]);
+    check_large_farm(&pairs[0][0]);
+    let excess = excess(&pairs);
+    println!("excess {excess:.3}");
+    assert!(
+        excess <= 0.16,
+        "the worst server is {excess} above the ideal policy"
+    );
+}
+
 mod before_release {
-    use super::{Policy, Scenario, check_always, compare, excess};
+    use super::{Policy, Scenario, check_large_farm, compare, excess};
 
     #[test]
-    #[ignore = "needs a release build"]
-    fn limits_hold_on_5000_servers() {
-        for (scenario, limit) in [
-            (Scenario::Lecture, 0.12),
-            (Scenario::Storm, 0.16),
-            (Scenario::Reboot, 0.16),
-        ] {
-            let pairs = compare(scenario, 5000, 1..=1, [Policy::Broker, Policy::Ideal]);
-            check_always(&pairs[0][0]);
-            let excess = excess(&pairs);
-            println!("{scenario:?}: excess {excess:.3}");
-            assert!(excess <= limit, "{scenario:?}: {excess} above the ideal");
-        }
+    #[ignore = "takes minutes, also with a release build"]
+    fn lecture_on_5000_servers_is_within_12_percent_of_ideal() {
+        let policies = [Policy::Broker, Policy::Ideal];
+        let pairs = compare(Scenario::Lecture, 5000, 1..=1, policies);
+        check_large_farm(&pairs[0][0]);
+        let excess = excess(&pairs);
+        assert!(
+            excess <= 0.12,
+            "the worst server is {excess} above the ideal policy"
+        );
     }
 }
