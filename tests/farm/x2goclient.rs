@@ -123,7 +123,7 @@ fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
         site.lab.use_client(release).unwrap();
         let desktop = Desktop::log_in_with_texts(&site.lab, Login::new("bob", "Farm")).unwrap();
         // From 4.1.2.3, clients have a text of their own. Older ones report a server that they do not find.
-        let known = ["no available X2Go Servers", "No servers available"];
+        let known = ["no available X2Go Servers", "no-X2Go-Server-available."];
         wait_until(|| {
             let shown = desktop.texts().unwrap_or_default().join("\n");
             Progress::when(known.iter().any(|text| shown.contains(text)), || shown)
