@@ -3,6 +3,7 @@
 
 use tests::lab::HostName;
 use tests::lab::debian::{LEGACY_AGENT, fetch};
+use tests::wait::{Progress, wait_until};
 
 use crate::mesh::install_shim;
 use crate::site::{BROKER, Setup, Site};
@@ -72,12 +73,17 @@ fn local_agents_find_sessions_on_other_servers() {
 
 /// Asserts that the list shows the state of alice's session, and its host first.
 fn check_status(site: &Site, state: &str) {
-    let listed = site.caller.list(BROKER, "alice");
-    println!("listsessions took {:.1?}", listed.took);
-    let answer = listed.answer.unwrap();
+    // On a busy machine, the agent can miss its deadline. The list has no sessions then.
+    let answer = wait_until(|| {
+        let answer = site.caller.list(BROKER, "alice").answer.unwrap();
+        let has_state = |id| answer.profile(id).unwrap().option("status") == Some(state);
+        if has_state("farm") && has_state("two") {
+            return Progress::Ready(answer);
+        }
+        Progress::NotYet(answer.text)
+    });
     for profile in ["farm", "two"] {
         let profile = answer.profile(profile).unwrap();
-        assert_eq!(profile.option("status"), Some(state));
         let hosts = profile.option("host").unwrap();
         assert!(hosts.starts_with("s2"), "{hosts}");
     }
