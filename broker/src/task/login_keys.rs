@@ -43,9 +43,9 @@ pub(super) fn promise_keys(
     {
         let mode = profile.query_mode.unwrap_or(backend.query_mode);
         let installs = |host: &ProfileHost| installs_keys(mode, host, view, services.warm_up);
-        let hosts = view.host_of_each_kind(profile);
         *autologin = profile.shared_account().is_none_or(is_allowed)
-            && plan_of(profile, backend).is_some_and(|plan| plan.is_certain(&hosts, installs));
+            && plan_of(profile, backend)
+                .is_some_and(|plan| plan.is_certain(&view.host_of_each_kind(profile), installs));
     }
     if profiles.iter().any(|listed| listed.autologin) {
         services.keys.prepare();
