@@ -345,6 +345,17 @@ mod tests {
     use super::{CHECKS, Host, gateway_files};
     use crate::config::load::Origin;
 
+    fn host_with(config: &str) -> Host {
+        let origin = Origin::for_test();
+        let (config, _) = origin.parse(config, "").unwrap();
+        Host {
+            origin,
+            config,
+            clock: Clock::system(),
+            runtime: Handle::current(),
+        }
+    }
+
     #[tokio::test]
     async fn host_without_what_its_files_name_is_reported() {
         let folder = tempfile::tempdir().unwrap();
@@ -375,14 +386,7 @@ mod tests {
                 format!("{here}/missing/audit.log: audit records are lost: No such file"),
             ),
         ] {
-            let origin = Origin::for_test();
-            let (config, _) = origin.parse(&config, "").unwrap();
-            let host = Host {
-                origin,
-                config,
-                clock: Clock::system(),
-                runtime: Handle::current(),
-            };
+            let host = host_with(&config);
             let (_, run) = CHECKS.iter().find(|(name, _)| *name == check).unwrap();
             let found = run(&host).unwrap().to_string();
             assert!(found.starts_with(&expected), "{found}");
@@ -399,14 +403,7 @@ mod tests {
             path("www"),
             path("socket"),
         );
-        let origin = Origin::for_test();
-        let (config, _) = origin.parse(&config, "").unwrap();
-        let host = Host {
-            origin,
-            config,
-            clock: Clock::system(),
-            runtime: Handle::current(),
-        };
+        let host = host_with(&config);
         assert_eq!(gateway_files(&host), None);
         for (created, missing) in [
             ("socket", Some("users")),
