@@ -43,7 +43,18 @@ async fn connect_in(folders: Vec<Folder>, display: u32, host: &str) -> io::Resul
             }
         }
     }
-    Err(error)
+    Err(with_advice(error))
+}
+
+/// Adds what the operator can do if the gateway does not see a socket, or may not open it. Its systemd
+/// unit denies access to home directories and `/run/user`, whether a session is there or not.
+fn with_advice(error: io::Error) -> io::Error {
+    match error.kind() {
+        kind @ (io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {
+            io::Error::new(kind, format!("{error}; {ADVICE}"))
+        }
+        _ => error,
+    }
 }
 
 /// Returns where sockets of the account can be: in the folders of its user, in those of the user of this
@@ -79,12 +90,17 @@ fn folders(account: &str) -> Vec<Folder> {
         .collect()
 }
 
+const ADVICE: &str = "if the session runs, give it a socket in /run/xpra that a group of the gateway \
+                      can open, or set login = broker in [gateway], without users and sessions";
+
 #[cfg(test)]
 mod tests {
+    use std::io::ErrorKind;
+
     use nix::unistd::Uid;
     use tokio::net::UnixListener;
 
-    use super::{Folder, connect_in};
+    use super::{ADVICE, Folder, connect_in, with_advice};
 
     #[tokio::test]
     async fn display_leads_to_the_socket_of_its_user() {
@@ -103,6 +119,20 @@ mod tests {
             let path = here.path().to_owned();
             let connected = connect_in(vec![Folder { path, owner }], display, "gw1").await;
             assert_eq!(connected.is_ok(), is_found, "{display} {owner:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn error_says_what_to_do_about_a_missing_or_forbidden_socket() {
+        let missing = connect_in(Vec::new(), 50, "gw1").await.unwrap_err();
+        assert!(missing.to_string().ends_with(ADVICE), "{missing}");
+        for (kind, has_advice) in [
+            (ErrorKind::PermissionDenied, true),
+            // The socket of a session that has ended.
+            (ErrorKind::ConnectionRefused, false),
+        ] {
+            let error = with_advice(kind.into());
+            assert_eq!(error.to_string().ends_with(ADVICE), has_advice, "{error}");
         }
     }
 }
