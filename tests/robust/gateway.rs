@@ -1,7 +1,8 @@
 //! The xpra gateway with recorded packets of real clients and sessions.
 
-use std::io::{Read as _, Write as _};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -14,14 +15,16 @@ use crate::flood::n_descriptors;
 use crate::raw::{RawAnswer, connect, exchange};
 
 /// xpra 6, user root, without a password.
-const HELLO: &[u8] = include_bytes!("../../broker/tests/data/xpra/6-hello1-attach.bin");
-const SESSION_HELLO: &[u8] = include_bytes!("../../broker/tests/data/xpra/6-server-hello.bin");
+pub(crate) const HELLO: &[u8] = include_bytes!("../../broker/tests/data/xpra/6-hello1-attach.bin");
+pub(crate) const SESSION_HELLO: &[u8] =
+    include_bytes!("../../broker/tests/data/xpra/6-server-hello.bin");
 /// xpra 3, user foo, with a password.
-const HELLO_3: &[u8] = include_bytes!("../../broker/tests/data/xpra/3-hello1-attach.bin");
+pub(crate) const HELLO_3: &[u8] =
+    include_bytes!("../../broker/tests/data/xpra/3-hello1-attach.bin");
 const SECOND_HELLO_3: &[u8] = include_bytes!("../../broker/tests/data/xpra/3-hello2-attach.bin");
 
 /// Reads a packet of xpra: eight bytes with the length, and the content.
-fn read_packet(stream: &mut TcpStream) -> Option<Vec<u8>> {
+pub(crate) fn read_packet(stream: &mut impl Read) -> Option<Vec<u8>> {
     let mut head = [0; 8];
     stream.read_exact(&mut head).ok()?;
     let length = u32::from_be_bytes(head[4..].try_into().unwrap());
@@ -36,28 +39,29 @@ pub(crate) fn start_session() -> SocketAddr {
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            thread::spawn(move || {
-                if read_packet(&mut stream).is_some() {
-                    stream.write_all(SESSION_HELLO).unwrap();
-                    // Until the gateway closes the connection.
-                    let _ = stream.read(&mut [0]);
-                }
-            });
+            thread::spawn(move || serve_as_session(stream.unwrap()));
         }
     });
     address
 }
 
+pub(crate) fn serve_as_session(mut stream: impl Read + Write) {
+    if read_packet(&mut stream).is_some() {
+        stream.write_all(SESSION_HELLO).unwrap();
+        // Until the gateway closes the connection.
+        let _ = stream.read(&mut [0]);
+    }
+}
+
 /// A listener that accepts no connection, like a host that has just died.
-struct DeadSession {
-    address: SocketAddr,
+pub(crate) struct DeadSession {
+    pub(crate) address: SocketAddr,
     _listener: TcpListener,
     _queue: Vec<TcpStream>,
 }
 
 impl DeadSession {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .build()
@@ -83,10 +87,22 @@ pub(crate) fn start_gateway(site: &Site, users: &str) -> (Process, SocketAddr) {
 }
 
 /// `settings` are further lines of `[gateway]`, and perhaps other sections.
-fn start_gateway_with(site: &Site, users: &str, settings: &str) -> (Process, SocketAddr) {
-    let users = site.write("users", users);
+pub(crate) fn start_gateway_with(
+    site: &Site,
+    users: &str,
+    settings: &str,
+) -> (Process, SocketAddr) {
+    start_gateway_with_login(site, "allow", &site.write("users", users), settings)
+}
+
+pub(crate) fn start_gateway_with_login(
+    site: &Site,
+    login: &str,
+    users: &Path,
+    settings: &str,
+) -> (Process, SocketAddr) {
     let text = format!(
-        "[gateway]\nlisten = 127.0.0.1:0\nlogin = allow\nusers = {}\noperator-socket = {}\n\
+        "[gateway]\nlisten = 127.0.0.1:0\nlogin = {login}\nusers = {}\noperator-socket = {}\n\
          status = off\n{settings}",
         users.display(),
         site.path("operators").display()

@@ -19,6 +19,7 @@ mod compromised_server;
 mod flood;
 mod frozen;
 mod gateway;
+mod gateway_users;
 mod invalid_requests;
 mod joining;
 mod large_bodies;
