@@ -9,7 +9,9 @@ use std::time::Duration;
 use tests::binaries;
 use tests::process::{Process, command};
 use tests::site::Site;
-use tests::wait::{Progress, wait_until};
+use tests::wait::{LIMIT, Progress, wait_until};
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
 use crate::flood::n_descriptors;
 use crate::raw::{RawAnswer, connect, exchange};
@@ -179,6 +181,46 @@ fn dead_clients_and_sessions_affect_only_each_other() {
     });
     gateway.terminate().unwrap();
     assert!(gateway.wait_exit().unwrap().success());
+}
+
+/// Asks for the page of sessions through TLS, without a login.
+fn get_page_of_sessions(gateway: SocketAddr, certificate: &Path) -> String {
+    let tls = pki::https_client_config(certificate).unwrap();
+    let name = ServerName::try_from("broker1").unwrap();
+    let stream = connect(gateway);
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    let mut browser = StreamOwned::new(ClientConnection::new(tls, name).unwrap(), stream);
+    let request = "GET /Sessions HTTP/1.1\r\nHost: broker1\r\nConnection: close\r\n\r\n";
+    browser.write_all(request.as_bytes()).unwrap();
+    let mut answer = Vec::new();
+    // Callers check the answer, however the connection ends.
+    let _ = browser.read_to_end(&mut answer);
+    String::from_utf8_lossy(&answer).into_owned()
+}
+
+#[test]
+fn browser_is_told_that_its_network_has_too_many_connections() {
+    let site = Site::create();
+    let identity = site.issue("broker", "broker1");
+    let certificate = identity.join(pki::LEAF_CERTIFICATE);
+    let pages = site.path("pages");
+    std::fs::create_dir(&pages).unwrap();
+    let settings = format!(
+        "certificate = {}\nkey = {}\nweb-directory = {}\n\
+         [limits]\nmax-connections-per-client = 1\n",
+        certificate.display(),
+        identity.join(pki::LEAF_KEY).display(),
+        pages.display()
+    );
+    let users = format!("root|x|nobody|nobody|tcp://{}/||\n", start_session());
+    let (_gateway, address) = start_gateway_with(&site, &users, &settings);
+    let within_limit = get_page_of_sessions(address, &certificate);
+    assert!(within_limit.starts_with("HTTP/1.1 401 "), "{within_limit}");
+    let _client = attach(address);
+    let too_many = get_page_of_sessions(address, &certificate);
+    assert!(too_many.starts_with("HTTP/1.1 503 "), "{too_many}");
+    let reason = "your network has too many connections";
+    assert!(too_many.contains(reason), "{too_many}");
 }
 
 #[test]
