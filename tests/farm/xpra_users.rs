@@ -78,6 +78,7 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
         screen.xpra(user, &[command, &[url.as_str()]].concat())
     };
     let picture = "/home/alice/picture.png";
+    let mut info = start("moo", &["info"], "");
     let rows = [
         (
             start("both", &["attach"], ""),
@@ -85,11 +86,6 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
             "please specify a session, you have :51, :52",
         ),
         (start("foo", &["screenshot", picture], ""), 0, "saved to"),
-        (
-            start("moo", &["info"], ""),
-            0,
-            "client.connection.compressor=none",
-        ),
         (
             start("nobody", &["attach"], ""),
             18,
@@ -100,6 +96,16 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
         let status = client.wait_exit().unwrap();
         assert_eq!(status.code(), Some(code));
         assert!(!client.log_lines(&[text]).is_empty(), "{text}");
+    }
+    assert_eq!(info.wait_exit().unwrap().code(), Some(0));
+    for line in [
+        "client.connection.compressor=none",
+        concat!("gateway.version=", env!("CARGO_PKG_VERSION")),
+        "gateway.hostname=broker1",
+        "gateway.session=tcp://s1:14502",
+        "gateway.connections=",
+    ] {
+        assert!(!info.log_lines(&[line]).is_empty(), "{line}");
     }
     // The second client of a session replaces the first.
     let mut both = start("both", &["attach"], "52");
