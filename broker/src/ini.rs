@@ -8,6 +8,7 @@
 //! Differences to Python: an indented line that looks like a key or a section starts a new one.
 //! `[ name ]` means `[name]`. Invisible characters are ignored. The size of the input is limited.
 
+mod encoding;
 mod key_doc;
 mod near;
 mod problem;
@@ -15,6 +16,7 @@ mod scan;
 mod sections;
 mod values;
 
+pub(crate) use encoding::decode;
 pub use key_doc::KeyDoc;
 pub(crate) use key_doc::key;
 pub(crate) use near::nearest;

@@ -137,24 +137,22 @@ pub struct FileText {
     pub remark: Option<Problem>,
 }
 
-/// Decodes UTF-8. All other bytes are read as Latin-1, the encoding of old systems.
+/// Decodes a file, and names its first line that is not UTF-8.
 fn decode(path: &Path, bytes: &[u8]) -> FileText {
-    let mut file = FileText::default();
-    for chunk in bytes.utf8_chunks() {
-        file.text += chunk.valid();
-        if !chunk.invalid().is_empty() && file.remark.is_none() {
-            let line = file.text.split('\n').count();
-            let text = "this line is not UTF-8 and is read as Latin-1; save the file as UTF-8";
-            let problem = Problem {
-                line: u32::try_from(line).ok(),
-                ..Problem::of_file(path, text)
-            };
-            file.remark = Some(problem.as_warning());
-        }
-        file.text
-            .extend(chunk.invalid().iter().copied().map(char::from));
+    let mut lines = bytes.split(|byte| *byte == b'\n').zip(1..);
+    let old = lines.find(|(line, _)| std::str::from_utf8(line).is_err());
+    let remark = old.map(|(_, number)| {
+        let text = "this line is not UTF-8 and is read as Latin-1; save the file as UTF-8";
+        let problem = Problem {
+            line: Some(number),
+            ..Problem::of_file(path, text)
+        };
+        problem.as_warning()
+    });
+    FileText {
+        text: crate::ini::decode(bytes),
+        remark,
     }
-    file
 }
 
 /// Reads a file. Returns an empty text if it does not exist.

@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 
 use super::events::ANSWER_LIMIT;
 use super::overview::Overview;
+use crate::ini;
 
 impl Overview {
     /// Asks all other live replicas at once. Returns their answers, or why there is none. Those of a version
@@ -66,13 +67,7 @@ impl ProfileFiles {
             let Ok(bytes) = std::fs::read(path) else {
                 return Vec::new();
             };
-            // As when profiles are loaded, bytes that are not UTF-8 are Latin-1.
-            let mut text = String::new();
-            for chunk in bytes.utf8_chunks() {
-                text += chunk.valid();
-                text.extend(chunk.invalid().iter().copied().map(char::from));
-            }
-            for line in text.lines().map(str::trim_end) {
+            for line in ini::decode(&bytes).lines().map(str::trim_end) {
                 if !line.is_empty() && !line.starts_with(['#', ';']) {
                     lines += line;
                     lines.push('\n');
