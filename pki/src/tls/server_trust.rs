@@ -46,7 +46,12 @@ impl ServerCertVerifier for ServerTrust {
             Self::Listed { verifier, .. } => Arc::clone(verifier),
             Self::Root(hash) => verifier_with_root(*hash, intermediates)?,
         };
-        verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+        verifier
+            .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+            .map_err(|error| match self {
+                Self::Listed { .. } => with_advice(error),
+                _ => error,
+            })
     }
 
     fn verify_tls12_signature(
@@ -90,6 +95,27 @@ impl ServerCertVerifier for ServerTrust {
         let algorithms = outside_provider().signature_verification_algorithms;
         algorithms.supported_schemes()
     }
+}
+
+/// Explains errors about certificates that OpenSSL accepts from a listed CA.
+fn with_advice(error: rustls::Error) -> rustls::Error {
+    let rustls::Error::InvalidCertificate(invalid) = &error else {
+        return error;
+    };
+    let fault = match invalid {
+        CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
+            "has no subjectAltName"
+        }
+        // rustls has no type of its own for this error of webpki.
+        CertificateError::Other(other) if other.to_string() == "UnsupportedCertVersion" => {
+            "has version 1 of X.509"
+        }
+        _ => return error,
+    };
+    rustls::Error::General(format!(
+        "the certificate of the server {fault}; add it to the file with the CA certificates, or issue one with \
+         subjectAltName"
+    ))
 }
 
 /// Parses a certificate. rustls parses only version 3 of X.509, and the manual of PostgreSQL makes version 1.

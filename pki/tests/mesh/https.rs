@@ -147,6 +147,32 @@ async fn listed_certificate_is_trusted_itself() {
 }
 
 #[tokio::test]
+async fn error_about_an_old_certificate_says_what_to_do() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ca_path, path) = (dir.path().join("ca.pem"), dir.path().join("server.pem"));
+    let mut nameless = rcgen::CertificateParams::new(Vec::new()).unwrap();
+    let mut ca = nameless.clone();
+    ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca = rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap()).unwrap();
+    fs::write(&ca_path, ca.pem()).unwrap();
+    nameless
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "broker.example.org");
+    let key = rcgen::KeyPair::generate().unwrap();
+    let nameless = nameless.signed_by(&key, &ca).unwrap().pem() + &key.serialize_pem();
+    for (text, fault) in [
+        (VERSION_1, "has version 1 of X.509; add it to the file"),
+        (&nameless, "has no subjectAltName; add it to the file"),
+    ] {
+        fs::write(&path, text).unwrap();
+        let server = https_server_config(&path, &path).unwrap();
+        let client = https_client_config(&ca_path).unwrap();
+        let error = connect(&server, client).await.unwrap_err();
+        assert!(error.contains(fault), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn listed_certificate_works_with_tls_1_2_if_the_server_has_its_key() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("server.pem");
