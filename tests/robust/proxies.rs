@@ -6,11 +6,12 @@ use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tests::http::connect_from;
-use tests::process::command;
+use tests::lab::{WebCa, WebCertificate};
+use tests::process::{command, run};
 use tests::site::{BROKER, PROFILES_FILE, Site};
 use tests::wait::{Progress, wait_until};
 
@@ -51,25 +52,81 @@ fn only_proxies_on_the_unix_socket_may_name_the_client() {
         let text = list(&mut stream, header);
         assert!(!text.contains("\n[mine]\n"), "{header}: {text}");
     }
+    let ignored = ["header was ignored", "trusted-proxies", "client=127.0.0.1"];
+    farm.daemon.wait_for_log(&ignored).unwrap();
+    let mut stream = connect_from(CLIENT, farm.http).unwrap();
+    list(&mut stream, "X-Forwarded-For: 127.0.0.3\r\n");
     check_unix_socket(&mut farm);
+    assert_eq!(farm.daemon.log_lines(&["header was ignored"]).len(), 1);
 }
 
 #[test]
-#[ignore = "needs nginx, Apache and HAProxy"]
+#[ignore = "needs nginx, Apache, HAProxy and curl"]
 fn proxies_name_the_client_with_the_shipped_settings() {
-    let farm = SmallFarm::up(Plan {
-        sections: |_site| "[http]\ntrusted-proxies = 127.0.0.1\n".to_owned(),
+    let site = Site::create();
+    let ca = WebCa::new("web").unwrap();
+    let WebCertificate { certificate, key } = ca.issue(NAME).unwrap();
+    let authority = site.write("ca.crt", &ca.certificate().unwrap());
+    let chain = site.write("proxy.pem", &format!("{certificate}{key}"));
+    let files = format!(
+        "X2GOBROKER_SSL_CERTFILE={0}\nX2GOBROKER_SSL_KEYFILE={0}\n",
+        chain.display()
+    );
+    site.write("defaults.conf", &format!("[daemon]\n{files}"));
+    let plan = Plan {
+        sections: |_site| {
+            "[http]\ntrusted-proxies = 127.0.0.1\nhttps-bind = 127.0.0.1:0\n".to_owned()
+        },
         ..PLAN
-    });
-    check_nginx(&farm);
-    check_haproxy(&farm);
-    check_apache(&SmallFarm::up(PLAN));
+    };
+    let tls = Tls { authority, chain };
+    let mut farm = SmallFarm::up_at(site, plan);
+    let https = farm.https();
+    let defaults = include_str!("../../deploy/examples/defaults.conf");
+    assert!(defaults.contains("\nDAEMON_BIND_ADDRESS=0.0.0.0:8443\n"));
+    check_nginx(&farm, &tls, &format!("https://{https}"));
+    // As the example says for brokers without that file.
+    check_nginx(&farm, &tls, &format!("http://{}", farm.http));
+    check_haproxy(&farm, &tls, https);
+    check_apache(&SmallFarm::up(PLAN), &tls);
 }
 
-fn check_nginx(farm: &SmallFarm) {
+/// The files for TLS of the proxies and the replica.
+struct Tls {
+    authority: PathBuf,
+    /// The certificate for [`NAME`], and its key.
+    chain: PathBuf,
+}
+
+impl Tls {
+    /// Returns a shipped example with these files, and with the second text of each pair instead of the first.
+    fn example(&self, name: &str, replacements: &[(&str, &str)]) -> String {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples");
+        let mut text = fs::read_to_string(path.join(name)).unwrap();
+        for (shipped, ours) in replacements {
+            assert!(text.contains(shipped), "{name} has changed: {shipped}");
+            text = text.replace(shipped, ours);
+        }
+        let chain = self.chain.to_str().unwrap();
+        text.replace("/etc/ssl/certs/broker.example.org.pem", chain)
+            .replace("/etc/ssl/private/broker.example.org.key", chain)
+            .replace("/etc/haproxy/broker.example.org.pem", chain)
+            .replace(
+                "/etc/ssl/certs/ca-certificates.crt",
+                self.authority.to_str().unwrap(),
+            )
+    }
+}
+
+fn check_nginx(farm: &SmallFarm, tls: &Tls, replica: &str) {
     let port = free_port();
-    let site = example("nginx.conf", SHIPPED_ADDRESS, &farm.http.to_string())
-        .replace("listen 443 ssl", &format!("listen 127.0.0.1:{port} ssl"));
+    let site = tls.example(
+        "nginx.conf",
+        &[
+            ("https://127.0.0.1:8443", replica),
+            ("listen 443 ", &format!("listen 127.0.0.1:{port} ")),
+        ],
+    );
     let dir = farm.site.path("");
     let dir = dir.display();
     let text = format!(
@@ -78,21 +135,26 @@ fn check_nginx(farm: &SmallFarm) {
          fastcgi_temp_path {dir}/fastcgi;\nuwsgi_temp_path {dir}/uwsgi;\n\
          scgi_temp_path {dir}/scgi;\n{site}\n}}\n"
     );
-    let config = farm.site.write("nginx.conf", &without_tls(&text));
+    let config = farm.site.write("nginx.conf", &text);
     let mut nginx = command("/usr/sbin/nginx");
     nginx
         .arg("-c")
         .arg(config)
         .arg("-g")
         .arg(user_of_this_test());
-    check(farm, &mut nginx, port);
+    check(farm, tls, &mut nginx, port);
 }
 
-fn check_apache(farm: &SmallFarm) {
+fn check_apache(farm: &SmallFarm, tls: &Tls) {
     let port = free_port();
-    let site = example("apache.conf", SHIPPED_SOCKET, &socket(&farm.site))
-        .replace("<VirtualHost *:443>", "<VirtualHost *>");
-    let modules = ["mpm_event", "authz_core", "proxy", "proxy_http"];
+    let site = tls.example(
+        "apache.conf",
+        &[
+            ("/run/x2gobroker-http/socket", &socket(&farm.site)),
+            ("*:443", &format!("*:{port}")),
+        ],
+    );
+    let modules = ["mpm_event", "authz_core", "proxy", "proxy_http", "ssl"];
     let modules = modules
         .map(|name| format!("LoadModule {name}_module /usr/lib/apache2/modules/mod_{name}.so\n"));
     let dir = farm.site.path("");
@@ -102,50 +164,51 @@ fn check_apache(farm: &SmallFarm) {
          DefaultRuntimeDir {dir}\nServerName localhost\nListen 127.0.0.1:{port}\n{site}",
         modules.concat()
     );
-    let config = farm.site.write("apache.conf", &without_tls(&text));
+    let config = farm.site.write("apache.conf", &text);
     let mut apache = command("/usr/sbin/apache2");
     apache.arg("-D").arg("FOREGROUND").arg("-f").arg(config);
-    check(farm, &mut apache, port);
+    check(farm, tls, &mut apache, port);
 }
 
-fn check_haproxy(farm: &SmallFarm) {
+fn check_haproxy(farm: &SmallFarm, tls: &Tls, replica: SocketAddr) {
     let port = free_port();
-    let address = farm.http.to_string();
-    let text = example("haproxy.cfg", "broker1.example.org:8443", &address)
-        .replace(
-            ":443 ssl crt /etc/haproxy/broker.example.org.pem",
-            &format!("127.0.0.1:{port}"),
-        )
-        .replace("broker2.example.org:8443", &address)
-        .replace(
-            " ssl verify required ca-file /etc/ssl/certs/ca-certificates.crt",
-            "",
-        )
-        .replace(" verifyhost ", " # ");
+    let server = format!("{replica} verifyhost {NAME}");
+    let text = tls.example(
+        "haproxy.cfg",
+        &[
+            ("bind :443 ", &format!("bind 127.0.0.1:{port} ")),
+            (
+                "broker1.example.org:8443 verifyhost broker1.example.org",
+                &server,
+            ),
+            (
+                "broker2.example.org:8443 verifyhost broker2.example.org",
+                &server,
+            ),
+        ],
+    );
     let config = farm.site.write("haproxy.cfg", &text);
     let mut haproxy = command("/usr/sbin/haproxy");
     haproxy.arg("-db").arg("-f").arg(config);
-    check(farm, &mut haproxy, port);
+    check(farm, tls, &mut haproxy, port);
 }
 
 /// Starts the proxy, and sends requests through it from two addresses.
-fn check(farm: &SmallFarm, proxy: &mut Command, port: u16) {
+fn check(farm: &SmallFarm, tls: &Tls, proxy: &mut Command, port: u16) {
     let mut proxy = farm.site.start("proxy", proxy);
-    let address = SocketAddr::from((CLIENT, port));
-    wait_until(|| {
-        Progress::when(TcpStream::connect(address).is_ok(), || {
-            "the proxy does not listen yet".to_owned()
-        })
-    });
+    let list_from = |from: Ipv4Addr, header: &str| {
+        let mut curl = command("curl");
+        curl.args(["-fsS", "--noproxy", "*", "-d", LIST, "-H", header]);
+        curl.args(["--interface", &from.to_string()]);
+        curl.args(["--resolve", &format!("{NAME}:{port}:{CLIENT}")]);
+        curl.arg("--cacert").arg(&tls.authority);
+        run(curl.arg(format!("https://{NAME}:{port}/plain/")))
+    };
+    wait_until(|| Progress::retry(list_from(CLIENT, "")));
     for (from, sees_it) in [(CLIENT, false), (OTHER_CLIENT, true)] {
         // Clients can't forge their address with headers.
-        for header in [
-            "",
-            "X-Forwarded-For: 127.0.0.2\r\n",
-            "Forwarded: for=127.0.0.2\r\n",
-        ] {
-            let mut stream = connect_from(from, address).unwrap();
-            let text = list(&mut stream, header);
+        for header in ["", "X-Forwarded-For: 127.0.0.2", "Forwarded: for=127.0.0.2"] {
+            let text = list_from(from, header).unwrap();
             assert!(text.contains("\n[farm]\n"), "{from}: {text}");
             assert_eq!(
                 text.contains("\n[mine]\n"),
@@ -234,28 +297,10 @@ fn list(stream: &mut TcpStream, header: &str) -> String {
     RawAnswer::from(stream).text()
 }
 
-/// Returns a shipped example with the address of this test's replica instead of the shipped one.
-fn example(name: &str, shipped: &str, address: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples");
-    let text = fs::read_to_string(path.join(name)).unwrap();
-    assert!(text.contains(shipped), "the example has changed");
-    text.replace(shipped, address)
-}
-
-/// Removes the TLS settings, which this test does not cover.
-fn without_tls(text: &str) -> String {
-    let about_tls = |line: &&str| {
-        let line = line.trim_start();
-        !line.starts_with("ssl_") && !line.starts_with("SSL")
-    };
-    let lines: Vec<&str> = text.lines().filter(about_tls).collect();
-    lines.join("\n").replace(" ssl;", ";") + "\n"
-}
-
 /// Returns the nginx setting that lets its workers open the socket. Installed systems give
 /// www-data access instead.
 fn user_of_this_test() -> String {
-    let id = tests::process::run(command("id").arg("-un")).unwrap();
+    let id = run(command("id").arg("-un")).unwrap();
     let id = id.trim();
     if id == "root" {
         "user root;".to_owned()
@@ -270,5 +315,5 @@ fn free_port() -> u16 {
 }
 
 const LIST: &str = "task=listsessions&user=alice&password=pw";
-const SHIPPED_ADDRESS: &str = "127.0.0.1:8080";
-const SHIPPED_SOCKET: &str = "/run/x2gobroker-http/socket";
+/// The name of the proxy in the examples.
+const NAME: &str = "broker.example.org";
