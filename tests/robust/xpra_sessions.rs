@@ -18,9 +18,14 @@ const STALL: Duration = Duration::from_secs(1);
 const NOBODY: u32 = 65534;
 
 #[test]
-fn session_is_found_while_its_agent_stalls() {
-    let farm = SmallFarm::up(Plan::ONE_SERVER);
+fn session_is_found_while_its_agent_stalls_or_restarts() {
+    let farm = SmallFarm::up(Plan {
+        servers: &[],
+        ..Plan::ONE_SERVER
+    });
     let site = &farm.site;
+    let config = site.agent("s1", &[farm.seed]);
+    let mut server = site.start_server("s1", &config);
     let folder = site.path("xpra");
     std::fs::create_dir(&folder).unwrap();
     let session = UnixListener::bind(folder.join("s1-4242")).unwrap();
@@ -51,7 +56,7 @@ fn session_is_found_while_its_agent_stalls() {
         Progress::when(list.contains("xpra:4242:"), || list.clone())
     });
     assert!(displays().contains(&4242));
-    let agent = &farm.agents[0];
+    let agent = &server.agent;
     agent.signal("STOP").unwrap();
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -59,5 +64,15 @@ fn session_is_found_while_its_agent_stalls() {
             agent.signal("CONT").unwrap();
         });
         assert!(displays().contains(&4242));
+    });
+
+    server.agent.terminate().unwrap();
+    server.agent.wait_exit().unwrap();
+    let same_port = config.replace("127.0.0.1:0", &server.mesh.to_string());
+    thread::scope(|scope| {
+        let found = scope.spawn(displays);
+        thread::sleep(STALL);
+        let _restarted = site.start_agent("s1", &same_port);
+        assert!(found.join().unwrap().contains(&4242));
     });
 }
