@@ -72,3 +72,14 @@ fn no_key_is_installed_if_a_script_refuses_or_redirects_the_login() {
         assert_eq!(requests("bob"), Vec::<String>::new());
     }
 }
+
+#[test]
+#[ignore = "needs root"]
+fn empty_refusal_of_a_script_is_reported_and_the_rest_applies() {
+    let mut farm = farm();
+    answer_with(&farm, r#"echo '{"refuse": "", "server": "elsewhere"}'"#);
+    let (server, _) = farm.select("bob", "farm").server.unwrap();
+    assert_eq!(server, "elsewhere");
+    let warning = ["WARN", "`refuse` without a reason", "said"];
+    farm.daemon.wait_for_log(&warning).unwrap();
+}
