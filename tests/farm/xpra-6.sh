@@ -9,6 +9,6 @@ fi
 rm -rf "$1.new" "$1.packages"
 export MAMBA_ROOT_PREFIX="$1.packages"
 micromamba create --quiet --yes --prefix "$1.new" \
-    --relocate-prefix "/opt/tools/$(basename "$1")" --channel conda-forge xpra
+    --relocate-prefix "/opt/tools/$(basename "$1")" --channel conda-forge 'xpra=6.*'
 rm -rf "$1.packages"
 mv "$1.new" "$1"
