@@ -209,7 +209,7 @@ impl ShimClient {
         commands: &[String],
     ) -> Result<(), ShimError> {
         let display = display.to_string();
-        let mut operands = vec![user.as_str(), "startxpra", display.as_str()];
+        let mut operands = vec![user.as_str(), self.launcher.xpra_task(), display.as_str()];
         operands.extend(commands.iter().map(String::as_str));
         self.run(&self.starts, Kind::Start, &operands)
             .await

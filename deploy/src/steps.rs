@@ -264,9 +264,10 @@ const DEBIAN_13: &str = "debian-13";
 /// The name of the folder with xpra 6, see `tests/farm/xpra_6.rs`.
 const XPRA_6: &str = "xpra-6";
 /// Farm tests that run a second time, on hosts with Debian 13: sessions, temporary keys and systemd units.
-const ON_DEBIAN_13: [&str; 4] = [
+const ON_DEBIAN_13: [&str; 5] = [
     "autologin::clients_start_and_take_over_sessions_without_a_password",
     "sshd_settings::sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory",
     "units::systemd_analyze_accepts_the_units_and_the_drop_in",
     "units::daemon_can_run_the_setuid_agent_only_with_the_drop_in",
+    "xpra_logins::logins_follow_pam_and_report_why_they_fail",
 ];

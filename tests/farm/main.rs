@@ -74,5 +74,6 @@ mod xpra;
 mod xpra_6;
 mod xpra_clients;
 mod xpra_lab;
+mod xpra_logins;
 mod xpra_one_host;
 mod xpra_users;

@@ -29,7 +29,7 @@ const UNITS: [&str; 11] = [
     "x2gobroker-xpra.socket",
     "x2gobroker-xpra@.service",
 ];
-const FOLDER: &str = "/etc/systemd/system";
+const FOLDER: &str = "/usr/lib/systemd/system";
 const PROFILES: &str = "\
 [DEFAULT]
 command=TERMINAL
@@ -152,9 +152,22 @@ fn daemon_can_run_the_setuid_agent_only_with_the_drop_in() {
     let connect = [&AS_AGENT[..], &[MANY_TASKS]].concat();
     server.exec(&connect).unwrap();
     // Only the next start of the agent reads it, so tasks still work.
-    let mistake = "echo 'max_session = 20' >>/etc/x2go/x2gobroker-agentd.toml";
+    let mistake = "echo 'max_sessions = twenty' >>/etc/x2go/x2gobroker-agentd.toml";
     lab.exec(SERVER, "root", &["sh", "-c", mistake]).unwrap();
     programs_of_users_run_outside_of_the_agent_unit(lab);
+    wait_for_answer(&broker, "auto", |answer| answer.contains("PRIVATE KEY"));
+    let no_key = [
+        "sh",
+        "-c",
+        "! grep ssh-rsa /home/alice/.x2go/authorized_keys",
+    ];
+    wait_until(|| Progress::retry(lab.exec(SERVER, "alice", &no_key)));
+    let reason = [
+        "sh",
+        "-c",
+        "journalctl -u 'x2gobroker-task@*' | grep twenty",
+    ];
+    wait_until(|| Progress::retry(server.exec(&reason)));
     xpra_sessions_continue_in_units_of_their_own(lab, &server);
 
     // Without the drop-in the daemon can't run setuid programs, and logs that.
@@ -334,6 +347,9 @@ pub(crate) fn install_units(lab: &Lab, host: HostName) {
         lab.write(host, "root", &path, &deployed("systemd", unit))
             .unwrap();
     }
+    let pam = deployed("pam.d", "x2gobroker-xpra");
+    lab.write(host, "root", "/usr/lib/pam.d/x2gobroker-xpra", &pam)
+        .unwrap();
     for name in ["daemon", "authservice", "agentd", "loadchecker", "gateway"] {
         let program = program(&format!("x2gobroker-{name}"));
         let link = ["ln", "-sf", &program, "/usr/sbin/"];

@@ -1,13 +1,15 @@
 //! Clients and sessions of xpra 6, which Debian does not have.
 
 use tests::lab::{CLIENT_HOST, HostName, Lab, SERVICE};
-use tests::wait::now;
+use tests::wait::{Progress, now, wait_until};
 
 use crate::site::BROKER;
+use crate::units::start;
 use crate::xpra_clients::{SESSION, SETTINGS, up};
 use crate::xpra_lab::{
     SERVER_CONFIG, Screen, Session, UPLOAD_KEY, ask_gateway, ready, start_gateway,
 };
+use crate::xpra_logins::{check_login, one_server, task};
 
 /// Started through the gateway.
 const STARTED: Session<'_> = Session {
@@ -61,6 +63,23 @@ fn clients_of_xpra_6_start_and_use_sessions_and_connect_again_after_a_drain() {
     next.wait_for_log(&["client connected", "alice"]).unwrap();
     screen.wait_for_pixels(SESSION);
     println!("its window was back after {:.1?}", begun.elapsed());
+}
+
+#[test]
+#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+fn sessions_of_xpra_6_start_as_logins() {
+    let lab = &one_server();
+    install(lab, SESSION.host);
+    let path = "/home/carol/.config/xpra/xpra.conf";
+    lab.write(SESSION.host, "carol", path, SERVER_CONFIG)
+        .unwrap();
+    let server = lab.boot(SESSION.host).unwrap();
+    start(&server, &[]);
+    let started = task(&server, &["carol", "startxpralogin", "71", "xterm"]);
+    assert_eq!(started, "OK\n");
+    wait_until(|| Progress::retry(server.exec(&["pgrep", "-x", "xterm"])));
+    check_login(&server, "carol", "xterm");
+    assert_eq!(task(&server, &["carol", "listxpra"]), "OK\n71\n");
 }
 
 /// Lets xpra 6 run instead of xpra 3, and without its settings.

@@ -1,11 +1,11 @@
 //! A single host with xpra sessions: the shipped units of the gateway and the authservice, and no farm.
 
 use tests::lab::{HostName, Lab, Plan, WebCa, password};
-use tests::wait::{Progress, wait_until};
 
 use crate::site::BROKER;
 use crate::units::{install_units, start};
 use crate::xpra_lab::{SERVER_CONFIG, Screen, Session, ready};
+use crate::xpra_logins::check_login;
 
 const ALICE: Session<'_> = Session {
     host: HostName::broker(1),
@@ -60,7 +60,6 @@ fn users_reach_and_start_only_their_own_xpra_sessions_on_a_host_without_a_farm()
     );
 
     let run = |script: &str| host.exec(&["sh", "-ec", script]).unwrap();
-    run("systemd-run --unit=login --uid=carol --property=PAMName=su sleep 600");
     let window = CAROL.window("sleep 600");
     let mut denied = xpra("bob", "start", "", &[&window]);
     let _carol = xpra("carol", "start", "", &[&window]);
@@ -68,11 +67,9 @@ fn users_reach_and_start_only_their_own_xpra_sessions_on_a_host_without_a_farm()
         .wait_for_log(&["you may not start sessions"])
         .unwrap();
     screen.wait_for_pixels(CAROL);
-    // The session continues without the services that have started it, and after the user's last login.
-    run("systemctl stop login x2gobroker-authservice x2gobroker-gateway");
-    let logged_out = ["sh", "-c", "! ls -d /run/user/*"];
-    wait_until(|| Progress::retry(host.exec(&logged_out)));
-    run("pgrep -u carol -f 'xpra start'");
+    // The session continues without the services that have started it.
+    run("systemctl stop x2gobroker-authservice x2gobroker-gateway");
+    check_login(&host, "carol", "xterm");
     for user in ["alice", "bob", "carol"] {
         assert!(!journal.contains(&password(user)), "{journal}");
     }

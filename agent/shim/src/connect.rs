@@ -50,6 +50,11 @@ pub(crate) fn list(dropped: &Dropped, target: &Target) -> Result<String, Refusal
         .collect())
 }
 
+/// Returns whether a session of the user accepts connections.
+pub(crate) fn is_listening(dropped: &Dropped, target: &Target, display: Display) -> bool {
+    open(dropped, target, display, WhenFull::TryNext).is_ok()
+}
+
 /// Passes a connection through the Unix socket that is this program's standard input.
 pub(crate) fn pass_connection(
     dropped: &Dropped,

@@ -17,7 +17,7 @@ use shim::answer::OK;
 use shim::error::{IO_ERROR, UNAVAILABLE};
 use shim::request::{Display, Message};
 use shim::target::Target;
-use shim::xpra::runtime_folders;
+use shim::xpra::{LOGIN_PATH, folder_without_login, start_arguments};
 
 use crate::privileges::Dropped;
 
@@ -41,7 +41,7 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    fn path(self) -> &'static str {
+    pub(crate) fn path(self) -> &'static str {
         match self {
             Self::ListSessions => "/usr/bin/x2golistsessions",
             Self::ListDesktops => "/usr/bin/x2golistdesktops",
@@ -111,10 +111,9 @@ pub(crate) fn replace(
     }
 }
 
-/// Returns the folder for the sockets of xpra sessions, and creates it. It is not `/run/user/UID`, which
-/// systemd removes when the user's last login ends: xpra would end with it.
+/// Returns the folder for the sockets of xpra sessions, and creates it.
 fn runtime_folder(user: u32) -> Option<String> {
-    let [_of_logins, own] = runtime_folders(user);
+    let own = folder_without_login(user);
     // Fails if the folder exists, perhaps because another user has created it.
     let _ = DirBuilder::new().mode(0o700).create(&own);
     fs::symlink_metadata(&own)
@@ -131,19 +130,17 @@ pub(crate) fn start_xpra(
 ) -> Result<(), Refusal> {
     // The umask of a login, for the files that the user creates.
     umask(Mode::from_bits_truncate(0o022));
-    let home = &target.account().home;
+    let account = target.account();
     // xpra 6 also listens there, if the folder exists. The authservice does not see the sockets in /tmp.
-    let _ = DirBuilder::new().mode(0o700).create(home.join(".xpra"));
-    let display = format!(":{}", display.number());
-    let home = format!("--chdir={}", home.display());
-    let commands: Vec<String> = commands
+    let _ = DirBuilder::new()
+        .mode(0o700)
+        .create(account.home.join(".xpra"));
+    let arguments = start_arguments(account, display, commands);
+    let args: Vec<&str> = arguments
         .iter()
-        .map(|line| format!("--start={}", line.as_str()))
+        .map(String::as_str)
+        .chain(["--daemon=yes"])
         .collect();
-    let mut args = vec!["start", &display, &home, "--daemon=yes", "--attach=no"];
-    // Otherwise, xpra first asks its own proxy server and the user's systemd to start the session.
-    args.extend(["--start-via-proxy=no", "--systemd-run=no"]);
-    args.extend(commands.iter().map(String::as_str));
     replace(dropped, target, Program::Xpra, &args)
 }
 
@@ -180,9 +177,6 @@ fn failed(error: impl Into<io::Error>) -> Refusal {
 }
 
 const SEARCH_PATH: &str = "/usr/bin:/bin";
-
-/// That of logins on Debian.
-const LOGIN_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/local/games:/usr/games";
 
 /// Enough for a thousand servers with long names.
 const MAX_OUTPUT_BYTES: u64 = 256 * 1024;

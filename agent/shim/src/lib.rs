@@ -10,7 +10,7 @@
 //! * [`installation`], [`caller`] and [`target`] check the installation, the caller and the target
 //!   account.
 //! * [`location`] and [`authorized_keys`] compute the path of the key file and its new text.
-//! * [`xpra`] lists the sockets of an xpra session.
+//! * [`xpra`] computes the arguments and sockets of an xpra session.
 //! * [`answer`] formats the output of the tasks.
 //!
 //! `main.rs` makes the system calls and documents their order.

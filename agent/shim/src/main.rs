@@ -10,13 +10,14 @@
 //! 4. Check that the real user is root or the broker's account ([`shim::caller`]).
 //! 5. Look up the target account by name and by user ID. Refuse root and system accounts
 //!    ([`shim::target`]).
+//!    Only for an xpra session that is a login: ask systemd to start it as the target user ([`login`]).
 //! 6. Drop root privileges permanently, and verify that ([`privileges`]). For tasks without a
 //!    target user, go back to the caller's own privileges, which may be root's.
 //! 7. Do the task as the target user: run a program of x2goserver ([`exec`]), edit a key file
 //!    ([`keys`]), kill a session that hangs ([`hung`]), or start an xpra session, connect to one or end it
 //!    ([`connect`]).
 //!
-//! The program changes nothing on the system before step 6. The C library calls [`main`]
+//! Apart from such a login, the program changes nothing on the system before step 6. The C library calls [`main`]
 //! directly, since the runtime of Rust's standard library would open files and set signals
 //! before step 1. This also saves a fifth of the memory.
 
@@ -27,6 +28,7 @@ mod connect;
 mod exec;
 mod hung;
 mod keys;
+mod login;
 mod privileges;
 mod process_state;
 mod sys;
@@ -90,6 +92,9 @@ fn run() -> Result<(), Refusal> {
             let first_uid = accounts::first_ordinary_uid();
             let target = Target::accept(found, first_uid, accounts::by_uid)
                 .ok_or_else(|| Refusal::invalid("no ordinary user of that name"))?;
+            if let Task::StartXpraLogin(display, commands) = &task {
+                login::start(allowed, &target, *display, commands)?;
+            }
             let dropped = privileges::switch_to_target(allowed, &target)?;
             do_task(&dropped, &target, &task)
         }
@@ -150,6 +155,10 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
         Task::ListXpra => print(&[OK, &connect::list(dropped, target)?]),
         Task::ConnectXpra(display) => connect::pass_connection(dropped, target, *display),
         Task::StartXpra(display, commands) => exec::start_xpra(dropped, target, *display, commands),
+        Task::StartXpraLogin(display, _) => {
+            login::wait_for_session(dropped, target, *display)?;
+            print(&[OK])
+        }
         // As x2gobroker 0.0.4.3 does.
         Task::Unknown => Ok(()),
     }

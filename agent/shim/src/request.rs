@@ -60,6 +60,8 @@ pub enum Task {
     /// uses no shell. The agent decides who may start sessions. A check here would protect nothing,
     /// because the agent can also add keys for each user. x2gobroker does not have this task.
     StartXpra(Display, Vec<Message>),
+    /// Like [`Self::StartXpra`], as a login of the user with PAM and logind.
+    StartXpraLogin(Display, Vec<Message>),
     /// An unknown task name. Prints nothing and succeeds if the user exists, as x2gobroker does.
     Unknown,
 }
@@ -146,18 +148,22 @@ impl Task {
                 let [display] = exactly(rest)?;
                 Ok(Self::ConnectXpra(Display::parse(display)?))
             }
-            b"startxpra" => {
-                let (display, commands) = rest.split_first().ok_or_else(too_few)?;
-                let display = Display::parse(display)?;
-                let commands: Result<_, _> = commands
-                    .iter()
-                    .map(|command| Message::parse(command))
-                    .collect();
-                Ok(Self::StartXpra(display, commands?))
-            }
+            b"startxpra" => new_session(Self::StartXpra, rest),
+            b"startxpralogin" => new_session(Self::StartXpraLogin, rest),
             _ => Ok(Self::Unknown),
         }
     }
+}
+
+/// Parses the operands of a task that starts an xpra session.
+fn new_session(task: fn(Display, Vec<Message>) -> Task, rest: &[&[u8]]) -> Result<Task, Refusal> {
+    let (display, commands) = rest.split_first().ok_or_else(too_few)?;
+    let display = Display::parse(display)?;
+    let commands: Result<_, _> = commands
+        .iter()
+        .map(|command| Message::parse(command))
+        .collect();
+    Ok(task(display, commands?))
 }
 
 /// Returns `task` if there are no operands, since it has none.

@@ -1,21 +1,51 @@
-//! Sockets of xpra sessions.
+//! Arguments, folders and sockets of xpra sessions.
 
 use std::path::{Path, PathBuf};
 
-use crate::request::Display;
+use crate::request::{Display, Message};
 use crate::target::Account;
 
-/// Returns the folders that a user can have for sockets: the one that systemd creates at a login, and the
-/// one of xpra sessions that the gateway starts.
-pub fn runtime_folders(user: u32) -> [String; 2] {
-    [format!("/run/user/{user}"), format!("/tmp/runtime-{user}")]
+/// The `PATH` of sessions, which is that of logins on Debian.
+pub const LOGIN_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/local/games:/usr/games";
+
+/// Returns the arguments with which xpra starts a session, without `--daemon`.
+pub fn start_arguments(account: &Account, display: Display, commands: &[Message]) -> Vec<String> {
+    let mut arguments = vec![
+        "start".to_owned(),
+        format!(":{}", display.number()),
+        format!("--chdir={}", account.home.display()),
+        "--attach=no".to_owned(),
+        // Otherwise, xpra first asks its own proxy server and the user's systemd to start the session.
+        "--start-via-proxy=no".to_owned(),
+        "--systemd-run=no".to_owned(),
+    ];
+    for command in commands {
+        arguments.push(format!("--start={}", command.as_str()));
+    }
+    arguments
+}
+
+/// Returns the name of the unit of a session that is a login, and of the unit's folder in `/run`.
+pub fn login_unit(user: u32, display: Display) -> String {
+    format!("x2gobroker-xpra-{user}-{}", display.number())
+}
+
+/// Returns the folder for the sockets of a user's sessions that are no logins. It is not `/run/user/UID`,
+/// which systemd removes when the user's last login ends: xpra would end with it.
+pub fn folder_without_login(user: u32) -> String {
+    format!("/tmp/runtime-{user}")
 }
 
 /// Returns the paths at which an xpra session of this user can listen. Those of xpra 3 end with
 /// `HOST-DISPLAY`. Xpra 6 also listens at `DISPLAY/socket`.
 pub fn sockets(account: &Account, host: &str, display: Display) -> Vec<PathBuf> {
+    let folders = [
+        format!("/run/user/{}", account.user),
+        format!("/run/{}", login_unit(account.user, display)),
+        folder_without_login(account.user),
+    ];
     let display = display.number();
-    runtime_folders(account.user)
+    folders
         .iter()
         .flat_map(|folder| {
             [
@@ -77,6 +107,8 @@ mod tests {
         let expected = [
             "/run/user/2001/xpra/50/socket",
             "/run/user/2001/xpra/s1-50",
+            "/run/x2gobroker-xpra-2001-50/xpra/50/socket",
+            "/run/x2gobroker-xpra-2001-50/xpra/s1-50",
             "/tmp/runtime-2001/xpra/50/socket",
             "/tmp/runtime-2001/xpra/s1-50",
             "/home/alice/.xpra/s1-50",

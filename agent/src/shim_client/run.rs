@@ -72,6 +72,18 @@ impl Launcher {
             _ => self.clone(),
         }
     }
+
+    /// Returns the task that starts an xpra session. A login needs systemd, and runs in the slice of its user.
+    /// There it would escape the limits that an admin has given to `x2gobroker-xpra@.service`.
+    pub(super) fn xpra_task(&self) -> &'static str {
+        let is_changed = XPRA_UNIT_CHANGES
+            .iter()
+            .any(|path| Path::new(path).exists());
+        match self {
+            Self::Unit(_) if !is_changed => "startxpralogin",
+            _ => "startxpra",
+        }
+    }
 }
 
 impl Run {
@@ -119,6 +131,11 @@ fn first_line(text: &[u8]) -> String {
 
 /// The path in `x2gobroker-xpra.socket`.
 const XPRA_SOCKET: &str = "/run/x2gobroker-xpra.sock";
+/// What `systemctl edit` writes, with and without `--full`.
+const XPRA_UNIT_CHANGES: [&str; 2] = [
+    "/etc/systemd/system/x2gobroker-xpra@.service",
+    "/etc/systemd/system/x2gobroker-xpra@.service.d",
+];
 /// How long a run that timed out may still change the key file. The setuid program ends itself and
 /// its children after 60 s. A user can delay that by stopping the process, but it changes only
 /// the user's own file.

@@ -17,7 +17,7 @@ use runtime::program;
 use runtime::socket::receive;
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 /// The users who have logged in through a gateway.
@@ -158,24 +158,10 @@ async fn start(user: &str, wanted: u32, commands: &[String]) -> io::Result<u32> 
     }
     let display = runtime::free_display(wanted)?;
     let number = display.to_string();
-    // The session outlives this service, and has none of its restrictions.
-    let mut arguments = vec!["--quiet", "--collect", "--service-type=forking", "--"];
-    arguments.extend(["/bin/sh", "-c", WAIT_FOR_SESSION, "start"]);
-    arguments.extend([PROGRAM, user, "startxpra", &number]);
-    // systemd would replace variables.
-    let commands: Vec<String> = commands
-        .iter()
-        .map(|line| line.replace('$', "$$"))
-        .collect();
+    let mut arguments = vec![user, "startxpralogin", &number];
     arguments.extend(commands.iter().map(String::as_str));
-    program::run("systemd-run", &arguments, Stdio::null(), START_LIMIT).await?;
-    let started = timeout(START_LIMIT, async {
-        while !displays(user).await?.contains(&display) {
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(display)
-    });
-    started.await?
+    program::run(PROGRAM, &arguments, Stdio::null(), START_LIMIT).await?;
+    Ok(display)
 }
 
 /// Runs a task as the user, and returns its output.
@@ -185,9 +171,6 @@ async fn run(user: &str, task: &[&str], input: Stdio) -> io::Result<String> {
     program::run(PROGRAM, &[&[user], task].concat(), input, RUN_LIMIT).await
 }
 
-/// Runs a program until all its processes have closed their output. xpra forks twice, and systemd would take the
-/// process between for the session, and end the unit with it. `$$` is `$` for systemd.
-const WAIT_FOR_SESSION: &str = r#"answer=$$("$$@")"#;
 /// Also in the package of the broker, so that this works without the agent of an X2Go server.
 const PROGRAM: &str = "/usr/lib/x2gobroker/x2gobroker-agent";
 /// Enough to start a session, and to type its password.
@@ -201,7 +184,6 @@ const MAX_RUNNING: usize = 32;
 /// Connecting to a session takes milliseconds, or two seconds if it hangs.
 const RUN_LIMIT: Duration = Duration::from_secs(10);
 const START_LIMIT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// As on X2Go servers: each has an X server.
 const MAX_SESSIONS: usize = 8;
 
