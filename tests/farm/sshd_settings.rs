@@ -53,7 +53,12 @@ fn set_up(server: &Booted<'_>, keys: &str) -> String {
 
 /// Logs alice in with her key.
 fn log_in(lab: &Lab) -> anyhow::Result<String> {
-    let options = ["-oBatchMode=yes", "-oStrictHostKeyChecking=no"];
+    // After a reload, sshd does not listen for a moment.
+    let options = [
+        "-oBatchMode=yes",
+        "-oStrictHostKeyChecking=no",
+        "-oConnectionAttempts=60",
+    ];
     let host = SERVER.to_string();
     let argv = [&["ssh"], &options[..], &[&host, "true"]].concat();
     lab.exec(CLIENT_HOST, "alice", &argv)
