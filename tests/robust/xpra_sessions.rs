@@ -19,7 +19,7 @@ const NOBODY: u32 = 65534;
 
 #[test]
 fn session_is_found_while_its_agent_stalls_or_restarts() {
-    let farm = SmallFarm::up(Plan {
+    let mut farm = SmallFarm::up(Plan {
         servers: &[],
         ..Plan::ONE_SERVER
     });
@@ -68,6 +68,7 @@ fn session_is_found_while_its_agent_stalls_or_restarts() {
 
     server.agent.terminate().unwrap();
     server.agent.wait_exit().unwrap();
+    farm.daemon.wait_for_log(&["member left"]).unwrap();
     let same_port = config.replace("127.0.0.1:0", &server.mesh.to_string());
     thread::scope(|scope| {
         let found = scope.spawn(displays);
