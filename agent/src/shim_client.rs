@@ -68,7 +68,7 @@ impl ShimClient {
             listings: permits(MAX_LISTINGS_RUNNING),
             messages: permits(MAX_MESSAGES_RUNNING),
             connections: permits(MAX_CONNECTIONS_RUNNING),
-            starts: permits(MAX_RUNNING),
+            starts: permits(MAX_STARTS_RUNNING),
             unfinished: permits(MAX_UNFINISHED),
             running_jobs: Arc::default(),
             runs: TaskTracker::new(),
@@ -338,6 +338,8 @@ const MAX_LISTINGS_RUNNING: usize = 4;
 const MAX_MESSAGES_RUNNING: usize = 128;
 /// Connecting to a session takes milliseconds, or two seconds if it hangs.
 const MAX_CONNECTIONS_RUNNING: usize = 32;
+/// Each run waits for seconds until its xpra session listens. Enough for a class that begins.
+const MAX_STARTS_RUNNING: usize = 32;
 /// Clients of one user that connect at the same moment.
 const MAX_CONNECTIONS_OF_USER: usize = 4;
 /// Runs that go on after their timeout without a permit of their kind. Enough for a hundred users whose

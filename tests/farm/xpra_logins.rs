@@ -57,6 +57,12 @@ fn sessions_that_agents_start_are_logins_unless_their_unit_has_limits() {
     run(&server, "pkill -u carol -f '^[^ ]*python.*xpra start'");
     wait_for_logout(&server);
 
+    // Without libpam-systemd, there is no login, but a session.
+    run(&server, "sed -i /pam_systemd/d /etc/pam.d/common-session");
+    let started = task(&server, &["carol", "startxpralogin", "73"]);
+    assert_eq!(started, "OK\n");
+    run(&server, "systemctl stop 'x2gobroker-xpra-*'");
+
     let drop_in = "/etc/systemd/system/x2gobroker-xpra@.service.d";
     let limit =
         format!("mkdir {drop_in}; printf '[Service]\\nMemoryMax=4G\\n' >{drop_in}/limit.conf");
@@ -112,19 +118,14 @@ fn logins_follow_pam_and_report_why_they_fail() {
 
     let refused = task(&["root", "startxpralogin", "50"]);
     assert!(refused.contains("no ordinary user"), "{refused}");
-    run(&server, "chage --expiredate 1 bob");
+    run(&server, "useradd --non-unique --uid $(id -u bob) twin");
+    let refused = task(&["twin", "startxpralogin", "50"]);
+    assert!(refused.contains("has the same user ID"), "{refused}");
+    run(&server, "touch /etc/nologin");
     let refused = task(&["bob", "startxpralogin", "50"]);
     assert!(refused.contains("PAM has refused"), "{refused}");
-    let hint = [
-        "sh",
-        "-c",
-        "journalctl | grep 'x2gobroker-xpra:account.*expired'",
-    ];
-    wait_until(|| Progress::retry(server.exec(&hint)));
-
-    run(&server, "sed -i /pam_systemd/d /etc/pam.d/common-session");
-    assert_eq!(task(&["carol", "startxpralogin", "50"]), "OK\n");
-    assert_eq!(task(&["carol", "listxpra"]), "OK\n50\n");
+    run(&server, "rm /etc/nologin");
+    assert_eq!(task(&["bob", "startxpralogin", "50"]), "OK\n");
 }
 
 /// Returns a lab with one X2Go server, which has our units and the setuid program.

@@ -2,7 +2,7 @@
 //!
 //! Only root can open a PAM session, and this program loads no PAM modules. So systemd starts xpra in a
 //! transient unit with `User=` and `PAMName=`. There `pam_systemd` creates the session of logind, with
-//! `/run/user/UID` and the user's slice. The login ends with xpra.
+//! `/run/user/UID` and the user's slice.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -15,11 +15,11 @@ use shim::caller::AllowedCaller;
 use shim::error::UNAVAILABLE;
 use shim::request::{Display, Message};
 use shim::target::Target;
-use shim::xpra::{LOGIN_PATH, login_unit, start_arguments};
+use shim::xpra::{LOGIN_PATH, start_arguments};
 
-use crate::connect;
 use crate::exec::Program;
 use crate::privileges::Dropped;
+use crate::{accounts, connect};
 
 /// Asks systemd to start the session. Returns once its unit runs.
 pub(crate) fn start(
@@ -32,7 +32,16 @@ pub(crate) fn start(
         return Err(Refusal::new(UNAVAILABLE, "xpra is not installed"));
     }
     let account = target.account();
-    let unit = login_unit(account.user, display);
+    // systemd gets the user ID, because it would take a name of digits for one. It must find this account.
+    if accounts::by_uid(account.user)
+        .is_none_or(|found| found.group != account.group || found.home != account.home)
+    {
+        return Err(Refusal::new(
+            UNAVAILABLE,
+            "another account has the same user ID",
+        ));
+    }
+    let unit = unit_name(account.user, display);
     // systemd would replace variables.
     let arguments = start_arguments(account, display, commands)
         .into_iter()
@@ -44,12 +53,8 @@ pub(crate) fn start(
     let status = Command::new(SYSTEMD_RUN)
         .args(OPTIONS)
         .arg(format!("--unit={unit}"))
-        // Not the name: systemd would take one of digits for an ID.
         .arg(format!("--uid={}", account.user))
         .arg(format!("--setenv=PATH={LOGIN_PATH}"))
-        // For hosts without pam_systemd, which replaces the variable.
-        .arg(format!("--property=RuntimeDirectory={unit}"))
-        .arg(format!("--setenv=XDG_RUNTIME_DIR=/run/{unit}"))
         .args(["--", Program::Xpra.path()])
         .args(arguments)
         .arg("--daemon=no")
@@ -74,10 +79,9 @@ pub(crate) fn wait_for_session(
     target: &Target,
     display: Display,
 ) -> Result<(), Refusal> {
-    let unit = login_unit(dropped.user(), display);
+    let unit = unit_name(dropped.user(), display);
     while !connect::is_listening(dropped, target, display) {
-        // systemd removes this folder at the end of the unit.
-        if !Path::new("/run").join(&unit).exists() {
+        if !Path::new(TRANSIENT_UNITS).join(&unit).exists() {
             // Two commands, because pam_systemd moves xpra out of the unit.
             let text = format!(
                 "PAM has refused the login (journalctl -u {unit}), or xpra has ended (journalctl -t x2gobroker-xpra)"
@@ -89,17 +93,21 @@ pub(crate) fn wait_for_session(
     Ok(())
 }
 
+fn unit_name(user: u32, display: Display) -> String {
+    format!("x2gobroker-xpra-{user}-{}.service", display.number())
+}
+
 const SYSTEMD_RUN: &str = "/usr/bin/systemd-run";
-const OPTIONS: [&str; 10] = [
+/// Has a file for each unit of systemd-run until that has ended, see systemd.unit(5).
+const TRANSIENT_UNITS: &str = "/run/systemd/transient";
+/// Without `Type=exec`, which would report a refusal of PAM: with it, systemd 252 waits for the end of the session.
+const OPTIONS: [&str; 9] = [
     "--quiet",
     "--collect",
-    // So that the folder of the unit exists when systemd-run ends. With Type=exec and PAMName=, systemd 252 waits
-    // for the end of the session.
-    "--property=ExecStartPre=+/bin/true",
     // The default is the command line, which can contain secrets of the user.
     "--description=X2Go session broker: an xpra session",
     "--property=PAMName=x2gobroker-xpra",
-    "--property=RuntimeDirectoryMode=0700",
+    "--property=OOMPolicy=continue",
     "--property=SyslogIdentifier=x2gobroker-xpra",
     // What logind shows, see pam_systemd(8). Without a class, this would be a background job.
     "--setenv=XDG_SESSION_CLASS=user",

@@ -25,12 +25,7 @@ pub fn start_arguments(account: &Account, display: Display, commands: &[Message]
     arguments
 }
 
-/// Returns the name of the unit of a session that is a login, and of the unit's folder in `/run`.
-pub fn login_unit(user: u32, display: Display) -> String {
-    format!("x2gobroker-xpra-{user}-{}", display.number())
-}
-
-/// Returns the folder for the sockets of a user's sessions that are no logins. It is not `/run/user/UID`,
+/// Returns the folder for the sockets of a user's sessions that are not logins. It is not `/run/user/UID`,
 /// which systemd removes when the user's last login ends: xpra would end with it.
 pub fn folder_without_login(user: u32) -> String {
     format!("/tmp/runtime-{user}")
@@ -41,7 +36,6 @@ pub fn folder_without_login(user: u32) -> String {
 pub fn sockets(account: &Account, host: &str, display: Display) -> Vec<PathBuf> {
     let folders = [
         format!("/run/user/{}", account.user),
-        format!("/run/{}", login_unit(account.user, display)),
         folder_without_login(account.user),
     ];
     let display = display.number();
@@ -107,8 +101,6 @@ mod tests {
         let expected = [
             "/run/user/2001/xpra/50/socket",
             "/run/user/2001/xpra/s1-50",
-            "/run/x2gobroker-xpra-2001-50/xpra/50/socket",
-            "/run/x2gobroker-xpra-2001-50/xpra/s1-50",
             "/tmp/runtime-2001/xpra/50/socket",
             "/tmp/runtime-2001/xpra/s1-50",
             "/home/alice/.xpra/s1-50",
