@@ -114,7 +114,7 @@ struct TokenArgs {
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]
     valid: Duration,
     /// Name or address of this host for the new one, optionally with a port. With a DNS name, the CA
-    /// can move to another host [default: the address on the default route].
+    /// can move to another host [default: the address on the default route, or the only one].
     #[arg(long, value_name = "HOST", value_parser = host_and_port)]
     address: Option<String>,
 }
@@ -243,5 +243,4 @@ fn host_and_port(text: &str) -> Result<String, String> {
 /// The unit may write only to the default directory. systemd gives the files there to its account.
 const MOVE_FIRST_CA: &str = "the CA of this farm is where the service can't use it; run: mv -T \
     /etc/x2go/ca /var/lib/x2gobroker-ca && systemctl restart x2gobroker-ca";
-const NO_ADDRESS: &str =
-    "this host has no default route, so its address is unknown; give it with --address";
+const NO_ADDRESS: &str = "this host has no default route and not exactly one IPv4 address; give its address with --address";

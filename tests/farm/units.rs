@@ -302,11 +302,11 @@ fn configure(lab: &Lab) {
     install_shim(lab, LEGACY);
     let create = ["x2godbadmin", "--createdb"];
     lab.exec(BROKER, "root", &create).unwrap();
+    // Without `advertise`: the replica finds its address, although hosts of a lab have no default route.
     let broker = format!(
         "[global]\ndefault-auth-mech = pam\nallow-password-change = true\nselect_session_scripts = port\n\
          [broker_inifile]\nenable = true\nsession-profiles = {PROFILES_PATH}\n\
-         [mesh]\nidentity = {IDENTITY}\nadvertise = {}:7465\n",
-        Lab::address(BROKER),
+         [mesh]\nidentity = {IDENTITY}\n"
     );
     let agent = format!(
         "identity = \"{IDENTITY}\"\nadvertise = \"{}:7464\"\nseeds = [\"{BROKER}:7465\"]\n",

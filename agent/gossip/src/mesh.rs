@@ -124,7 +124,7 @@ async fn reachable_address(bound: SocketAddr, seeds: &[String]) -> anyhow::Resul
     let address = pki::own_address(targets).with_context(|| {
         format!(
             "no address is known at which members can reach this host (it listens on {bound}); \
-             set advertise in the configuration to ADDRESS:PORT"
+             set advertise to ADDRESS:PORT, in [mesh] of x2gobroker.conf or in x2gobroker-agentd.toml"
         )
     })?;
     Ok(SocketAddr::new(address, bound.port()))

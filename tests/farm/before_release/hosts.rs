@@ -150,13 +150,12 @@ const CONFIGURE_BROKER: &str = "
     printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
     sed -i 's/^command=MATE/command=TERMINAL/' x2gobroker-sessionprofiles.conf";
 
-/// The default route tells the first broker its address. The second service lets users log in.
+/// The second service lets users log in.
 const ADD_USERS: &str = "
     for user in alice bob carol; do
         useradd --create-home --shell /bin/bash $user
         echo $user:pw-$user | chpasswd
     done
-    ip route add default dev eth0
     systemctl start ssh systemd-user-sessions";
 
 /// Ansible needs Python there.

@@ -161,12 +161,11 @@ const CONFIGURATION: &str = "
     sha256sum x2go/x2gobroker.conf x2go/broker/*.conf pam.d/x2gobroker";
 
 /// Removes the account that labs create, and the file with which container images forbid packages
-/// to start services. The default route tells the first broker its address.
+/// to start services.
 const REMOVE_TEST_FILES: &str = "
     userdel x2gobroker
     groupdel x2gobroker-users
-    rm -rf /var/lib/x2gobroker /usr/sbin/policy-rc.d
-    ip route add default dev eth0";
+    rm -rf /var/lib/x2gobroker /usr/sbin/policy-rc.d";
 
 /// Lists everything that our packages may leave behind.
 const TRACES: &str = "
