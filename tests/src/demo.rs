@@ -230,7 +230,7 @@ impl Demo {
         let slowest = logins.iter().map(|login| login.took).max();
         let (slowest, usual) = (slowest.unwrap_or_default(), self.usual);
         let text = format!(
-            "{} new users log in: s1 {}, s2 {}, s3 {}; the slowest login took {slowest:.1?}, the \
+            "{} new user(s) log in: s1 {}, s2 {}, s3 {}; the slowest login took {slowest:.1?}, the \
              usual time is {usual:.1?}",
             logins.len(),
             counts[0],
@@ -274,6 +274,8 @@ impl Demo {
              curl -s -d 'task=selectsession&user=zoe&sid=farm' http://{second}/plain/\n\n   \
              # See the farm, and why alice got her server. Stop new sessions on s1.\n   \
              {ctl} status\n   {ctl} explain alice\n   {ctl} drain s1\n\n   \
+             # What this demo has left: no setuid program, sessions of seconds, the old port of broker1.\n   \
+             {ctl} doctor\n\n   \
              # Simulate the crash of an agent, and see what the replicas do.\n   \
              kill -9 {pid}; tail -f {logs}\n\n   \
              # Reach an xpra session through the gateway, in bash. Installs xpra if it is missing.\n   \

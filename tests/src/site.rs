@@ -260,6 +260,8 @@ fn program(name: &str) -> Command {
     program.args(["--pdeathsig", "KILL", "--"]);
     program.arg(binary(name).unwrap());
     program.envs([("RUST_LOG", "info"), ("NO_COLOR", "1")]);
+    // The daemon would report it as an unknown setting.
+    program.env_remove("X2GOBROKER_BIN_DIR");
     program
 }
 

@@ -71,7 +71,7 @@ fn log_in_users(demo: &mut Demo) {
         "Twelve users log in",
         "The replica ranks the servers by load and asks the best one to accept the session. Then it\n   \
          sends the client there. The reason ends with the score of the server: its expected load with\n   \
-         the new session, from 0 (idle) to 1 (full).",
+         the new session, where 1 is full. All servers here measure the real load of this machine.",
     );
     let mut times = Vec::new();
     for (number, user) in USERS.iter().enumerate() {
@@ -118,7 +118,7 @@ fn log_in_users(demo: &mut Demo) {
 
 /// Checks that both replicas list sessions of these users with this state.
 fn check_listed(demo: &mut Demo, users: &[String], state: &str) {
-    let text = format!("both replicas list {} sessions as {state}", users.len());
+    let text = format!("both replicas list {} session(s) as {state}", users.len());
     demo.check_soon(&text, |demo| {
         let is_listed = |replica, user: &String| {
             let found = demo.listed_state(replica, user);
@@ -177,13 +177,17 @@ fn drain(demo: &mut Demo, killed: usize) {
         &format!("An operator drains {name}"),
         "A drained server gets no new sessions. Existing sessions keep running.",
     );
-    demo.operate(&["drain", name, "--reason", "new disks"]);
+    demo.operate(&["drain", name, "--reason", "repair"]);
     let logins: Vec<Selected> = (0..6).map(|n| demo.log_in_guest(n % 2)).collect();
     demo.check_guests(&logins, first.server);
     let resumed = [0, 1].map(|replica| demo.select(replica, &first.user).server);
     let text = format!("{} can still resume the session there", first.user);
     demo.check(resumed == [Some(first.server); 2], &text);
     demo.operate(&["status"]);
+    println!(
+        "\n   SESSIONS are running + suspended ones. The users of this demo log out within seconds, which\n   \
+         on a real server would be a sign of a broken desktop."
+    );
     demo.operate(&["undrain", name]);
     let mut logins = Vec::new();
     demo.check_soon(&format!("{name} gets new sessions again"), |demo| {
