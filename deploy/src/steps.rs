@@ -68,9 +68,10 @@ pub(crate) fn test(install: bool) -> Result<()> {
         run("tests on Debian 13", &on_debian_13)?;
     }
     run_demo(true)?;
-    if !farm {
-        say("PASSED without the ignored tests; a line above with SKIPPED says why");
-    }
+    say(match farm {
+        true => "PASSED. CONTRIBUTING.md names the few tests that run only before a release",
+        false => "PASSED without the ignored tests; a line above with SKIPPED says why",
+    });
     Ok(())
 }
 
