@@ -36,10 +36,12 @@ fn commands_of_the_readme_give_a_user_a_desktop() {
     let mut desktop = Desktop::log_in(&lab, login).unwrap();
     desktop.wait_until_seen("X2GO-alice").unwrap();
     wait_until(|| Progress::retry(server.exec(&["pgrep", "-u", "alice", "mate-panel"])));
-    for host in [&broker, &server] {
-        let found = shell(host, "x2gobrokerctl doctor");
-        assert!(found.ends_with("No problems found.\n"), "{found}");
-    }
+    assert_eq!(
+        shell(&broker, "x2gobrokerctl doctor"),
+        "No problems found.\n"
+    );
+    let found = shell(&server, "x2gobrokerctl doctor");
+    assert!(found.ends_with("No problems found.\n"), "{found}");
 }
 
 /// Returns the block of commands in an item of the numbered list.
