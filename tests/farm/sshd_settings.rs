@@ -2,6 +2,8 @@
 
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan};
 
+use crate::units::run;
+
 const SERVER: HostName = HostName::server(1);
 
 #[test]
@@ -62,10 +64,6 @@ fn log_in(lab: &Lab) -> anyhow::Result<String> {
     let host = SERVER.to_string();
     let argv = [&["ssh"], &options[..], &[&host, "true"]].concat();
     lab.exec(CLIENT_HOST, "alice", &argv)
-}
-
-fn run(server: &Booted<'_>, script: &str) -> String {
-    server.exec(&["sh", "-ec", script]).unwrap()
 }
 
 const TEMPORARY_KEYS: &str = "/home/alice/.x2go/authorized_keys";

@@ -370,6 +370,11 @@ fn deployed(folder: &str, name: &str) -> String {
     std::fs::read_to_string(workspace.join("deploy").join(folder).join(name)).unwrap()
 }
 
+/// Runs a shell script as root, and returns its output.
+pub(crate) fn run(booted: &Booted<'_>, script: &str) -> String {
+    booted.exec(&["sh", "-ec", script]).unwrap()
+}
+
 pub(crate) fn start(booted: &Booted<'_>, units: &[&str]) {
     // Until systemd-user-sessions has started, only root can log in.
     let started = booted.exec(&[&["systemctl", "start", "systemd-user-sessions"], units].concat());

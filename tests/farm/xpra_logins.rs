@@ -5,7 +5,7 @@ use tests::wait::{Progress, wait_until};
 
 use crate::mesh::install_shim;
 use crate::site::{AGENT_CONFIG, BROKER};
-use crate::units::{install_units, start};
+use crate::units::{install_units, run, start};
 use crate::xpra_clients::{SESSION, SETTINGS, up};
 use crate::xpra_lab::{SERVER_CONFIG, Screen, Session, start_gateway};
 
@@ -189,10 +189,6 @@ fn wait_for_logout(host: &Booted<'_>) {
         );
         Progress::when(scopes.is_empty(), || scopes.clone())
     });
-}
-
-fn run(host: &Booted<'_>, script: &str) -> String {
-    host.exec(&["sh", "-ec", script]).unwrap()
 }
 
 /// Listens where xpra 6 does, and keeps its connections open.

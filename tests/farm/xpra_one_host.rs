@@ -3,7 +3,7 @@
 use tests::lab::{HostName, Lab, Plan, WebCa, password};
 
 use crate::site::BROKER;
-use crate::units::{install_units, start};
+use crate::units::{install_units, run, start};
 use crate::xpra_lab::{SERVER_CONFIG, Screen, Session, ready};
 use crate::xpra_logins::check_login;
 
@@ -59,7 +59,6 @@ fn users_reach_and_start_only_their_own_xpra_sessions_on_a_host_without_a_farm()
         "{journal}"
     );
 
-    let run = |script: &str| host.exec(&["sh", "-ec", script]).unwrap();
     let window = CAROL.window("sleep 600");
     let mut denied = xpra("bob", "start", "", &[&window]);
     let _carol = xpra("carol", "start", "", &[&window]);
@@ -68,7 +67,10 @@ fn users_reach_and_start_only_their_own_xpra_sessions_on_a_host_without_a_farm()
         .unwrap();
     screen.wait_for_pixels(CAROL);
     // The session continues without the services that have started it.
-    run("systemctl stop x2gobroker-authservice x2gobroker-gateway");
+    run(
+        &host,
+        "systemctl stop x2gobroker-authservice x2gobroker-gateway",
+    );
     check_login(&host, "carol", "xterm");
     for user in ["alice", "bob", "carol"] {
         assert!(!journal.contains(&password(user)), "{journal}");

@@ -122,8 +122,10 @@ pub(super) fn update(host: &Booted<'_>, folder: &str) {
 
 /// Runs a script as root, and returns its output.
 pub(super) fn shell(host: &Booted<'_>, script: &str) -> String {
-    let script = format!("export DEBIAN_FRONTEND=noninteractive; {script}");
-    host.exec(&["sh", "-ec", &script]).unwrap()
+    crate::units::run(
+        host,
+        &format!("export DEBIAN_FRONTEND=noninteractive; {script}"),
+    )
 }
 
 /// Requests the session profiles of alice, as X2Go Client does.
