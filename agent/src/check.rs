@@ -1,13 +1,15 @@
 //! What this server lacks. The running agent checks it again and again, and `x2gobroker-agentd --check` once.
 
+mod account;
 mod x2goserver;
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use gossip::unreachable_seeds;
-use nix::unistd::geteuid;
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
 use proto::Problem;
 use runtime::{Board, Checks, Clock, chain_text, hidden_units};
@@ -43,14 +45,14 @@ const CHECKS: [(&str, Check); 7] = [
     ("setuid program", setuid_program),
     ("brokers", brokers),
     ("groups in the configuration", groups),
-    ("sshd", sshd),
+    ("xpra", xpra),
     ("units", |_| hidden_units()),
 ];
 
 /// Returns the checks of the running agent, with its rights and its network.
 pub(crate) fn of_agent(server: &Server) -> Checks {
     let mut checks = Checks::default();
-    for (name, check) in CHECKS {
+    for (name, check) in CHECKS.into_iter().chain([("sshd", sshd as Check)]) {
         let server = server.clone();
         checks.add(name, move || check(&server));
     }
@@ -63,9 +65,17 @@ pub(crate) fn of_agent(server: &Server) -> Checks {
     checks
 }
 
-/// Does all checks as root. Returns what each of the repetitions finds.
-pub(crate) fn as_root(server: &Server, times: u32) -> Vec<Problem> {
+/// Does all checks for `--check`, and returns what each of the repetitions finds. Afterwards, this process is
+/// no longer root: root can use files that the agent can't.
+pub(crate) fn on_request(server: &Server, times: u32) -> Vec<Problem> {
+    // Still as root. The agent's account could take over Perl and sshd, and with them root's terminal. Also,
+    // some settings of sshd can be in files that only root can read.
     let mut problems = x2goserver::missing_modules(&server.runtime);
+    problems.extend((0..times).flat_map(|_| sshd(server)));
+    if let Err(error) = account::become_owner(&server.config.file.identity) {
+        let text = format!("the rights of the agent were not checked: {error:#}");
+        problems.push(Problem::error("agent-unknown", text));
+    }
     for _ in 0..times {
         for (_, check) in CHECKS {
             problems.extend(check(server));
@@ -119,12 +129,20 @@ fn session_database(server: &Server) -> Vec<Problem> {
         }
     }
     let path = &config.session_database;
-    let Err(error) = std::fs::metadata(path) else {
+    // Not opened: closing it would release the locks that the agent holds on it.
+    let Err(errno) = access(path, AccessFlags::R_OK) else {
         return Vec::new();
     };
     let path = path.display();
+    let error = io::Error::from(errno);
     let text = format!("x2goserver's session database {path} can't be read: {error}");
-    let remedy = "if it is missing, run: x2godbadmin --createdb";
+    let remedy = match errno {
+        Errno::EACCES => format!(
+            "the agent's account must be in the group x2gouser; if it is, run: chown root:x2gouser {path} \
+             && chmod 660 {path}"
+        ),
+        _ => "if it is missing, run: x2godbadmin --createdb".to_owned(),
+    };
     vec![Problem::error("sessions-unreadable", text).with_remedy(remedy)]
 }
 
@@ -201,6 +219,19 @@ fn brokers(server: &Server) -> Vec<Problem> {
         return vec![problem.with_remedy(remedy)];
     }
     server.runtime.block_on(unreachable_seeds(seeds.clone()))
+}
+
+/// Checks that xpra is installed, if users may start it here.
+fn xpra(server: &Server) -> Vec<Problem> {
+    let program = Path::new(shim::xpra::PROGRAM);
+    if server.config.file.xpra_starters.is_empty() || program.exists() {
+        return Vec::new();
+    }
+    let text = "this program is missing, so members of xpra_starters can't start sessions here";
+    let remedy =
+        "install the package xpra, on Debian 13 from https://xpra.org, or remove xpra_starters";
+    let problem = Problem::of_file(program, text).as_warning();
+    vec![problem.with_code("xpra-missing").with_remedy(remedy)]
 }
 
 /// Checks that sshd finds the temporary keys that brokers have requested.

@@ -30,7 +30,8 @@ pub struct Cli {
     )]
     config: PathBuf,
     /// Check the configuration and what the agent needs on this server: certificate, session
-    /// database, setuid program, and connections to the brokers. Exit with 1 if something is wrong
+    /// database, setuid program, and connections to the brokers. Root checks with the rights of the
+    /// account that owns the certificate. Exit with 1 if something is wrong
     #[arg(long)]
     check: bool,
     /// With --check: check only the configuration file, for example on another host
@@ -95,7 +96,7 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
                 clock: Clock::system(),
                 runtime: runtime.handle().clone(),
             };
-            problems.extend(check::as_root(&server, cli.times));
+            problems.extend(check::on_request(&server, cli.times));
             // Notes, not problems: servers can share a file that names accounts of other servers.
             for note in missing_accounts(&server.config) {
                 writeln!(io::stdout(), "note: {note}")?;

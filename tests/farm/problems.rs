@@ -6,7 +6,7 @@ use tests::wait::{Progress, wait_for};
 use std::time::Duration;
 
 use crate::mesh::{OPERATOR, PROFILES_PATH, program};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{AGENT_CONFIG, BROKER, Setup, Site};
 
 const OTHER_BROKER: HostName = HostName::broker(2);
 const SERVER: HostName = HostName::server(1);
@@ -42,6 +42,43 @@ fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
     lab.write(OTHER_BROKER, SERVICE, PROFILES_PATH, &profiles)
         .unwrap();
     wait_for_doctor(lab, &["No problems found."]);
+}
+
+#[test]
+#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
+    let site = Site::up(Setup {
+        servers: 1,
+        ..Setup::default()
+    });
+    let run = |script: &str| site.script(SERVER, script);
+    let check = format!(
+        "{} --config {AGENT_CONFIG} --check 2>&1",
+        program("x2gobroker-agentd")
+    );
+    run(&check);
+    for (fault, expected) in [
+        ("chmod 750 /usr/lib/x2go/x2gobroker-agent", "no setuid bit"),
+        (
+            "chown :root /usr/lib/x2go/x2gobroker-agent; chmod 4750 /usr/lib/x2go/x2gobroker-agent",
+            "Permission denied",
+        ),
+        (
+            "chown root:root /var/lib/x2go/x2go_sessions",
+            "x2go_sessions can't be read",
+        ),
+    ] {
+        let found = run(&format!("{fault}; ! {check}"));
+        assert!(found.contains(expected), "{fault}: {found}");
+        let (_, remedy) = found.trim_end().split_once("run: ").unwrap();
+        run(&format!("{remedy}; {check}"));
+    }
+
+    // Like Debian 13, which has no package of it.
+    let found = run(&format!("rm /usr/bin/xpra; ! {check}"));
+    assert!(found.contains("/usr/bin/xpra: "), "{found}");
+    assert!(found.contains("https://xpra.org"), "{found}");
+    run(&format!("sed -i /^xpra_starters/d {AGENT_CONFIG}; {check}"));
 }
 
 /// Waits until doctor on the first broker host prints all these texts.

@@ -51,6 +51,11 @@ fn up() -> Site {
         lab.exec(server, "root", &write).unwrap();
     }
     lab.exec(S1, SERVICE, &check).unwrap();
+    // Root can read this file, but the check must not rely on that.
+    lab.exec(S1, "root", &["chown", "root", PASSWORD]).unwrap();
+    let refused = format!("{:#}", lab.exec(S1, "root", &check).unwrap_err());
+    assert!(refused.contains(&reason), "{refused}");
+    lab.exec(S1, "root", &["chown", SERVICE, PASSWORD]).unwrap();
     // It must not run while sessions are moved.
     let stop = ["pkill", "-f", "x2gocleansessions"];
     lab.exec(S1, "root", &stop).unwrap();

@@ -49,7 +49,7 @@ impl Program {
             Self::SuspendSession => "/usr/bin/x2gosuspend-session",
             Self::TerminateSession => "/usr/bin/x2goterminate-session",
             Self::ShowMessage => "/usr/lib/x2gobroker/show-message",
-            Self::Xpra => "/usr/bin/xpra",
+            Self::Xpra => shim::xpra::PROGRAM,
         }
     }
 

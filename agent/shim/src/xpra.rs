@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use crate::request::{Display, Message};
 use crate::target::Account;
 
+/// Where packages install xpra.
+pub const PROGRAM: &str = "/usr/bin/xpra";
 /// The `PATH` of sessions, which is that of logins on Debian.
 pub const LOGIN_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/local/games:/usr/games";
 
