@@ -68,11 +68,12 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 10] = [
+const CHECKS: [(&str, Check); 11] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("certificate of the gateway", gateway_certificate),
     ("files of the gateway", gateway_files),
+    ("web client of xpra", web_client),
     ("key of the web certificate", public_https_key),
     ("authservice", authservice),
     ("PAM service", pam_service),
@@ -166,6 +167,29 @@ fn gateway_files(host: &Host) -> Option<Problem> {
                 .with_remedy(remedy),
         )
     })
+}
+
+/// Checks the libraries of xpra's HTML5 client. Packages have links to some of them, but do not require the
+/// packages that these lead to.
+fn web_client(host: &Host) -> Option<Problem> {
+    let gateway = &host.config.gateway;
+    if !gateway.operator_socket.exists() {
+        return None;
+    }
+    let libraries = gateway.web_directory.as_ref()?.join("js/lib");
+    let files = libraries.read_dir().ok()?.flatten().map(|file| file.path());
+    let link = files
+        .filter(|path| matches!(path.try_exists(), Ok(false)))
+        .min()?;
+    let text = "this link leads to no file, so the HTML5 client of xpra can't start";
+    let package = link.file_stem()?.to_string_lossy();
+    let remedy = format!("install the library; on Debian, run: apt-get install libjs-{package}");
+    let problem = Problem::of_file(&link, text).as_warning();
+    Some(
+        problem
+            .with_code("gateway-file-missing")
+            .with_remedy(remedy),
+    )
 }
 
 /// Returns a problem if a web certificate expires soon.

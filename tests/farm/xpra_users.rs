@@ -7,6 +7,7 @@ use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, password};
 use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
+use crate::mesh::program;
 use crate::xpra_lab::{Screen, Session, ask_gateway, ready, start_gateway};
 
 const BROKER: HostName = HostName::broker(1);
@@ -136,9 +137,24 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
 
     let _browser = screen.browse("foo");
     screen.wait_for_pixels(BLUE);
+    missing_library_of_the_web_client_is_reported(lab);
     gateway.terminate().unwrap();
     assert!(gateway.wait_exit().unwrap().success());
     assert!(Process::is_running(&mut blue));
+}
+
+/// Debian's package of xpra does not depend on this library.
+fn missing_library_of_the_web_client_is_reported(lab: &Lab) {
+    let run = |script: &str| lab.exec(BROKER, "root", &["sh", "-ec", script]).unwrap();
+    let check = format!(
+        "{} check-config --config-file /etc/x2go/broker/gateway.conf 2>&1 || :",
+        program("x2gobroker")
+    );
+    let found = run(&check);
+    assert!(!found.contains("jquery"), "{found}");
+    run("dpkg --remove --force-depends libjs-jquery");
+    let found = run(&check);
+    assert!(found.contains("install libjs-jquery\n"), "{found}");
 }
 
 const USERS: &str = "/root/xpra-auth.sdb";

@@ -167,6 +167,21 @@ fn many_connections_do_not_stop_a_socket_unit() {
 }
 
 #[test]
+fn xpra_and_the_library_of_its_web_client_are_only_suggested() {
+    // Debian 13 has no xpra, so a package that depends on it could not be installed.
+    let control = fs::read_to_string(deploy().join("debian/control")).unwrap();
+    let relations = control.lines().filter_map(|line| line.split_once(": "));
+    for package in ["xpra", "libjs-jquery"] {
+        let fields: Vec<&str> = relations
+            .clone()
+            .filter(|(_, packages)| packages.split([',', ' ']).any(|name| name == package))
+            .map(|(field, _)| field)
+            .collect();
+        assert_eq!(fields, ["Suggests"], "{package}");
+    }
+}
+
+#[test]
 fn packages_have_the_version_of_the_programs() {
     let text = fs::read_to_string(deploy().join("debian/changelog")).unwrap();
     let version = concat!("x2gobroker (", env!("CARGO_PKG_VERSION"), ") ");
