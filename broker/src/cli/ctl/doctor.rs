@@ -60,7 +60,10 @@ pub(super) fn run(options: &MemberOptions, json: bool) -> Result<()> {
         match checked {
             Ok(found) => problems.extend(found),
             Err(error) if !options.identity.exists() => {
-                notes = format!("The farm was not checked: {error:#}\n");
+                notes = format!(
+                    "The farm was not checked: {error:#}\n\
+                     That is optional: one host with such a certificate can check the whole farm.\n"
+                );
             }
             Err(error) => {
                 let text = format!("the farm can't be checked: {error:#}");
