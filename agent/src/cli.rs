@@ -127,10 +127,19 @@ fn task_program(config: &Path) -> PathBuf {
         Ok((raw, _warnings)) => raw.agent_program,
         Err(error) => {
             let error = runtime::chain_text(&error);
-            tracing::warn!(error, "the task uses the default of agent_program");
-            RawConfig::default().agent_program
+            tracing::warn!(error, "the task uses only the line with agent_program");
+            program_in_line(config).unwrap_or_else(|| RawConfig::default().agent_program)
         }
     }
+}
+
+/// Returns `agent_program` of a file in which other lines are wrong.
+fn program_in_line(config: &Path) -> Option<PathBuf> {
+    let bytes = std::fs::read(config).ok()?;
+    String::from_utf8_lossy(&bytes).lines().find_map(|line| {
+        let setting: toml::Table = line.parse().ok()?;
+        Some(setting.get("agent_program")?.as_str()?.into())
+    })
 }
 
 fn run_task(program: &Path) -> anyhow::Result<()> {

@@ -61,18 +61,21 @@ async fn tasks_of_a_running_agent_work_with_a_wrong_configuration() {
     std::fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
     let socket = site.path("task.socket");
     let listener = UnixListener::bind(&socket).unwrap();
-    let config = format!("agent_program = {program:?}\nmax_session = 20\n");
-    let mut task = site.agentd("agentd", &config);
-    // Like systemd with Accept=yes.
-    let unit = std::thread::spawn(move || {
-        let (connection, _) = listener.accept().unwrap();
-        task.arg("--run-task").stdin(OwnedFd::from(connection));
-        task.status().unwrap()
-    });
     let client = ShimClient::new(&program).in_units(&socket);
-    let tasks = client.available_tasks().await;
-    assert_eq!(tasks.unwrap(), "OK availabletasks\n");
-    assert!(unit.join().unwrap().success());
+    for mistake in ["max_session = 20", "max_sessions = twenty", "seeds = ["] {
+        let config = format!("{mistake}\nagent_program = {program:?}\n");
+        let mut task = site.agentd("agentd", &config);
+        let listener = listener.try_clone().unwrap();
+        // Like systemd with Accept=yes.
+        let unit = std::thread::spawn(move || {
+            let (connection, _) = listener.accept().unwrap();
+            task.arg("--run-task").stdin(OwnedFd::from(connection));
+            task.status().unwrap()
+        });
+        let tasks = client.available_tasks().await;
+        assert_eq!(tasks.unwrap(), "OK availabletasks\n", "{mistake}");
+        assert!(unit.join().unwrap().success());
+    }
 }
 
 #[test]
