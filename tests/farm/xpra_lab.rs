@@ -98,9 +98,13 @@ impl<'a> Screen<'a> {
 
     /// Opens the page of the gateway on `broker1` in Chromium, and logs in.
     pub(crate) fn browse(&self, user: &str) -> Process {
+        // Chromium ignores the option unless it is ASCII.
+        let encode =
+            |text: &str| String::from_iter(text.bytes().map(|byte| format!("%{byte:02x}")));
         let page = format!(
-            "--app=https://broker1:14500/index.html?username={user}&password={}&{PAGE}",
-            password(user)
+            "--app=https://broker1:14500/index.html?username={}&password={}&{PAGE}",
+            encode(user),
+            encode(&password(user))
         );
         self.start_program("browser", &[&BROWSER[..], &[&page]].concat())
     }

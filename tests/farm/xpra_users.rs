@@ -56,9 +56,11 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
     add_user(lab, "moo", "tcp://s1:14502/", "compression=0");
     let settings = format!("login = users\nusers = {USERS}\nweb-directory = /usr/share/xpra/www\n");
     let mut gateway = start_gateway(lab, BROKER, "root", &settings);
-    // For all sessions of a user on this host, without a password.
+    // For all sessions of a user on this host, without a password. One user has only a display of alice.
+    let line = "local|unused|alice|alice|:52||\n";
+    lab.write(BLUE.host, "root", "/root/users", line).unwrap();
     let open = format!(
-        "login = allow\nallow-from = {}\nsessions = /home/alice/.xpra\n",
+        "login = allow\nallow-from = {}\nsessions = /home/alice/.xpra\nusers = /root/users\n",
         Lab::address(CLIENT_HOST)
     );
     let _open = start_gateway(lab, BLUE.host, "root", &open);
@@ -87,6 +89,11 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
             "please specify a session, you have :51, :52",
         ),
         (start("foo", &["screenshot", picture], ""), 0, "saved to"),
+        (
+            screen.xpra("local", &["id", "tcp://local@s1:14500/"]),
+            0,
+            "display=:52",
+        ),
         (
             start("nobody", &["attach"], ""),
             18,
@@ -135,7 +142,9 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
         Progress::when(list.lines().count() == 1, || list.clone())
     });
 
-    let _browser = screen.browse("foo");
+    // The HTML5 client sends name and password in Latin-1.
+    add_user(lab, "jörg", "tcp://s1:14501/", "");
+    let _browser = screen.browse("jörg");
     screen.wait_for_pixels(BLUE);
     missing_library_of_the_web_client_is_reported(lab);
     gateway.terminate().unwrap();

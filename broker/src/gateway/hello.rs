@@ -7,6 +7,7 @@ use runtime::printable;
 
 use super::codec::{Encoding, Value, Writer};
 use super::packet::{PacketError, frame, parts};
+use super::text::decode;
 
 /// A `hello` packet: what a client can do and what it wants.
 ///
@@ -91,6 +92,12 @@ impl Hello {
     /// Returns the text of this key; None if it is missing or empty.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.get(key)?.text().filter(|text| !text.is_empty())
+    }
+
+    /// Returns the name of the user, which the HTML5 client sends in Latin-1. Empty if it is missing.
+    pub fn user_name(&self) -> String {
+        let sent = self.get("username").and_then(Value::bytes);
+        decode(sent.unwrap_or_default()).into_owned()
     }
 
     /// Returns whether the client has a user name or a password, and waits for a challenge.

@@ -111,7 +111,7 @@ impl Logins {
         };
         let name = match browser_login {
             Some(login) => login.name.clone(),
-            None => first.text("username").unwrap_or_default().to_owned(),
+            None => first.user_name(),
         };
         let (hello, sent) = match browser_login {
             Some(login) => (first, Sent::Password(login.password.clone())),
