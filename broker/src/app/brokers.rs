@@ -119,7 +119,7 @@ impl BrokerSet {
                 programs.run()
             });
         self.checks
-            .add(format!("servers of profiles {name}"), move || {
+            .add_cheap(format!("servers of profiles {name}"), move || {
                 // Cloned: during a borrow, new settings must wait, and all requests wait for them.
                 let settings = Arc::clone(&settings.borrow());
                 profile_hosts::unknown(&file, &settings, &feed.view())

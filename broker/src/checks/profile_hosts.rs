@@ -25,7 +25,10 @@ pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<P
     for profile in backend.profiles.iter() {
         if profile.lacks_labelled() {
             let text = "no server has these labels, so nobody can use this profile";
-            let remedy = "correct them, or set labels in x2gobroker-agentd.toml on the servers";
+            let remedy = match view.nodes().next() {
+                Some(_) => "correct them, or set labels in x2gobroker-agentd.toml on the servers",
+                None => "the farm has no X2Go server yet; let one join",
+            };
             let problem = of_host(file, profile, text).with_code("label-unused");
             problems.push(problem.with_remedy(remedy));
         }

@@ -24,6 +24,8 @@ struct Check {
     found: Vec<(Problem, Instant)>,
     /// The time between two runs that find nothing, in rounds.
     usual_pause: u32,
+    /// The longest time between two runs that find a problem, in rounds.
+    problem_pause: u32,
     /// The time until the next run, in rounds.
     pause: u32,
     due: Instant,
@@ -54,6 +56,7 @@ impl Checks {
             run: Arc::new(run),
             found: Vec::new(),
             usual_pause: PAUSE,
+            problem_pause: PAUSE,
             pause: PAUSE,
             due: Instant::now(),
         });
@@ -69,6 +72,19 @@ impl Checks {
         self.add(name, run);
         if let Some(added) = self.0.last_mut() {
             added.usual_pause = LONG_PAUSE;
+        }
+    }
+
+    /// Like [`Self::add`], for a check that looks only at the memory of this program. So it runs often while it
+    /// finds a problem, and operators see the end of it within seconds.
+    pub fn add_cheap(
+        &mut self,
+        name: impl Into<String>,
+        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
+    ) {
+        self.add(name, run);
+        if let Some(added) = self.0.last_mut() {
+            added.problem_pause = FIRST_PAUSE;
         }
     }
 
@@ -132,7 +148,7 @@ impl Check {
         } else if self.found.is_empty() {
             self.usual_pause
         } else {
-            PAUSE.min(self.pause * 2)
+            self.problem_pause.min(self.pause * 2)
         };
         // Hosts that lost the same broker, or started together, must not call others at the same moment.
         let jitter = 0.9 + fastrand::f64() / 5.0;
@@ -173,17 +189,18 @@ mod tests {
     use super::{Checks, LIMIT, PATIENCE, PAUSE};
     use crate::{Board, Clock};
 
-    /// Runs a check of a service that is down during this time, in seconds, and one that panics. Calls
+    /// Runs two checks of a service that is down during this time, in seconds, and one that panics. Calls
     /// `watch` meanwhile.
     async fn run(down: std::ops::Range<u64>, watch: impl AsyncFnOnce(Instant, Problems)) {
         let begun = Instant::now();
         let mut checks = Checks::default();
-        checks.add("service", move || {
-            match down.contains(&begun.elapsed().as_secs()) {
-                true => vec![Problem::error("down", "it does not run")],
-                false => Vec::new(),
-            }
-        });
+        let check = move |code| match down.contains(&begun.elapsed().as_secs()) {
+            true => vec![Problem::error(code, "it does not run")],
+            false => Vec::new(),
+        };
+        let cheap_check = check.clone();
+        checks.add("service", move || check("down"));
+        checks.add_cheap("memory", move || cheap_check("cheap"));
         checks.add("faulty", || panic!("for this test"));
         let board = Board::new("s1", Clock::system());
         let stop = CancellationToken::new();
@@ -211,7 +228,21 @@ mod tests {
             problems.wait_for(|all| !is_reported(all)).await.unwrap();
             let seconds = begun.elapsed().as_secs();
             assert!((300..=370).contains(&seconds), "solved after {seconds} s");
-            assert_eq!(problems.borrow()[0].code, "check-failed");
+            let problems = problems.borrow();
+            assert!(problems.iter().any(|left| left.code == "check-failed"));
+        })
+        .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn cheap_check_notices_the_end_of_a_problem_within_seconds() {
+        // With doubling pauses, the runs would be at about 35 and 75 s.
+        run(0..45, async |begun: Instant, mut problems: Problems| {
+            let has_it = |all: &[Problem]| all.iter().any(|problem| problem.code == "cheap");
+            problems.wait_for(|all| has_it(all)).await.unwrap();
+            problems.wait_for(|all| !has_it(all)).await.unwrap();
+            let seconds = begun.elapsed().as_secs();
+            assert!((45..=51).contains(&seconds), "solved after {seconds} s");
         })
         .await;
     }
