@@ -209,6 +209,22 @@ fn password_and_last_connections_are_protected() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
+fn agent_only_reads_and_gives_up_slow_queries() {
+    let fixture = Fixture::start(&[]);
+    // Hides the session, unless the connection has these settings.
+    let policy = "ALTER TABLE sessions ENABLE ROW LEVEL SECURITY;
+        CREATE POLICY careful ON sessions USING (current_setting('transaction_read_only') = 'on'
+            AND current_setting('statement_timeout') = '2s')";
+    fixture.add("alice", "alice", "s1", 50, 'R');
+    fixture.postgres.run("postgres", policy).unwrap();
+    let count = "SELECT count(*) FROM sessions";
+    assert_eq!(fixture.postgres.run("x2gobroker", count).unwrap(), "0\n");
+    let reading = next(&mut fixture.database(PostgresTls::Off));
+    assert_eq!(sessions(&reading), [("alice", 50, SessionState::Running)]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
 fn server_without_tls_for_the_agent_is_read() {
     let fixture = Fixture::start(&[]);
     let line = format!(

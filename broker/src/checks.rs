@@ -363,10 +363,14 @@ const SOON: u64 = 14 * 24 * 3600;
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt as _;
+
     use runtime::Clock;
     use tokio::runtime::Handle;
 
-    use super::{CHECKS, Host, gateway_files};
+    use super::{CHECKS, Host, gateway_files, public_https_key};
+    use crate::config::HttpsConfig;
     use crate::config::load::Origin;
 
     fn host_with(config: &str) -> Host {
@@ -414,6 +418,22 @@ mod tests {
             let (_, run) = CHECKS.iter().find(|(name, _)| *name == check).unwrap();
             let found = run(&host).unwrap().to_string();
             assert!(found.starts_with(&expected), "{found}");
+        }
+    }
+
+    #[tokio::test]
+    async fn web_key_that_all_users_can_read_is_reported() {
+        let key = tempfile::NamedTempFile::new().unwrap();
+        let mut host = host_with("");
+        host.config.http.https = Some(HttpsConfig {
+            bind: ([127, 0, 0, 1], 8443).into(),
+            certificate: key.path().into(),
+            key: key.path().into(),
+        });
+        for (mode, expected) in [(0o640, None), (0o644, Some("key-readable"))] {
+            std::fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
+            let found = public_https_key(&host).map(|problem| problem.code);
+            assert_eq!(found.as_deref(), expected);
         }
     }
 

@@ -65,6 +65,8 @@ fn session_is_found_while_its_agent_stalls_or_restarts() {
         });
         assert!(displays().contains(&4242));
     });
+    // For some seconds, the replica now avoids this server for new sessions.
+    assert!(displays().contains(&4242));
 
     server.agent.terminate().unwrap();
     server.agent.wait_exit().unwrap();

@@ -293,6 +293,7 @@ mod tests {
             (900, 3_500),
             (3_200, 3_500),
             (3_500, 4_000),
+            (4_200, 5_000),
             (19_500, 20_000),
         ] {
             let delay = refusal_delay(Duration::from_millis(taken_ms));

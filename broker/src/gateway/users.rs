@@ -245,8 +245,13 @@ mod tests {
         let here = tempfile::tempdir().unwrap();
         let path = here.path().join("users");
         std::fs::write(&path, b"# B\xfcro\nfoo|b\xe4r\nmoo|b\xc3\xa4r").unwrap();
-        for name in ["foo", "moo"] {
-            let user = shown(find(&path, name).unwrap());
+        let database = here.path().join("users.sdb");
+        let sql = "CREATE TABLE users (username, password, uid, displays, session_options);
+            INSERT INTO users (username, password) VALUES ('foo', CAST(x'62e472' AS TEXT))";
+        let connection = rusqlite::Connection::open(&database).unwrap();
+        connection.execute_batch(sql).unwrap();
+        for (file, name) in [(&path, "foo"), (&path, "moo"), (&database, "foo")] {
+            let user = shown(find(file, name).unwrap());
             assert_eq!(user, [("bär".to_owned(), Vec::new(), false)]);
         }
     }

@@ -125,6 +125,8 @@ fn files_are_installed_where_other_distributions_have_them() {
         ("etc/pam.d/x2gobroker", 0o644),
         ("usr/lib/systemd/system/x2gobroker-daemon.service", 0o644),
         ("usr/lib/x2go/x2gobroker-agent", 0o4750),
+        // The authservice runs this copy.
+        ("usr/lib/x2gobroker/x2gobroker-agent", 0o755),
         ("usr/sbin/x2gobrokerctl", 0o755),
         ("usr/share/man/man8/x2gobrokerctl.8", 0o644),
     ] {

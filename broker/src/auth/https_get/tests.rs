@@ -23,6 +23,7 @@ use crate::net::http_client;
 struct Web {
     port: u16,
     roots: PathBuf,
+    certificate: PathBuf,
     _farm: Farm,
     _serving: JoinSet<()>,
 }
@@ -59,6 +60,7 @@ impl Web {
         Self {
             port,
             roots: dir.join("roots.pem"),
+            certificate: dir.join("leaf.crt"),
             _farm: farm,
             _serving: serving,
         }
@@ -106,6 +108,15 @@ async fn only_the_right_password_is_accepted() {
     let web = Web::start("HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n").await;
     assert_eq!(status(&web, "pw:ä").await, 204);
     assert_eq!(status(&web, "wrong").await, 401);
+}
+
+#[tokio::test]
+async fn server_whose_own_certificate_is_in_ca_file_needs_no_ca_and_no_name() {
+    let web = Web::start("HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n").await;
+    let asker = HttpsGet::default();
+    let config = web.config("127.0.0.1", Some(&web.certificate));
+    assert!(ask(&asker, &config, "pw:ä").await.unwrap());
+    assert!(!ask(&asker, &config, "wrong").await.unwrap());
 }
 
 #[test]
