@@ -11,7 +11,7 @@ use proto::v1::farm_client::FarmClient;
 use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
-use crate::small_farm::{Plan, SmallFarm};
+use crate::small_farm::{Plan, SmallFarm, is_placed};
 
 /// Longer than replicas wait for other answers of an agent.
 const STALL: Duration = Duration::from_secs(1);
@@ -65,7 +65,11 @@ fn session_is_found_while_its_agent_stalls_or_restarts() {
         });
         assert!(displays().contains(&4242));
     });
-    // For some seconds, the replica now avoids this server for new sessions.
+    // After an X2Go login without an answer, the replica avoids this server for some seconds.
+    farm.wait_for_server("farm", None);
+    agent.signal("STOP").unwrap();
+    assert!(!is_placed(&farm.select("bob", "farm")));
+    agent.signal("CONT").unwrap();
     assert!(displays().contains(&4242));
 
     server.agent.terminate().unwrap();

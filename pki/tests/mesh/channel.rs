@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use pki::{
 };
 use runtime::chain_text;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -260,6 +262,7 @@ async fn calls_that_time_out_while_the_server_stalls_leave_the_others() {
     let identity = farm.member(Role::Agent, "web1");
     let (send_address, address) = tokio::sync::oneshot::channel();
     let (stall, must_stall) = tokio::sync::oneshot::channel::<()>();
+    let (has_stalled, stalled) = tokio::sync::oneshot::channel::<()>();
     let (resume, resumed) = std::sync::mpsc::channel::<()>();
     let (end, ended) = tokio::sync::oneshot::channel::<()>();
     let server = std::thread::spawn(move || {
@@ -268,6 +271,7 @@ async fn calls_that_time_out_while_the_server_stalls_leave_the_others() {
             let server = Grpc::start_with(local, identity, ChannelLimits::default()).await;
             send_address.send(server.address).unwrap();
             must_stall.await.unwrap();
+            has_stalled.send(()).unwrap();
             // Blocks the whole server, like SIGSTOP.
             let _dropped = resumed.recv();
             let _dropped = ended.await;
@@ -277,21 +281,19 @@ async fn calls_that_time_out_while_the_server_stalls_leave_the_others() {
     let mut channel = channel(address.await.unwrap(), "web1", &client);
     who_am_i(&mut channel).await.unwrap();
     stall.send(()).unwrap();
-    let given_up = async {
-        let mut calls = JoinSet::new();
-        for _ in 0..60 {
-            let mut channel = channel.clone();
-            calls.spawn(async move {
-                let call = who_am_i(&mut channel);
-                let _timed_out = tokio::time::timeout(Duration::from_millis(250), call).await;
-            });
-        }
-        calls.join_all().await;
-        drop(resume);
-    };
-    let mut other = channel.clone();
-    let (answer, ()) = tokio::join!(who_am_i(&mut other), given_up);
-    assert_eq!(answer.unwrap(), "x2gofarm://office/broker/replica");
+    stalled.await.unwrap();
+    let limit = Duration::from_millis(250);
+    let mut calls = JoinSet::new();
+    for _ in 0..60 {
+        let mut channel = channel.clone();
+        calls.spawn(async move { timeout(limit, who_am_i(&mut channel)).await.is_err() });
+    }
+    assert_eq!(calls.join_all().await, [true; 60]);
+    // While this call waits, the cancellations of the others are sent.
+    let mut other = pin!(who_am_i(&mut channel));
+    timeout(limit, &mut other).await.unwrap_err();
+    drop(resume);
+    assert_eq!(other.await.unwrap(), "x2gofarm://office/broker/replica");
     drop(end);
     server.join().unwrap();
 }
