@@ -39,7 +39,7 @@ impl Checks {
         name: impl Into<String>,
         run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
     ) {
-        self.add_patient(name, PATIENCE, run);
+        self.0.push(Check::new(name, run));
     }
 
     /// Like [`Self::add`], for problems that may normally last for some time: `patience` is the number of rounds
@@ -51,14 +51,8 @@ impl Checks {
         run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
     ) {
         self.0.push(Check {
-            name: name.into(),
             patience,
-            run: Arc::new(run),
-            found: Vec::new(),
-            usual_pause: PAUSE,
-            problem_pause: PAUSE,
-            pause: PAUSE,
-            due: Instant::now(),
+            ..Check::new(name, run)
         });
     }
 
@@ -69,10 +63,10 @@ impl Checks {
         name: impl Into<String>,
         run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
     ) {
-        self.add(name, run);
-        if let Some(added) = self.0.last_mut() {
-            added.usual_pause = LONG_PAUSE;
-        }
+        self.0.push(Check {
+            usual_pause: LONG_PAUSE,
+            ..Check::new(name, run)
+        });
     }
 
     /// Like [`Self::add`], for a check that looks only at the memory of this program. So it runs often while it
@@ -82,10 +76,10 @@ impl Checks {
         name: impl Into<String>,
         run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
     ) {
-        self.add(name, run);
-        if let Some(added) = self.0.last_mut() {
-            added.problem_pause = FIRST_PAUSE;
-        }
+        self.0.push(Check {
+            problem_pause: FIRST_PAUSE,
+            ..Check::new(name, run)
+        });
     }
 
     /// Runs the checks until `stop`, one at a time.
@@ -104,6 +98,23 @@ impl Checks {
 }
 
 impl Check {
+    /// Creates a check with the usual times, which is due now.
+    fn new(
+        name: impl Into<String>,
+        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            name: name.into(),
+            patience: PATIENCE,
+            run: Arc::new(run),
+            found: Vec::new(),
+            usual_pause: PAUSE,
+            problem_pause: PAUSE,
+            pause: PAUSE,
+            due: Instant::now(),
+        }
+    }
+
     /// Reports the problems that all runs have found for long enough.
     async fn repeat(&mut self, board: &Board, round: Duration) {
         let run = Arc::clone(&self.run);
@@ -189,18 +200,20 @@ mod tests {
     use super::{Checks, LIMIT, PATIENCE, PAUSE};
     use crate::{Board, Clock};
 
-    /// Runs two checks of a service that is down during this time, in seconds, and one that panics. Calls
-    /// `watch` meanwhile.
-    async fn run(down: std::ops::Range<u64>, watch: impl AsyncFnOnce(Instant, Problems)) {
+    /// Runs a check of a service that is down during this time, in seconds, and one that panics. `add` adds the
+    /// first one. Calls `watch` meanwhile.
+    async fn run(
+        add: fn(&mut Checks, &'static str, Run),
+        down: std::ops::Range<u64>,
+        watch: impl AsyncFnOnce(Instant, Problems),
+    ) {
         let begun = Instant::now();
         let mut checks = Checks::default();
-        let check = move |code| match down.contains(&begun.elapsed().as_secs()) {
-            true => vec![Problem::error(code, "it does not run")],
+        let check = move || match down.contains(&begun.elapsed().as_secs()) {
+            true => vec![Problem::error("down", "it does not run")],
             false => Vec::new(),
         };
-        let cheap_check = check.clone();
-        checks.add("service", move || check("down"));
-        checks.add_cheap("memory", move || cheap_check("cheap"));
+        add(&mut checks, "service", Box::new(check));
         checks.add("faulty", || panic!("for this test"));
         let board = Board::new("s1", Clock::system());
         let stop = CancellationToken::new();
@@ -212,6 +225,7 @@ mod tests {
         tokio::join!(running, watching);
     }
 
+    type Run = Box<dyn Fn() -> Vec<Problem> + Send + Sync>;
     type Problems = watch::Receiver<Arc<[Problem]>>;
 
     fn is_reported(problems: &[Problem]) -> bool {
@@ -220,43 +234,53 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn lasting_problem_is_reported_until_it_ends() {
-        run(0..300, async |begun: Instant, mut problems: Problems| {
-            problems.wait_for(|all| is_reported(all)).await.unwrap();
-            let seconds = begun.elapsed().as_secs();
-            let expected = u64::from(PATIENCE)..=u64::from(PATIENCE + PAUSE);
-            assert!(expected.contains(&seconds), "reported after {seconds} s");
-            problems.wait_for(|all| !is_reported(all)).await.unwrap();
-            let seconds = begun.elapsed().as_secs();
-            assert!((300..=370).contains(&seconds), "solved after {seconds} s");
-            let problems = problems.borrow();
-            assert!(problems.iter().any(|left| left.code == "check-failed"));
-        })
+        run(
+            Checks::add,
+            0..300,
+            async |begun: Instant, mut problems: Problems| {
+                problems.wait_for(|all| is_reported(all)).await.unwrap();
+                let seconds = begun.elapsed().as_secs();
+                let expected = u64::from(PATIENCE)..=u64::from(PATIENCE + PAUSE);
+                assert!(expected.contains(&seconds), "reported after {seconds} s");
+                problems.wait_for(|all| !is_reported(all)).await.unwrap();
+                let seconds = begun.elapsed().as_secs();
+                assert!((300..=370).contains(&seconds), "solved after {seconds} s");
+                assert_eq!(problems.borrow()[0].code, "check-failed");
+            },
+        )
         .await;
     }
 
     #[tokio::test(start_paused = true)]
     async fn cheap_check_notices_the_end_of_a_problem_within_seconds() {
         // With doubling pauses, the runs would be at about 35 and 75 s.
-        run(0..45, async |begun: Instant, mut problems: Problems| {
-            let has_it = |all: &[Problem]| all.iter().any(|problem| problem.code == "cheap");
-            problems.wait_for(|all| has_it(all)).await.unwrap();
-            problems.wait_for(|all| !has_it(all)).await.unwrap();
-            let seconds = begun.elapsed().as_secs();
-            assert!((45..=51).contains(&seconds), "solved after {seconds} s");
-        })
+        run(
+            Checks::add_cheap,
+            0..45,
+            async |begun: Instant, mut problems: Problems| {
+                problems.wait_for(|all| is_reported(all)).await.unwrap();
+                problems.wait_for(|all| !is_reported(all)).await.unwrap();
+                let seconds = begun.elapsed().as_secs();
+                assert!((45..=51).contains(&seconds), "solved after {seconds} s");
+            },
+        )
         .await;
     }
 
     #[tokio::test(start_paused = true)]
     async fn restart_of_a_service_is_not_reported() {
-        run(0..20, async |begun: Instant, mut problems: Problems| {
-            let end = begun + Duration::from_secs(u64::from(3 * PAUSE));
-            let reported = problems.wait_for(|all| is_reported(all));
-            tokio::select! {
-                _reported = reported => panic!("reported after {:?}", begun.elapsed()),
-                () = sleep_until(end) => {}
-            }
-        })
+        run(
+            Checks::add,
+            0..20,
+            async |begun: Instant, mut problems: Problems| {
+                let end = begun + Duration::from_secs(u64::from(3 * PAUSE));
+                let reported = problems.wait_for(|all| is_reported(all));
+                tokio::select! {
+                    _reported = reported => panic!("reported after {:?}", begun.elapsed()),
+                    () = sleep_until(end) => {}
+                }
+            },
+        )
         .await;
     }
 
