@@ -1,6 +1,5 @@
 //! What this server lacks. The running agent checks it again and again, and `x2gobroker-agentd --check` once.
 
-mod account;
 mod x2goserver;
 
 use std::io::{self, ErrorKind};
@@ -12,7 +11,7 @@ use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
 use proto::Problem;
-use runtime::{Board, Checks, Clock, chain_text, hidden_units};
+use runtime::{Board, Checks, Clock, OwnerGroups, become_owner, chain_text, hidden_units};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -72,7 +71,8 @@ pub(crate) fn on_request(server: &Server, times: u32) -> Vec<Problem> {
     // some settings of sshd can be in files that only root can read.
     let mut problems = x2goserver::missing_modules(&server.runtime);
     problems.extend((0..times).flat_map(|_| sshd(server)));
-    if let Err(error) = account::become_owner(&server.config.file.identity) {
+    // The agent runs as the owner of its certificate, whatever the name is: it refuses the keys of others.
+    if let Err(error) = become_owner(&server.config.file.identity, OwnerGroups::OfAccount) {
         let text = format!("the rights of the agent were not checked: {error:#}");
         problems.push(Problem::error("agent-unknown", text));
     }

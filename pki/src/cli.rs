@@ -4,15 +4,13 @@ mod report;
 mod show;
 
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Parser, Subcommand};
-use nix::unistd::{Gid, Uid, geteuid, setgroups, setresgid, setresuid};
-use runtime::{Clock, DAY, process};
+use runtime::{Clock, DAY, OwnerGroups, become_owner, process};
 
 use crate::ca::{
     IssueRequest, ServeOptions, TokenRequest, create_token, init_ca, issue, members, own_address,
@@ -140,28 +138,11 @@ pub fn main() -> ExitCode {
         _ => "warn",
     };
     process::start_log(log_level);
-    let done = become_owner(&cli.dir).and_then(|()| execute(cli, &Clock::system()));
+    // Root must not work in this directory: the CA service faces the network, and could replace files and
+    // directories with links.
+    let done = become_owner(&cli.dir, OwnerGroups::OfDirectory)
+        .and_then(|()| execute(cli, &Clock::system()));
     process::finish("x2gobroker-ca", done)
-}
-
-/// Switches from root to the owner of the CA, permanently. Root must not work in this directory: the CA
-/// service faces the network, and could replace files and directories with links.
-fn become_owner(dir: &Path) -> anyhow::Result<()> {
-    // `init` creates a missing one.
-    let Ok(found) = dir.metadata() else {
-        return Ok(());
-    };
-    let user = Uid::from_raw(found.uid());
-    let group = Gid::from_raw(found.gid());
-    if user.is_root() || !geteuid().is_root() {
-        return Ok(());
-    }
-    let switch = || {
-        setgroups(&[group])?;
-        setresgid(group, group, group)?;
-        setresuid(user, user, user)
-    };
-    switch().with_context(|| format!("can't switch to the owner of {}", dir.display()))
 }
 
 /// Runs a command with the rights of this process, and returns its output.
