@@ -34,6 +34,7 @@ mod refused_start;
 mod reloads;
 mod secrets;
 mod session_database;
+mod session_limits;
 mod signals;
 mod silent_gossip;
 mod slow_clients;

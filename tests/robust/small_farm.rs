@@ -34,6 +34,8 @@ pub(crate) struct Plan {
     pub(crate) profiles: Option<&'static str>,
     /// Address where the replica serves HTTP.
     pub(crate) bind: &'static str,
+    /// Lines of the section `[global]`.
+    pub(crate) global: &'static str,
     /// Lines of the section `[limits]`.
     pub(crate) limits: &'static str,
     /// Whether the replica also serves HTTPS.
@@ -52,6 +54,7 @@ impl Plan {
         servers: &["s1"],
         profiles: Some(PROFILES),
         bind: "127.0.0.1:0",
+        global: "",
         limits: "",
         https: false,
         log_level: "info",
@@ -69,7 +72,8 @@ impl SmallFarm {
 
     /// Like [`Self::up`], at a site that may already have certificates.
     pub(crate) fn up_at(site: Site, plan: Plan) -> Self {
-        let mut text = site.replica(BROKER, &[]);
+        let global = format!("[global]\n{}\n", plan.global);
+        let mut text = site.replica(BROKER, &[]).replace("[global]\n", &global);
         text += &format!("[limits]\n{}\n", plan.limits);
         if plan.https {
             text += site.https();
@@ -188,10 +192,11 @@ impl SmallFarm {
     }
 }
 
-/// Returns whether the answer names a server of the farm.
+/// Returns whether the answer names a server of the farm. One that only offers sessions to resume has their port.
 pub(crate) fn is_placed(answer: &PlainAnswer) -> bool {
     let server = answer.server.as_ref();
-    answer.granted && server.is_some_and(|(_, port)| *port >= FIRST_SSH_PORT)
+    let is_ours = |(name, port): &(String, u16)| *port >= FIRST_SSH_PORT && !name.contains('@');
+    answer.granted && server.is_some_and(is_ours)
 }
 
 /// A second loopback address for clients.

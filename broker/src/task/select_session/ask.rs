@@ -81,7 +81,8 @@ pub(super) async fn ask<'a>(
     };
     let agent = SelectedAgent::Mesh(node.node.clone());
     let mut selected = offer(selection, host, &node.node, agent, resume).await;
-    if !state.readiness.is_ready() {
+    // The state includes the reservation of an admitted user, who may have taken the last place.
+    if !is_admitted && !state.readiness.is_ready() {
         selected.new_session = NewSession::Refused;
     }
     ServerAnswer::Accepted(selected)

@@ -1,0 +1,123 @@
+//! Each limit on sessions, with requests below, at and above its value.
+
+use tests::plain::PlainAnswer;
+use tests::process::run;
+use tests::session_db::SessionDatabase;
+use tests::wait::{Progress, wait_until};
+
+use crate::small_farm::{Plan, SmallFarm, is_placed};
+
+/// The first user already has a reservation when the farm is up.
+const USERS: [&str; 4] = ["probe", "alice", "bob", "carol"];
+
+/// Asserts that the first `max` users get a server, also when they ask again, and that the next one does not.
+/// Returns the answers to the admitted users.
+fn fill(farm: &SmallFarm, max: usize) -> Vec<PlainAnswer> {
+    let admit = |user: &&str| {
+        let answer = farm.select(user, "farm");
+        assert!(is_placed(&answer), "{user}, limit {max}: {}", answer.text);
+        answer
+    };
+    let answers: Vec<_> = USERS[..max].iter().map(admit).collect();
+    let over = farm.select(USERS[max], "farm");
+    assert!(!is_placed(&over), "limit {max}: {}", over.text);
+    for (user, first) in USERS.iter().zip(&answers) {
+        assert_eq!(admit(user).server, first.server, "{user}, limit {max}");
+    }
+    answers
+}
+
+fn database(farm: &SmallFarm, node: &str) -> SessionDatabase {
+    SessionDatabase::open(&farm.site.session_database(node), node).unwrap()
+}
+
+/// Starts a suspended session, and waits until the replica offers it.
+fn suspended(farm: &SmallFarm, database: &SessionDatabase, user: &str, display: u16) -> String {
+    let id = database.run(user, display).unwrap();
+    database.suspend(&id).unwrap();
+    wait_until(|| {
+        let table = run(farm.site.ctl(&[farm.seed]).arg("sessions")).unwrap();
+        Progress::when(table.contains(&id), || table.clone())
+    });
+    id
+}
+
+#[test]
+fn server_gives_out_exactly_max_sessions_places() {
+    let limits = ["max_sessions = 1", "max_sessions = 2", "max_sessions = 3"];
+    for (max, agent) in (1..).zip(limits) {
+        let farm = SmallFarm::up(Plan {
+            agent,
+            ..Plan::ONE_SERVER
+        });
+        fill(&farm, max);
+    }
+}
+
+#[test]
+fn last_place_of_each_server_is_used() {
+    let farm = SmallFarm::up(Plan {
+        servers: &["s1", "s2"],
+        agent: "max_sessions = 1",
+        ..Plan::ONE_SERVER
+    });
+    // A server that has only just joined may not be ready yet.
+    wait_until(|| {
+        let answer = farm.select("alice", "farm");
+        Progress::when(is_placed(&answer), || answer.text.clone())
+    });
+    let answers = fill(&farm, 2);
+    assert_ne!(answers[0].server, answers[1].server);
+}
+
+#[test]
+fn full_server_resumes_its_sessions_and_gives_out_a_freed_place() {
+    let farm = SmallFarm::up(Plan {
+        agent: "max_sessions = 2",
+        ..Plan::ONE_SERVER
+    });
+    let s1 = database(&farm, "s1");
+    let id = suspended(&farm, &s1, "alice", 50);
+    assert!(!is_placed(&farm.select("bob", "farm")));
+    let answer = farm.select("alice", "farm");
+    assert_eq!(answer.session_field(2), Some(id.as_str()));
+    assert!(!is_placed(&answer), "a second session: {}", answer.text);
+
+    s1.delete(&id).unwrap();
+    wait_until(|| {
+        let answer = farm.select("bob", "farm");
+        Progress::when(is_placed(&answer), || answer.text.clone())
+    });
+    assert!(!is_placed(&farm.select("carol", "farm")));
+}
+
+#[test]
+fn profile_gives_out_exactly_broker_max_sessions_places() {
+    let profiles = [
+        "[farm]\nhost=s1 (127.0.0.1:22001)\nbroker-max-sessions=1\n",
+        "[farm]\nhost=s1 (127.0.0.1:22001)\nbroker-max-sessions=2\n",
+        "[farm]\nhost=s1 (127.0.0.1:22001)\nbroker-max-sessions=3\n",
+    ];
+    for (max, profiles) in (1..).zip(profiles) {
+        let farm = SmallFarm::up(Plan {
+            profiles: Some(profiles),
+            ..Plan::ONE_SERVER
+        });
+        fill(&farm, max);
+    }
+}
+
+#[test]
+fn user_can_start_exactly_max_sessions_per_user_sessions() {
+    let farm = SmallFarm::up(Plan {
+        global: "max-sessions-per-user = 2",
+        ..Plan::ONE_SERVER
+    });
+    let s1 = database(&farm, "s1");
+    for (display, may_start_another) in [(50, true), (51, false), (52, false)] {
+        suspended(&farm, &s1, "alice", display);
+        let answer = farm.select("alice", "farm");
+        assert!(answer.session_field(2).is_some(), "{}", answer.text);
+        assert_eq!(is_placed(&answer), may_start_another, "{}", answer.text);
+    }
+}
