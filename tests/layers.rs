@@ -253,7 +253,10 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         "broker/src",
         &[
             "ini",
-            "daemon",
+            "keyed_limiter",
+            "child_process",
+            "telemetry",
+            "process",
             "access",
             "net",
             "scripts",

@@ -37,7 +37,7 @@ use runtime::Clock;
 use tracing::{debug, info};
 
 use crate::config::{AuthConfig, Mechanism};
-use crate::daemon::audit::Audit;
+use crate::telemetry::audit::Audit;
 use attempt::Attempt;
 use audit::{CheckedBy, Report};
 pub use change::WhyKept;

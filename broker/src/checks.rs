@@ -26,9 +26,9 @@ use crate::access::system::{self, Kind};
 use crate::auth::pam::{Pam, PamError};
 use crate::config::load::Origin;
 use crate::config::{Config, Mechanism, NamedBroker};
-use crate::daemon::audit::AuditTarget;
 use crate::ini::IGNORED_SETTING;
 use crate::scripts;
+use crate::telemetry::audit::AuditTarget;
 use pam::PamDirectories;
 
 /// What the checks need to know.

@@ -51,10 +51,10 @@ pub use reference::SSH_SOCKET;
 pub use ssh::SshConfig;
 pub use zeroconf::ZeroconfConfig;
 
-use crate::daemon::audit::AuditTarget;
 use crate::ini::{Ini, Problem};
 use crate::profiles::{AgentQueryMode, NamesOfKey, PlainValues};
 use crate::scripts::ScriptsConfig;
+use crate::telemetry::audit::AuditTarget;
 use origin::Origin;
 use raw::RawConfig;
 use reference::ENV;

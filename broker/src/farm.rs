@@ -14,7 +14,7 @@ use pki::{PeerIdentity, Role};
 use tokio::sync::watch;
 use tonic::{Request, Status};
 
-use crate::daemon::process::Phase;
+use crate::process::Phase;
 
 /// Refuses members without one of these roles.
 pub(crate) fn authorise<T>(request: &Request<T>, roles: &[Role]) -> Result<(), Status> {

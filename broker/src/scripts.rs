@@ -20,8 +20,8 @@ use tracing::{debug, info, warn};
 pub use message::{Facts, Stage, Values};
 pub use run::{ScriptError, check};
 
-use crate::daemon::keyed_limiter::KeyedLimiter;
-use crate::daemon::program::ProgramError;
+use crate::child_process::ProgramError;
+use crate::keyed_limiter::KeyedLimiter;
 use crate::net::network_of;
 
 /// Settings of hook scripts.

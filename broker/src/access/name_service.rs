@@ -14,7 +14,7 @@ use runtime::LogLimit;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use crate::daemon::keyed_limiter::KeyedLimiter;
+use crate::keyed_limiter::KeyedLimiter;
 
 /// A lookup whose results are cached. Cheap to clone.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use tracing::{debug, info};
 
 use super::proof::{Credentials, WhyDenied};
 use crate::config::AuthConfig;
-use crate::daemon::audit::{Audit, Record};
+use crate::telemetry::audit::{Audit, Record};
 
 /// What decided an authentication.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto::BrokerUser;
 
-use crate::daemon::keyed_limiter::{KeyedLimiter, Permit};
+use crate::keyed_limiter::{KeyedLimiter, Permit};
 use crate::net::{network_of, site_of};
 
 /// Limiters for running and queued password checks.

@@ -21,7 +21,7 @@ use tokio_rustls::rustls::ClientConfig;
 use zeroize::Zeroizing;
 
 use crate::config::HttpsGetConfig;
-use crate::daemon::keyed_limiter::KeyedLimiter;
+use crate::keyed_limiter::KeyedLimiter;
 use crate::net::http_client;
 
 /// Client of the web servers that check passwords.

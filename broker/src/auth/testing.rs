@@ -14,7 +14,7 @@ use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
 use super::Authenticator;
-use crate::daemon::audit::Audit;
+use crate::telemetry::audit::Audit;
 
 /// A CA and its members. They share a clock that only the test advances.
 pub(crate) struct Farm {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::pair::{KeyPair, PairError};
-use crate::daemon::keyed_limiter::KeyedLimiter;
+use crate::keyed_limiter::KeyedLimiter;
 
 /// Creates a key pair; slow.
 type Make = dyn Fn() -> Result<KeyPair, PairError> + Send + Sync;

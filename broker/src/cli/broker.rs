@@ -11,8 +11,8 @@ use super::program::{end_service, parse};
 use super::sources::origin;
 use super::terminal::print;
 use super::{check, daemon, ssh};
-use crate::daemon::log::Log;
 use crate::ini::Problem;
+use crate::telemetry::log::Log;
 
 /// Checks the configuration of the X2Go session broker, or serves X2Go clients.
 #[derive(Debug, Parser)]

@@ -30,7 +30,7 @@ use serde_json::json;
 
 use super::program::{block_on, end_tool};
 use super::terminal::print;
-use crate::daemon::log::Log;
+use crate::telemetry::log::Log;
 use farm::Selection;
 use members::{DEADLINE, MemberOptions, NODE_OR_SERVERS};
 use operate::Act;

@@ -20,10 +20,10 @@ use super::{check, detach, privileges, ssh};
 use crate::app;
 use crate::config::Config;
 use crate::config::load::Origin;
-use crate::daemon::log::Log;
-use crate::daemon::process::{PidFile, Process};
 use crate::ini::Problem;
 use crate::net::socket::Socket;
+use crate::process::{PidFile, Process};
+use crate::telemetry::log::Log;
 
 /// The X2Go session broker: offers session profiles to X2Go clients and selects servers.
 ///

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 
-use crate::daemon::process::READY;
+use crate::process::READY;
 
 /// Starts this program again in the background. Returns success once it is ready, or its exit
 /// code if it ends before.

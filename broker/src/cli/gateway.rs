@@ -13,9 +13,9 @@ use super::options::SourceOptions;
 use super::program::{block_on, end_service, end_tool};
 use super::sources::{configuration, host_name};
 use super::terminal::print;
-use crate::daemon::log::Log;
 use crate::gateway::Gateway;
 use crate::gateway::operators::ERROR;
+use crate::telemetry::log::Log;
 
 /// Gives many xpra sessions one address: for `xpra attach` and for browsers.
 ///

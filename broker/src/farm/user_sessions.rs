@@ -12,8 +12,8 @@ use tonic::{Request, Response, Status};
 use super::view::feed::FeedHandle;
 use super::xpra_sessions::xpra_sessions;
 use super::{authorise, check_started};
-use crate::daemon::process::Phase;
 use crate::placement::PlacementKey;
+use crate::process::Phase;
 
 /// Answers agents and gateways.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use serde::Serialize as _;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use serde_json::{Value, json};
 
-use crate::daemon::audit::ascii;
 use crate::frontend::plain::{KEY_PROMISE, NO_SUCH_PROFILE};
 use crate::profiles::{DEFAULT_SSH_PORT, OptionValue};
 use crate::task::list_sessions::Listed;
 use crate::task::request::{Request, Task};
 use crate::task::{Answer, GivenKey, Reply, Selected};
+use crate::telemetry::audit::ascii;
 
 /// Returns the answer to an authenticated request.
 pub fn answer(reply: &Reply<'_>, request: &Request) -> String {

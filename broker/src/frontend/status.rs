@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::daemon::metrics::RequestMetrics;
-use crate::daemon::process::Phase;
 use crate::farm::operator::Overview;
 use crate::net::socket::{Socket, Stream};
+use crate::process::Phase;
 use crate::settings::SettingsWatch;
+use crate::telemetry::metrics::RequestMetrics;
 
 /// The sources of the metrics of a replica.
 #[derive(Clone, Debug)]

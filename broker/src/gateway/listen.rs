@@ -17,9 +17,9 @@ use super::client::Clients;
 use super::origin::Origin;
 use super::stream::{BoxedStream, peek};
 use super::web;
-use crate::daemon::process::Phase;
 use crate::net::connection_limits::{ConnectionLimits, ConnectionPermit};
 use crate::net::socket::{Peer, Socket, Stream};
+use crate::process::Phase;
 
 /// Accepts clients.
 pub(super) struct Listener {

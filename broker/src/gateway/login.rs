@@ -23,8 +23,8 @@ use crate::auth::WhyDenied;
 use crate::auth::decision::is_same;
 use crate::auth::password::Passwords;
 use crate::config::{Config, GatewayLogin, Mechanism};
-use crate::daemon::audit::{Audit, Record};
 use crate::net::connection_limits::{ConnectionPermit, Processing};
+use crate::telemetry::audit::{Audit, Record};
 
 /// Logs users in, and finds their sessions.
 pub(super) struct Logins {

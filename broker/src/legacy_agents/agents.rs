@@ -18,8 +18,8 @@ use super::agent::LegacyAgent;
 use super::call::Call;
 use super::caller::{self, CallError};
 use super::connection::AgentConnection;
-use crate::daemon::keyed_limiter::{KeyedLimiter, Permit};
-use crate::daemon::program::ProgramError;
+use crate::child_process::ProgramError;
+use crate::keyed_limiter::{KeyedLimiter, Permit};
 
 /// Calls legacy agents. Clones share connections and limits.
 #[derive(Clone, Debug)]

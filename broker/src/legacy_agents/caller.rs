@@ -11,7 +11,7 @@ use super::agent::{LegacyAgent, SshLogin, Transport};
 use super::call::{Call, OperandError};
 use super::connection::AgentConnection;
 use super::ssh;
-use crate::daemon::program::{self, Output, ProgramError};
+use crate::child_process::{self, Output, ProgramError};
 
 /// Why a call to a legacy agent failed.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ pub(super) async fn call(
 ) -> Result<String, CallError> {
     let command = match &agent.transport {
         Transport::Local => {
-            let mut command = program::command(&*agent.command);
+            let mut command = child_process::command(&*agent.command);
             command.args(call.checked_operands()?);
             command
         }
@@ -58,7 +58,7 @@ pub(super) async fn call(
             ssh::call(login, connection.socket(), text)
         }
     };
-    let output = program::run(command, &[], limit).await?;
+    let output = child_process::run(command, &[], limit).await?;
     parse(connection, agent, call, output)
 }
 
@@ -190,7 +190,7 @@ mod tests {
 
     use proto::Username;
 
-    use crate::daemon::program::ProgramError;
+    use crate::child_process::ProgramError;
     use crate::legacy_agents::agent::testing::{agent, program};
     use crate::legacy_agents::{Call, CallError, LegacyAgent, LegacyAgents};
 

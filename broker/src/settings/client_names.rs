@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use crate::access::acl::{ClientName, ClientNames};
-use crate::daemon::keyed_limiter::KeyedLimiter;
+use crate::keyed_limiter::KeyedLimiter;
 use crate::settings::{Settings, SettingsWatch};
 
 /// Receiver of the resolved client names.

@@ -16,11 +16,11 @@ use super::last_good::LastGood;
 use super::writing::Writing;
 use crate::config::load::{self, Origin};
 use crate::config::{Config, InifileConfig};
-use crate::daemon::log::Log;
-use crate::daemon::process::{Phase, reopen_log};
 use crate::ini::Problem;
+use crate::process::{Phase, reopen_log};
 use crate::profiles::SessionProfiles;
 use crate::settings::{Settings, SettingsWatch};
+use crate::telemetry::log::Log;
 
 /// Publishes new settings when a file has changed and is complete. If a file is unusable, all old settings
 /// stay in use. A profiles file without a usable profile counts as unusable, unless a rule that can't be read

@@ -8,8 +8,8 @@ use super::reply::{Answer, Reply};
 use super::request::{Request, Task};
 use super::selected::GivenKey;
 use crate::auth::WhyDenied;
-use crate::daemon::audit::{Audit, Record};
-use crate::daemon::metrics::RequestMetrics;
+use crate::telemetry::audit::{Audit, Record};
+use crate::telemetry::metrics::RequestMetrics;
 
 /// A decision in progress. It writes exactly one record, even if the client disconnects early.
 #[derive(Debug)]

@@ -5,10 +5,10 @@ use std::time::Duration;
 use runtime::Clock;
 
 use crate::autologin::KeyPairs;
-use crate::daemon::metrics::RequestMetrics;
 use crate::farm::view::feed::FeedHandle;
 use crate::legacy_agents::LegacyAgents;
 use crate::placement::PlacementKey;
+use crate::telemetry::metrics::RequestMetrics;
 
 /// Cheap to clone; clones share all services.
 #[derive(Clone, Debug)]

@@ -19,10 +19,10 @@ use crate::cli::options::SourceOptions;
 use crate::cli::program::{end_service, parse};
 use crate::cli::sources::configuration;
 use crate::cli::{detach, privileges};
-use crate::daemon::log::Log;
-use crate::daemon::process::{PidFile, Process};
 use crate::frontend::load_checker::MAX_CONNECTIONS;
 use crate::net::socket::{Socket, Stream};
+use crate::process::{PidFile, Process};
+use crate::telemetry::log::Log;
 
 /// Answers load checks on the socket that scripts and brokers of x2gobroker 0.0.4.3 use.
 ///

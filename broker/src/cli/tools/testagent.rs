@@ -14,10 +14,10 @@ use crate::cli::program::{block_on, end_tool, parse};
 use crate::cli::sources::configuration;
 use crate::cli::terminal::print;
 use crate::config::Config;
-use crate::daemon::log::Log;
 use crate::farm::names::ServerAddress;
 use crate::legacy_agents::{Call, LegacyAgent, LegacyAgents};
 use crate::profiles::HostKeyPolicy;
+use crate::telemetry::log::Log;
 
 /// Tests the agent of an X2Go server: runs one task for a user and prints the answer.
 ///

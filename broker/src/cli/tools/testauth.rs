@@ -15,7 +15,7 @@ use crate::cli::program::{block_on, end_tool, parse};
 use crate::cli::sources::configuration;
 use crate::cli::terminal::{note, print};
 use crate::config::{Config, Mechanism};
-use crate::daemon::log::Log;
+use crate::telemetry::log::Log;
 
 /// Tests whether the session broker accepts a user name and password.
 ///

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use tracing::{debug, info, warn};
 
-use crate::daemon::log::ACCESS;
+use crate::telemetry::log::ACCESS;
 
 /// Writes the entry of an answered request. As in x2gobroker 0.0.4.3, successful requests appear only
 /// with debug logging.

@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use super::SshFrontend;
 use super::message::{LocalAnswer, MAX_ANSWER, MAX_REQUEST, receive, to_line};
-use crate::daemon::keyed_limiter::{KeyedLimiter, Permit};
+use crate::keyed_limiter::{KeyedLimiter, Permit};
 use crate::net::socket::end_all;
 
 impl SshFrontend {

@@ -8,8 +8,8 @@ use proto::Problem;
 use proto::operator::{Replica, Server};
 
 use super::StatusSources;
-use crate::daemon::metrics::RequestMetrics;
 use crate::farm::operator::text::is_live;
+use crate::telemetry::metrics::RequestMetrics;
 
 type Labels = Vec<(&'static str, String)>;
 type Gauges = Family<Labels, Gauge>;
@@ -145,7 +145,7 @@ mod tests {
     use proto::operator::{Replica, Server};
 
     use super::text;
-    use crate::daemon::metrics::RequestMetrics;
+    use crate::telemetry::metrics::RequestMetrics;
 
     #[test]
     fn metrics_describe_servers_replicas_and_requests() {

@@ -16,12 +16,12 @@ use tracing::{info, warn};
 use super::login::User;
 use super::own_sessions::{OwnSession, own_sessions};
 use super::state::{PageState, UserPage};
-use crate::daemon::audit::Record;
 use crate::farm::agents::AskError;
 use crate::farm::view::FarmView;
 use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
+use crate::telemetry::audit::Record;
 
 /// What a user wants, as in the form.
 #[derive(Debug)]

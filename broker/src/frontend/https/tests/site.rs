@@ -16,8 +16,6 @@ use crate::auth::Authenticator;
 use crate::auth::testing::Farm;
 use crate::autologin::{KeyPair, KeyPairsOwner};
 use crate::config::load::Origin;
-use crate::daemon::audit::Audit;
-use crate::daemon::metrics::RequestMetrics;
 use crate::farm::history::History;
 use crate::farm::view::feed::Feed;
 use crate::frontend::https::{BodyReader, ClientAddress, Frontend, router};
@@ -28,6 +26,8 @@ use crate::settings::Settings;
 use crate::settings::client_names::ClientNamesResolver;
 use crate::task::access::Directory;
 use crate::task::{Broker, FarmServices};
+use crate::telemetry::audit::Audit;
+use crate::telemetry::metrics::RequestMetrics;
 
 pub(super) struct Site {
     app: Router,

@@ -11,7 +11,7 @@ use runtime::process::notify_ready;
 use tokio::net::TcpSocket;
 use tracing::{error, warn};
 
-use crate::daemon::log::Log;
+use crate::telemetry::log::Log;
 
 /// Process resources that the command line prepares for a replica.
 #[derive(Debug)]

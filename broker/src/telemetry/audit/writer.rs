@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::record::Record;
-use crate::daemon::log;
+use crate::telemetry::log;
 
 /// The destination of audit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

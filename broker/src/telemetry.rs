@@ -1,0 +1,5 @@
+//! What the broker records about its work: the log, the audit log and the metrics of requests.
+
+pub mod audit;
+pub mod log;
+pub mod metrics;
