@@ -264,7 +264,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "placement",
             "farm",
             "config",
-            "settings",
+            "live_config",
             "auth",
             "autologin",
             "legacy_agents",

@@ -20,8 +20,8 @@ mod shared_account;
 use std::sync::Arc;
 
 use crate::auth::{Authenticator, Granted, Source, WhyDenied};
+use crate::live_config::{Backend, Settings, SettingsWatch};
 use crate::scripts::Scripts;
-use crate::settings::{Backend, Settings, SettingsWatch};
 use access::Directory;
 use audit::Decision;
 use client_event::log_client_event;

@@ -20,11 +20,11 @@ use crate::config::{Config, NamedBroker};
 use crate::frontend::https::sites::Site;
 use crate::frontend::https::{BodyReader, Frontend, router};
 use crate::frontend::user_page::{self, UserPage};
-use crate::settings::SettingsWatch;
-use crate::settings::client_names::ClientNamesResolver;
-use crate::settings::labelled_hosts::LabelledHosts;
-use crate::settings::listed_names::ListedNamesResolver;
-use crate::settings::reload::SettingsReloader;
+use crate::live_config::SettingsWatch;
+use crate::live_config::client_names::ClientNamesResolver;
+use crate::live_config::labelled_hosts::LabelledHosts;
+use crate::live_config::listed_names::ListedNamesResolver;
+use crate::live_config::reload::SettingsReloader;
 use crate::task::access::Directory;
 use crate::task::{Broker, FarmServices};
 

@@ -6,8 +6,8 @@ use proto::Problem;
 
 use crate::farm::view::FarmView;
 use crate::ini::nearest;
+use crate::live_config::Settings;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
-use crate::settings::Settings;
 
 /// Returns a warning for each host that has never been a member of the farm, and for each profile whose labels
 /// no server has. `file` is the name of the profiles file.

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use crate::farm::agents::AgentLink;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
+use crate::live_config::SettingsWatch;
 use crate::profiles::SessionProfiles;
-use crate::settings::SettingsWatch;
 
 /// The check for the profiles of one broker.
 #[derive(Debug)]

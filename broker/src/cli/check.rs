@@ -12,7 +12,7 @@ use super::program::with_runtime;
 use crate::checks::{self, Host};
 use crate::config::load::Origin;
 use crate::ini::Problem;
-use crate::settings::listed_names;
+use crate::live_config::listed_names;
 
 /// Returns all problems in the files of the configuration, also if they are for another host.
 pub(super) fn problems_in_files(origin: &Origin, default_files: &Path) -> Result<Vec<Problem>> {

@@ -1,4 +1,4 @@
-//! The users that `x2gobroker.conf` names. [`crate::settings::listed_names`] looks them up, and
+//! The users that `x2gobroker.conf` names. [`crate::live_config::listed_names`] looks them up, and
 //! reports those that do not exist.
 
 use std::sync::Arc;

@@ -17,9 +17,9 @@ use tracing::debug;
 
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
+use crate::live_config::{Settings, SettingsWatch};
 use crate::net::socket::{Socket, Stream};
 use crate::profiles::{ProfileHost, SessionProfile};
-use crate::settings::{Settings, SettingsWatch};
 
 /// Opens the socket, for the group of this process. Returns the task that answers requests until
 /// `stop` is cancelled.

@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::farm::operator::Overview;
+use crate::live_config::SettingsWatch;
 use crate::net::socket::{Socket, Stream};
 use crate::process::Phase;
-use crate::settings::SettingsWatch;
 use crate::telemetry::metrics::RequestMetrics;
 
 /// The sources of the metrics of a replica.

@@ -15,8 +15,8 @@ use super::call::Call;
 use super::deadlines::LIST_DEADLINE;
 use super::responses::count_sessions;
 use crate::farm::view::feed::FeedHandle;
+use crate::live_config::{Settings, SettingsWatch};
 use crate::profiles::AgentQueryMode;
-use crate::settings::{Settings, SettingsWatch};
 
 /// Polls the legacy agents of the servers in the session profiles.
 #[derive(Debug)]

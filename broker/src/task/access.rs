@@ -12,9 +12,9 @@ use crate::access::groups::GroupsHandle;
 use crate::access::names::Matching;
 use crate::auth::Authenticated;
 use crate::config::Mechanism;
+use crate::live_config::Backend;
+use crate::live_config::client_names::ClientNamesWatch;
 use crate::profiles::SessionProfile;
-use crate::settings::Backend;
-use crate::settings::client_names::ClientNamesWatch;
 
 /// Sources of the data that ACLs depend on.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use tracing::{debug, info};
 use super::request::Request;
 use crate::auth::Authenticated;
 use crate::farm::view::FarmView;
-use crate::settings::Backend;
+use crate::live_config::Backend;
 
 /// Logs an event, if events are enabled.
 pub(super) fn log_client_event(

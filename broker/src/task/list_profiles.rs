@@ -12,8 +12,8 @@ use super::services::FarmServices;
 use crate::auth::Authenticated;
 use crate::farm::view::PlacedSession;
 use crate::legacy_agents::{LegacyHost, ask_all, legacy_hosts};
+use crate::live_config::Backend;
 use crate::profiles::SessionProfile;
-use crate::settings::Backend;
 
 pub(super) async fn list_profiles<'a>(
     services: &FarmServices,

@@ -7,7 +7,7 @@ use super::request::Request;
 use super::scripted::Scripted;
 use super::shared_account::is_shared_account;
 use crate::auth::{Authenticator, Granted, Source, WhyDenied};
-use crate::settings::Backend;
+use crate::live_config::Backend;
 
 /// The outcome of a successful authentication.
 pub(super) struct Login {

@@ -17,8 +17,8 @@ use crate::autologin::Plan;
 use crate::farm::names::address_for_client;
 use crate::farm::view::FarmView;
 use crate::legacy_agents::{self, LegacyAgent};
+use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
-use crate::settings::Backend;
 
 /// Marks the profiles whose `selectsession` answer will contain a key, and starts to create keys.
 pub(super) fn promise_keys(

@@ -6,7 +6,7 @@ use proto::{BrokerUser, Username};
 use super::access::Directory;
 use crate::access::accounts::Account;
 use crate::access::names::{Entry, Listed};
-use crate::settings::Backend;
+use crate::live_config::Backend;
 
 impl Directory {
     /// Returns the login rules with all names that mean this user, or the account `login`. Both are as the

@@ -8,8 +8,8 @@ use proto::BrokerUser;
 use proto::logins::LoginRules;
 
 use super::request::{Request, Task};
+use crate::live_config::Backend;
 use crate::profiles::SessionProfile;
-use crate::settings::Backend;
 
 /// Whether `login` is the account of the profile, and no login rule allows it.
 pub(super) fn is_shared_account(backend: &Backend, rules: &LoginRules, request: &Request) -> bool {
@@ -50,8 +50,8 @@ mod tests {
     use super::with_login_as_user;
     use crate::auth::Credentials;
     use crate::config::load::Origin;
+    use crate::live_config::Settings;
     use crate::profiles::SessionProfiles;
-    use crate::settings::Settings;
     use crate::task::request::{Request, Task};
 
     #[test]

@@ -10,7 +10,7 @@ use tracing::warn;
 use crate::auth::{Authenticator, Credentials, Granted, Terms, WhyDenied};
 use crate::config::{AuthConfig, Mechanism};
 use crate::frontend::form::field;
-use crate::settings::Settings;
+use crate::live_config::Settings;
 
 #[derive(Debug, Template)]
 #[template(path = "login.html")]

@@ -10,8 +10,8 @@ use super::context::{Frontend, client, processing};
 use super::respond::{Answer, challenge, page, success};
 use crate::auth::{Credentials, WhyDenied};
 use crate::frontend::{form, plain, uccs};
+use crate::live_config::Settings;
 use crate::net::BasicLogin;
-use crate::settings::Settings;
 use crate::task;
 
 /// A URL of this front end.

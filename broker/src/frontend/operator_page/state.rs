@@ -16,7 +16,7 @@ use crate::auth::Authenticator;
 use crate::farm::operator::Overview;
 use crate::farm::operator::events::Events;
 use crate::frontend::browser::render;
-use crate::settings::SettingsWatch;
+use crate::live_config::SettingsWatch;
 
 /// What the page needs of the replica.
 #[derive(Debug)]

@@ -20,8 +20,8 @@ use crate::auth::{Credentials, Granted, PasswordUse, Terms};
 use crate::config::AuthConfig;
 use crate::frontend::browser::{check_password, cookie_value, login_settings};
 use crate::frontend::https::ClientAddress;
+use crate::live_config::Settings;
 use crate::net::connection_limits::ConnectionPermit;
-use crate::settings::Settings;
 
 /// A user who has logged in.
 pub(super) struct User {

@@ -12,7 +12,7 @@ use super::pages::{SessionsPage, Shown};
 use crate::auth::Authenticator;
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::browser::{LoginPage, render};
-use crate::settings::SettingsWatch;
+use crate::live_config::SettingsWatch;
 use crate::task::access::Directory;
 
 /// What the page needs of the replica.

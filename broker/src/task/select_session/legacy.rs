@@ -13,8 +13,8 @@ use crate::farm::view::FarmView;
 use crate::legacy_agents::{
     LegacyServer, ask_all, first_answer, legacy_hosts, record_placement, servers_of, suspend,
 };
+use crate::live_config::Backend;
 use crate::profiles::SessionProfile;
-use crate::settings::Backend;
 use crate::task::selected::{Selected, SelectedAgent};
 use crate::task::services::FarmServices;
 

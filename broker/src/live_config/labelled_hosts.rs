@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
+use crate::live_config::{Settings, SettingsWatch};
 use crate::profiles::labelled::LabelledServer;
-use crate::settings::{Settings, SettingsWatch};
 
 /// Publishes the settings with complete profiles, after each change of the settings or of labels.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use super::{MAX_SILENT_WAITS, SettingsReloader};
 use crate::config::load::Origin;
-use crate::settings::SettingsWatch;
+use crate::live_config::SettingsWatch;
 
 /// Configuration files in a temporary directory.
 struct Files {

@@ -17,9 +17,9 @@ use super::writing::Writing;
 use crate::config::load::{self, Origin};
 use crate::config::{Config, InifileConfig};
 use crate::ini::Problem;
+use crate::live_config::{Settings, SettingsWatch};
 use crate::process::{Phase, reopen_log};
 use crate::profiles::SessionProfiles;
-use crate::settings::{Settings, SettingsWatch};
 use crate::telemetry::log::Log;
 
 /// Publishes new settings when a file has changed and is complete. If a file is unusable, all old settings

@@ -19,8 +19,8 @@ use crate::access::names::{Entry, Identity, ListedNames, Meaning};
 use crate::access::system::{self, Answer, Kind};
 use crate::config::{AuthConfig, Config, Mechanism};
 use crate::ini::Problem;
+use crate::live_config::{Settings, SettingsWatch};
 use crate::profiles::{NamesOfKey, SessionProfiles};
-use crate::settings::{Settings, SettingsWatch};
 
 /// Publishes the settings with the meanings of all names.
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use tracing::{error, warn};
 
 use crate::access::acl::{ClientName, ClientNames};
 use crate::keyed_limiter::KeyedLimiter;
-use crate::settings::{Settings, SettingsWatch};
+use crate::live_config::{Settings, SettingsWatch};
 
 /// Receiver of the resolved client names.
 pub type ClientNamesWatch = watch::Receiver<Arc<ClientNames>>;

@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::{ClientNamesResolver, ClientNamesWatch, MAX_AGE, mentioned};
 use crate::access::acl::{Asker, ClientName, ClientNames};
 use crate::config::load::Origin;
+use crate::live_config::Settings;
 use crate::profiles::SessionProfiles;
-use crate::settings::Settings;
 
 fn settings(profiles: &str) -> Arc<Settings> {
     let (config, _) = Origin::for_test().parse("", "").unwrap();

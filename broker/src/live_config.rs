@@ -1,4 +1,5 @@
-//! Current settings of a broker: a snapshot of its configuration and session profiles.
+//! The configuration in force: a snapshot of the settings and session profiles of a broker, which
+//! [`reload`] replaces when their files change.
 //!
 //! Each request uses one snapshot, so that a reload never mixes old and new files within a request.
 
