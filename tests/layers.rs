@@ -263,6 +263,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "profiles",
             "placement",
             "farm",
+            "operator_service",
             "config",
             "live_config",
             "auth",

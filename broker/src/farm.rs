@@ -4,7 +4,6 @@
 pub mod agents;
 pub mod history;
 pub mod names;
-pub mod operator;
 pub(crate) mod remembered;
 pub mod user_sessions;
 pub mod view;

@@ -34,6 +34,7 @@ mod keyed_limiter;
 pub mod legacy_agents;
 pub mod live_config;
 pub mod net;
+pub mod operator_service;
 pub mod placement;
 pub mod process;
 pub mod profiles;

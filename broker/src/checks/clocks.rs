@@ -2,8 +2,8 @@
 
 use proto::{MAX_SKEW, Problem};
 
-use crate::farm::operator::text::span;
 use crate::farm::view::FarmView;
+use crate::operator_service::text::span;
 
 /// Returns the problems with the clocks of all connected servers.
 pub(crate) fn wrong(view: &FarmView) -> Vec<Problem> {

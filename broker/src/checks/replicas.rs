@@ -9,9 +9,9 @@ use runtime::{Checks, milliseconds};
 use tokio::runtime::Handle;
 use tonic::Status;
 
-use crate::farm::operator::Overview;
-use crate::farm::operator::health::ProfileFiles;
-use crate::farm::operator::text::span;
+use crate::operator_service::Overview;
+use crate::operator_service::health::ProfileFiles;
+use crate::operator_service::text::span;
 
 /// What the checks need to know.
 #[derive(Debug)]

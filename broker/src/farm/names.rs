@@ -170,5 +170,18 @@ fn is_full(name: &NodeId) -> bool {
     name.as_str().contains('.')
 }
 
+/// Returns the first names, and the number of the others.
+pub(crate) fn first_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let n_others = names.len().saturating_sub(MAX_NAMES);
+    let first: Vec<&str> = names.take(MAX_NAMES).collect();
+    match n_others {
+        0 => first.join(", "),
+        n_more => format!("{} and {n_more} more", first.join(", ")),
+    }
+}
+
+/// Names in a line.
+const MAX_NAMES: usize = 5;
+
 #[cfg(test)]
 mod tests;

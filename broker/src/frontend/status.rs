@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::farm::operator::Overview;
 use crate::live_config::SettingsWatch;
 use crate::net::socket::{Socket, Stream};
+use crate::operator_service::Overview;
 use crate::process::Phase;
 use crate::telemetry::metrics::RequestMetrics;
 

@@ -20,7 +20,7 @@ use crate::cli::options::SourceOptions;
 use crate::cli::program::block_on;
 use crate::cli::sources::{host_name, origin};
 use crate::cli::terminal::print;
-use crate::farm::operator::text::by_hosts;
+use crate::operator_service::text::by_hosts;
 
 /// Prints a line for each problem, which says what to do. Fails if there is one, for the exit code.
 pub(super) fn run(options: &MemberOptions, json: bool) -> Result<()> {

@@ -13,7 +13,7 @@ use super::farm::Replicas;
 use super::output::{PROGRAM, render};
 use super::{report, when};
 use crate::cli::terminal::{note, print};
-use crate::farm::operator::events::{Events, ReplicaEvent, SeenEvents};
+use crate::operator_service::events::{Events, ReplicaEvent, SeenEvents};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct Options {

@@ -19,8 +19,8 @@ use super::agent::explain;
 use crate::cli::options::SourceOptions;
 use crate::cli::sources::configuration;
 use crate::config::{HostAndPort, MESH_PORT};
-use crate::farm::operator::events::{ANSWER_LIMIT, Events, ReplicaClients, SeenEvents, events};
-use crate::farm::operator::text::is_live;
+use crate::operator_service::events::{ANSWER_LIMIT, Events, ReplicaClients, SeenEvents, events};
+use crate::operator_service::text::is_live;
 
 /// The replicas to ask, in this order.
 #[derive(Debug)]

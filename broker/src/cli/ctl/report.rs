@@ -9,8 +9,8 @@ use proto::operator::{Server, Session, SessionsRequest};
 use super::farm::{FarmStatus, ReplicaStatus};
 use super::output::table;
 use super::when;
-use crate::farm::operator::live_state;
-use crate::farm::operator::text::{ago, by_hosts, details, is_live, remaining};
+use crate::operator_service::live_state;
+use crate::operator_service::text::{ago, by_hosts, details, is_live, remaining};
 
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct SessionsOptions {
@@ -170,7 +170,7 @@ mod tests {
 
     use super::super::farm::{FarmStatus, ReplicaStatus};
     use super::{SessionsOptions, sessions, status};
-    use crate::farm::operator::text::{DAY, HOUR, MINUTE};
+    use crate::operator_service::text::{DAY, HOUR, MINUTE};
 
     const NOW: u64 = 1_795_885_200;
 

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::FarmView;
-use crate::farm::operator::text::first_names;
+use crate::farm::names::first_names;
 
 /// What a new replica does not know yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

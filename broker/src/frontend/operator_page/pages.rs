@@ -6,8 +6,8 @@ use askama::Template;
 use proto::Problem;
 use proto::operator::{Replica, Server, Session};
 
-use crate::farm::operator::events::Events;
-use crate::farm::operator::text::{ago, by_hosts, details, is_live, remaining};
+use crate::operator_service::events::Events;
+use crate::operator_service::text::{ago, by_hosts, details, is_live, remaining};
 
 /// What all pages show.
 #[derive(Debug)]

@@ -13,10 +13,10 @@ use super::sessions::{Operator, Sessions};
 use crate::access::GroupName;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
-use crate::farm::operator::Overview;
-use crate::farm::operator::events::Events;
 use crate::frontend::browser::render;
 use crate::live_config::SettingsWatch;
+use crate::operator_service::Overview;
+use crate::operator_service::events::Events;
 
 /// What the page needs of the replica.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use proto::Problem;
 use proto::operator::{Replica, Server};
 
 use super::StatusSources;
-use crate::farm::operator::text::is_live;
+use crate::operator_service::text::is_live;
 use crate::telemetry::metrics::RequestMetrics;
 
 type Labels = Vec<(&'static str, String)>;

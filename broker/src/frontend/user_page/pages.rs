@@ -4,7 +4,7 @@ use askama::Template;
 use proto::{SessionKind, SessionState};
 
 use super::own_sessions::OwnSession;
-use crate::farm::operator::text::ago;
+use crate::operator_service::text::ago;
 
 #[derive(Debug, Template)]
 #[template(path = "user_page/sessions.html")]

@@ -6,9 +6,9 @@ use proto::Problem;
 use proto::operator::{Event, Replica, Server, Session};
 
 use super::{DrainPage, FarmPage, Frame, ServerPage, SessionPage, UserPage, loads};
-use crate::farm::operator::events::{Events, ReplicaEvent};
-use crate::farm::operator::text::{DAY, HOUR, MINUTE};
 use crate::frontend::browser::STYLE;
+use crate::operator_service::events::{Events, ReplicaEvent};
+use crate::operator_service::text::{DAY, HOUR, MINUTE};
 
 const NOW: u64 = 1_795_885_200;
 

@@ -4,10 +4,10 @@ use askama::Template as _;
 use proto::{Session, SessionId, SessionState};
 
 use super::{SessionsPage, Shown};
-use crate::farm::operator::text::{DAY, HOUR};
 use crate::farm::view::testing::{node, user};
 use crate::frontend::browser::STYLE;
 use crate::frontend::user_page::own_sessions::OwnSession;
+use crate::operator_service::text::{DAY, HOUR};
 
 const NOW: u64 = 1_795_885_200;
 

@@ -26,9 +26,9 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::view::feed::FarmEvent;
-use super::{authorise, check_started};
 use crate::access::accounts::Accounts;
+use crate::farm::view::feed::FarmEvent;
+use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use health::ProfileFiles;

@@ -94,8 +94,8 @@ mod tests {
     use tokio::time::Instant;
 
     use super::of_servers;
-    use crate::farm::operator::report::Moment;
     use crate::farm::view::testing::{member, state, view_of};
+    use crate::operator_service::report::Moment;
 
     #[test]
     fn servers_are_reported_only_while_they_need_an_operator() {

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::Problem;
 use proto::operator::Server;
 
+use crate::farm::names::first_names;
+
 /// Returns whether a server is neither down nor stopped.
 pub(crate) fn is_live(server: &Server) -> bool {
     !matches!(server.state.as_str(), "down" | "stopped")
@@ -67,16 +69,6 @@ pub(crate) fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
     listed
 }
 
-/// Returns the first names, and the number of the others.
-pub(crate) fn first_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
-    let n_others = names.len().saturating_sub(MAX_NAMES);
-    let first: Vec<&str> = names.take(MAX_NAMES).collect();
-    match n_others {
-        0 => first.join(", "),
-        n_more => format!("{} and {n_more} more", first.join(", ")),
-    }
-}
-
 /// Returns a number of seconds in its largest unit.
 pub(crate) fn span(seconds: u64) -> String {
     let (count, unit) = match seconds {
@@ -92,9 +84,6 @@ pub(crate) fn span(seconds: u64) -> String {
 pub(crate) const MINUTE: u64 = 60;
 pub(crate) const HOUR: u64 = 60 * MINUTE;
 pub(crate) const DAY: u64 = 24 * HOUR;
-
-/// Names in a line.
-const MAX_NAMES: usize = 5;
 
 #[cfg(test)]
 mod tests {
