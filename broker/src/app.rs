@@ -52,7 +52,7 @@ use crate::operator_service::health::ProfileFiles;
 use crate::operator_service::{OperatorService, Overview};
 use crate::placement::PlacementKey;
 use crate::process::{Phase, Process};
-use crate::task::FarmServices;
+use crate::requests::FarmServices;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::RequestMetrics;
 use brokers::BrokerSet;

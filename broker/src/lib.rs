@@ -1,4 +1,5 @@
-//! The session broker.
+//! The session broker. Its main job, answering the request of a client, starts in [`requests`];
+//! [`app`] starts and stops the daemon.
 //!
 //! A replica keeps no state that it can't rebuild in seconds: gossip lists the X2Go servers, and a
 //! stream from each server's agent reports its sessions. Both feed one immutable snapshot, the
@@ -6,9 +7,9 @@
 //! ([`access::acl`], [`placement`]), and asks that server's agent, which decides.
 //!
 //! ```text
-//!  client ──▶ frontend ──▶ task ──▶ placement (pure)
-//!                           │  └──▶ farm::agents ──gRPC──▶ agent of the chosen server
-//!                           ▼
+//!  client ──▶ frontend ──▶ requests ──▶ placement (pure)
+//!                             │      └──▶ farm::agents ──gRPC──▶ agent of the chosen server
+//!                             ▼
 //!  gossip, Watch streams ──▶ farm::view::FarmView
 //! ```
 //!
@@ -38,6 +39,6 @@ pub mod operator_service;
 pub mod placement;
 pub mod process;
 pub mod profiles;
+pub mod requests;
 pub mod scripts;
-pub mod task;
 pub mod telemetry;

@@ -13,7 +13,7 @@ use anyhow::{bail, ensure};
 use broker::farm::view::FarmView;
 use broker::frontend::plain;
 use broker::profiles::{AgentQueryMode, PlainValues, SessionProfiles};
-use broker::task::list_sessions::list_sessions;
+use broker::requests::list_sessions::list_sessions;
 use proto::Username;
 use tests::bench::DESKTOP_OPTIONS;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, median, ms, note};

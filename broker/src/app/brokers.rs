@@ -25,8 +25,8 @@ use crate::live_config::client_names::ClientNamesResolver;
 use crate::live_config::labelled_hosts::LabelledHosts;
 use crate::live_config::listed_names::ListedNamesResolver;
 use crate::live_config::reload::SettingsReloader;
-use crate::task::access::Directory;
-use crate::task::{Broker, FarmServices};
+use crate::requests::access::Directory;
+use crate::requests::{Broker, FarmServices};
 
 /// The brokers that were added so far, and what they share.
 pub(super) struct BrokerSet {

@@ -15,7 +15,7 @@ use crate::access::accounts::Accounts;
 use crate::config::Config;
 use crate::frontend::ssh::{SshFrontend, open_socket};
 use crate::net::socket::Socket;
-use crate::task::Broker;
+use crate::requests::Broker;
 
 /// Opens the socket for clients that connect over SSH. Failure is an error only if the
 /// configuration asks for the socket explicitly.

@@ -13,7 +13,7 @@ use super::authid::{self, Draft};
 use super::testing::Farm;
 use super::{Authenticator, Credentials, Granted, Terms, WhyDenied};
 use crate::config::{AuthConfig, AuthIdConfig, FailureLimits, Mechanism, Refusal};
-use crate::task::request::Task;
+use crate::requests::request::Task;
 use proto::logins::{LoginRule, LoginRules};
 
 pub(super) fn open() -> AuthConfig {

@@ -1,5 +1,5 @@
 //! Calls of this replica to agents, and their deadlines. If one fails, the caller decides whether to try
-//! again ([`crate::task`]).
+//! again ([`crate::requests`]).
 
 mod admit;
 mod link;

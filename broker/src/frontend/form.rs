@@ -13,7 +13,7 @@ use proto::{PublicKey, Secret};
 use tracing::debug;
 
 use crate::auth::{Credentials, LONGEST_PASSWORD};
-use crate::task::request::{EventFields, Request, Task};
+use crate::requests::request::{EventFields, Request, Task};
 
 /// The request is invalid, because this known field is not UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

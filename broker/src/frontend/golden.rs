@@ -1,7 +1,7 @@
 //! Test helpers that read recordings of x2gobroker 0.0.4.3. Each case has a folder in `tests/golden`.
 
 use crate::profiles::{PlainValues, SessionProfiles};
-use crate::task::list_sessions::{Listed, ListedSession};
+use crate::requests::list_sessions::{Listed, ListedSession};
 
 /// Returns the text of a file of a case.
 pub(crate) fn file(case: &str, name: &str) -> String {

@@ -27,8 +27,8 @@ pub(in crate::frontend) use respond::failure;
 use crate::config::Refusal;
 use crate::frontend::form::{self, Protocol};
 use crate::frontend::{json, plain};
-use crate::task;
-use crate::task::request::Task;
+use crate::requests;
+use crate::requests::request::Task;
 use context::{client, processing};
 use respond::{Answer, success};
 
@@ -123,7 +123,7 @@ impl Frontend {
         protocol: Protocol,
         head: &Parts,
         body: Body,
-    ) -> Result<task::request::Request, StatusCode> {
+    ) -> Result<requests::request::Request, StatusCode> {
         // Compressed bodies are not supported.
         if head.headers.contains_key(header::CONTENT_ENCODING) {
             return Err(StatusCode::BAD_REQUEST);
@@ -155,7 +155,7 @@ fn backend_name(path: &str) -> String {
 
 /// Detects the connectivity test of X2Go Client. It contains no credentials and expects
 /// "Access granted".
-fn is_anonymous_connection_test(protocol: Protocol, request: &task::request::Request) -> bool {
+fn is_anonymous_connection_test(protocol: Protocol, request: &requests::request::Request) -> bool {
     let credentials = &request.credentials;
     let identifying = [
         credentials.user.as_str(),

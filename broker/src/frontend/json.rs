@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::frontend::plain::{KEY_PROMISE, NO_SUCH_PROFILE};
 use crate::profiles::{DEFAULT_SSH_PORT, OptionValue};
-use crate::task::list_sessions::Listed;
-use crate::task::request::{Request, Task};
-use crate::task::{Answer, GivenKey, Reply, Selected};
+use crate::requests::list_sessions::Listed;
+use crate::requests::request::{Request, Task};
+use crate::requests::{Answer, GivenKey, Reply, Selected};
 use crate::telemetry::audit::ascii;
 
 /// Returns the answer to an authenticated request.

@@ -8,8 +8,8 @@ use proto::Username;
 use crate::config::ClientEvents;
 use crate::farm::names::ServerAddress;
 use crate::profiles::DEFAULT_SSH_PORT;
-use crate::task::list_sessions::{Listed, SessionCounts};
-use crate::task::{Answer, GivenKey, NewSession, Reply, Selected};
+use crate::requests::list_sessions::{Listed, SessionCounts};
+use crate::requests::{Answer, GivenKey, NewSession, Reply, Selected};
 
 /// Returns the answer to an authenticated request.
 pub fn answer(reply: &Reply<'_>) -> String {

@@ -21,7 +21,7 @@ pub use socket::{SshSocketError, open_socket};
 use crate::access::accounts::Accounts;
 use crate::auth::{LocalPeer, Source};
 use crate::frontend::{form, plain};
-use crate::task::Broker;
+use crate::requests::Broker;
 
 #[derive(Clone, Debug)]
 pub struct SshFrontend {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::farm::names::{ServerAddress, address_for_client};
 use crate::frontend::json::to_text;
 use crate::profiles::{OptionValue, ProfileHost};
-use crate::task::list_sessions::Listed;
+use crate::requests::list_sessions::Listed;
 
 /// Returns the answer to an authenticated request. `api` is the version in its URL: since version 5, the
 /// command of a session is in `Command`. `url` is the address of this backend.
@@ -142,7 +142,7 @@ mod tests {
     use super::answer;
     use crate::frontend::golden;
     use crate::profiles::SessionProfiles;
-    use crate::task::list_sessions::ListedSession;
+    use crate::requests::list_sessions::ListedSession;
 
     const URL: &str = "https://broker.lab.test:8080/uccs/inifile/";
 

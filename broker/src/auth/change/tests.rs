@@ -12,7 +12,7 @@ use crate::auth::testing::{Farm, serve_passwords};
 use crate::auth::tests::{credentials, open};
 use crate::auth::{Authenticator, Credentials, Terms, WhyDenied};
 use crate::config::{AuthConfig, Mechanism};
-use crate::task::request::Task;
+use crate::requests::request::Task;
 use proto::logins::LoginRules;
 
 const DESK: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 77, 0, 20));

@@ -10,7 +10,7 @@ use super::{Client, DESK, OTHER_DESK, credentials, open, why};
 use crate::auth::testing::{Farm, serve_passwords};
 use crate::auth::{Granted, Terms, WhyDenied};
 use crate::config::{AuthConfig, HttpsGetConfig, Mechanism, Refusal};
-use crate::task::request::Task;
+use crate::requests::request::Task;
 
 #[tokio::test]
 async fn right_password_is_delayed_after_too_many_wrong_ones() {

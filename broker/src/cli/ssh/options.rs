@@ -12,7 +12,7 @@ use proto::Secret;
 
 use crate::cli::options::{DaemonOptions, SourceOptions};
 use crate::frontend::ssh::message::LocalRequest;
-use crate::task::request::EventFields;
+use crate::requests::request::EventFields;
 
 /// Sends one request to the X2Go session broker on this host.
 ///

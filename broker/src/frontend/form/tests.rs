@@ -1,7 +1,7 @@
 use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 
 use super::{NotUtf8, Protocol};
-use crate::task::request::{Request, Task};
+use crate::requests::request::{Request, Task};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 

@@ -10,7 +10,7 @@ use runtime::Clock;
 use super::body::BodyReader;
 use super::listen::ClientAddress;
 use crate::net::connection_limits::{ConnectionPermit, Processing};
-use crate::task::Broker;
+use crate::requests::Broker;
 
 /// State of the HTTP front end of one broker.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use crate::auth::{Credentials, WhyDenied};
 use crate::frontend::{form, plain, uccs};
 use crate::live_config::Settings;
 use crate::net::BasicLogin;
-use crate::task;
+use crate::requests;
 
 /// A URL of this front end.
 #[derive(Debug, PartialEq, Eq)]
@@ -95,7 +95,7 @@ impl Frontend {
             }
             None => address.split_once('@').map(|(name, _)| name),
         };
-        let mut request = task::request::Request::list_sessions(credentials);
+        let mut request = requests::request::Request::list_sessions(credentials);
         let mut reply = self.broker.answer(backend, &request, client).await;
         // Only the password tells for certain.
         if matches!(reply, Err(WhyDenied::Password | WhyDenied::TooSoon))
@@ -108,7 +108,7 @@ impl Frontend {
         let Ok(reply) = reply else {
             return Ok(challenge());
         };
-        let task::Answer::Profiles { profiles, .. } = &reply.answer else {
+        let requests::Answer::Profiles { profiles, .. } = &reply.answer else {
             return Err(StatusCode::INTERNAL_SERVER_ERROR);
         };
         let url = format!("{}uccs/{backend_name}/", frontends.uccs_url_base);

@@ -6,9 +6,9 @@ use super::{answer, to_text};
 use crate::auth::Authenticated;
 use crate::frontend::form::{self, Protocol};
 use crate::frontend::golden;
-use crate::task::list_sessions::{Listed, ListedSession};
-use crate::task::request::Request;
-use crate::task::{Answer, Reply};
+use crate::requests::list_sessions::{Listed, ListedSession};
+use crate::requests::request::Request;
+use crate::requests::{Answer, Reply};
 
 fn request(body: &str) -> Request {
     form::parse(Protocol::Json, "", "", body.as_bytes()).unwrap()

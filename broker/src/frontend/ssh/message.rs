@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use zeroize::Zeroizing;
 
-use crate::task::request::EventFields;
+use crate::requests::request::EventFields;
 
 /// A request of a client that connected by SSH. It does not name the calling account: the
 /// daemon gets that from the kernel.

@@ -7,7 +7,7 @@ use proto::Secret;
 use super::message::LocalRequest;
 use crate::auth::{Credentials, LocalPeer};
 use crate::frontend::form::cleaned;
-use crate::task::request::{Request, Task};
+use crate::requests::request::{Request, Task};
 
 /// Converts a request of this user.
 pub(super) fn convert(sent: &LocalRequest, peer: &LocalPeer) -> Request {
@@ -57,7 +57,7 @@ mod tests {
 
     use super::{LocalRequest, client, convert, is_name_of_user};
     use crate::auth::LocalPeer;
-    use crate::task::request::{EventFields, Task};
+    use crate::requests::request::{EventFields, Task};
 
     #[test]
     fn client_address_defaults_to_this_host() {

@@ -13,7 +13,7 @@ use crate::auth::Authenticator;
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::browser::{LoginPage, render};
 use crate::live_config::SettingsWatch;
-use crate::task::access::Directory;
+use crate::requests::access::Directory;
 
 /// What the page needs of the replica.
 #[derive(Debug)]

@@ -24,8 +24,8 @@ use crate::live_config::Settings;
 use crate::live_config::client_names::ClientNamesResolver;
 use crate::placement::{CapacityBounds, PlacementKey};
 use crate::profiles::SessionProfiles;
-use crate::task::access::Directory;
-use crate::task::{Broker, FarmServices};
+use crate::requests::access::Directory;
+use crate::requests::{Broker, FarmServices};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::RequestMetrics;
 

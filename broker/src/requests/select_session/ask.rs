@@ -12,7 +12,7 @@ use crate::farm::agents::{Admission, AskError, Refusal, Verdict, text_of};
 use crate::farm::view::NodeView;
 use crate::farm::view::feed::FarmEvent;
 use crate::profiles::ProfileHost;
-use crate::task::selected::{NewSession, Selected, SelectedAgent};
+use crate::requests::selected::{NewSession, Selected, SelectedAgent};
 
 /// Result of asking one server.
 pub(super) enum ServerAnswer {

@@ -12,8 +12,8 @@ use crate::farm::names::{ServerAddress, address_for_client};
 use crate::farm::view::FarmView;
 use crate::net::probe::is_open;
 use crate::profiles::{ProfileHost, SessionProfile};
-use crate::task::selected::Selected;
-use crate::task::services::FarmServices;
+use crate::requests::selected::Selected;
+use crate::requests::services::FarmServices;
 
 /// Returns the address of this host without asking an agent.
 pub(super) fn hand_out_host(

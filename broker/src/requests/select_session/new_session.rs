@@ -9,7 +9,7 @@ use super::limits::{UserLimit, check_limits};
 use super::place::place;
 use super::selection::{Progress, Selection};
 use crate::farm::view::UserSessions;
-use crate::task::selected::{NewSession, Selected};
+use crate::requests::selected::{NewSession, Selected};
 
 /// Returns the server for a new session. `selected` has the sessions to resume.
 pub(super) async fn server_for_new_session(

@@ -1,4 +1,4 @@
-//! The services that tasks use.
+//! The services that requests use.
 
 use std::time::Duration;
 

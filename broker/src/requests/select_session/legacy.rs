@@ -15,8 +15,8 @@ use crate::legacy_agents::{
 };
 use crate::live_config::Backend;
 use crate::profiles::SessionProfile;
-use crate::task::selected::{Selected, SelectedAgent};
-use crate::task::services::FarmServices;
+use crate::requests::selected::{Selected, SelectedAgent};
+use crate::requests::services::FarmServices;
 
 /// Queries the profile's legacy servers for the user's sessions.
 pub(super) async fn legacy_servers<'p>(

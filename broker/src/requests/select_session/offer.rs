@@ -8,7 +8,7 @@ use super::selection::Selection;
 use crate::config::Offered;
 use crate::farm::names::{ServerAddress, address_for_client};
 use crate::profiles::ProfileHost;
-use crate::task::selected::{GivenKey, NewSession, Selected, SelectedAgent};
+use crate::requests::selected::{GivenKey, NewSession, Selected, SelectedAgent};
 
 /// Returns the answer for the client. X2Go Client resumes a session at the server named in its
 /// record, so this must be the address that the client gets.

@@ -13,7 +13,7 @@ use crate::farm::names::address_for_client;
 use crate::farm::view::{FarmView, NodeView, ProfileServers, UserSessions};
 use crate::legacy_agents::LegacyServer;
 use crate::profiles::{ProfileHost, SessionProfile};
-use crate::task::services::FarmServices;
+use crate::requests::services::FarmServices;
 
 /// The selection of one server. It uses one snapshot of the farm from start to end.
 pub(super) struct Selection<'a> {

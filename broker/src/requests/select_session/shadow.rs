@@ -17,8 +17,8 @@ use super::without_agent::hand_out_host;
 use crate::farm::agents::AskError;
 use crate::farm::view::FarmView;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
-use crate::task::selected::{Selected, SelectedAgent};
-use crate::task::services::FarmServices;
+use crate::requests::selected::{Selected, SelectedAgent};
+use crate::requests::services::FarmServices;
 
 pub(super) async fn select_shadow(
     services: &FarmServices,

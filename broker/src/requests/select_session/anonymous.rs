@@ -11,8 +11,8 @@ use super::without_agent::first_reachable_or_any;
 use crate::farm::names::address_for_client;
 use crate::farm::view::FarmView;
 use crate::profiles::{ProfileHost, SessionProfile};
-use crate::task::selected::Selected;
-use crate::task::services::FarmServices;
+use crate::requests::selected::Selected;
+use crate::requests::services::FarmServices;
 
 /// Selects a random server of the profile that is up and accepts new sessions. For a profile that
 /// shows another user's desktop, selects the first host.

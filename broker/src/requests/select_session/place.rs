@@ -10,7 +10,7 @@ use crate::farm::agents::{Refusal, text_of};
 use crate::farm::view::NodeView;
 use crate::farm::view::feed::FarmEvent;
 use crate::placement::{Ask, Placement, Server};
-use crate::task::selected::Selected;
+use crate::requests::selected::Selected;
 
 /// Selects a server for a new session.
 pub(super) async fn place<'a>(

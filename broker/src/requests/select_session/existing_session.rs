@@ -9,7 +9,7 @@ use super::ask::{ServerAnswer, ask};
 use super::selection::{Progress, Selection};
 use crate::farm::agents::text_of;
 use crate::placement::{Prior, Reason, best_first};
-use crate::task::selected::Selected;
+use crate::requests::selected::Selected;
 
 /// Asks the servers on which the user has a session or a reservation, in order of preference,
 /// until one accepts. Trying all of them avoids a new session while another one could be

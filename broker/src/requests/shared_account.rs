@@ -52,7 +52,7 @@ mod tests {
     use crate::config::load::Origin;
     use crate::live_config::Settings;
     use crate::profiles::SessionProfiles;
-    use crate::task::request::{Request, Task};
+    use crate::requests::request::{Request, Task};
 
     #[test]
     fn login_is_the_user_only_without_credentials() {

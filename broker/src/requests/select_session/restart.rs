@@ -7,7 +7,7 @@ use proto::Username;
 use tokio::time::{Instant, timeout};
 
 use crate::farm::view::FarmView;
-use crate::task::services::FarmServices;
+use crate::requests::services::FarmServices;
 
 /// Returns the view of the farm as soon as no server with a session of the user restarts its agent. The user
 /// would get a second session on another server meanwhile.

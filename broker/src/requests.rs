@@ -1,5 +1,5 @@
-//! The tasks that clients can request, independent of the front end: a [`Request`] goes in, a
-//! [`Reply`] comes out, and each front end encodes it in its own format.
+//! The main job of the broker: answering the request of a client. A [`Request`] goes into
+//! [`Broker::answer`], a [`Reply`] comes out, and each front end encodes it in its own format.
 
 pub mod access;
 mod audit;
