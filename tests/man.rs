@@ -33,11 +33,14 @@ fn programs() -> impl Iterator<Item = Command> {
         agent::authorized_keys::Cli::command(),
         agent::cli::Cli::command(),
         agent::move_sessions::Cli::command(),
+        ctl::Ctl::command(),
+        gateway::cli::GatewayOptions::command(),
         pki::cli::Cli::command(),
         pki::join::cli::Cli::command(),
         pki::renewal::cli::Cli::command(),
     ];
-    broker::cli::commands().into_iter().chain(others)
+    let of_broker = broker::cli::commands().into_iter();
+    of_broker.chain(tools::commands()).chain(others)
 }
 
 /// Returns the generated pages of all programs, by name.

@@ -1,34 +1,27 @@
-//! The command lines of the broker's programs.
+//! The command lines of the broker's programs, and what they share with the xpra gateway, `x2gobrokerctl`
+//! and the companion tools.
 
 mod broker;
-mod check;
-pub mod ctl;
+pub mod check;
 mod daemon;
-mod detach;
-mod gateway;
-mod options;
-mod privileges;
-mod program;
-mod sources;
+pub mod detach;
+pub mod options;
+pub mod privileges;
+pub mod program;
+pub mod sources;
 pub mod ssh;
-mod terminal;
-pub mod tools;
+pub mod terminal;
 
 use clap::CommandFactory as _;
 
 pub use broker::broker;
 pub use daemon::daemon;
-pub use gateway::gateway;
 
 /// Returns the command lines of all programs in this crate, for their man pages.
-pub fn commands() -> Vec<clap::Command> {
-    let mut commands = vec![
+pub fn commands() -> [clap::Command; 3] {
+    [
         broker::Broker::command(),
         daemon::Daemon::command(),
-        ctl::Ctl::command(),
-        gateway::GatewayOptions::command(),
         ssh::Options::command(),
-    ];
-    commands.extend(tools::commands());
-    commands
+    ]
 }

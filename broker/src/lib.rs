@@ -29,7 +29,6 @@ pub mod cli;
 pub mod config;
 pub mod farm;
 pub mod frontend;
-pub mod gateway;
 pub mod ini;
 mod keyed_limiter;
 pub mod legacy_agents;

@@ -1,13 +1,13 @@
 //! What operators see of the farm, for the metrics, the operator page, and `x2gobrokerctl` through a
 //! gRPC service.
 
-pub(crate) mod events;
+pub mod events;
 pub(crate) mod health;
 mod overview;
 mod problems;
 mod report;
 mod simulate;
-pub(crate) mod text;
+pub mod text;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use crate::process::Phase;
 use health::ProfileFiles;
 pub use overview::Overview;
 use report::UnknownServer;
-pub(crate) use report::live_state;
+pub use report::live_state;
 
 /// Answers operators from the farm view, and removes servers from it that they say are gone.
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use broker::gateway::challenge::answer;
-use broker::gateway::hello::{Changes, Hello};
-use broker::gateway::packet::{HEADER_BYTES, Header, parts};
+use gateway::challenge::answer;
+use gateway::hello::{Changes, Hello};
+use gateway::packet::{HEADER_BYTES, Header, parts};
 use proto::Secret;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, mb, ms, note};
 use tests::binaries::binary;
@@ -24,10 +24,12 @@ use tests::process::{Process, command};
 use tests::wait::{LIMIT, Progress, now, wait_until};
 
 /// Logs in as foo with the password bar.
-const HELLO: &[u8] = include_bytes!("../../broker/tests/data/xpra/3-hello1-attach.bin");
-const SECOND_HELLO: &[u8] = include_bytes!("../../broker/tests/data/xpra/3-hello2-attach.bin");
-const SESSION_HELLO: &[u8] = include_bytes!("../../broker/tests/data/xpra/3-server-hello.bin");
-const PICTURE: &[u8] = include_bytes!("../../broker/tests/data/xpra/3-draw.bin");
+const HELLO: &[u8] = include_bytes!("../../broker/gateway/tests/data/xpra/3-hello1-attach.bin");
+const SECOND_HELLO: &[u8] =
+    include_bytes!("../../broker/gateway/tests/data/xpra/3-hello2-attach.bin");
+const SESSION_HELLO: &[u8] =
+    include_bytes!("../../broker/gateway/tests/data/xpra/3-server-hello.bin");
+const PICTURE: &[u8] = include_bytes!("../../broker/gateway/tests/data/xpra/3-draw.bin");
 const N_CLIENTS: u32 = 20;
 /// Bytes that one client receives.
 const COPIED: u64 = 500_000_000;

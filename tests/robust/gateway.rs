@@ -17,13 +17,15 @@ use crate::flood::n_descriptors;
 use crate::raw::{RawAnswer, connect, exchange};
 
 /// xpra 6, user root, without a password.
-pub(crate) const HELLO: &[u8] = include_bytes!("../../broker/tests/data/xpra/6-hello1-attach.bin");
+pub(crate) const HELLO: &[u8] =
+    include_bytes!("../../broker/gateway/tests/data/xpra/6-hello1-attach.bin");
 pub(crate) const SESSION_HELLO: &[u8] =
-    include_bytes!("../../broker/tests/data/xpra/6-server-hello.bin");
+    include_bytes!("../../broker/gateway/tests/data/xpra/6-server-hello.bin");
 /// xpra 3, user foo, with a password.
 pub(crate) const HELLO_3: &[u8] =
-    include_bytes!("../../broker/tests/data/xpra/3-hello1-attach.bin");
-const SECOND_HELLO_3: &[u8] = include_bytes!("../../broker/tests/data/xpra/3-hello2-attach.bin");
+    include_bytes!("../../broker/gateway/tests/data/xpra/3-hello1-attach.bin");
+const SECOND_HELLO_3: &[u8] =
+    include_bytes!("../../broker/gateway/tests/data/xpra/3-hello2-attach.bin");
 
 /// Reads a packet of xpra: eight bytes with the length, and the content.
 pub(crate) fn read_packet(stream: &mut impl Read) -> Option<Vec<u8>> {

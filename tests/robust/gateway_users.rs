@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use broker::gateway::challenge::answer;
-use broker::gateway::hello::{Changes, Hello};
-use broker::gateway::packet::{Header, parts};
+use gateway::challenge::answer;
+use gateway::hello::{Changes, Hello};
+use gateway::packet::{Header, parts};
 use proto::Secret;
 use tests::process::{command, field, run};
 use tests::site::Site;

@@ -1,5 +1,5 @@
 //! The operator's tool.
 
 fn main() -> std::process::ExitCode {
-    broker::cli::ctl::ctl()
+    ctl::ctl()
 }

@@ -125,7 +125,7 @@ pub(super) fn works_without_authid(attempt: Attempt<'_>, refused: WhyDenied) -> 
 }
 
 /// Compares digests, so that the duration reveals nothing about the secret.
-pub(crate) fn is_same(secret: &Secret, given: &Secret) -> bool {
+pub fn is_same(secret: &Secret, given: &Secret) -> bool {
     let digest = |secret: &Secret| runtime::sha256::<32>(secret.expose().as_bytes());
     digest(secret) == digest(given)
 }

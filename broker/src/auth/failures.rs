@@ -50,7 +50,7 @@ pub struct Keys {
 
 /// The result of a password check, which counts at all members that check passwords.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum LoginNews {
+pub enum LoginNews {
     Failed(Keys),
     /// A login of this user at this address.
     LetIn(Key),
@@ -122,7 +122,7 @@ impl Failures {
     }
 
     /// Counts a login at this or another member.
-    pub(crate) fn learn(&mut self, news: LoginNews, now: u64) {
+    pub fn learn(&mut self, news: LoginNews, now: u64) {
         match news {
             LoginNews::Failed(keys) => self.count(keys, now),
             LoginNews::LetIn(key) => self.forgive(key, now),
@@ -186,7 +186,7 @@ impl Failures {
     }
 
     /// Returns the counters of a user at an address.
-    pub(crate) fn keys(&self, user: &BrokerUser, client: IpAddr) -> Keys {
+    pub fn keys(&self, user: &BrokerUser, client: IpAddr) -> Keys {
         // Directory services ignore the case of user names.
         let user = normal_form(user.as_str());
         let client = network_of(client).to_string();

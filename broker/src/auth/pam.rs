@@ -88,7 +88,7 @@ impl Pam {
     }
 
     /// Connects to an xpra session, or starts one, with the ticket in the answer to a login.
-    pub(crate) async fn open_xpra(
+    pub async fn open_xpra(
         &self,
         question: v1::XpraQuestion,
     ) -> Result<(v1::XpraAnswer, Option<OwnedFd>), PamError> {

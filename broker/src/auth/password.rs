@@ -14,13 +14,13 @@ use crate::config::Mechanism;
 
 /// Clients of the services that check passwords.
 #[derive(Debug)]
-pub(crate) struct Passwords {
-    pub(crate) pam: Pam,
+pub struct Passwords {
+    pub pam: Pam,
     https_get: HttpsGet,
 }
 
 impl Passwords {
-    pub(crate) fn new(authservice: &Path) -> Self {
+    pub fn new(authservice: &Path) -> Self {
         Self {
             pam: Pam::new(authservice),
             https_get: HttpsGet::default(),
@@ -29,7 +29,7 @@ impl Passwords {
 
     /// Checks a password. Returns a proof of the login if one is requested and the authservice
     /// issues one.
-    pub(crate) async fn check(
+    pub async fn check(
         &self,
         mechanism: &Mechanism,
         user: &BrokerUser,
@@ -62,7 +62,7 @@ impl Passwords {
     }
 
     /// Checks a password with PAM, and returns the user's xpra sessions on this host.
-    pub(crate) async fn check_for_xpra(
+    pub async fn check_for_xpra(
         &self,
         user: &BrokerUser,
         password: &Secret,

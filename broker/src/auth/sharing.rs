@@ -34,7 +34,7 @@ use super::failures::LoginNews;
 use super::shared_state::SharedState;
 use crate::farm::authorise;
 pub use follow::Follower;
-pub(crate) use follow::follow_logins;
+pub use follow::follow_logins;
 use messages::{login_in, message_of};
 
 /// gRPC service for replicas that follow this one.

@@ -22,11 +22,7 @@ pub(super) fn problems_in_files(origin: &Origin, default_files: &Path) -> Result
 /// Also returns all that would keep a replica on this host from starting or its users from logging in.
 /// Checks with the rights of the daemon. Only files of a draft are read with those of the caller: it can be in
 /// a folder of root.
-pub(super) fn problems(
-    origin: &Origin,
-    default_files: &Path,
-    is_draft: bool,
-) -> Result<Vec<Problem>> {
+pub fn problems(origin: &Origin, default_files: &Path, is_draft: bool) -> Result<Vec<Problem>> {
     let Ok((config, _)) = origin.read() else {
         return problems_in_files(origin, default_files);
     };
@@ -111,7 +107,7 @@ fn text_of(problem: &Problem) -> String {
 }
 
 /// Where the packages of x2gobroker 0.0.4.3 install the settings of their init scripts.
-pub(super) const DEFAULT_FILES: &str = "/etc/default";
+pub const DEFAULT_FILES: &str = "/etc/default";
 
 #[cfg(test)]
 mod tests {

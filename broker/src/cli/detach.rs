@@ -16,7 +16,7 @@ use crate::process::READY;
 
 /// Starts this program again in the background. Returns success once it is ready, or its exit
 /// code if it ends before.
-pub(super) fn start_in_background() -> Result<ExitCode> {
+pub fn start_in_background() -> Result<ExitCode> {
     let program =
         std::env::current_exe().context("the path of this program can't be determined")?;
     #[expect(
@@ -58,7 +58,7 @@ pub(super) fn start_in_background() -> Result<ExitCode> {
 }
 
 /// Detaches from the terminal and the working directory.
-pub(super) fn leave_terminal() -> Result<()> {
+pub fn leave_terminal() -> Result<()> {
     match nix::unistd::setsid() {
         // EPERM: this process already leads a session.
         Ok(_) | Err(Errno::EPERM) => {}

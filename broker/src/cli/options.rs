@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 
 /// Paths of the configuration files.
 #[derive(Clone, Debug, Args)]
-pub(super) struct SourceOptions {
+pub struct SourceOptions {
     /// The configuration file; overrides X2GOBROKER_CONFIG [default:
     /// /etc/x2go/x2gobroker.conf].
     #[arg(

@@ -12,13 +12,13 @@ use nix::unistd::{
     seteuid, setgroups, setresgid, setresuid,
 };
 
-pub(super) fn is_root() -> bool {
+pub fn is_root() -> bool {
     geteuid().is_root()
 }
 
 /// Switches to this user and group permanently, and verifies it. Must run before other threads
 /// start.
-pub(super) fn drop_to(user: &str, group: &str) -> Result<()> {
+pub fn drop_to(user: &str, group: &str) -> Result<()> {
     switch_to(user, group).with_context(|| format!("can't switch to the account {user}:{group}"))
 }
 

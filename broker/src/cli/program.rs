@@ -11,13 +11,13 @@ use super::terminal::note;
 
 /// Parses the command line like x2gobroker 0.0.4.3: options can be abbreviated, and the last one counts
 /// if one is repeated.
-pub(super) fn parse<P: Parser>() -> P {
+pub fn parse<P: Parser>() -> P {
     let command = P::command().infer_long_args(true).args_override_self(true);
     P::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
 }
 
 /// Runs a task in a runtime of its own.
-pub(super) fn block_on<T>(task: impl Future<Output = T>) -> Result<T> {
+pub fn block_on<T>(task: impl Future<Output = T>) -> Result<T> {
     with_runtime(|runtime| runtime.block_on(task))
 }
 
@@ -34,7 +34,7 @@ pub(super) fn with_runtime<T>(run: impl FnOnce(&Runtime) -> T) -> Result<T> {
 }
 
 /// Converts the result of a service to an exit code, and logs an error with its causes.
-pub(super) fn end_service(result: Result<ExitCode>) -> ExitCode {
+pub fn end_service(result: Result<ExitCode>) -> ExitCode {
     result.unwrap_or_else(|error| {
         tracing::error!("{error:#}");
         ExitCode::FAILURE
@@ -42,7 +42,7 @@ pub(super) fn end_service(result: Result<ExitCode>) -> ExitCode {
 }
 
 /// Converts the result of a tool to an exit code, and prints an error with its causes.
-pub(super) fn end_tool(program: &str, result: Result<ExitCode>) -> ExitCode {
+pub fn end_tool(program: &str, result: Result<ExitCode>) -> ExitCode {
     result.unwrap_or_else(|error| {
         note(program, &format!("{error:#}"));
         ExitCode::FAILURE

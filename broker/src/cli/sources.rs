@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::config::load::Origin;
 
 /// Collects the sources of the configuration. `--debug` sets `X2GOBROKER_DEBUG=1`.
-pub(super) fn origin(options: &SourceOptions, bind: Option<&str>, debug: bool) -> Result<Origin> {
+pub fn origin(options: &SourceOptions, bind: Option<&str>, debug: bool) -> Result<Origin> {
     // Skips variables that are not UTF-8.
     let mut environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -39,7 +39,7 @@ pub(super) fn origin(options: &SourceOptions, bind: Option<&str>, debug: bool) -
 }
 
 /// Reads the configuration like the daemon.
-pub(super) fn configuration(options: &SourceOptions) -> Result<Config> {
+pub fn configuration(options: &SourceOptions) -> Result<Config> {
     match origin(options, None, false)?.read() {
         Ok((config, _warnings)) => Ok(config),
         Err(problems) => {
@@ -57,7 +57,7 @@ pub(super) fn configuration(options: &SourceOptions) -> Result<Config> {
 }
 
 /// Returns the name of this host, like `hostname`.
-pub(super) fn host_name() -> Result<String> {
+pub fn host_name() -> Result<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname")
         .context("the host name can't be read")?;
     Ok(name.trim().to_owned())

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use runtime::printable_lines;
 
 /// Prints a result to standard output.
-pub(super) fn print(text: &str) -> Result<()> {
+pub fn print(text: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     out.write_all(printable_lines(text).as_bytes())
         .and_then(|()| out.flush())
@@ -14,7 +14,7 @@ pub(super) fn print(text: &str) -> Result<()> {
 }
 
 /// Prints a message to standard error.
-pub(super) fn note(program: &str, text: &str) {
+pub fn note(program: &str, text: &str) {
     // There is no other way to report an error.
     let _ = writeln!(std::io::stderr(), "{program}: {}", printable_lines(text));
 }

@@ -74,7 +74,7 @@ impl History {
     }
 
     /// Returns the last events that fulfil the conditions, the oldest first.
-    pub(super) fn find(&self, wanted: &EventsRequest) -> Vec<Event> {
+    pub(crate) fn find(&self, wanted: &EventsRequest) -> Vec<Event> {
         let user = normal_form(&wanted.user);
         let is_wanted = |Entry { event, known_to }: &&Entry| {
             (user.is_empty() || has_normal_form(&event.user, &user))

@@ -137,7 +137,7 @@ const UNAVAILABLE: &str = "LOAD-UNAVAILABLE";
 const SOCKET_MODE: u32 = 0o660;
 
 /// Maximum number of connections. Clients are brokers and scripts on this host.
-pub(crate) const MAX_CONNECTIONS: usize = 64;
+pub const MAX_CONNECTIONS: usize = 64;
 
 /// Maximum length of a request, as in x2gobroker 0.0.4.3.
 const MAX_LINE_BYTES: u64 = 1024;

@@ -30,7 +30,8 @@ pub struct StatusSources {
     pub settings: Vec<SettingsWatch>,
 }
 
-pub(crate) struct StatusServer {
+#[expect(missing_debug_implementations, reason = "it contains a closure")]
+pub struct StatusServer {
     socket: Socket,
     answers: Answers,
 }
@@ -45,7 +46,7 @@ struct Answers {
 impl StatusServer {
     /// Binds the address. Returns None if there is none, or if it is in use: clients need no metrics.
     /// `phase` tells whether clients are served.
-    pub(crate) fn bind(
+    pub fn bind(
         address: Option<SocketAddr>,
         phase: watch::Receiver<Phase>,
         metrics: impl Fn() -> String + Send + Sync + 'static,
@@ -69,7 +70,7 @@ impl StatusServer {
     }
 
     /// Answers until `stop` is cancelled.
-    pub(crate) async fn run(self, stop: CancellationToken) {
+    pub async fn run(self, stop: CancellationToken) {
         let Self { socket, answers } = self;
         let serve = move |stream| serve(stream, answers.clone());
         socket.serve(MAX_CONNECTIONS, stop, serve).await;

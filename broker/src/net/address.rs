@@ -44,7 +44,7 @@ pub(crate) fn split_port(text: &str) -> (&str, Option<&str>) {
 }
 
 /// Removes the port from the value of a `Host` header.
-pub(crate) fn without_port(host: &str) -> &str {
+pub fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,

@@ -8,14 +8,14 @@ use zeroize::Zeroizing;
 
 /// The name and password of a user. A browser asks for them once, then sends them with each request.
 #[derive(Debug)]
-pub(crate) struct BasicLogin {
-    pub(crate) name: String,
-    pub(crate) password: Secret,
+pub struct BasicLogin {
+    pub name: String,
+    pub password: Secret,
 }
 
 impl BasicLogin {
     /// Reads the `Authorization` header; None if it is missing or invalid.
-    pub(crate) fn read(headers: &HeaderMap) -> Option<Self> {
+    pub fn read(headers: &HeaderMap) -> Option<Self> {
         let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
         let (scheme, encoded) = value.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("basic") {

@@ -73,7 +73,7 @@ struct Connection {
 
 /// Keeps a connection from being replaced while its request is processed.
 #[derive(Debug)]
-pub(crate) struct Processing(ConnectionPermit);
+pub struct Processing(ConnectionPermit);
 
 impl ConnectionLimits {
     /// Allows `max_total` connections, of which one client gets at most `max_per_client`: an IPv4
@@ -199,7 +199,7 @@ impl Open {
 
 impl ConnectionPermit {
     /// Waits until this connection must be closed, because a new one replaces it.
-    pub(crate) async fn replaced(&self) {
+    pub async fn replaced(&self) {
         self.0.counted.replaced.cancelled().await;
     }
 
@@ -209,7 +209,7 @@ impl ConnectionPermit {
     }
 
     /// Marks the request of this connection as complete. It is being processed until the result is dropped.
-    pub(crate) fn process(&self) -> Processing {
+    pub fn process(&self) -> Processing {
         let mut open = self.0.limits.lock();
         let mut rank = self.0.lock_rank();
         if let Some(waiting) = *rank {

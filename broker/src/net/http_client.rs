@@ -19,15 +19,16 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 /// A response, whose body has not been read. Dropping this closes the connection.
-pub(crate) struct Answer {
-    pub(crate) response: Response<Incoming>,
+#[derive(Debug)]
+pub struct Answer {
+    pub response: Response<Incoming>,
     _connection: JoinSet<hyper::Result<()>>,
 }
 
 /// Requests a page; with HTTPS if there is a TLS configuration. `authorization` is the value of that
 /// header. The caller limits the time. Errors of TLS, for example because the certificate is not trusted,
 /// are of the kind `InvalidData`.
-pub(crate) async fn get(
+pub async fn get(
     url: &Uri,
     tls: Option<Arc<ClientConfig>>,
     authorization: Option<&str>,

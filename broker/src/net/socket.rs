@@ -23,7 +23,7 @@ pub enum Socket {
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Peer {
+pub enum Peer {
     /// A TCP client at this address.
     Tcp(SocketAddr),
     /// A local process that connected to the Unix socket.
@@ -31,13 +31,14 @@ pub(crate) enum Peer {
 }
 
 /// A new connection.
-pub(crate) struct Accepted {
-    pub(crate) stream: Stream,
-    pub(crate) peer: Peer,
+#[derive(Debug)]
+pub struct Accepted {
+    pub stream: Stream,
+    pub peer: Peer,
 }
 
 /// A TCP (left) or unix stream (right).
-pub(crate) type Stream = Either<TcpStream, UnixStream>;
+pub type Stream = Either<TcpStream, UnixStream>;
 
 impl Socket {
     /// Binds an address without listening yet. Only this step needs privileges.
@@ -96,7 +97,7 @@ impl Socket {
     }
 
     /// Waits for the next connection.
-    pub(crate) async fn accept(&self) -> Accepted {
+    pub async fn accept(&self) -> Accepted {
         let listener = match self {
             Self::Tcp(listener) => listener,
             Self::Unix(socket) => {
@@ -123,7 +124,7 @@ impl Socket {
     }
 
     /// Serves each connection in a task of its own, at most `max` at once, until `stop` is cancelled.
-    pub(crate) async fn serve<F: Future<Output = ()> + Send + 'static>(
+    pub async fn serve<F: Future<Output = ()> + Send + 'static>(
         self,
         max: usize,
         stop: CancellationToken,
@@ -164,7 +165,7 @@ pub(crate) async fn end_all(mut connections: JoinSet<()>, grace: Duration) {
 
 impl Peer {
     /// The IP address of a TCP client.
-    pub(crate) fn address(self) -> Option<IpAddr> {
+    pub fn address(self) -> Option<IpAddr> {
         match self {
             Self::Tcp(peer) => Some(peer.ip().to_canonical()),
             Self::Unix => None,

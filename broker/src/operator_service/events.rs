@@ -15,33 +15,33 @@ use tonic::transport::Channel;
 
 /// An event, and the replica that reports it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(crate) struct ReplicaEvent {
-    pub(crate) replica: String,
+pub struct ReplicaEvent {
+    pub replica: String,
     #[serde(flatten)]
-    pub(crate) event: Event,
+    pub event: Event,
 }
 
 /// The answers of several replicas.
 #[derive(Debug, Default)]
-pub(crate) struct Events {
+pub struct Events {
     /// The oldest first.
-    pub(crate) events: Vec<ReplicaEvent>,
+    pub events: Vec<ReplicaEvent>,
     /// The replicas that did not answer.
-    pub(crate) silent: Vec<String>,
+    pub silent: Vec<String>,
 }
 
 /// The time of the last known event of each replica.
-pub(crate) type SeenEvents = BTreeMap<String, u64>;
+pub type SeenEvents = BTreeMap<String, u64>;
 
 /// Clients of replicas. Their connections stay open, because a handshake costs more than an answer.
 #[derive(Debug)]
-pub(crate) struct ReplicaClients {
+pub struct ReplicaClients {
     identity: IdentityWatch,
     clients: Mutex<HashMap<SocketAddr, OperatorClient<Channel>>>,
 }
 
 impl ReplicaClients {
-    pub(crate) fn new(identity: IdentityWatch) -> Self {
+    pub fn new(identity: IdentityWatch) -> Self {
         Self {
             identity,
             clients: Mutex::default(),
@@ -49,7 +49,7 @@ impl ReplicaClients {
     }
 
     /// Returns a client of the replica at this address. It connects with the first call.
-    pub(crate) fn at(&self, address: SocketAddr) -> OperatorClient<Channel> {
+    pub fn at(&self, address: SocketAddr) -> OperatorClient<Channel> {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(client) = clients.get(&address) {
             return client.clone();
@@ -68,7 +68,7 @@ impl ReplicaClients {
 
 /// Asks the live replicas for the wanted events after those in `seen`, and updates `seen`. Only the replica
 /// `reporter` also reports changes of servers, since all see the same.
-pub(crate) async fn events(
+pub async fn events(
     clients: &ReplicaClients,
     replicas: Vec<Replica>,
     reporter: &str,
@@ -122,7 +122,7 @@ impl Events {
 }
 
 /// A replica answers within milliseconds; the rest is for the connection.
-pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+pub const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 /// Enough for 100,000 sessions, which x2gobrokerctl lists through these clients.
 const MAX_ANSWER_BYTES: usize = 32 * 1024 * 1024;

@@ -136,7 +136,7 @@ pub(super) fn resolve<'a>(view: &'a FarmView, name: &str) -> Result<&'a NodeId, 
 
 /// Returns the state of a live server, its reason, and the deadline of a drain. The other fields are
 /// empty.
-pub(crate) fn live_state(readiness: &Readiness) -> Server {
+pub fn live_state(readiness: &Readiness) -> Server {
     let (state, reason, deadline) = match readiness {
         Readiness::Ready => ("ready", "", None),
         Readiness::Draining(drain) => ("draining", drain.reason.as_str(), drain.deadline),

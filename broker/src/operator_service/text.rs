@@ -8,13 +8,13 @@ use proto::operator::Server;
 use crate::farm::names::first_names;
 
 /// Returns whether a server is neither down nor stopped.
-pub(crate) fn is_live(server: &Server) -> bool {
+pub fn is_live(server: &Server) -> bool {
     !matches!(server.state.as_str(), "down" | "stopped")
 }
 
 /// Returns why a server is in its state, and what happens at the deadline of a drain: the text after the
 /// state, such as ` "new disks", suspends in 2 hours`.
-pub(crate) fn details(server: &Server, now: u64) -> String {
+pub fn details(server: &Server, now: u64) -> String {
     let reason = match server.reason.as_str() {
         "" => String::new(),
         reason => format!(" \"{reason}\""),
@@ -32,7 +32,7 @@ pub(crate) fn details(server: &Server, now: u64) -> String {
 }
 
 /// Returns the time since `then`; `-` if that is unknown.
-pub(crate) fn ago(then: u64, now: u64) -> String {
+pub fn ago(then: u64, now: u64) -> String {
     match then {
         0 => "-".to_owned(),
         then => span(now.saturating_sub(then)),
@@ -40,7 +40,7 @@ pub(crate) fn ago(then: u64, now: u64) -> String {
 }
 
 /// Returns the days until a certificate expires; `-` if its end is unknown.
-pub(crate) fn remaining(end: u64, now: u64) -> String {
+pub fn remaining(end: u64, now: u64) -> String {
     if end == 0 {
         return "-".to_owned();
     }
@@ -51,7 +51,7 @@ pub(crate) fn remaining(end: u64, now: u64) -> String {
 }
 
 /// Returns each problem with the names of all hosts that have it, errors first.
-pub(crate) fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
+pub fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
     let mut hosts_of = BTreeMap::new();
     for problem in problems {
         let (_, hosts) = hosts_of
@@ -81,9 +81,9 @@ pub(crate) fn span(seconds: u64) -> String {
     format!("{count} {unit}")
 }
 
-pub(crate) const MINUTE: u64 = 60;
-pub(crate) const HOUR: u64 = 60 * MINUTE;
-pub(crate) const DAY: u64 = 24 * HOUR;
+pub const MINUTE: u64 = 60;
+pub const HOUR: u64 = 60 * MINUTE;
+pub const DAY: u64 = 24 * HOUR;
 
 #[cfg(test)]
 mod tests {

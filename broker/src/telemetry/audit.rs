@@ -62,7 +62,7 @@ impl Audit {
     }
 
     /// Queues a record. Never blocks: if the queue is full, the record is lost and counted.
-    pub(crate) fn take(&self, record: Record) {
+    pub fn take(&self, record: Record) {
         let Some(queue) = &self.0 else { return };
         let line = record.into_line(&queue.replica, &queue.clock);
         if queue.lines.try_send(line).is_err() {

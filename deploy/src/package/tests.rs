@@ -62,7 +62,14 @@ fn names(folder: &Path) -> Vec<String> {
 
 /// Returns all programs for users and administrators: those of the other crates are for tests.
 fn programs() -> BTreeSet<String> {
-    let crates = ["agent", "broker", "broker/authservice", "pki"];
+    let crates = [
+        "agent",
+        "broker",
+        "broker/authservice",
+        "broker/gateway",
+        "broker/tools",
+        "pki",
+    ];
     let sources = crates.map(|krate| names(&root().join(krate).join("src/bin")));
     let programs = sources.iter().flatten();
     let programs = programs.map(|name| name.trim_end_matches(".rs").to_owned());

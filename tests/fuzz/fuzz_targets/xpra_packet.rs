@@ -1,8 +1,8 @@
 //! Fuzz target: packets of xpra clients, and the hello that a session gets.
 #![no_main]
 
-use broker::gateway::hello::{Changes, Hello};
-use broker::gateway::packet::{Boundaries, HEADER_BYTES, Header, MAX_UNPACKED};
+use gateway::hello::{Changes, Hello};
+use gateway::packet::{Boundaries, HEADER_BYTES, Header, MAX_UNPACKED};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -150,7 +150,7 @@ async fn read_used_authids(channel: &Channel, shared: &SharedState) -> Result<()
 }
 
 /// Passes each login at a replica to `learn`, after `connected` was called once.
-pub(crate) async fn follow_logins(
+pub async fn follow_logins(
     channel: &Channel,
     connected: impl FnOnce(),
     learn: impl Fn(LoginNews),

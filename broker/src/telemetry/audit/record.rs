@@ -15,7 +15,7 @@ pub struct Record(Vec<(&'static str, Value)>);
 
 impl Record {
     /// Creates a record about a request from `client` to the broker `site`.
-    pub(crate) fn new(kind: &str, site: &str, client: IpAddr) -> Self {
+    pub fn new(kind: &str, site: &str, client: IpAddr) -> Self {
         Self(Vec::with_capacity(N_FIELDS))
             .with("record", kind)
             .with("broker", site)
@@ -30,7 +30,7 @@ impl Record {
     }
 
     /// Adds a field, or replaces its value.
-    pub(crate) fn with(mut self, key: &'static str, value: impl Into<Value>) -> Self {
+    pub fn with(mut self, key: &'static str, value: impl Into<Value>) -> Self {
         let value = match value.into() {
             Value::String(text) => Value::String(bounded(text)),
             value => value,

@@ -43,7 +43,7 @@ pub struct AuditWriter {
 
 impl AuditWriter {
     /// Runs until `stop`, and then writes the rest of the queue. Reopens the file on each SIGHUP.
-    pub(crate) async fn run(mut self, mut hangups: Option<Signal>, stop: CancellationToken) {
+    pub async fn run(mut self, mut hangups: Option<Signal>, stop: CancellationToken) {
         let mut lines = Vec::new();
         loop {
             tokio::select! {

@@ -1,0 +1,275 @@
+//! The farm as text for operators.
+
+use std::time::Duration;
+
+use clap::Args;
+use proto::Readiness;
+use proto::operator::{Server, Session, SessionsRequest};
+
+use crate::farm::{FarmStatus, ReplicaStatus};
+use crate::output::table;
+use crate::when;
+use broker::operator_service::live_state;
+use broker::operator_service::text::{ago, by_hosts, details, is_live, remaining};
+
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct SessionsOptions {
+    /// Only sessions of this user.
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+
+    /// Only sessions on this X2Go server: its name or address.
+    #[arg(long, value_name = "SERVER")]
+    server: Option<String>,
+
+    /// Only sessions that have been suspended for at least this time, such as 30m, 2h or 1d.
+    #[arg(long, value_name = "TIME", value_parser = when::duration)]
+    idle: Option<Duration>,
+}
+
+impl SessionsOptions {
+    pub(crate) fn suspended_for(idle: Duration) -> Self {
+        Self {
+            idle: Some(idle),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn request(&self) -> SessionsRequest {
+        SessionsRequest {
+            user: self.user.clone().unwrap_or_default(),
+            server: self.server.clone().unwrap_or_default(),
+            id: String::new(),
+        }
+    }
+
+    /// Applies `--idle`, which replicas do not know.
+    pub(crate) fn select(&self, mut sessions: Vec<Session>, now: Duration) -> Vec<Session> {
+        if let Some(idle) = self.idle {
+            let latest = now.saturating_sub(idle).as_secs();
+            sessions.retain(|session| {
+                let has_time = session.since != 0;
+                session.state == "suspended" && has_time && session.since <= latest
+            });
+        }
+        sessions
+    }
+}
+
+/// Describes the servers and replicas of the farm.
+pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
+    let now = now.as_secs();
+    let heading = [
+        "SERVER", "STATE", "SESSIONS", "LOAD", "CERT", "SINCE", "LABELS",
+    ];
+    let servers = farm.servers.iter().map(|server| server_row(server, now));
+    let mut text = table(heading, servers);
+    if !farm.replicas.is_empty() {
+        let replicas = farm
+            .replicas
+            .iter()
+            .map(|replica| replica_row(replica, farm.servers.len(), now));
+        text += "\n";
+        text += &table(["REPLICA", "STATE", "CERT"], replicas);
+    }
+    let problems = by_hosts(&farm.problems);
+    if problems.is_empty() {
+        return text;
+    }
+    text += "\nPROBLEMS (for what to do, run x2gobrokerctl doctor)\n";
+    for (hosts, problem) in problems.iter().take(MAX_PROBLEMS) {
+        text += &format!("{hosts}: {problem:#}\n");
+    }
+    match problems.len().saturating_sub(MAX_PROBLEMS) {
+        0 => text,
+        n_more => text + &format!("and {n_more} more\n"),
+    }
+}
+
+/// Describes the state that an agent reports.
+pub(crate) fn state(readiness: &Readiness, now: Duration) -> String {
+    let server = live_state(readiness);
+    format!("{}{}", server.state, details(&server, now.as_secs()))
+}
+
+pub(crate) fn sessions(sessions: &[Session], now: Duration) -> String {
+    if sessions.is_empty() {
+        return "no sessions\n".to_owned();
+    }
+    let heading = ["USER", "SERVER", "STATE", "SINCE", "SESSION"];
+    let rows = sessions.iter().map(|session| {
+        let server = match session.server_down {
+            true => format!("{} (down)", session.node),
+            false => session.node.clone(),
+        };
+        [
+            session.user.clone(),
+            server,
+            session.state.clone(),
+            ago(session.since, now.as_secs()),
+            session.id.clone(),
+        ]
+    });
+    table(heading, rows)
+}
+
+fn server_row(server: &Server, now: u64) -> [String; 7] {
+    let Server {
+        node,
+        state,
+        running,
+        suspended,
+        ..
+    } = server;
+    let counts = format!("{running} + {suspended}");
+    let (state, sessions) = if is_live(server) {
+        (format!("{state}{}", details(server, now)), counts)
+    } else {
+        (format!("{state} (last seen: {counts})"), "-".to_owned())
+    };
+    // The resource that is short decides about the placement of sessions.
+    let load = match server.cpu_percent.max(server.memory_percent) {
+        Some(percent) => format!("{percent} %"),
+        None => "-".to_owned(),
+    };
+    [
+        node.clone(),
+        state,
+        sessions,
+        load,
+        remaining(server.certificate_end, now),
+        ago(server.since, now),
+        server.labels.clone(),
+    ]
+}
+
+fn replica_row(status: &ReplicaStatus, n_servers: usize, now: u64) -> [String; 3] {
+    let replica = &status.replica;
+    let state = match status.servers_seen {
+        Some(n_seen) => format!("ready, sees {n_seen} of {n_servers} servers"),
+        None if replica.live => "does not answer".to_owned(),
+        None => "down".to_owned(),
+    };
+    [
+        replica.node.clone(),
+        state,
+        remaining(replica.certificate_end, now),
+    ]
+}
+
+/// More would hide the table of servers.
+const MAX_PROBLEMS: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use expect_test::expect;
+    use proto::Problem;
+    use proto::operator::{Replica, Server, Session};
+
+    use super::{SessionsOptions, sessions, status};
+    use crate::farm::{FarmStatus, ReplicaStatus};
+    use broker::operator_service::text::{DAY, HOUR, MINUTE};
+
+    const NOW: u64 = 1_795_885_200;
+
+    fn server(node: &str, state: &str, counts: (u32, u32), since: u64) -> Server {
+        Server {
+            node: node.to_owned(),
+            state: state.to_owned(),
+            since: NOW - since,
+            running: counts.0,
+            suspended: counts.1,
+            certificate_end: NOW + 9 * DAY + 5,
+            ..Server::default()
+        }
+    }
+
+    fn replica(node: &str, servers_seen: Option<usize>) -> ReplicaStatus {
+        ReplicaStatus {
+            replica: Replica {
+                node: node.to_owned(),
+                live: true,
+                certificate_end: NOW - 1,
+                ..Replica::default()
+            },
+            servers_seen,
+            warnings: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn status_shows_servers_and_replicas() {
+        let farm = FarmStatus {
+            servers: vec![
+                Server {
+                    cpu_percent: Some(41),
+                    memory_percent: Some(20),
+                    labels: "gpu=yes rack=b".to_owned(),
+                    ..server("s1", "ready", (12, 3), 9 * DAY)
+                },
+                server("s2", "down", (8, 2), 16 * MINUTE),
+                Server {
+                    reason: "new disks".to_owned(),
+                    deadline: NOW + 2 * HOUR,
+                    at_deadline: "suspend".to_owned(),
+                    cpu_percent: Some(2),
+                    memory_percent: Some(20),
+                    ..server("s3", "draining", (4, 0), 2 * HOUR)
+                },
+            ],
+            replicas: vec![replica("broker1", Some(2)), replica("broker2", None)],
+            problems: vec![Problem::error("disk-full", "the disk is full").on_host("s1")],
+            knows_problems: true,
+        };
+        expect![[r#"
+            SERVER  STATE                                      SESSIONS  LOAD  CERT  SINCE       LABELS
+            s1      ready                                      12 + 3    41 %  9 d   9 days      gpu=yes rack=b
+            s2      down (last seen: 8 + 2)                    -         -     9 d   16 minutes
+            s3      draining "new disks", suspends in 2 hours  4 + 0     20 %  9 d   2 hours
+
+            REPLICA  STATE                       CERT
+            broker1  ready, sees 2 of 3 servers  expired
+            broker2  does not answer             expired
+
+            PROBLEMS (for what to do, run x2gobrokerctl doctor)
+            s1: the disk is full
+        "#]]
+        .assert_eq(&status(&farm, Duration::from_secs(NOW)));
+    }
+
+    #[test]
+    fn sessions_are_listed_with_their_servers() {
+        let session = |user: &str, node: &str, state: &str, since: u64| Session {
+            id: format!("{user}-50-1795886231_stDMATE_dp24"),
+            user: user.to_owned(),
+            node: node.to_owned(),
+            state: state.to_owned(),
+            since: NOW - since,
+            server_down: node == "s2",
+            ..Session::default()
+        };
+        let all = vec![
+            session("alice", "s1", "running", 3 * HOUR),
+            session("bob", "s2", "suspended", 50),
+            session("carol", "s2", "suspended", 3 * HOUR),
+        ];
+        let now = Duration::from_secs(NOW);
+        expect![[r#"
+            USER   SERVER     STATE      SINCE       SESSION
+            alice  s1         running    3 hours     alice-50-1795886231_stDMATE_dp24
+            bob    s2 (down)  suspended  50 seconds  bob-50-1795886231_stDMATE_dp24
+            carol  s2 (down)  suspended  3 hours     carol-50-1795886231_stDMATE_dp24
+        "#]]
+        .assert_eq(&sessions(&all, now));
+        let idle = SessionsOptions {
+            idle: Some(Duration::from_secs(2 * HOUR)),
+            ..SessionsOptions::default()
+        };
+        let idle = idle.select(all, now);
+        let users: Vec<&str> = idle.iter().map(|session| session.user.as_str()).collect();
+        assert_eq!(users, ["carol"]);
+        assert_eq!(sessions(&[], now), "no sessions\n");
+    }
+}

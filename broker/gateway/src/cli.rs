@@ -1,0 +1,120 @@
+//! `x2gobroker-gateway`: one address for many xpra sessions.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use clap::Parser;
+use nix::sys::prctl;
+use runtime::process;
+use runtime::socket::query;
+
+use crate::Gateway;
+use crate::operators::ERROR;
+use broker::cli::options::SourceOptions;
+use broker::cli::program::{block_on, end_service, end_tool};
+use broker::cli::sources::{configuration, host_name};
+use broker::cli::terminal::print;
+use broker::telemetry::log::Log;
+
+/// Gives many xpra sessions one address: for `xpra attach` and for browsers.
+///
+/// One port accepts xpra's protocol over TCP, TLS and WebSocket, and HTTP. The section [gateway] of
+/// x2gobroker.conf sets the port, how users log in, and where their sessions are; see
+/// x2gobroker.conf(5). The multifile and sqlite files of xpra's own proxy server can be used as they
+/// are.
+#[derive(Debug, Parser)]
+#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+pub struct GatewayOptions {
+    #[command(flatten)]
+    sources: SourceOptions,
+
+    /// List the connections of the running gateway.
+    #[arg(long, group = "request")]
+    list: bool,
+
+    /// End a connection of the running gateway. The client shows the reason.
+    #[arg(long, value_name = "ID", group = "request")]
+    end: Option<u64>,
+
+    /// The reason, for --end [default: ended by an operator].
+    #[arg(long, value_name = "TEXT", requires = "end")]
+    message: Option<String>,
+
+    /// Close the port of the running gateway, and stop it when its last client has left. Clients of
+    /// xpra 6 connect again by themselves, to another gateway at the same address.
+    #[arg(long, group = "request")]
+    drain: bool,
+
+    /// Log more.
+    #[arg(short, long)]
+    debug: bool,
+}
+
+pub fn gateway() -> ExitCode {
+    let options = GatewayOptions::parse();
+    let _log = Log::start(if options.debug { "debug" } else { "info" });
+    match request(&options) {
+        Some(request) => end_tool(PROGRAM, ask(&options.sources, &request)),
+        None => end_service(serve(&options.sources)),
+    }
+}
+
+fn serve(sources: &SourceOptions) -> Result<ExitCode> {
+    // A core dump would contain passwords.
+    prctl::set_dumpable(false).context("core dumps can't be disabled")?;
+    let config = configuration(sources)?;
+    block_on(process::run_in_runtime(async |stop| {
+        let gateway = Gateway::start(&config, &host_name()?)?;
+        process::notify_ready();
+        gateway.run(stop).await;
+        Ok(())
+    }))??;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the request for the running gateway, if there is one.
+fn request(options: &GatewayOptions) -> Option<String> {
+    let request = match options {
+        GatewayOptions { list: true, .. } => "list".to_owned(),
+        GatewayOptions { drain: true, .. } => "drain".to_owned(),
+        GatewayOptions { end: Some(id), .. } => {
+            let text = options.message.as_deref().unwrap_or_default();
+            format!("end {id} {}", text.replace('\n', " "))
+        }
+        _ => return None,
+    };
+    Some(request + "\n")
+}
+
+/// Sends a request to the running gateway, and prints the answer.
+fn ask(sources: &SourceOptions, request: &str) -> Result<ExitCode> {
+    let socket = configuration(sources)?.gateway.operator_socket;
+    let answer = query(&socket, request, ANSWER_LIMIT).with_context(|| {
+        let socket = socket.display();
+        format!("no answer at {socket}; is x2gobroker-gateway running, and are you root?")
+    })?;
+    match answer.strip_prefix(ERROR) {
+        Some(error) => bail!("{}", error.trim_end()),
+        None => print(&answer).map(|()| ExitCode::SUCCESS),
+    }
+}
+
+const PROGRAM: &str = "x2gobroker-gateway";
+
+/// The gateway answers at once.
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+
+const AFTER_HELP: &str = "\
+Clients: xpra attach tcp://USER@HOST:14500/, or ssl:// with a certificate. With several sessions, add \
+the display: ssl://USER@HOST:14500/DISPLAY. Use --password-file, because clients send passwords in \
+URLs unencrypted with tcp://.
+
+xpra start ssl://USER@HOST:14500/ --start=PROGRAM starts a session on an X2Go server of the farm, if \
+xpra_starters in x2gobroker-agentd.toml(5) allows it. Other options of xpra have no effect there.
+
+Not supported: encryption by xpra itself (--encryption; use ssl://), xpra start-desktop and shadow, \
+clients and sessions of different major versions, and NVENC sharing.
+
+Exit codes: 0 stopped by a signal or drained, or the request succeeded; 1 the start or the request failed; 2 \
+wrong options.";

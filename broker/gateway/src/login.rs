@@ -1,0 +1,344 @@
+//! Login of xpra clients.
+
+use std::net::IpAddr;
+
+use proto::{BrokerUser, Secret};
+use tracing::{error, warn};
+
+use crate::challenge::Challenge;
+use crate::farm::{Farm, Ticket};
+use crate::guard::Guard;
+use crate::hello::Hello;
+use crate::origin::Origin;
+use crate::packet::PacketError;
+use crate::prompt::{ask_user, random_salt};
+use crate::refusal::Refusal;
+use crate::session::{Session, Startable};
+use crate::stream::{BoxedStream, ReceiveError};
+use crate::this_host::ThisHost;
+use crate::users::{self, UserRecord};
+use broker::access::acl::ClientPattern;
+use broker::access::groups::GroupsHandle;
+use broker::auth::WhyDenied;
+use broker::auth::decision::is_same;
+use broker::auth::password::Passwords;
+use broker::config::{Config, GatewayLogin, Mechanism};
+use broker::net::connection_limits::{ConnectionPermit, Processing};
+use broker::telemetry::audit::{Audit, Record};
+
+/// Logs users in, and finds their sessions.
+pub(crate) struct Logins {
+    pub(crate) config: Config,
+    pub(crate) method: GatewayLogin,
+    pub(crate) passwords: Passwords,
+    pub(crate) guard: Guard,
+    pub(crate) audit: Audit,
+    /// None if the gateway does not belong to a farm.
+    pub(crate) farm: Option<Farm>,
+    pub(crate) groups: GroupsHandle,
+}
+
+/// A user who has logged in.
+pub(crate) struct LoggedIn {
+    /// The name that the client has sent; for the log only.
+    pub(crate) name: String,
+    /// The last hello, which is for the session.
+    pub(crate) hello: Hello,
+    pub(crate) found: UserSessions,
+    /// From the answer of the client on, a new connection must not replace this one.
+    pub(crate) processing: Processing,
+}
+
+/// What a user may connect to.
+#[derive(Default)]
+pub(crate) struct UserSessions {
+    pub(crate) sessions: Vec<Session>,
+    /// Where the user may start sessions, if anywhere.
+    pub(crate) startable: Option<Startable>,
+    pub(crate) without_compression: bool,
+}
+
+/// What a client has sent to prove its password.
+pub(crate) enum Sent {
+    Nothing,
+    /// The password itself.
+    Password(Secret),
+    /// A digest of the password, in a hello that answers this challenge.
+    Digest(Challenge, Hello),
+}
+
+impl Sent {
+    fn proves(&self, own: &Secret) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Password(sent) => is_same(own, sent),
+            Self::Digest(challenge, hello) => challenge.is_answered(hello, own),
+        }
+    }
+}
+
+impl Logins {
+    /// Logs a user in. Clients that have no password yet ask the user for it.
+    pub(crate) async fn log_in(
+        &self,
+        client: &mut BoxedStream,
+        first: Hello,
+        origin: &Origin,
+        permit: &ConnectionPermit,
+    ) -> Result<LoggedIn, Refusal> {
+        if first.wants_encryption() {
+            return Err(ReceiveError::from(PacketError::Encrypted).into());
+        }
+        // Clients that expect a challenge fail without one. So for them, the login in the browser's HTTP
+        // request does not count.
+        let expects_challenge = first.expects_challenge();
+        let browser_login = if expects_challenge {
+            None
+        } else {
+            origin.login.as_ref()
+        };
+        // PAM can't check a digest.
+        let needs_clear_text = self.method == GatewayLogin::Broker;
+        if (browser_login.is_some() || needs_clear_text) && !origin.is_encrypted {
+            return Err(Refusal::Unencrypted);
+        }
+        let sends_challenge = match &self.method {
+            GatewayLogin::Users | GatewayLogin::Broker => true,
+            // No password is needed, and clients in other networks are refused anyway.
+            GatewayLogin::Allow(networks) => {
+                expects_challenge && is_allowed(networks, origin.address)
+            }
+        };
+        let name = match browser_login {
+            Some(login) => login.name.clone(),
+            None => first.user_name(),
+        };
+        let (hello, sent) = match browser_login {
+            Some(login) => (first, Sent::Password(login.password.clone())),
+            None if sends_challenge => ask_for_password(client, first, needs_clear_text).await?,
+            None => (first, Sent::Nothing),
+        };
+        let processing = permit.process();
+        let found = self.sessions_of(&name, &sent, origin.address).await?;
+        Ok(LoggedIn {
+            name,
+            hello,
+            found,
+            processing,
+        })
+    }
+
+    /// Checks a login, and returns the user's sessions.
+    pub(crate) async fn sessions_of(
+        &self,
+        name: &str,
+        sent: &Sent,
+        address: IpAddr,
+    ) -> Result<UserSessions, Refusal> {
+        let checked = self.check(name, sent, address).await;
+        let mechanism = match &self.method {
+            GatewayLogin::Users => "users file",
+            GatewayLogin::Broker => self.config.auth.inifile.mechanism.as_str(),
+            GatewayLogin::Allow(_) => "network",
+        };
+        let record = audit_record("authentication", name, address).with("mechanism", mechanism);
+        self.audit.take(with_result(record, checked.as_ref().err()));
+        checked
+    }
+
+    async fn check(
+        &self,
+        name: &str,
+        sent: &Sent,
+        address: IpAddr,
+    ) -> Result<UserSessions, Refusal> {
+        let valid_user = || BrokerUser::parse(name).map_err(|_invalid| Refusal::Password);
+        let mut found = UserSessions::default();
+        let record = match &self.method {
+            GatewayLogin::Allow(networks) => {
+                if !is_allowed(networks, address) {
+                    return Err(Refusal::Network);
+                }
+                self.records(name).await?.into_iter().next()
+            }
+            GatewayLogin::Users => {
+                let check = async {
+                    let records = self.records(name).await?;
+                    records
+                        .into_iter()
+                        .find(|record| {
+                            !record.password.expose().is_empty() && sent.proves(&record.password)
+                        })
+                        .ok_or(Refusal::Password)
+                };
+                Some(self.guard.check(&valid_user()?, address, check).await?)
+            }
+            GatewayLogin::Broker => {
+                let Sent::Password(password) = sent else {
+                    return Err(Refusal::Password);
+                };
+                let user = valid_user()?;
+                found = if self.serves_this_host() {
+                    self.on_this_host(&user, password, address).await?
+                } else {
+                    self.on_servers(&user, password, address).await?
+                };
+                self.records(name).await?.into_iter().next()
+            }
+        };
+        let mut urls = Vec::new();
+        if let Some(record) = record {
+            found.without_compression = record.without_compression;
+            urls = record.sessions;
+        }
+        // The users file may have no sessions for a user.
+        if urls.is_empty() {
+            urls.clone_from(&self.config.gateway.sessions);
+        }
+        found.sessions.extend(urls.into_iter().map(Session::At));
+        Ok(found)
+    }
+
+    /// Returns whether users get their sessions on this host: if the settings name no others, and PAM checks
+    /// the passwords.
+    fn serves_this_host(&self) -> bool {
+        let gateway = &self.config.gateway;
+        self.farm.is_none()
+            && gateway.users.is_none()
+            && gateway.sessions.is_empty()
+            && self.config.auth.inifile.mechanism == Mechanism::Pam
+    }
+
+    /// Checks the password, and returns the user's sessions on this host.
+    async fn on_this_host(
+        &self,
+        user: &BrokerUser,
+        password: &Secret,
+        address: IpAddr,
+    ) -> Result<UserSessions, Refusal> {
+        let check = async {
+            let checked = self.passwords.check_for_xpra(user, password, address);
+            checked.await.map_err(refusal_of_login)
+        };
+        let answer = self.guard.check(user, address, check).await?;
+        if !answer.refusal.is_empty() {
+            warn!(%user, error = answer.refusal, "no xpra sessions on this host can be used");
+            return Err(Refusal::Lookup);
+        }
+        let may_start = match &self.config.gateway.starters {
+            Some(group) => self.groups.is_member(user, group).await.unwrap_or(false),
+            None => false,
+        };
+        let (host, sessions) = ThisHost::after_login(self.passwords.pam.clone(), answer);
+        Ok(UserSessions {
+            sessions: sessions.into_iter().map(Session::Here).collect(),
+            startable: may_start.then_some(Startable::Here(host)),
+            without_compression: false,
+        })
+    }
+
+    /// Checks the password like the broker, and returns the user's sessions on X2Go servers.
+    async fn on_servers(
+        &self,
+        user: &BrokerUser,
+        password: &Secret,
+        address: IpAddr,
+    ) -> Result<UserSessions, Refusal> {
+        let request = self
+            .farm
+            .as_ref()
+            .and_then(|farm| farm.proof_request(address));
+        let mechanism = &self.config.auth.inifile.mechanism;
+        let check = async {
+            self.passwords
+                .check(mechanism, user, password, address, request)
+                .await
+                .map_err(refusal_of_login)
+        };
+        let proof = self.guard.check(user, address, check).await?;
+        let Some(farm) = &self.farm else {
+            return Ok(UserSessions::default());
+        };
+        // An empty login asks for the user's own account, which is always granted.
+        let Ok(login) = self.config.accounts.logins.login(user, "") else {
+            return Ok(UserSessions::default());
+        };
+        let ticket = Ticket {
+            account: login.account,
+            proof,
+        };
+        let found = farm.sessions(ticket).await.map_err(|error| {
+            warn!(%error, "the sessions on X2Go servers are unknown");
+            Refusal::Lookup
+        })?;
+        let may_start = !found.startable.is_empty();
+        Ok(UserSessions {
+            sessions: found.running.into_iter().map(Session::On).collect(),
+            startable: may_start.then_some(Startable::OnServers(found.startable)),
+            without_compression: false,
+        })
+    }
+
+    /// Returns the records of a user in the users file, if there is such a file.
+    async fn records(&self, name: &str) -> Result<Vec<UserRecord>, Refusal> {
+        let Some(path) = &self.config.gateway.users else {
+            return Ok(Vec::new());
+        };
+        let file = path.clone();
+        let name = name.to_owned();
+        tokio::task::spawn_blocking(move || users::find(&file, &name))
+            .await
+            .unwrap_or_else(|stopped| Err(stopped.into()))
+            .map_err(|error| {
+                error!(%error, path = %path.display(), "the users file can't be read");
+                Refusal::Lookup
+            })
+    }
+}
+
+/// Starts an audit record about an xpra client.
+pub(crate) fn audit_record(kind: &str, name: &str, client: IpAddr) -> Record {
+    // A name that is not valid may be a password in the wrong field.
+    let user = BrokerUser::parse(name).ok().map(|user| user.to_string());
+    Record::new(kind, "", client)
+        .with("frontend", "xpra")
+        .with("user", user)
+}
+
+/// Adds the result to an audit record.
+pub(crate) fn with_result(record: Record, refusal: Option<&Refusal>) -> Record {
+    match refusal {
+        None => record.with("answer", "granted"),
+        Some(why) => record.with("answer", "denied").with("why", why.to_string()),
+    }
+}
+
+fn refusal_of_login(why: WhyDenied) -> Refusal {
+    match why {
+        WhyDenied::Password | WhyDenied::Expired => Refusal::Password,
+        _ => Refusal::Unavailable,
+    }
+}
+
+fn is_allowed(networks: &[ClientPattern], address: IpAddr) -> bool {
+    networks.iter().any(|network| network.contains(address))
+}
+
+/// Sends a challenge, and receives the hello with the answer. Meanwhile, nothing of the first hello
+/// stays in memory.
+async fn ask_for_password(
+    client: &mut BoxedStream,
+    first: Hello,
+    needs_clear_text: bool,
+) -> Result<(Hello, Sent), Refusal> {
+    let challenge =
+        Challenge::new(&first, needs_clear_text, random_salt()?).ok_or(Refusal::Digest)?;
+    let packet = challenge.packet(first.encoding(), "password");
+    drop(first);
+    let hello = ask_user(client, &packet).await?;
+    let sent = match challenge.password(&hello) {
+        Some(password) => Sent::Password(password),
+        None => Sent::Digest(challenge, hello.clone()),
+    };
+    Ok((hello, sent))
+}

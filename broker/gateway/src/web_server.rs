@@ -1,0 +1,83 @@
+//! Passes HTTP requests that are not about xpra to a web server, which then shares the port.
+
+use std::error::Error;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use http::{HeaderName, HeaderValue, Request, StatusCode, header};
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
+use tracing::info;
+
+use crate::origin::Origin;
+use broker::config::HostAndPort;
+
+/// Returns the answer of the web server. If both sides change the protocol, for example for a WebSocket of
+/// the web server, also returns the connections to the client and to the web server.
+pub(crate) async fn ask(
+    server: &HostAndPort,
+    request: Request<Incoming>,
+    origin: &Origin,
+    connections: &TaskTracker,
+) -> (Response, Option<(OnUpgrade, OnUpgrade)>) {
+    pass_on(server, request, origin, connections)
+        .await
+        .unwrap_or_else(|error| {
+            info!(client = %origin.address, %server, %error, "the web server does not answer");
+            let text = "The web server behind this gateway does not answer.\n";
+            ((StatusCode::BAD_GATEWAY, text).into_response(), None)
+        })
+}
+
+async fn pass_on(
+    server: &HostAndPort,
+    mut request: Request<Incoming>,
+    origin: &Origin,
+    connections: &TaskTracker,
+) -> Result<(Response, Option<(OnUpgrade, OnUpgrade)>), Box<dyn Error + Send + Sync>> {
+    let connected = TcpStream::connect((server.host.as_str(), server.port));
+    let stream = timeout(CONNECT_LIMIT, connected).await??;
+    // Bodies and WebSockets have no other limit.
+    pki::keep_alive(&stream, ANSWER_LIMIT)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // It ends with the request and the body of the answer.
+    connections.spawn(connection.with_upgrades());
+    let protocol = if origin.is_encrypted { "https" } else { "http" };
+    let client = if request.headers().contains_key(header::UPGRADE) {
+        Some(hyper::upgrade::on(&mut request))
+    } else {
+        // It is about the connection to the client.
+        request.headers_mut().remove(header::CONNECTION);
+        None
+    };
+    let headers = request.headers_mut();
+    headers.append(FORWARDED_FOR, origin.address.to_string().parse()?);
+    headers.insert(FORWARDED_PROTO, HeaderValue::from_static(protocol));
+    let mut response = timeout(ANSWER_LIMIT, sender.send_request(request)).await??;
+    let upgraded = match client {
+        Some(client) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
+            Some((client, hyper::upgrade::on(&mut response)))
+        }
+        _ => {
+            // It is about the connection to the web server.
+            response.headers_mut().remove(header::CONNECTION);
+            None
+        }
+    };
+    Ok((response.map(Body::new), upgraded))
+}
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+
+/// The web server is usually on the same host.
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+
+/// Until the head of the answer. Some pages compute for minutes.
+const ANSWER_LIMIT: Duration = Duration::from_secs(600);

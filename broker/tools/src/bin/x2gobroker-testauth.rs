@@ -1,0 +1,5 @@
+//! A companion tool: see the crate `tools`.
+
+fn main() -> std::process::ExitCode {
+    tools::testauth()
+}

@@ -1,0 +1,165 @@
+//! `x2gobroker-pubkeyauthorizer`: allows a broker to run the agent on this X2Go server over SSH.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::Parser;
+use http::Uri;
+use http::header::LOCATION;
+use http_body_util::{BodyExt as _, Limited};
+
+use crate::account::{AccountOptions, SshFolder};
+use broker::cli::program::{block_on, end_tool, parse};
+use broker::cli::terminal::{note, print};
+use broker::legacy_agents::agent_key::{AgentKey, merge};
+use broker::net::http_client;
+
+/// Installs the public keys of a session broker, so that it can run the agent on this X2Go
+/// server over SSH.
+///
+/// Needed only if the broker connects to the server over SSH. Run it once on each X2Go server,
+/// as root. It adds missing keys to ~x2gobroker/.ssh/authorized_keys and keeps the existing
+/// lines. The keys can run only /usr/lib/x2go/x2gobroker-agent.
+#[derive(Debug, Parser)]
+#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+pub(crate) struct Authorizer {
+    /// The URL of the broker's public keys: https://BROKER:PORT/pubkeys/. With http:// the keys
+    /// are not authenticated, which causes a warning only.
+    #[arg(short = 't', visible_short_alias = 'b', long, value_name = "URL")]
+    broker_url: Uri,
+
+    /// The trusted root certificates for the broker's certificate.
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/ssl/certs/ca-certificates.crt"
+    )]
+    ca_file: PathBuf,
+
+    #[command(flatten)]
+    account: AccountOptions,
+}
+
+pub fn pubkeyauthorizer() -> ExitCode {
+    let options: Authorizer = parse();
+    end_tool(PROGRAM, run(&options).map(|()| ExitCode::SUCCESS))
+}
+
+fn run(options: &Authorizer) -> Result<()> {
+    // Drop privileges before reading untrusted data.
+    let folder = options.account.enter()?;
+    let url = &options.broker_url;
+    if url.scheme_str() == Some("http") {
+        note(
+            PROGRAM,
+            "WARNING: over http:// the keys are not authenticated, and their owner can run the agent on \
+             this server. Compare them with those of the broker, or use https://",
+        );
+    }
+    let text = block_on(async {
+        tokio::time::timeout(DEADLINE, download(url, &options.ca_file))
+            .await
+            .unwrap_or_else(|_elapsed| bail!("no complete answer within {DEADLINE:?}"))
+    })?
+    .with_context(|| format!("the keys can't be downloaded from {url}"))?;
+    let keys = parse_keys(&text);
+    if keys.is_empty() {
+        bail!("{url} contains no key for agents; run x2gobroker-keygen on the broker host");
+    }
+    install(&folder, keys)
+}
+
+async fn download(url: &Uri, roots: &Path) -> Result<String> {
+    let tls = match url.scheme_str() {
+        Some("https") => Some(pki::https_client_config(roots)?),
+        Some("http") => None,
+        _ => bail!("the URL must begin with https:// or http://"),
+    };
+    let server = url.authority().map_or("", |server| server.as_str());
+    ensure!(!server.contains('@'), "the URL must not contain a password");
+    let answer = http_client::get(url, tls, None).await.map_err(|error| {
+        let problem = match error.kind() {
+            ErrorKind::InvalidData => format!(
+                "the certificate of {server} is not trusted by {}; set its root certificate with \
+                 --ca-file",
+                roots.display()
+            ),
+            _ => format!("{server} does not answer"),
+        };
+        anyhow!(error).context(problem)
+    })?;
+    let (head, body) = answer.response.into_parts();
+    if head.status.is_redirection() {
+        let to = head.headers.get(LOCATION).and_then(|to| to.to_str().ok());
+        bail!("the server redirects; try {}", to.unwrap_or("another URL"));
+    }
+    ensure!(
+        head.status.is_success(),
+        "the server answered with status {}",
+        head.status
+    );
+    let content = Limited::new(body, MAX_BYTES)
+        .collect()
+        .await
+        .map_err(|error| anyhow!("the answer can't be read: {error}"))?
+        .to_bytes();
+    String::from_utf8(content.into()).context("the answer is not UTF-8 text")
+}
+
+/// Parses the downloaded keys. Reports and skips invalid lines.
+fn parse_keys(text: &str) -> Vec<AgentKey> {
+    let mut keys = Vec::new();
+    let lines = (1..).zip(text.lines());
+    let filled = lines.filter(|(_, line)| !line.trim().is_empty());
+    for (number, line) in filled.take(MAX_KEYS) {
+        match AgentKey::parse(line) {
+            Ok(key) => keys.push(key),
+            Err(error) => note(PROGRAM, &format!("line {number} is skipped: {error}")),
+        }
+    }
+    keys
+}
+
+fn install(folder: &SshFolder, keys: Vec<AgentKey>) -> Result<()> {
+    // Without the lock, two concurrent runs could lose keys.
+    let _locked = folder.lock()?;
+    let (content, mode) = folder.read(FILE)?.unwrap_or((Vec::new(), MODE));
+    let merged = merge(&content, keys);
+    if let Some(content) = &merged.content {
+        folder.write(FILE, content, mode)?;
+    }
+    let mut report = String::new();
+    for key in &merged.added {
+        report += &format!("added: {key}\n");
+    }
+    for key in &merged.present {
+        report += &format!("already present: {key}\n");
+    }
+    for key in &merged.unrestricted {
+        note(
+            PROGRAM,
+            &format!(
+                "WARNING: this key is present without command=, so it can run any program with this \
+                 account; remove its line and run this program again: {key}"
+            ),
+        );
+    }
+    print(&report)
+}
+
+const PROGRAM: &str = "x2gobroker-pubkeyauthorizer";
+const FILE: &str = "authorized_keys";
+/// The same mode as in x2gobroker 0.0.4.3; public keys are not secret.
+const MODE: u32 = 0o644;
+/// Maximum number of keys; a broker has one per key type and replica.
+const MAX_KEYS: usize = 100;
+/// Maximum size of the download; enough for all keys.
+const MAX_BYTES: usize = 256 * 1024;
+/// Timeout for name lookup, connection and download together.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+const AFTER_HELP: &str =
+    "Exit codes: 0 the broker's keys are installed; 1 an error occurred; 2 wrong options.";
