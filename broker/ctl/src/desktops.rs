@@ -36,9 +36,10 @@ pub(crate) async fn list(agent: Agent, options: Options) -> Result<Answer> {
         .into_iter()
         .map(|found| Ok(Desktop::try_from(found)?.to_string()))
         .collect::<Result<_>>()?;
-    let text = match desktops.is_empty() {
-        true => format!("{node} has no desktop that {user} may view\n"),
-        false => desktops.join("\n") + "\n",
+    let text = if desktops.is_empty() {
+        format!("{node} has no desktop that {user} may view\n")
+    } else {
+        desktops.join("\n") + "\n"
     };
     let json = json!({"server": node, "user": user, "desktops": desktops});
     Ok(Answer {

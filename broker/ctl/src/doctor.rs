@@ -82,9 +82,12 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
         .into_iter()
         .map(|(hosts, problem)| format!("{hosts}: {problem}"))
         .collect();
-    let text = render(json, &lines, |lines| match lines.is_empty() {
-        true => notes + "No problems found.\n",
-        false => lines.join("\n") + "\n" + &notes,
+    let text = render(json, &lines, |lines| {
+        if lines.is_empty() {
+            notes + "No problems found.\n"
+        } else {
+            lines.join("\n") + "\n" + &notes
+        }
     })?;
     print(&text)?;
     ensure!(lines.is_empty(), "{} problem(s)", lines.len());

@@ -97,12 +97,13 @@ pub(crate) async fn explain(
     let explanation = json!({"sessions": sessions, "logins": logins});
     render(json, &explanation, |_| {
         let sessions = report::sessions(&sessions, Clock::system().since_epoch());
-        let logins = match logins.is_empty() {
-            true => format!(
+        let logins = if logins.is_empty() {
+            format!(
                 "no replica remembers a login of {user}; for older ones, run on the brokers: \
                  journalctl -u x2gobroker-daemon -g user={user}\n"
-            ),
-            false => text(&logins),
+            )
+        } else {
+            text(&logins)
         };
         format!("{sessions}\n{logins}")
     })
@@ -134,9 +135,10 @@ fn text(events: &[ReplicaEvent]) -> String {
     let mut text = String::new();
     for ReplicaEvent { replica, event } in events {
         let time = UnixTime::since_unix_epoch(Duration::from_millis(event.time));
-        let subject = match event.user.is_empty() {
-            true => &event.node,
-            false => &event.user,
+        let subject = if event.user.is_empty() {
+            &event.node
+        } else {
+            &event.user
         };
         text += &format!("{} {replica}: {subject} {}\n", rfc3339(time), event.text);
     }

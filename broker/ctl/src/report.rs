@@ -98,9 +98,10 @@ pub(crate) fn sessions(sessions: &[Session], now: Duration) -> String {
     }
     let heading = ["USER", "SERVER", "STATE", "SINCE", "SESSION"];
     let rows = sessions.iter().map(|session| {
-        let server = match session.server_down {
-            true => format!("{} (down)", session.node),
-            false => session.node.clone(),
+        let server = if session.server_down {
+            format!("{} (down)", session.node)
+        } else {
+            session.node.clone()
         };
         [
             session.user.clone(),

@@ -212,9 +212,12 @@ mod tests {
     async fn last_result_stays_in_use_while_lookups_fail() {
         for error in [nix::Error::ENOENT, nix::Error::EIO] {
             let is_first = AtomicBool::new(true);
-            let look_up = move |_: &u32| match is_first.swap(false, Ordering::Relaxed) {
-                true => Ok("found"),
-                false => Err(error),
+            let look_up = move |_: &u32| {
+                if is_first.swap(false, Ordering::Relaxed) {
+                    Ok("found")
+                } else {
+                    Err(error)
+                }
             };
             let lookup = CachedLookup::new(look_up, "missing");
             for _ in 0..3 {

@@ -108,12 +108,11 @@ impl Failures {
         self.halve_after = milliseconds(limits.halve_after);
         let keys = self.keys(user, client);
         let own = self.wait(limits, limits.free, &keys.user_at, now);
-        let of_others = match self.is_known(&keys.user_at, now) {
-            true => 0,
-            false => {
-                let here = self.wait(limits, limits.free_shared, &keys.address, now);
-                here.max(self.wait_for_user(limits, &keys, now))
-            }
+        let of_others = if self.is_known(&keys.user_at, now) {
+            0
+        } else {
+            let here = self.wait(limits, limits.free_shared, &keys.address, now);
+            here.max(self.wait_for_user(limits, &keys, now))
         };
         match own.max(of_others) {
             0 => Ok(()),

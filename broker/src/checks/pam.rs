@@ -101,9 +101,10 @@ fn need<'a>(line: &'a str, kind: &str) -> Option<Need<'a>> {
     if !first.trim_start_matches('-').eq_ignore_ascii_case(kind) {
         return None;
     }
-    let (control, rest) = match rest.starts_with('[') {
-        true => rest.split_once(']')?,
-        false => rest.split_once(char::is_whitespace)?,
+    let (control, rest) = if rest.starts_with('[') {
+        rest.split_once(']')?
+    } else {
+        rest.split_once(char::is_whitespace)?
     };
     let name = rest.split_whitespace().next()?;
     match control.to_ascii_lowercase().as_str() {

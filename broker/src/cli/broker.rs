@@ -63,9 +63,10 @@ pub fn broker() -> ExitCode {
     if let Ok(args) = ssh::args()
         && let Ok(options) = ssh::Options::read(ssh::before_dashes(&args))
     {
-        return match options.daemon.is_for_http() {
-            true => daemon::serve(&options.sources, &options.daemon),
-            false => ssh::ssh(),
+        return if options.daemon.is_for_http() {
+            daemon::serve(&options.sources, &options.daemon)
+        } else {
+            ssh::ssh()
         };
     }
     let Broker {
@@ -82,9 +83,12 @@ pub fn broker() -> ExitCode {
         }) => {
             let _log = Log::start("error");
             let origin = origin(&sources, options.bind.as_deref(), options.debug);
-            let problems = origin.and_then(|origin| match files_only {
-                true => check::problems_in_files(&origin, &default_files),
-                false => check::problems(&origin, &default_files, sources.config_file.is_some()),
+            let problems = origin.and_then(|origin| {
+                if files_only {
+                    check::problems_in_files(&origin, &default_files)
+                } else {
+                    check::problems(&origin, &default_files, sources.config_file.is_some())
+                }
             });
             end_service(problems.and_then(|problems| report(&problems, json)))
         }
@@ -94,13 +98,12 @@ pub fn broker() -> ExitCode {
 }
 
 fn report(problems: &[Problem], json: bool) -> Result<ExitCode> {
-    print(&match json {
-        true => check::json(problems),
-        false => check::text(problems),
-    })?;
-    Ok(match problems.iter().all(Problem::is_note) {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    let format = if json { check::json } else { check::text };
+    print(&format(problems))?;
+    Ok(if problems.iter().all(Problem::is_note) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 

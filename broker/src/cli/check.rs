@@ -35,9 +35,10 @@ pub fn problems(origin: &Origin, default_files: &Path, is_draft: bool) -> Result
             runtime: runtime.handle().clone(),
         };
         let files = || in_files(origin, default_files, &host.runtime);
-        let mut problems = match is_draft {
-            true => files(),
-            false => as_daemon(&user, files),
+        let mut problems = if is_draft {
+            files()
+        } else {
+            as_daemon(&user, files)
         };
         problems.extend(as_daemon(&user, || checks::problems(&host)));
         // Services can share a certificate.
@@ -86,9 +87,10 @@ pub(super) fn json(problems: &[Problem]) -> String {
 pub(super) fn text(problems: &[Problem]) -> String {
     let mut text = String::new();
     for problem in problems {
-        let label = match problem.is_note() {
-            true => "note",
-            false => &problem.severity,
+        let label = if problem.is_note() {
+            "note"
+        } else {
+            &problem.severity
         };
         text += &format!("{label}: {problem}\n");
     }

@@ -77,9 +77,10 @@ fn check_files(sources: &SourceOptions, options: &DaemonOptions) -> Result<ExitC
     let origin = origin(sources, options.bind.as_deref(), options.debug)?;
     let problems = check::problems_in_files(&origin, Path::new(check::DEFAULT_FILES))?;
     print(&check::text(&problems))?;
-    Ok(match problems.iter().any(Problem::is_error) {
-        true => ExitCode::FAILURE,
-        false => ExitCode::SUCCESS,
+    Ok(if problems.iter().any(Problem::is_error) {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
     })
 }
 

@@ -205,9 +205,10 @@ impl HttpsGetConfig {
             return None;
         }
         let is_ipv6 = host.contains(':');
-        let url = match is_ipv6 {
-            true => format!("https://[{host}]:{port}{path}"),
-            false => format!("https://{host}:{port}{path}"),
+        let url = if is_ipv6 {
+            format!("https://[{host}]:{port}{path}")
+        } else {
+            format!("https://{host}:{port}{path}")
         };
         Some(Self {
             // Fails only for values that were refused above.

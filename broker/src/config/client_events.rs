@@ -42,9 +42,10 @@ impl ClientConfig {
         Self {
             events: events.then_some(ClientEvents { live }),
             session_counts: raw.flag("global", "session-counts"),
-            offered: match raw.flag("global", "offer-all-sessions") {
-                true => Offered::All,
-                false => Offered::Best,
+            offered: if raw.flag("global", "offer-all-sessions") {
+                Offered::All
+            } else {
+                Offered::Best
             },
         }
     }

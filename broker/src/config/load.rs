@@ -90,9 +90,10 @@ impl Origin {
 fn if_usable(
     (config, problems): (Config, Vec<Problem>),
 ) -> Result<(Config, Vec<Problem>), Vec<Problem>> {
-    match problems.iter().any(Problem::is_error) {
-        true => Err(problems),
-        false => Ok((config, problems)),
+    if problems.iter().any(Problem::is_error) {
+        Err(problems)
+    } else {
+        Ok((config, problems))
     }
 }
 

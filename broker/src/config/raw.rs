@@ -161,9 +161,10 @@ impl<'a> RawConfig<'a> {
         }
         let default = default_of(section, key);
         let is_name_of_key = default.starts_with("default-");
-        match is_name_of_key {
-            true => self.parse("global", default, parse),
-            false => parse(default).unwrap_or_default(),
+        if is_name_of_key {
+            self.parse("global", default, parse)
+        } else {
+            parse(default).unwrap_or_default()
         }
     }
 

@@ -22,10 +22,11 @@ pub(super) fn scripts(raw: &mut RawConfig<'_>) -> ScriptsConfig {
 
 fn script(name: &str) -> Result<String, String> {
     let in_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    match name.chars().all(in_name) && !name.starts_with(['.', '-']) {
-        true => Ok(name.to_owned()),
-        false => Err(format!(
+    if name.chars().all(in_name) && !name.starts_with(['.', '-']) {
+        Ok(name.to_owned())
+    } else {
+        Err(format!(
             "{name:?} is not a file name; write only the names of files in the directory of [scripts]"
-        )),
+        ))
     }
 }

@@ -149,9 +149,10 @@ impl FarmView {
             let place = self.nodes.place(node)?;
             let server = self.nodes.at(place)?;
             let installs_keys = server.installs_keys;
-            let kind = match server.live {
-                true => Kind::Live { installs_keys },
-                false => Kind::Down,
+            let kind = if server.live {
+                Kind::Live { installs_keys }
+            } else {
+                Kind::Down
             };
             Some((place, kind))
         };

@@ -95,9 +95,10 @@ impl<'s> Placement<'s> {
         let mut excluded = Vec::new();
         let mut neighbours = Neighbours::default();
         for near in sample {
-            let exclusion = match needs_load {
-                true => near.server.exclusion_with_load(),
-                false => near.server.exclusion(),
+            let exclusion = if needs_load {
+                near.server.exclusion_with_load()
+            } else {
+                near.server.exclusion()
             };
             match exclusion {
                 Some(why) => excluded.push((near.server.node, why)),

@@ -162,9 +162,10 @@ fn read_list<P: Clone, L: FromIterator<P>, E: ToString>(
     };
     let mut patterns = Vec::new();
     for item in items {
-        let parsed = match item.contains([';', '\t']) || item.contains(" # ") {
-            true => Err(HOW_TO_SEPARATE.to_owned()),
-            false => parse(&item).map_err(|error| error.to_string()),
+        let parsed = if item.contains([';', '\t']) || item.contains(" # ") {
+            Err(HOW_TO_SEPARATE.to_owned())
+        } else {
+            parse(&item).map_err(|error| error.to_string())
         };
         match parsed {
             Ok(pattern) => patterns.push(pattern),

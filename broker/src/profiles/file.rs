@@ -186,9 +186,10 @@ impl SessionProfiles {
 /// Returns the ID under which the profile may already be in use. One whose name can't be read gets an ID that no
 /// other has.
 fn id_in_use(section: &Section) -> String {
-    match section.is_named {
-        true => section.name.clone(),
-        false => format!("[{}", section.line),
+    if section.is_named {
+        section.name.clone()
+    } else {
+        format!("[{}", section.line)
     }
 }
 

@@ -85,10 +85,12 @@ impl NamesOfKey {
                 all.join(", ")
             ),
         };
-        let effect = match self.is_deny_list {
-            false => "it allows nobody".to_owned(),
-            true if guess.can_be_name => format!("it denies {}", names.join(" and ")),
-            true => "it counts as ALL, so that nobody gets access by mistake".to_owned(),
+        let effect = if !self.is_deny_list {
+            "it allows nobody".to_owned()
+        } else if guess.can_be_name {
+            format!("it denies {}", names.join(" and "))
+        } else {
+            "it counts as ALL, so that nobody gets access by mistake".to_owned()
         };
         let entry = shortened(entry);
         format!("no {kind} is called {entry:?}; {remedy} Until it is corrected, {effect}")
@@ -96,9 +98,10 @@ impl NamesOfKey {
 
     fn describe_missing(&self, missing: &[&Entry]) -> String {
         let kind = self.noun();
-        let remedy = match missing.iter().any(|entry| entry.contains(' ')) {
-            true => "check the spelling, and write commas between names",
-            false => "check the spelling",
+        let remedy = if missing.iter().any(|entry| entry.contains(' ')) {
+            "check the spelling, and write commas between names"
+        } else {
+            "check the spelling"
         };
         let shown: Vec<String> = missing
             .iter()

@@ -174,9 +174,10 @@ fn warn_about_mistyped_key(reader: &mut SectionReader<'_>, entry: &Entry) {
         return;
     }
     if let Some(near) = nearest(&entry.key, known) {
-        let text = match near.eq_ignore_ascii_case(&entry.key) {
-            true => format!("capitals matter in keys; write {near}"),
-            false => format!("clients may not know this key; did you mean {near}?"),
+        let text = if near.eq_ignore_ascii_case(&entry.key) {
+            format!("capitals matter in keys; write {near}")
+        } else {
+            format!("clients may not know this key; did you mean {near}?")
         };
         reader.warning(entry, text);
     }
@@ -190,9 +191,10 @@ fn value_of(key: &str, text: &str) -> Result<OptionValue, &'static str> {
     let is_flag = FLAGS.contains(&key);
     let is_number = NUMBERS.contains(&key);
     // An empty flag or number means the built-in default, even if [DEFAULT] has another value.
-    let text = match text.is_empty() && (is_flag || is_number) {
-        true => default_of(key),
-        false => text,
+    let text = if text.is_empty() && (is_flag || is_number) {
+        default_of(key)
+    } else {
+        text
     };
     match key {
         "host" => Ok(OptionValue::Hosts),

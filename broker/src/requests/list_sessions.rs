@@ -71,9 +71,10 @@ pub fn list_sessions<'a>(
     let of_user = user.map(|user| view.of_user(user)).unwrap_or_default();
     profiles
         .map(|profile| {
-            let mut on_hosts = match profile.is_shadow() {
-                true => Vec::new(),
-                false => view.servers_of(profile).resumable(&of_user.sessions),
+            let mut on_hosts = if profile.is_shadow() {
+                Vec::new()
+            } else {
+                view.servers_of(profile).resumable(&of_user.sessions)
             };
             on_hosts.extend(legacy.get(&profile.id).into_iter().flatten());
             Listed {

@@ -70,10 +70,7 @@ pub(super) async fn select_session(
     };
 
     // The account of a profile is not the user's, so no agent would admit the user to it.
-    let user = match login.is_shared {
-        true => None,
-        false => who.account(),
-    };
+    let user = if login.is_shared { None } else { who.account() };
     let found = match user {
         // Boxed: the future is large, and every request would reserve its size.
         Some(user) => {

@@ -108,9 +108,10 @@ fn run(options: &TestAgent) -> Result<()> {
         let state = ctl::state_of(&config.mesh.identity, &options.host);
         return print(&block_on(state)??);
     }
-    let task = match options.list_tasks {
-        true => Task::AvailableTasks,
-        false => options.task,
+    let task = if options.list_tasks {
+        Task::AvailableTasks
+    } else {
+        options.task
     };
     print(&ask(options, &config, call(options, task)?)?)
 }
@@ -131,9 +132,10 @@ fn ask(options: &TestAgent, config: &Config, call: Call) -> Result<String> {
                 host: host.to_owned(),
                 port: options.port,
             };
-            let policy = match options.add_to_known_hosts {
-                true => HostKeyPolicy::AutoAdd,
-                false => legacy_config.host_key_policy,
+            let policy = if options.add_to_known_hosts {
+                HostKeyPolicy::AutoAdd
+            } else {
+                legacy_config.host_key_policy
             };
             LegacyAgent::over_ssh(server, policy, legacy_config)
         }
@@ -147,16 +149,16 @@ fn ask(options: &TestAgent, config: &Config, call: Call) -> Result<String> {
         agents
             .prepare()
             .context("the directory for the connection can't be created")?;
-        agents
-            .call(&agent, call, DEADLINE)
-            .await
-            .with_context(|| match needs_known_key {
-                true => format!(
+        agents.call(&agent, call, DEADLINE).await.with_context(|| {
+            if needs_known_key {
+                format!(
                     "{agent} did not answer (if its host key is unknown, use --add-to-known-hosts \
                      once)"
-                ),
-                false => format!("{agent} did not answer"),
-            })
+                )
+            } else {
+                format!("{agent} did not answer")
+            }
+        })
     })?;
     // It may not exist.
     let _ = std::fs::remove_dir_all(&directory);

@@ -22,9 +22,10 @@ pub struct NameList {
 
 impl NamePattern {
     pub fn parse(text: &str) -> Self {
-        match text.eq_ignore_ascii_case(ALL) {
-            true => Self::Any,
-            false => Self::Name(text.into()),
+        if text.eq_ignore_ascii_case(ALL) {
+            Self::Any
+        } else {
+            Self::Name(text.into())
         }
     }
 }

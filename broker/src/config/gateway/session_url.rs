@@ -73,9 +73,10 @@ impl SessionUrl {
         let non_empty = |text: &str| (!text.is_empty()).then(|| decode(text));
         let host = HostAndPort::parse(host, XPRA_PORT).ok_or(NO_HOST)?;
         Ok(Self {
-            address: match uses_tls {
-                true => SessionAddress::Tls(host),
-                false => SessionAddress::Tcp(host),
+            address: if uses_tls {
+                SessionAddress::Tls(host)
+            } else {
+                SessionAddress::Tcp(host)
             },
             username: non_empty(username),
             password: non_empty(password).map(Secret::new),

@@ -31,9 +31,10 @@ pub(super) async fn admission(
     let attempt = Attempt { forced, only_new };
     let node = &server.node;
     let is_awaited = server.followed && selection.has_session_on(node);
-    let limit = match is_awaited {
-        true => ADMIT_DEADLINE.max(deadline.saturating_duration_since(Instant::now())),
-        false => ADMIT_DEADLINE,
+    let limit = if is_awaited {
+        ADMIT_DEADLINE.max(deadline.saturating_duration_since(Instant::now()))
+    } else {
+        ADMIT_DEADLINE
     };
     tokio::select! {
         answer = link.admit(user, profile, attempt, proof, limit) => answer,

@@ -21,9 +21,10 @@ pub(super) async fn select_anonymous(
     profile: &SessionProfile,
 ) -> Result<Selected, NoServer> {
     let view = services.feed.view();
-    let mut hosts: Vec<&ProfileHost> = match profile.is_shadow() {
-        true => profile.hosts.iter().take(1).collect(),
-        false => ready(&view, profile).collect(),
+    let mut hosts: Vec<&ProfileHost> = if profile.is_shadow() {
+        profile.hosts.iter().take(1).collect()
+    } else {
+        ready(&view, profile).collect()
     };
     fastrand::shuffle(&mut hosts);
     let host = first_reachable_or_any(&view, profile, &hosts)

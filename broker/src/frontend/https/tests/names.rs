@@ -19,9 +19,10 @@ fn serve(farm: &Farm, exists: impl Fn(&str) -> bool + Send + 'static) -> (Asked,
     let listener = UnixListener::bind(farm.socket()).unwrap();
     let service = serve_verdicts(listener, move |question| {
         record.lock().unwrap().push(question.user.clone());
-        match *question.password == b"pw" && exists(&question.user) {
-            true => PamVerdict::Granted,
-            false => PamVerdict::Refused,
+        if *question.password == b"pw" && exists(&question.user) {
+            PamVerdict::Granted
+        } else {
+            PamVerdict::Refused
         }
     });
     (asked, service)
