@@ -6,6 +6,7 @@ pub(crate) mod health;
 mod overview;
 mod problems;
 mod report;
+mod server_state;
 mod simulate;
 pub mod text;
 
@@ -35,6 +36,7 @@ use health::ProfileFiles;
 pub use overview::Overview;
 use report::UnknownServer;
 pub use report::live_state;
+pub use server_state::ServerState;
 
 /// Answers operators from the farm view, and removes servers from it that they say are gone.
 #[derive(Debug)]

@@ -20,6 +20,7 @@ use broker::cli::options::SourceOptions;
 use broker::cli::program::block_on;
 use broker::cli::sources::{host_name, origin};
 use broker::cli::terminal::print;
+use broker::operator_service::ServerState;
 use broker::operator_service::text::by_hosts;
 
 /// Prints a line for each problem, which says what to do. Fails if there is one, for the exit code.
@@ -196,7 +197,10 @@ fn server_problem(server: &Server) -> Option<Problem> {
         reason,
         ..
     } = server;
-    if matches!(state.as_str(), "ready" | "draining" | "full") {
+    if matches!(
+        ServerState::of(server),
+        ServerState::Ready | ServerState::Draining | ServerState::Full
+    ) {
         return None;
     }
     let text = match reason.as_str() {

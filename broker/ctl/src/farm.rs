@@ -19,8 +19,8 @@ use crate::agent::explain;
 use broker::cli::options::SourceOptions;
 use broker::cli::sources::configuration;
 use broker::config::{HostAndPort, MESH_PORT};
+use broker::operator_service::ServerState;
 use broker::operator_service::events::{ANSWER_LIMIT, Events, ReplicaClients, SeenEvents, events};
-use broker::operator_service::text::is_live;
 
 /// The replicas to ask, in this order.
 #[derive(Debug)]
@@ -158,8 +158,8 @@ impl Replicas {
                 warnings: Vec::new(),
             };
             if let Some(answer) = answer {
-                let live_servers = answer.servers.iter().filter(|server| is_live(server));
-                status.servers_seen = Some(live_servers.count());
+                let states = answer.servers.iter().map(ServerState::of);
+                status.servers_seen = Some(states.filter(|state| state.is_live()).count());
                 status.warnings = answer.warnings;
                 farm.problems.extend(answer.problems);
             }

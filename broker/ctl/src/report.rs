@@ -9,8 +9,8 @@ use proto::operator::{Server, Session, SessionsRequest};
 use crate::farm::{FarmStatus, ReplicaStatus};
 use crate::output::table;
 use crate::when;
-use broker::operator_service::live_state;
-use broker::operator_service::text::{ago, by_hosts, details, is_live, remaining};
+use broker::operator_service::text::{ago, by_hosts, details, remaining};
+use broker::operator_service::{ServerState, live_state};
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SessionsOptions {
@@ -123,7 +123,7 @@ fn server_row(server: &Server, now: u64) -> [String; 7] {
         ..
     } = server;
     let counts = format!("{running} + {suspended}");
-    let (state, sessions) = if is_live(server) {
+    let (state, sessions) = if ServerState::of(server).is_live() {
         (format!("{state}{}", details(server, now)), counts)
     } else {
         (format!("{state} (last seen: {counts})"), "-".to_owned())

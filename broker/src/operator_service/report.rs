@@ -8,6 +8,7 @@ use proto::operator::{Replica, Server, Session, SessionsRequest, StatusRequest};
 use proto::{LabelCondition, LabelError, Load, NodeId, Readiness, SessionState, is_same_user};
 use tokio::time::Instant;
 
+use super::server_state::ServerState;
 use crate::access::names::{has_normal_form, normal_form};
 use crate::farm::names::Resolved;
 use crate::farm::view::{FarmView, NodeView};
@@ -138,14 +139,16 @@ pub(super) fn resolve<'a>(view: &'a FarmView, name: &str) -> Result<&'a NodeId, 
 /// empty.
 pub fn live_state(readiness: &Readiness) -> Server {
     let (state, reason, deadline) = match readiness {
-        Readiness::Ready => ("ready", "", None),
-        Readiness::Draining(drain) => ("draining", drain.reason.as_str(), drain.deadline),
-        Readiness::Full => ("full", "", None),
-        Readiness::NotReady { reason } => ("not ready", reason.as_str(), None),
-        Readiness::Leaving => ("leaving", "", None),
+        Readiness::Ready => (ServerState::Ready, "", None),
+        Readiness::Draining(drain) => {
+            (ServerState::Draining, drain.reason.as_str(), drain.deadline)
+        }
+        Readiness::Full => (ServerState::Full, "", None),
+        Readiness::NotReady { reason } => (ServerState::NotReady, reason.as_str(), None),
+        Readiness::Leaving => (ServerState::Leaving, "", None),
     };
     Server {
-        state: state.to_owned(),
+        state: state.name().to_owned(),
         reason: reason.to_owned(),
         deadline: deadline.map_or(0, |deadline| deadline.at),
         at_deadline: deadline.map_or_else(String::new, |deadline| deadline.action.to_string()),
@@ -161,9 +164,13 @@ fn server(node: &NodeView, now: Moment) -> Server {
     } else {
         // A server that announced its end was stopped on purpose.
         let is_stopped = state.readiness == Readiness::Leaving;
-        let text = if is_stopped { "stopped" } else { "down" };
+        let gone = if is_stopped {
+            ServerState::Stopped
+        } else {
+            ServerState::Down
+        };
         Server {
-            state: text.to_owned(),
+            state: gone.name().to_owned(),
             ..Server::default()
         }
     };

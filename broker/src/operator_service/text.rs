@@ -7,11 +7,6 @@ use proto::operator::Server;
 
 use crate::farm::names::first_names;
 
-/// Returns whether a server is neither down nor stopped.
-pub fn is_live(server: &Server) -> bool {
-    !matches!(server.state.as_str(), "down" | "stopped")
-}
-
 /// Returns why a server is in its state, and what happens at the deadline of a drain: the text after the
 /// state, such as ` "new disks", suspends in 2 hours`.
 pub fn details(server: &Server, now: u64) -> String {

@@ -6,8 +6,9 @@ use askama::Template;
 use proto::Problem;
 use proto::operator::{Replica, Server, Session};
 
+use crate::operator_service::ServerState;
 use crate::operator_service::events::Events;
-use crate::operator_service::text::{ago, by_hosts, details, is_live, remaining};
+use crate::operator_service::text::{ago, by_hosts, details, remaining};
 
 /// What all pages show.
 #[derive(Debug)]
@@ -84,24 +85,20 @@ struct StateCount<'a> {
 impl FarmPage {
     /// Returns the states of the servers, by name.
     fn states(&self) -> Vec<StateCount<'_>> {
-        let mut by_state = BTreeMap::<&str, Vec<&str>>::new();
+        let mut by_state = BTreeMap::new();
         for server in &self.servers {
-            by_state
-                .entry(&server.state)
-                .or_default()
-                .push(&server.node);
-        }
-        by_state
-            .into_iter()
-            .map(|(state, servers)| StateCount {
+            let state = server.state.as_str();
+            let count = by_state.entry(state).or_insert(StateCount {
                 state,
-                n_servers: servers.len(),
-                named: match state {
-                    "ready" => Vec::new(),
-                    _ => servers.into_iter().take(MAX_NAMED).collect(),
-                },
-            })
-            .collect()
+                n_servers: 0,
+                named: Vec::new(),
+            });
+            count.n_servers += 1;
+            if ServerState::of(server) != ServerState::Ready && count.named.len() < MAX_NAMED {
+                count.named.push(&server.node);
+            }
+        }
+        by_state.into_values().collect()
     }
 
     /// Returns the highest CPU load of a server, in percent of its cores: more than 100 if processes wait.
@@ -112,7 +109,11 @@ impl FarmPage {
 
     /// Returns the numbers of running and suspended sessions on live servers.
     fn counts(&self) -> [(&str, u64); 2] {
-        let live = || self.servers.iter().filter(|server| is_live(server));
+        let live = || {
+            self.servers
+                .iter()
+                .filter(|server| ServerState::of(server).is_live())
+        };
         let running = live().map(|server| u64::from(server.running)).sum();
         let suspended = live().map(|server| u64::from(server.suspended)).sum();
         [("running sessions", running), ("suspended", suspended)]

@@ -8,7 +8,7 @@ use proto::Problem;
 use proto::operator::{Replica, Server};
 
 use super::StatusSources;
-use crate::operator_service::text::is_live;
+use crate::operator_service::ServerState;
 use crate::telemetry::metrics::RequestMetrics;
 
 type Labels = Vec<(&'static str, String)>;
@@ -73,18 +73,18 @@ fn text(
     );
     for server in servers {
         let node = || ("node", server.node.clone());
-        let state = server.state.as_str();
+        let state = ServerState::of(server);
         by_state
-            .get_or_create(&vec![("state", state.to_owned())])
+            .get_or_create(&vec![("state", server.state.clone())])
             .inc();
-        if state == "stopped" {
+        if state == ServerState::Stopped {
             // An operator has stopped it, for example for an update, so it is not reported as down.
             set_time(&stops, &vec![node()], server.since);
         } else {
-            let up = is_live(server).into();
+            let up = state.is_live().into();
             server_up.get_or_create(&vec![node()]).set(up);
         }
-        if is_live(server) {
+        if state.is_live() {
             for (gauges, label, name, value) in [
                 (&sessions, "state", "running", Some(server.running)),
                 (&sessions, "state", "suspended", Some(server.suspended)),
