@@ -306,7 +306,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "local",
             "farm",
             "this_host",
-            "guard",
+            "shared_failures",
             "session",
             "login",
             "choice",

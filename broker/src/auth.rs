@@ -1,7 +1,7 @@
 //! Authentication of client requests.
 //!
 //! [`Authenticator::authenticate`] names the steps. [`decision`] holds the rules as pure functions: which
-//! credential decides, and whether an AUTHID is valid. `guard` limits password checks, `password` runs
+//! credential decides, and whether an AUTHID is valid. [`guard`] limits password checks, `password` runs
 //! them, and `issue` verifies and issues AUTHIDs. [`SharedState`] is what all replicas know: which
 //! AUTHIDs were used, and which logins failed.
 
@@ -9,10 +9,10 @@ mod attempt;
 mod audit;
 pub mod authid;
 mod change;
-pub mod check_limits;
+mod check_limits;
 pub mod decision;
 pub mod failures;
-mod guard;
+pub mod guard;
 mod https_get;
 mod issue;
 pub mod pam;
@@ -20,6 +20,7 @@ pub mod password;
 mod peer;
 mod preset;
 mod proof;
+mod running_checks;
 mod shared_state;
 pub mod sharing;
 pub mod used_authids;
@@ -43,12 +44,12 @@ use audit::{CheckedBy, Report};
 pub use change::WhyKept;
 use decision::Step;
 use failures::Failures;
-use guard::Guard;
 use issue::{AuthIds, Issued};
 pub(crate) use password::LONGEST_PASSWORD;
 use password::Passwords;
 pub use peer::{LocalPeer, Source};
 pub use proof::{Authenticated, Credentials, Granted, PasswordUse, Terms, WhyDenied};
+use running_checks::RunningChecks;
 pub use shared_state::SharedState;
 
 /// Checks credentials. Cheap to clone; clones share all state.
@@ -61,7 +62,7 @@ pub struct Authenticator {
 
 struct Parts {
     passwords: Arc<Passwords>,
-    guard: Arc<Guard>,
+    checks: Arc<RunningChecks>,
     authids: AuthIds,
     shared: Arc<SharedState>,
     audit: Audit,
@@ -77,7 +78,7 @@ impl Authenticator {
         let authids = AuthIds::new(identity, clock, passwords.pam.clone(), Arc::clone(&shared));
         let parts = Parts {
             passwords: Arc::new(passwords),
-            guard: Arc::new(Guard::new(Arc::clone(&shared))),
+            checks: Arc::new(RunningChecks::new(Arc::clone(&shared))),
             authids,
             shared,
             audit,
@@ -202,8 +203,8 @@ impl Authenticator {
                     .await
             }
         };
-        let guard = &self.parts.guard;
-        let checked = guard
+        let checks = &self.parts.checks;
+        let checked = checks
             .run(report, config.failures, user, client, check)
             .await;
         if matches!(checked, Err(WhyDenied::Expired)) && attempt.replaces_password() {
@@ -241,8 +242,8 @@ impl Authenticator {
                 };
                 let report =
                     Report::new(&self.parts.audit, &self.site, config, credentials, client);
-                let guard = &self.parts.guard;
-                guard
+                let checks = &self.parts.checks;
+                checks
                     .run(report, config.failures, user, client, change)
                     .await?
             }
@@ -272,7 +273,7 @@ impl Authenticator {
     /// Waits until the running password checks and changes have ended, so that their results
     /// are recorded. Gives up after `limit`.
     pub async fn wait_for_checks(&self, limit: Duration) {
-        self.parts.guard.wait_for_checks(limit).await;
+        self.parts.checks.wait_for_checks(limit).await;
     }
 
     /// What this replica exchanges with others.

@@ -19,7 +19,6 @@ mod client;
 pub mod codec;
 mod connections;
 mod farm;
-mod guard;
 pub mod hello;
 mod listen;
 mod local;
@@ -35,6 +34,7 @@ mod recorded;
 mod refusal;
 mod relay;
 mod session;
+mod shared_failures;
 mod stream;
 mod text;
 mod this_host;
@@ -54,6 +54,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use broker::access::groups::GroupsHandle;
+use broker::auth::guard::Guard;
 use broker::auth::password::Passwords;
 use broker::config::{Config, GatewayConfig, GatewayLogin, Mechanism, SessionAddress, SessionUrl};
 use broker::frontend::status::StatusServer;
@@ -64,7 +65,6 @@ use broker::telemetry::audit::{Audit, AuditTarget, AuditWriter};
 use client::Clients;
 use connections::Connections;
 use farm::Farm;
-use guard::Guard;
 use listen::Listener;
 use login::Logins;
 use metrics::Answers;
@@ -73,10 +73,12 @@ use patience::Patience;
 use runtime::Clock;
 use runtime::socket::BindError;
 use session::Connector;
+use shared_failures::SharedFailures;
 
 /// A gateway with its open port.
 pub(crate) struct Gateway {
     listener: Listener,
+    failures: Arc<SharedFailures>,
     /// Loads a new certificate of the farm.
     reloader: Option<Reloader>,
     /// None if it can't be opened.
@@ -144,12 +146,13 @@ impl Gateway {
             AuditTarget::Log | AuditTarget::File(_) => AuditTarget::Log,
         };
         let (audit, audit_writer) = Audit::new(target, host_name, Clock::system());
+        let failures = Arc::new(SharedFailures::new(farm.clone()));
         let clients = Arc::new(Clients {
             logins: Logins {
                 config: config.clone(),
                 method,
                 passwords: Passwords::new(&config.authservice_socket),
-                guard: Guard::new(config.auth.inifile.failures, farm.clone()),
+                guard: Guard::new(Arc::clone(&failures)),
                 audit,
                 farm: farm.clone(),
                 groups: GroupsHandle::from_system(),
@@ -191,6 +194,7 @@ impl Gateway {
         let metrics = move || metrics::text(&clients.connections, &clients.answers);
         Ok(Self {
             listener,
+            failures,
             reloader,
             operators,
             status: StatusServer::bind(gateway.status, phase_watch, metrics),
@@ -218,8 +222,8 @@ impl Gateway {
             services.spawn(reloader.run(never));
         }
         for idx in 0..clients.logins.config.gateway.brokers.len() {
-            let clients = Arc::clone(&clients);
-            services.spawn(async move { clients.logins.guard.follow(idx).await });
+            let failures = Arc::clone(&self.failures);
+            services.spawn(async move { failures.follow(idx).await });
         }
         let served = CancellationToken::new();
         // The records go to the log, so there is no file to open again after a signal.

@@ -7,13 +7,13 @@ use tracing::{error, warn};
 
 use crate::challenge::Challenge;
 use crate::farm::{Farm, Ticket};
-use crate::guard::Guard;
 use crate::hello::Hello;
 use crate::origin::Origin;
 use crate::packet::PacketError;
 use crate::prompt::{ask_user, random_salt};
 use crate::refusal::Refusal;
 use crate::session::{Session, Startable};
+use crate::shared_failures::SharedFailures;
 use crate::stream::{BoxedStream, ReceiveError};
 use crate::this_host::ThisHost;
 use crate::users::{self, UserRecord};
@@ -21,6 +21,7 @@ use broker::access::acl::ClientPattern;
 use broker::access::groups::GroupsHandle;
 use broker::auth::WhyDenied;
 use broker::auth::decision::is_same;
+use broker::auth::guard::Guard;
 use broker::auth::password::Passwords;
 use broker::config::{Config, GatewayLogin, Mechanism};
 use broker::net::connection_limits::{ConnectionPermit, Processing};
@@ -31,7 +32,7 @@ pub(crate) struct Logins {
     pub(crate) config: Config,
     pub(crate) method: GatewayLogin,
     pub(crate) passwords: Passwords,
-    pub(crate) guard: Guard,
+    pub(crate) guard: Guard<SharedFailures>,
     pub(crate) audit: Audit,
     /// None if the gateway does not belong to a farm.
     pub(crate) farm: Option<Farm>,
@@ -171,7 +172,7 @@ impl Logins {
                         })
                         .ok_or(Refusal::Password)
                 };
-                Some(self.guard.check(&valid_user()?, address, check).await?)
+                Some(self.guarded(&valid_user()?, address, check).await?)
             }
             GatewayLogin::Broker => {
                 let Sent::Password(password) = sent else {
@@ -220,7 +221,7 @@ impl Logins {
             let checked = self.passwords.check_for_xpra(user, password, address);
             checked.await.map_err(refusal_of_login)
         };
-        let answer = self.guard.check(user, address, check).await?;
+        let answer = self.guarded(user, address, check).await?;
         if !answer.refusal.is_empty() {
             warn!(%user, error = answer.refusal, "no xpra sessions on this host can be used");
             return Err(Refusal::Lookup);
@@ -235,6 +236,17 @@ impl Logins {
             startable: may_start.then_some(Startable::Here(host)),
             without_compression: false,
         })
+    }
+
+    /// Runs a password check within the limits of the guard.
+    async fn guarded<T>(
+        &self,
+        user: &BrokerUser,
+        address: IpAddr,
+        check: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
+        let limits = &self.config.auth.inifile.failures;
+        self.guard.check(limits, user, address, check).await?
     }
 
     /// Checks the password like the broker, and returns the user's sessions on X2Go servers.
@@ -255,7 +267,7 @@ impl Logins {
                 .await
                 .map_err(refusal_of_login)
         };
-        let proof = self.guard.check(user, address, check).await?;
+        let proof = self.guarded(user, address, check).await?;
         let Some(farm) = &self.farm else {
             return Ok(UserSessions::default());
         };

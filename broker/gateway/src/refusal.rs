@@ -2,6 +2,8 @@
 
 use std::io;
 
+use broker::auth::guard::NotChecked;
+
 use crate::codec::Encoding;
 use crate::packet::disconnect;
 use crate::stream::ReceiveError;
@@ -55,6 +57,15 @@ pub(crate) enum Refusal {
     Receive(#[from] ReceiveError),
     #[error("nothing was received in time")]
     TimedOut,
+}
+
+impl From<NotChecked> for Refusal {
+    fn from(why: NotChecked) -> Self {
+        match why {
+            NotChecked::Busy => Self::Unavailable,
+            NotChecked::TooSoon(delay) => Self::TooSoon(delay.wait.div_ceil(1000)),
+        }
+    }
 }
 
 impl Refusal {

@@ -14,7 +14,7 @@ use crate::net::{network_of, site_of};
 
 /// Limiters for running and queued password checks.
 #[derive(Debug)]
-pub struct CheckLimits {
+pub(super) struct CheckLimits {
     users: KeyedLimiter<(String, IpAddr)>,
     addresses: KeyedLimiter<IpAddr>,
     sites: KeyedLimiter<IpAddr>,
@@ -46,7 +46,7 @@ impl CheckLimits {
     }
 
     /// Waits for the permits to run a check; returns None after a timeout.
-    pub async fn acquire(&self, user: &BrokerUser, client: IpAddr) -> Option<impl Send + use<>> {
+    pub(super) async fn acquire(&self, user: &BrokerUser, client: IpAddr) -> Option<[Permit; 3]> {
         let network = network_of(client);
         let permits = async {
             // The permit of the user comes first: checks that wait for it must not hold one of

@@ -121,7 +121,7 @@ impl Failures {
     }
 
     /// Counts a login at this or another member.
-    pub fn learn(&mut self, news: LoginNews, now: u64) {
+    pub(crate) fn learn(&mut self, news: LoginNews, now: u64) {
         match news {
             LoginNews::Failed(keys) => self.count(keys, now),
             LoginNews::LetIn(key) => self.forgive(key, now),
@@ -185,7 +185,7 @@ impl Failures {
     }
 
     /// Returns the counters of a user at an address.
-    pub fn keys(&self, user: &BrokerUser, client: IpAddr) -> Keys {
+    pub(crate) fn keys(&self, user: &BrokerUser, client: IpAddr) -> Keys {
         // Directory services ignore the case of user names.
         let user = normal_form(user.as_str());
         let client = network_of(client).to_string();

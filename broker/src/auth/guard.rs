@@ -1,110 +1,110 @@
-//! Runs password checks within their limits: a limited number at once, and none during the delay
-//! after too many wrong passwords.
+//! The password guard of replicas and xpra gateways. It permits a limited number of checks at once, and
+//! none during the delay after too many wrong passwords.
 
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, MutexGuard};
 
 use proto::BrokerUser;
-use tokio_util::task::TaskTracker;
-use tracing::{debug, warn};
 
-use super::audit::{CheckedBy, Report};
 use super::check_limits::CheckLimits;
-use super::failures::LoginNews;
-use super::proof::WhyDenied;
-use super::shared_state::SharedState;
+use super::failures::{Failures, Keys, LoginNews, TooSoon};
 use crate::config::FailureLimits;
 
-/// The running and queued password checks of this replica.
+/// Runs password checks within their limits, and counts their results.
 #[derive(Debug)]
-pub(super) struct Guard {
-    check_limits: CheckLimits,
-    pub(super) running: TaskTracker,
-    shared: Arc<SharedState>,
+pub struct Guard<C> {
+    pub(super) check_limits: CheckLimits,
+    counts: Arc<C>,
 }
 
-impl Guard {
-    pub(super) fn new(shared: Arc<SharedState>) -> Self {
+/// A member's counts of wrong passwords, which it shares with the other members.
+pub trait FailureCounts {
+    /// The error of a password check.
+    type Denial;
+
+    /// Returns whether this error counts as a wrong password.
+    fn is_wrong_password(denial: &Self::Denial) -> bool;
+
+    /// Returns the time in milliseconds.
+    fn now(&self) -> u64;
+
+    fn failures(&self) -> MutexGuard<'_, Failures>;
+
+    /// Counts the result of a check at all members that check passwords.
+    fn report(&self, news: LoginNews) -> impl Future<Output = ()> + Send;
+
+    /// Counts the result of a check only at this member.
+    fn learn(&self, news: LoginNews) {
+        let now = self.now();
+        self.failures().learn(news, now);
+    }
+}
+
+/// Why a password was not checked.
+#[derive(Clone, Copy, Debug)]
+pub enum NotChecked {
+    /// Other checks of the user, the address or the site took too long.
+    Busy,
+    TooSoon(TooSoon),
+}
+
+/// Counts a wrong password if it is dropped before the end of a check. Otherwise, clients that hang up
+/// during PAM's pause after a wrong password could guess without our delays.
+struct Unfinished<'a, C: FailureCounts> {
+    counts: &'a C,
+    /// The counters of the user and the address; None when the check has ended.
+    keys: Option<Keys>,
+}
+
+impl<C: FailureCounts> Drop for Unfinished<'_, C> {
+    fn drop(&mut self) {
+        if let Some(keys) = self.keys {
+            self.counts.learn(LoginNews::Failed(keys));
+        }
+    }
+}
+
+impl<C: FailureCounts> Guard<C> {
+    pub fn new(counts: Arc<C>) -> Self {
         Self {
             check_limits: CheckLimits::default(),
-            running: TaskTracker::new(),
-            shared,
+            counts,
         }
     }
 
-    /// Runs a check of the user's password once the limits permit it, and reports the result. Runs as
-    /// its own task, so that a client can't cancel a wrong guess by hanging up, or free its permit
-    /// while the check still runs.
-    pub(super) async fn run<T: Send + 'static>(
-        self: &Arc<Self>,
-        report: Report,
-        failure_limits: FailureLimits,
-        user: &BrokerUser,
-        client: IpAddr,
-        check: impl Future<Output = Result<T, WhyDenied>> + Send + 'static,
-    ) -> Result<T, WhyDenied> {
-        let Some(place) = self.check_limits.enqueue(client) else {
-            return Err(report.denied(CheckedBy::Password, WhyDenied::Unavailable));
-        };
-        let guard = Arc::clone(self);
-        let user = user.clone();
-        let running = self.running.spawn(async move {
-            // Held until the check has ended.
-            let _place = place;
-            match guard.counted(failure_limits, &user, client, check).await {
-                Ok(checked) => {
-                    report.granted(CheckedBy::Password);
-                    Ok(checked)
-                }
-                Err(why) => Err(report.denied(CheckedBy::Password, why)),
-            }
-        });
-        running.await.unwrap_or(Err(WhyDenied::Unavailable))
-    }
-
-    /// Runs a check, and counts its result at all members that check passwords.
-    pub(super) async fn counted<T>(
+    /// Runs `check` for a password of `user` once the limits permit it. Counts its result, and returns it.
+    pub async fn check<T>(
         &self,
-        failure_limits: FailureLimits,
+        limits: &FailureLimits,
         user: &BrokerUser,
         client: IpAddr,
-        check: impl Future<Output = Result<T, WhyDenied>>,
-    ) -> Result<T, WhyDenied> {
+        check: impl Future<Output = Result<T, C::Denial>>,
+    ) -> Result<Result<T, C::Denial>, NotChecked> {
+        let counts = &*self.counts;
         let _permit = self
             .check_limits
             .acquire(user, client)
             .await
-            .ok_or(WhyDenied::Unavailable)?;
-        let now = self.shared.now();
-        self.shared
+            .ok_or(NotChecked::Busy)?;
+        let now = counts.now();
+        counts
             .failures()
-            .check(&failure_limits, user, client, now)
-            .map_err(|error| {
-                debug!(%user, %client, wait_ms = error.wait, "too many wrong passwords");
-                WhyDenied::TooSoon
-            })?;
+            .check(limits, user, client, now)
+            .map_err(NotChecked::TooSoon)?;
+        let keys = counts.failures().keys(user, client);
+        let mut unfinished = Unfinished {
+            counts,
+            keys: Some(keys),
+        };
         let checked = check.await;
-        let keys = self.shared.failures().keys(user, client);
-        match checked {
-            Ok(_) => self.shared.report_login(LoginNews::LetIn(keys.user_at)),
-            Err(WhyDenied::Password | WhyDenied::Expired) => {
-                self.shared.report_login(LoginNews::Failed(keys));
-            }
-            Err(_) => {}
+        // A wrong password must count even if the client hangs up before the other members know of it.
+        if checked.as_ref().is_err_and(C::is_wrong_password) {
+            counts.report(LoginNews::Failed(keys)).await;
         }
-        checked
-    }
-
-    /// Waits until the running checks have ended, but not longer than `limit`.
-    pub(super) async fn wait_for_checks(&self, limit: Duration) {
-        self.running.close();
-        let ended = tokio::time::timeout(limit, self.running.wait()).await;
-        if ended.is_err() {
-            warn!(
-                n_open = self.running.len(),
-                "password checks are still running at shutdown; their results will not be recorded"
-            );
+        unfinished.keys = None;
+        if checked.is_ok() {
+            counts.report(LoginNews::LetIn(keys.user_at)).await;
         }
+        Ok(checked)
     }
 }

@@ -11,6 +11,7 @@ use tracing::{debug, error, warn};
 use super::attempt::Attempt;
 use super::authid::{self, Draft, Facts, MakeError};
 use super::decision;
+use super::guard::FailureCounts as _;
 use super::pam::{Pam, PamError};
 use super::peer::LocalPeer;
 use super::proof::WhyDenied;

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::authid::Facts;
 use super::failures::{Failures, LoginNews};
+use super::guard::FailureCounts;
 use super::proof::WhyDenied;
 use super::used_authids::{Used, UsedAuthIds};
 
@@ -37,19 +38,10 @@ impl SharedState {
         }
     }
 
-    /// Milliseconds since 1970.
-    pub(super) fn now(&self) -> u64 {
-        runtime::milliseconds(self.clock.since_epoch())
-    }
-
     pub(super) fn used_authids(&self) -> MutexGuard<'_, UsedAuthIds> {
         self.used_authids
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Marks an AUTHID as used, and tells the other replicas. Fails if it was used before.
@@ -60,15 +52,9 @@ impl SharedState {
         Ok(())
     }
 
-    /// Counts a login at this or another member of the farm.
-    pub(super) fn learn_login(&self, news: LoginNews) {
-        let now = self.now();
-        self.failures().learn(news, now);
-    }
-
     /// Counts a login, and tells the other members that check passwords.
     pub(super) fn report_login(&self, news: LoginNews) {
-        self.learn_login(news);
+        self.learn(news);
         // Fails only if no other member listens.
         let _ = self.logins.send(news);
     }
@@ -77,7 +63,28 @@ impl SharedState {
     /// do not learn it.
     pub(super) fn forgive(&self, user: &BrokerUser, client: IpAddr) {
         let keys = self.failures().keys(user, client);
-        self.learn_login(LoginNews::LetIn(keys.user_at));
+        self.learn(LoginNews::LetIn(keys.user_at));
+    }
+}
+
+impl FailureCounts for SharedState {
+    type Denial = WhyDenied;
+
+    fn is_wrong_password(denial: &WhyDenied) -> bool {
+        matches!(denial, WhyDenied::Password | WhyDenied::Expired)
+    }
+
+    /// Milliseconds since 1970.
+    fn now(&self) -> u64 {
+        runtime::milliseconds(self.clock.since_epoch())
+    }
+
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn report(&self, news: LoginNews) {
+        self.report_login(news);
     }
 }
 

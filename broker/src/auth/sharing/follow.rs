@@ -20,6 +20,7 @@ use tracing::debug;
 
 use super::messages::{authids_in, login_in};
 use crate::auth::failures::LoginNews;
+use crate::auth::guard::FailureCounts as _;
 use crate::auth::shared_state::SharedState;
 
 /// Follows every replica that gossip reports.
@@ -109,7 +110,7 @@ pub(super) async fn follow(
     stop: CancellationToken,
 ) {
     let connected = || {};
-    let learn = |news| shared.learn_login(news);
+    let learn = |news| shared.learn(news);
     let all = async {
         tokio::join!(
             retry(&node, || read_used_authids(&channel, &shared)),

@@ -16,6 +16,7 @@ use super::{UsedAuthIdServer, follow};
 use crate::auth::Authenticator;
 use crate::auth::WhyDenied;
 use crate::auth::failures::{Failures, LoginNews};
+use crate::auth::guard::FailureCounts as _;
 use crate::auth::testing::Farm;
 use crate::auth::tests::{Client, open};
 use crate::auth::used_authids::Used;
@@ -187,8 +188,8 @@ async fn wrong_and_right_passwords_count_at_other_replicas() {
     };
     let guess = async |answer: Result<(), WhyDenied>| {
         let asked = async { answer };
-        let guard = &leader.authenticator.parts.guard;
-        let counted = guard.counted(limits, &alice, desk, asked);
+        let checks = &leader.authenticator.parts.checks;
+        let counted = checks.counted(limits, &alice, desk, asked);
         let _ = counted.await;
         farm.hand.advance(Duration::from_secs(61));
     };

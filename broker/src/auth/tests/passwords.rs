@@ -54,7 +54,7 @@ async fn wrong_password_counts_even_if_the_client_hangs_up() {
     let _service = serve_passwords(listener, "right");
     // At shutdown the replica waits for the running checks.
     one.wait_for_checks(Duration::from_secs(20)).await;
-    assert!(one.parts.guard.running.is_empty());
+    assert!(one.parts.checks.running.is_empty());
     let right = credentials("alice", "right", "");
     let asked = one.authenticate(&config, &rules, &right, DESK, Terms::USUAL);
     let denied = tokio::time::timeout(Duration::from_secs(20), asked).await;
