@@ -7,6 +7,13 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use broker::cli::check;
+use broker::cli::options::SourceOptions;
+use broker::cli::program::block_on;
+use broker::cli::sources::{host_name, origin};
+use broker::cli::terminal::print;
+use broker::operator_service::ServerState;
+use broker::operator_service::text::by_hosts;
 use gossip::unreachable_seeds;
 use proto::Problem;
 use proto::operator::Server;
@@ -15,13 +22,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::farm::{FarmStatus, Selection};
 use crate::members::{DEADLINE, MemberOptions};
 use crate::output::render;
-use broker::cli::check;
-use broker::cli::options::SourceOptions;
-use broker::cli::program::block_on;
-use broker::cli::sources::{host_name, origin};
-use broker::cli::terminal::print;
-use broker::operator_service::ServerState;
-use broker::operator_service::text::by_hosts;
 
 /// Prints a line for each problem, which says what to do. Fails if there is one, for the exit code.
 pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {

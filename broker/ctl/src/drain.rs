@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use broker::cli::terminal::print;
 use clap::{Args, ValueEnum};
 use proto::v1::SetDrainRequest;
 use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness};
@@ -14,7 +15,6 @@ use crate::agent::{Agent, explain, for_each};
 use crate::farm::Selection;
 use crate::output::{Answer, summary};
 use crate::{report, when};
-use broker::cli::terminal::print;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {

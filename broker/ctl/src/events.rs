@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use broker::cli::terminal::{note, print};
+use broker::operator_service::events::{Events, ReplicaEvent, SeenEvents};
 use clap::Args;
 use proto::operator::SessionsRequest;
 use runtime::{Clock, UnixTime, rfc3339};
@@ -12,8 +14,6 @@ use tokio::time::Instant;
 use crate::farm::Replicas;
 use crate::output::{PROGRAM, render};
 use crate::{report, when};
-use broker::cli::terminal::{note, print};
-use broker::operator_service::events::{Events, ReplicaEvent, SeenEvents};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {

@@ -1,6 +1,11 @@
 //! Requests to the replicas.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use broker::cli::options::SourceOptions;
+use broker::cli::sources::configuration;
+use broker::config::{HostAndPort, MESH_PORT};
+use broker::operator_service::ServerState;
+use broker::operator_service::events::{ANSWER_LIMIT, Events, ReplicaClients, SeenEvents, events};
 use clap::Args;
 use futures_util::future::join_all;
 use pki::IdentityWatch;
@@ -16,11 +21,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use crate::agent::explain;
-use broker::cli::options::SourceOptions;
-use broker::cli::sources::configuration;
-use broker::config::{HostAndPort, MESH_PORT};
-use broker::operator_service::ServerState;
-use broker::operator_service::events::{ANSWER_LIMIT, Events, ReplicaClients, SeenEvents, events};
 
 /// The replicas to ask, in this order.
 #[derive(Debug)]

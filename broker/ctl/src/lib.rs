@@ -22,15 +22,15 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
+use broker::cli::program::{block_on, end_tool};
+use broker::cli::terminal::print;
+use broker::telemetry::log::Log;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use pki::IdentityWatch;
 use proto::operator::SessionsRequest;
 use serde_json::json;
 
-use broker::cli::program::{block_on, end_tool};
-use broker::cli::terminal::print;
-use broker::telemetry::log::Log;
 use farm::Selection;
 use members::{DEADLINE, MemberOptions, NODE_OR_SERVERS};
 use operate::Act;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use broker::cli::sources::host_name;
 use clap::Args;
 use pki::IdentityWatch;
 use runtime::Clock;
@@ -12,7 +13,6 @@ use runtime::Clock;
 use crate::agent::Agent;
 use crate::farm::{Replicas, Selection};
 use crate::output::PROGRAM;
-use broker::cli::sources::host_name;
 
 /// The members of the farm to ask.
 #[derive(Debug, Default, Args)]

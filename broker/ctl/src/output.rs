@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
+use broker::cli::terminal::print;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::agent::{Agent, for_each};
-use broker::cli::terminal::print;
 
 /// The answer of a server: an object for scripts, and text for operators.
 #[derive(Debug, Serialize)]

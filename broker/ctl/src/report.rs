@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use broker::operator_service::text::{ago, by_hosts, details, remaining};
+use broker::operator_service::{ServerState, live_state};
 use clap::Args;
 use proto::Readiness;
 use proto::operator::{Server, Session, SessionsRequest};
@@ -9,8 +11,6 @@ use proto::operator::{Server, Session, SessionsRequest};
 use crate::farm::{FarmStatus, ReplicaStatus};
 use crate::output::table;
 use crate::when;
-use broker::operator_service::text::{ago, by_hosts, details, remaining};
-use broker::operator_service::{ServerState, live_state};
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SessionsOptions {

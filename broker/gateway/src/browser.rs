@@ -1,6 +1,7 @@
 //! The page on which users of browsers choose a session.
 
 use axum::response::{IntoResponse as _, Response};
+use broker::net::BasicLogin;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
@@ -9,7 +10,6 @@ use crate::choice::expand_directories;
 use crate::login::{Logins, Sent};
 use crate::origin::Origin;
 use crate::refusal::Refusal;
-use broker::net::BasicLogin;
 
 /// Answers `GET /Sessions` with the sessions of the user who has logged in: a page with a link for
 /// each, or JSON for the HTML5 client.

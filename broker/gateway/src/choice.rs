@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::config::{SessionAddress, SessionUrl};
 use runtime::printable;
 use tokio::time::timeout;
 use tracing::debug;
@@ -13,7 +14,6 @@ use crate::codec::Value;
 use crate::hello::Hello;
 use crate::refusal::Refusal;
 use crate::session::{Connector, Session};
-use broker::config::{SessionAddress, SessionUrl};
 
 /// A session and its names.
 #[derive(Clone, Debug)]

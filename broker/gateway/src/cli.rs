@@ -4,6 +4,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use broker::cli::options::SourceOptions;
+use broker::cli::program::{block_on, end_service, end_tool};
+use broker::cli::sources::{configuration, host_name};
+use broker::cli::terminal::print;
+use broker::telemetry::log::Log;
 use clap::Parser;
 use nix::sys::prctl;
 use runtime::process;
@@ -11,11 +16,6 @@ use runtime::socket::query;
 
 use crate::Gateway;
 use crate::operators::ERROR;
-use broker::cli::options::SourceOptions;
-use broker::cli::program::{block_on, end_service, end_tool};
-use broker::cli::sources::{configuration, host_name};
-use broker::cli::terminal::print;
-use broker::telemetry::log::Log;
 
 /// Gives many xpra sessions one address: for `xpra attach` and for browsers.
 ///

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use broker::net::connection_limits::{ConnectionPermit, Processing};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,6 @@ use crate::refusal::Refusal;
 use crate::relay::relay;
 use crate::session::{Attached, Connector, Session};
 use crate::stream::{BoxedStream, close, receive_hello};
-use broker::net::connection_limits::{ConnectionPermit, Processing};
 
 /// Serves xpra clients.
 pub(crate) struct Clients {

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::config::HostAndPort;
 use pki::{
     ChannelLimits, Expect, IdentityWatch, MeshStream, NodeName, Role, mesh_channel, mesh_connect,
 };
@@ -25,7 +26,6 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use crate::hello::NewSession;
-use broker::config::HostAndPort;
 
 /// Finds sessions on the servers of the farm, and connects to them. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -47,12 +47,6 @@ use std::fs::File;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 
-use pki::{Reloader, Role, https_client_config, https_server_config, open_member};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
-use tracing::warn;
-
 use broker::access::groups::GroupsHandle;
 use broker::auth::guard::Guard;
 use broker::auth::password::Passwords;
@@ -62,6 +56,12 @@ use broker::net::connection_limits::ConnectionLimits;
 use broker::net::socket::Socket;
 use broker::process::Phase;
 use broker::telemetry::audit::{Audit, AuditTarget, AuditWriter};
+use pki::{Reloader, Role, https_client_config, https_server_config, open_member};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
 use client::Clients;
 use connections::Connections;
 use farm::Farm;

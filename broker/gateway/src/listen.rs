@@ -4,6 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::net::connection_limits::{ConnectionLimits, ConnectionPermit};
+use broker::net::socket::{Peer, Socket, Stream};
+use broker::process::Phase;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -17,9 +20,6 @@ use crate::client::Clients;
 use crate::origin::Origin;
 use crate::stream::{BoxedStream, peek};
 use crate::web;
-use broker::net::connection_limits::{ConnectionLimits, ConnectionPermit};
-use broker::net::socket::{Peer, Socket, Stream};
-use broker::process::Phase;
 
 /// Accepts clients.
 pub(crate) struct Listener {

@@ -2,6 +2,15 @@
 
 use std::net::IpAddr;
 
+use broker::access::acl::ClientPattern;
+use broker::access::groups::GroupsHandle;
+use broker::auth::WhyDenied;
+use broker::auth::decision::is_same;
+use broker::auth::guard::Guard;
+use broker::auth::password::Passwords;
+use broker::config::{Config, GatewayLogin, Mechanism};
+use broker::net::connection_limits::{ConnectionPermit, Processing};
+use broker::telemetry::audit::{Audit, Record};
 use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
 
@@ -17,15 +26,6 @@ use crate::shared_failures::SharedFailures;
 use crate::stream::{BoxedStream, ReceiveError};
 use crate::this_host::ThisHost;
 use crate::users::{self, UserRecord};
-use broker::access::acl::ClientPattern;
-use broker::access::groups::GroupsHandle;
-use broker::auth::WhyDenied;
-use broker::auth::decision::is_same;
-use broker::auth::guard::Guard;
-use broker::auth::password::Passwords;
-use broker::config::{Config, GatewayLogin, Mechanism};
-use broker::net::connection_limits::{ConnectionPermit, Processing};
-use broker::telemetry::audit::{Audit, Record};
 
 /// Logs users in, and finds their sessions.
 pub(crate) struct Logins {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use broker::net::socket::Stream;
 use runtime::printable;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::timeout;
@@ -14,7 +15,6 @@ use tracing::{debug, info};
 
 use crate::client::Clients;
 use crate::connections::{Connection, Connections};
-use broker::net::socket::Stream;
 
 /// Answers one request.
 pub(crate) async fn serve(clients: Arc<Clients>, mut stream: Stream) {

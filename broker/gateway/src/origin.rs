@@ -2,10 +2,9 @@
 
 use std::net::IpAddr;
 
+use broker::net::BasicLogin;
 use http::{HeaderMap, Uri};
 use percent_encoding::percent_decode_str;
-
-use broker::net::BasicLogin;
 
 /// Where a client comes from, and what its HTTP request contained, if there was one.
 #[derive(Debug)]

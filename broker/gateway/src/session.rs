@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::config::{HostAndPort, SessionAddress, SessionUrl};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -21,7 +22,6 @@ use crate::prompt::{ask_user, random_salt};
 use crate::refusal::Refusal;
 use crate::stream::{BoxedStream, Frame, ReceiveError, receive, send};
 use crate::this_host::{LocalSession, ThisHost};
-use broker::config::{HostAndPort, SessionAddress, SessionUrl};
 
 /// A session that a user may use.
 #[derive(Clone, Debug)]

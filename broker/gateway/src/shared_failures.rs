@@ -5,6 +5,9 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use broker::auth::failures::{Failures, LoginNews};
+use broker::auth::guard::FailureCounts;
+use broker::auth::sharing::follow_logins;
 use proto::v1;
 use proto::v1::replica_client::ReplicaClient;
 use tokio::time::{Instant, timeout};
@@ -13,9 +16,6 @@ use tracing::debug;
 
 use crate::farm::Farm;
 use crate::refusal::Refusal;
-use broker::auth::failures::{Failures, LoginNews};
-use broker::auth::guard::FailureCounts;
-use broker::auth::sharing::follow_logins;
 
 #[derive(Debug)]
 pub(crate) struct SharedFailures {

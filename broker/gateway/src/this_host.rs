@@ -8,11 +8,11 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream as Socket;
 use std::sync::Arc;
 
+use broker::auth::pam::Pam;
 use proto::v1::{NewXpraSession, XpraAnswer, XpraQuestion};
 use tokio::net::UnixStream;
 
 use crate::hello::NewSession;
-use broker::auth::pam::Pam;
 
 /// Gives access to the sessions of one user on this host.
 #[derive(Clone)]

@@ -6,12 +6,12 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
+use broker::config::{SessionAddress, SessionUrl, load};
 use proto::Secret;
 use rusqlite::{Connection, OpenFlags};
 use tracing::warn;
 
 use crate::text::decode;
-use broker::config::{SessionAddress, SessionUrl, load};
 
 /// A user in a users file.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
+use broker::config::{GatewayLogin, HostAndPort};
+use broker::net::connection_limits::ConnectionPermit;
+use broker::net::{BasicLogin, without_port};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -23,9 +26,6 @@ use crate::origin::Origin;
 use crate::stream::BoxedStream;
 use crate::web_server;
 use crate::websocket::{self, WebSocket};
-use broker::config::{GatewayLogin, HostAndPort};
-use broker::net::connection_limits::ConnectionPermit;
-use broker::net::{BasicLogin, without_port};
 
 /// Answers the requests of one connection.
 struct Site {

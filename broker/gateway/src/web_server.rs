@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
+use broker::config::HostAndPort;
 use http::{HeaderName, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -16,7 +17,6 @@ use tokio_util::task::TaskTracker;
 use tracing::info;
 
 use crate::origin::Origin;
-use broker::config::HostAndPort;
 
 /// Returns the answer of the web server. If both sides change the protocol, for example for a WebSocket of
 /// the web server, also returns the connections to the client and to the web server.

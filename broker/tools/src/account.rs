@@ -8,12 +8,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use broker::cli::privileges;
 use clap::Args;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Group, User, geteuid};
 use tempfile::NamedTempFile;
-
-use broker::cli::privileges;
 
 /// Option for the account.
 #[derive(Clone, Debug, Args)]

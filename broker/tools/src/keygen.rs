@@ -7,11 +7,11 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use broker::cli::program::{end_tool, parse};
+use broker::cli::terminal::print;
 use clap::{Parser, ValueEnum};
 
 use crate::account::{AccountOptions, SshFolder};
-use broker::cli::program::{end_tool, parse};
-use broker::cli::terminal::print;
 
 /// Creates the SSH key of the session broker: ~x2gobroker/.ssh/id_rsa and id_rsa.pub.
 ///

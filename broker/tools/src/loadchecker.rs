@@ -8,13 +8,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use clap::Parser;
-use listenfd::ListenFd;
-use nix::unistd::{Group, User};
-use runtime::socket::LocalSocket;
-use tokio::net::UnixStream;
-use tracing::{info, warn};
-
 use broker::cli::options::SourceOptions;
 use broker::cli::program::{end_service, parse};
 use broker::cli::sources::configuration;
@@ -23,6 +16,12 @@ use broker::frontend::load_checker::MAX_CONNECTIONS;
 use broker::net::socket::{Socket, Stream};
 use broker::process::{PidFile, Process};
 use broker::telemetry::log::Log;
+use clap::Parser;
+use listenfd::ListenFd;
+use nix::unistd::{Group, User};
+use runtime::socket::LocalSocket;
+use tokio::net::UnixStream;
+use tracing::{info, warn};
 
 /// Answers load checks on the socket that scripts and brokers of x2gobroker 0.0.4.3 use.
 ///

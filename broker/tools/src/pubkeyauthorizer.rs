@@ -6,16 +6,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use broker::cli::program::{block_on, end_tool, parse};
+use broker::cli::terminal::{note, print};
+use broker::legacy_agents::agent_key::{AgentKey, merge};
+use broker::net::http_client;
 use clap::Parser;
 use http::Uri;
 use http::header::LOCATION;
 use http_body_util::{BodyExt as _, Limited};
 
 use crate::account::{AccountOptions, SshFolder};
-use broker::cli::program::{block_on, end_tool, parse};
-use broker::cli::terminal::{note, print};
-use broker::legacy_agents::agent_key::{AgentKey, merge};
-use broker::net::http_client;
 
 /// Installs the public keys of a session broker, so that it can run the agent on this X2Go
 /// server over SSH.

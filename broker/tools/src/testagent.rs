@@ -4,9 +4,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use clap::{Parser, ValueEnum};
-use proto::{KeyFile, PublicKey, SessionId, Username};
-
 use broker::cli::options::SourceOptions;
 use broker::cli::privileges;
 use broker::cli::program::{block_on, end_tool, parse};
@@ -17,6 +14,8 @@ use broker::farm::names::ServerAddress;
 use broker::legacy_agents::{Call, LegacyAgent, LegacyAgents};
 use broker::profiles::HostKeyPolicy;
 use broker::telemetry::log::Log;
+use clap::{Parser, ValueEnum};
+use proto::{KeyFile, PublicKey, SessionId, Username};
 
 /// Tests the agent of an X2Go server: runs one task for a user and prints the answer.
 ///

@@ -5,9 +5,6 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
-use clap::Parser;
-use proto::{BrokerUser, Secret};
-
 use broker::auth::WhyDenied;
 use broker::auth::password::Passwords;
 use broker::cli::options::SourceOptions;
@@ -16,6 +13,8 @@ use broker::cli::sources::configuration;
 use broker::cli::terminal::{note, print};
 use broker::config::{Config, Mechanism};
 use broker::telemetry::log::Log;
+use clap::Parser;
+use proto::{BrokerUser, Secret};
 
 /// Tests whether the session broker accepts a user name and password.
 ///
