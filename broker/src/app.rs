@@ -5,10 +5,12 @@
 //! error and systemd restarts it. Until then, clients use their next address.
 
 mod brokers;
+mod builder;
 mod listeners;
 mod mesh;
 mod standalone;
 
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,50 +19,29 @@ use gossip::{Mesh, MtlsTransport};
 use pki::{ChannelLimits, MeshListener, mesh_server};
 use proto::operator::operator_server::OperatorServer;
 use proto::v1::farm_server::FarmServer;
-use tokio::runtime::Handle;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use runtime::Clock;
+use runtime::process::Parts;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::access::accounts::Accounts;
-use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
-use crate::auth::sharing::{Follower, UsedAuthIdServer};
-use crate::autologin::{KeyPair, KeyPairsOwner};
-use crate::checks::replicas::Replicas;
-use crate::checks::{self, Host, clocks};
+use crate::auth::sharing::UsedAuthIdServer;
 use crate::config::load::Origin;
 use crate::config::{Config, MeshConfig};
 use crate::farm::agents::SUSPEND_DEADLINE;
-use crate::farm::history::History;
-use crate::farm::remembered::RememberedServers;
 use crate::farm::user_sessions::FarmService;
-use crate::farm::view::feed::{Feed, FeedHandle};
+use crate::farm::view::feed::FeedHandle;
 use crate::farm::view::startup::wait_for_farm;
-use crate::frontend::https::sites::Sites;
-use crate::frontend::https::{BodyReader, ConnectionLimits, HttpServer};
-use crate::frontend::load_checker::serve_load_checks;
-use crate::frontend::operator_page::{OperatorPage, PageSources};
-use crate::frontend::ssh::SshFrontend;
-use crate::frontend::status::{StatusServer, StatusSources};
-use crate::legacy_agents::{LegacyAgents, Poller};
 use crate::live_config::SettingsWatch;
-use crate::live_config::reload::reload_settings;
-use crate::operator_service::events::ReplicaClients;
 use crate::operator_service::health::ProfileFiles;
 use crate::operator_service::{OperatorService, Overview};
 use crate::placement::PlacementKey;
 use crate::process::{Phase, Process};
-use crate::requests::FarmServices;
-use crate::telemetry::audit::Audit;
-use crate::telemetry::metrics::RequestMetrics;
-use brokers::BrokerSet;
-use listeners::{ClientSocket, bind_clients, bind_ssh, tls};
+use builder::Builder;
+use listeners::ClientSockets;
 use mesh::mesh_setup;
-use runtime::process::Parts;
-use runtime::socket::LocalSocket;
-use runtime::{Board, Clock};
 use standalone::standalone_mesh;
 
 /// A replica. It serves clients after [`Self::serve`].
@@ -78,14 +59,6 @@ struct Replica {
     profile_files: ProfileFiles,
     /// Whether it belongs to no farm.
     is_standalone: bool,
-}
-
-/// The sockets for clients, before they are served.
-struct ClientSockets {
-    http: Vec<ClientSocket>,
-    operator_page: Option<OperatorPage>,
-    ssh: Option<(LocalSocket, SshFrontend)>,
-    http_server: HttpServer,
 }
 
 /// Runs a replica until `stop`. Fails if one of its parts ends by itself.
@@ -119,190 +92,32 @@ impl Replica {
         let clock = Clock::system();
         let mut parts = Parts::default();
         let is_standalone = config.mesh.is_standalone();
-        let mesh_config = if is_standalone {
-            warn!(
-                identity = %config.mesh.identity.display(),
-                "there is no certificate, so this broker serves alone and without agents; \
-                 x2gobroker-join gets one"
-            );
-            standalone_mesh(&config.mesh, &clock)
-                .context("this broker can't issue its own certificate")?
-        } else {
-            config.mesh.clone()
-        };
-        let (mesh, listener, transport) =
-            Mesh::open(mesh_setup(&mesh_config), clock.clone(), &mut parts).await?;
-        let identity = &mesh.identity;
-        let members = &mesh.members;
-        let (mut farm_view, feed) = Feed::new(
-            members.clone(),
-            identity.clone(),
-            config.mesh.capacity_bounds,
-            History::new(clock.clone()),
-        );
-        // A host that has left its farm must treat the servers there like hosts without agents.
-        if !is_standalone {
-            let remembered = RememberedServers::load(&config.mesh.state_directory, clock.clone());
-            farm_view.restore(remembered.servers());
-            parts.add(
-                "remembered servers",
-                remembered.keep(feed.clone(), parts.stop_token()),
-            );
-        }
-        parts.add("farm view", farm_view.run(parts.stop_token()));
-
-        let (audit, writer) = Audit::new(config.audit.clone(), mesh.node.as_str(), clock.clone());
-        parts.add(
-            "audit log",
-            writer.run(Some(hangups()?), parts.stop_token()),
-        );
-        let authenticator = Authenticator::new(
-            identity.clone(),
-            clock.clone(),
-            &config.authservice_socket,
-            audit,
-        );
-        let follower = Follower::new(
-            Arc::clone(authenticator.shared()),
-            members.clone(),
-            identity.clone(),
-        );
-        parts.add("used AUTHIDs", follower.run(parts.stop_token()));
-
-        let state_dir = &config.mesh.state_directory;
-        let legacy_agents = LegacyAgents::new(state_dir.join("old-agents"));
-        legacy_agents.prepare().with_context(|| {
-            let dir = state_dir.display();
-            format!("the directory for SSH connections to legacy agents can't be created in {dir}")
-        })?;
-        let (key_pairs, keys) = KeyPairsOwner::new(KeyPair::generate);
-        parts.add("key pairs", key_pairs.run(parts.stop_token()));
-        let placement_key = PlacementKey::new(identity.borrow().derive_key("x2gobroker placement"));
-        let services = FarmServices {
-            feed: feed.clone(),
-            key: placement_key,
-            warm_up: if is_standalone {
-                // There are no agents to wait for.
-                Duration::ZERO
-            } else {
-                mesh.round * WARM_UP_ROUNDS
-            },
-            legacy_agents: legacy_agents.clone(),
-            keys,
-            requests: RequestMetrics::default(),
-            clock: clock.clone(),
-        };
-        let (phase, phase_watch) = watch::channel(Phase::Starting);
-
-        let accounts = Accounts::from_system();
-        let groups = GroupsHandle::from_system();
-        let board = Board::new(mesh.node.as_str(), clock.clone());
-        let checks = checks::of_replica(&Host {
-            origin: origin.clone(),
-            config: config.clone(),
-            clock: clock.clone(),
-            runtime: Handle::current(),
-        });
-        let mut brokers = BrokerSet {
-            authenticator: authenticator.clone(),
-            services,
-            request_timeout: config.limits.request_timeout,
-            bodies: BodyReader::default(),
-            accounts: accounts.clone(),
-            groups: groups.clone(),
-            members: members.clone(),
-            board: board.clone(),
-            checks,
-            profile_files: Vec::new(),
-            sites: Vec::new(),
-            reloaders: Vec::new(),
-            settings: Vec::new(),
-        };
-        let (main_broker, main_settings) = brokers.add(&mut parts, "", config, origin.clone());
-        for named in &config.brokers {
-            brokers.add_named(&mut parts, named, origin)?;
-        }
-        let profile_files = ProfileFiles(Arc::new(brokers.profile_files));
-        let farm = Arc::new(Overview {
-            replica: mesh.node.clone(),
-            feed: feed.clone(),
-            members: members.clone(),
-            board: board.clone(),
-            clients: ReplicaClients::new(identity.clone()),
+        let setup = mesh_setup(&mesh_config(&config.mesh, is_standalone, &clock)?);
+        let (mesh, listener, transport) = Mesh::open(setup, clock.clone(), &mut parts).await?;
+        let phase = watch::Sender::new(Phase::Starting);
+        let mut builder = Builder {
+            config,
+            origin,
             clock,
-        });
-        let replicas = Arc::new(Replicas {
-            farm: Arc::clone(&farm),
-            profiles: profile_files.clone(),
-        });
-        replicas.add_to(&mut brokers.checks);
-        let feed_of_check = feed.clone();
-        brokers.checks.add("clocks of servers", move || {
-            clocks::wrong(&feed_of_check.view())
-        });
-        let checking = brokers.checks.run(board, mesh.round, parts.stop_token());
-        parts.add("checks", checking);
-        let status_sources = StatusSources {
-            farm: Arc::clone(&farm),
-            requests: brokers.services.requests.clone(),
-            settings: brokers.settings.clone(),
+            is_standalone,
+            mesh: &mesh,
+            phase: &phase,
+            parts: &mut parts,
         };
-        let metrics = move || status_sources.metrics();
-        if let Some(status) = StatusServer::bind(config.status, phase_watch, metrics) {
-            parts.add("monitoring", status.run(parts.stop_token()));
-        }
-        parts.add(
-            "settings",
-            reload_settings(
-                brokers.reloaders,
-                hangups()?,
-                phase.subscribe(),
-                process.log.clone(),
-                parts.stop_token(),
-            ),
-        );
-        let poller = Poller::new(
-            brokers.settings.clone(),
-            legacy_agents,
-            feed.clone(),
-            brokers.services.warm_up,
-        );
-        parts.add("legacy agents", poller.run(parts.stop_token()));
-        if let Some(path) = &config.http.load_checker {
-            let load_checker = serve_load_checks(
-                path,
-                main_settings.clone(),
-                feed.clone(),
-                parts.stop_token(),
-            )?;
-            parts.add("load checker", load_checker);
-        }
 
-        let tls = tls(config)?;
-        let proxies = &config.http.proxies;
-        let operator_page = config.operators.clone().map(|operators| {
-            let sources = PageSources {
-                farm: Arc::clone(&farm),
-                settings: main_settings,
-                authenticator: authenticator.at("operator page"),
-                groups,
-            };
-            OperatorPage::new(operators, sources, tls.clone(), proxies.clone())
-        });
-        let client_sockets = ClientSockets {
-            http: bind_clients(config, tls, std::mem::take(&mut process.reserved))?,
-            operator_page,
-            ssh: bind_ssh(config, main_broker, accounts)?,
-            http_server: HttpServer {
-                sites: Sites::new(brokers.sites),
-                connections: ConnectionLimits::new(
-                    config.limits.max_connections as usize,
-                    config.limits.max_connections_per_client as usize,
-                ),
-                idle_timeout: config.limits.idle_timeout,
-                proxies: Arc::new(proxies.clone()),
-            },
-        };
+        let feed = builder.add_farm_view();
+        let authenticator = builder.add_authenticator()?;
+        let services = builder.add_services(&feed)?;
+        let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;
+        let profile_files = ProfileFiles(Arc::new(take(&mut brokers.profile_files)));
+        let farm = builder.overview(&brokers);
+        builder.add_checks(take(&mut brokers.checks), &farm, &profile_files);
+        builder.add_monitoring(&brokers, &farm);
+        builder.add_reloading(take(&mut brokers.reloaders), process.log.clone())?;
+        builder.add_legacy_poller(&brokers);
+        builder.add_load_checker(&main.settings, &feed)?;
+        let client_sockets = ClientSockets::open(config, &mut brokers, main, &farm, process)?;
+
         let mut replica = Self {
             mesh,
             client_parts: Parts::default(),
@@ -314,6 +129,7 @@ impl Replica {
             profile_files,
             is_standalone,
         };
+        let placement_key = brokers.services.key;
         replica.add_mesh_listener(listener, transport, placement_key, farm, brokers.accounts);
         Ok((replica, client_sockets))
     }
@@ -452,13 +268,18 @@ impl Replica {
     }
 }
 
-/// Returns a stream of SIGHUPs, which reopen the log files and reload the configuration.
-fn hangups() -> Result<Signal> {
-    signal(SignalKind::hangup()).context("a signal handler can't be installed")
+/// Returns the settings for the membership. A broker without a farm issues its own certificate.
+fn mesh_config(config: &MeshConfig, is_standalone: bool, clock: &Clock) -> Result<MeshConfig> {
+    if !is_standalone {
+        return Ok(config.clone());
+    }
+    warn!(
+        identity = %config.identity.display(),
+        "there is no certificate, so this broker serves alone and without agents; \
+         x2gobroker-join gets one"
+    );
+    standalone_mesh(config, clock).context("this broker can't issue its own certificate")
 }
-
-/// Within this many gossip rounds, a new replica has received the adverts of all agents.
-const WARM_UP_ROUNDS: u32 = 10;
 
 /// Time for running requests to finish. The longest ones are those that suspend a session.
 const GRACE: Duration = SUSPEND_DEADLINE.saturating_add(Duration::from_secs(5));

@@ -47,6 +47,12 @@ pub(super) struct BrokerSet {
     pub(super) settings: Vec<SettingsWatch>,
 }
 
+/// A broker that was added.
+pub(super) struct AddedBroker {
+    pub(super) broker: Broker,
+    pub(super) settings: SettingsWatch,
+}
+
 impl BrokerSet {
     /// Adds a broker with its parsed configuration, and the tasks that keep its settings current. The
     /// main broker has an empty name.
@@ -56,7 +62,7 @@ impl BrokerSet {
         name: &str,
         config: &Config,
         origin: Origin,
-    ) -> (Broker, SettingsWatch) {
+    ) -> AddedBroker {
         // Two tasks complete the settings from the files: they look up the names in ACLs, and the
         // servers that labels select.
         let (reloader, settings) = SettingsReloader::open(origin, config, name, self.board.clone());
@@ -103,7 +109,7 @@ impl BrokerSet {
             app: for_clients.merge(for_browsers),
         });
         self.reloaders.push(reloader);
-        (broker, settings)
+        AddedBroker { broker, settings }
     }
 
     fn check_profile_hosts(&mut self, name: &str, config: &Config, settings: SettingsWatch) {

@@ -1,6 +1,7 @@
 //! Sockets for clients: opened here, or passed by systemd.
 
 use std::io;
+use std::mem::take;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -11,15 +12,66 @@ use tokio::net::TcpSocket;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::info;
 
+use super::brokers::{AddedBroker, BrokerSet};
 use crate::access::accounts::Accounts;
 use crate::config::Config;
+use crate::frontend::https::sites::Sites;
+use crate::frontend::https::{ConnectionLimits, HttpServer};
+use crate::frontend::operator_page::{OperatorPage, PageSources};
 use crate::frontend::ssh::{SshFrontend, open_socket};
 use crate::net::socket::Socket;
+use crate::operator_service::Overview;
+use crate::process::Process;
 use crate::requests::Broker;
+
+/// The sockets for clients, before they are served.
+pub(super) struct ClientSockets {
+    pub(super) http: Vec<ClientSocket>,
+    pub(super) operator_page: Option<OperatorPage>,
+    pub(super) ssh: Option<(LocalSocket, SshFrontend)>,
+    pub(super) http_server: HttpServer,
+}
+
+impl ClientSockets {
+    /// Opens the sockets. HTTP serves all brokers; SSH and the operator page use the main one.
+    pub(super) fn open(
+        config: &Config,
+        brokers: &mut BrokerSet,
+        main: AddedBroker,
+        farm: &Arc<Overview>,
+        process: &mut Process,
+    ) -> Result<Self> {
+        let tls = tls(config)?;
+        let proxies = &config.http.proxies;
+        let operator_page = config.operators.clone().map(|operators| {
+            let sources = PageSources {
+                farm: Arc::clone(farm),
+                settings: main.settings,
+                authenticator: brokers.authenticator.at("operator page"),
+                groups: brokers.groups.clone(),
+            };
+            OperatorPage::new(operators, sources, tls.clone(), proxies.clone())
+        });
+        Ok(Self {
+            http: bind_clients(config, tls, take(&mut process.reserved))?,
+            operator_page,
+            ssh: bind_ssh(config, main.broker, brokers.accounts.clone())?,
+            http_server: HttpServer {
+                sites: Sites::new(take(&mut brokers.sites)),
+                connections: ConnectionLimits::new(
+                    config.limits.max_connections as usize,
+                    config.limits.max_connections_per_client as usize,
+                ),
+                idle_timeout: config.limits.idle_timeout,
+                proxies: Arc::new(proxies.clone()),
+            },
+        })
+    }
+}
 
 /// Opens the socket for clients that connect over SSH. Failure is an error only if the
 /// configuration asks for the socket explicitly.
-pub(super) fn bind_ssh(
+fn bind_ssh(
     config: &Config,
     broker: Broker,
     accounts: Accounts,
@@ -78,7 +130,7 @@ impl ClientSocket {
 
 /// Binds the sockets for clients, or takes those that systemd passes instead. `reserved` holds
 /// sockets that were bound before the process dropped its privileges.
-pub(super) fn bind_clients(
+fn bind_clients(
     config: &Config,
     tls: Option<Arc<ServerConfig>>,
     mut reserved: Vec<(SocketAddr, TcpSocket)>,
@@ -122,7 +174,7 @@ fn bind_tcp(
 }
 
 /// Returns the TLS configuration for clients and operators, if there is a certificate.
-pub(super) fn tls(config: &Config) -> Result<Option<Arc<ServerConfig>>> {
+fn tls(config: &Config) -> Result<Option<Arc<ServerConfig>>> {
     let Some(https) = &config.http.https else {
         return Ok(None);
     };

@@ -1,0 +1,256 @@
+//! The steps that prepare the parts of a replica, in the order in which `Replica::build` calls them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use gossip::Mesh;
+use runtime::process::Parts;
+use runtime::{Board, Checks, Clock};
+use tokio::runtime::Handle;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
+
+use super::brokers::{AddedBroker, BrokerSet};
+use crate::access::accounts::Accounts;
+use crate::access::groups::GroupsHandle;
+use crate::auth::Authenticator;
+use crate::auth::sharing::Follower;
+use crate::autologin::{KeyPair, KeyPairsOwner};
+use crate::checks::replicas::Replicas;
+use crate::checks::{self, Host, clocks};
+use crate::config::Config;
+use crate::config::load::Origin;
+use crate::farm::history::History;
+use crate::farm::remembered::RememberedServers;
+use crate::farm::view::feed::{Feed, FeedHandle};
+use crate::frontend::https::BodyReader;
+use crate::frontend::load_checker::serve_load_checks;
+use crate::frontend::status::{StatusServer, StatusSources};
+use crate::legacy_agents::{LegacyAgents, Poller};
+use crate::live_config::SettingsWatch;
+use crate::live_config::reload::{SettingsReloader, reload_settings};
+use crate::operator_service::Overview;
+use crate::operator_service::events::ReplicaClients;
+use crate::operator_service::health::ProfileFiles;
+use crate::placement::PlacementKey;
+use crate::process::Phase;
+use crate::requests::FarmServices;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::log::Log;
+use crate::telemetry::metrics::RequestMetrics;
+
+/// What the steps share. Each step adds its tasks to `parts`, which start later.
+pub(super) struct Builder<'a> {
+    pub(super) config: &'a Config,
+    pub(super) origin: &'a Origin,
+    pub(super) clock: Clock,
+    pub(super) is_standalone: bool,
+    pub(super) mesh: &'a Mesh,
+    pub(super) phase: &'a watch::Sender<Phase>,
+    pub(super) parts: &'a mut Parts,
+}
+
+impl Builder<'_> {
+    /// Adds the writer of the farm view, which starts with the servers that were known before the restart.
+    pub(super) fn add_farm_view(&mut self) -> FeedHandle {
+        let config = &self.config.mesh;
+        let (mut farm_view, feed) = Feed::new(
+            self.mesh.members.clone(),
+            self.mesh.identity.clone(),
+            config.capacity_bounds,
+            History::new(self.clock.clone()),
+        );
+        // A host that has left its farm must treat the servers there like hosts without agents.
+        if !self.is_standalone {
+            let remembered = RememberedServers::load(&config.state_directory, self.clock.clone());
+            farm_view.restore(remembered.servers());
+            let keeping = remembered.keep(feed.clone(), self.parts.stop_token());
+            self.parts.add("remembered servers", keeping);
+        }
+        let running = farm_view.run(self.parts.stop_token());
+        self.parts.add("farm view", running);
+        feed
+    }
+
+    /// Adds the writer of the audit log, and the follower of logins at other replicas.
+    pub(super) fn add_authenticator(&mut self) -> Result<Authenticator> {
+        let Self {
+            config,
+            mesh,
+            clock,
+            parts,
+            ..
+        } = self;
+        let (audit, writer) = Audit::new(config.audit.clone(), mesh.node.as_str(), clock.clone());
+        parts.add(
+            "audit log",
+            writer.run(Some(hangups()?), parts.stop_token()),
+        );
+        let authenticator = Authenticator::new(
+            mesh.identity.clone(),
+            clock.clone(),
+            &config.authservice_socket,
+            audit,
+        );
+        let follower = Follower::new(
+            Arc::clone(authenticator.shared()),
+            mesh.members.clone(),
+            mesh.identity.clone(),
+        );
+        parts.add("used AUTHIDs", follower.run(parts.stop_token()));
+        Ok(authenticator)
+    }
+
+    /// Prepares the services that requests use, and adds the generator of key pairs.
+    pub(super) fn add_services(&mut self, feed: &FeedHandle) -> Result<FarmServices> {
+        let state_dir = &self.config.mesh.state_directory;
+        let legacy_agents = LegacyAgents::new(state_dir.join("old-agents"));
+        legacy_agents.prepare().with_context(|| {
+            let dir = state_dir.display();
+            format!("the directory for SSH connections to legacy agents can't be created in {dir}")
+        })?;
+        let (key_pairs, keys) = KeyPairsOwner::new(KeyPair::generate);
+        let generating = key_pairs.run(self.parts.stop_token());
+        self.parts.add("key pairs", generating);
+        let identity = &self.mesh.identity;
+        Ok(FarmServices {
+            feed: feed.clone(),
+            key: PlacementKey::new(identity.borrow().derive_key("x2gobroker placement")),
+            warm_up: if self.is_standalone {
+                // There are no agents to wait for.
+                Duration::ZERO
+            } else {
+                self.mesh.round * WARM_UP_ROUNDS
+            },
+            legacy_agents,
+            keys,
+            requests: RequestMetrics::default(),
+            clock: self.clock.clone(),
+        })
+    }
+
+    /// Adds all brokers of the configuration. Also returns the main one.
+    pub(super) fn add_brokers(
+        &mut self,
+        authenticator: &Authenticator,
+        services: FarmServices,
+    ) -> Result<(BrokerSet, AddedBroker)> {
+        let mut brokers = BrokerSet {
+            authenticator: authenticator.clone(),
+            services,
+            request_timeout: self.config.limits.request_timeout,
+            bodies: BodyReader::default(),
+            accounts: Accounts::from_system(),
+            groups: GroupsHandle::from_system(),
+            members: self.mesh.members.clone(),
+            board: Board::new(self.mesh.node.as_str(), self.clock.clone()),
+            checks: checks::of_replica(&Host {
+                origin: self.origin.clone(),
+                config: self.config.clone(),
+                clock: self.clock.clone(),
+                runtime: Handle::current(),
+            }),
+            profile_files: Vec::new(),
+            sites: Vec::new(),
+            reloaders: Vec::new(),
+            settings: Vec::new(),
+        };
+        let main = brokers.add(self.parts, "", self.config, self.origin.clone());
+        for named in &self.config.brokers {
+            brokers.add_named(self.parts, named, self.origin)?;
+        }
+        Ok((brokers, main))
+    }
+
+    /// Returns the farm as operators and checks see it.
+    pub(super) fn overview(&self, brokers: &BrokerSet) -> Arc<Overview> {
+        Arc::new(Overview {
+            replica: self.mesh.node.clone(),
+            feed: brokers.services.feed.clone(),
+            members: self.mesh.members.clone(),
+            board: brokers.board.clone(),
+            clients: ReplicaClients::new(self.mesh.identity.clone()),
+            clock: self.clock.clone(),
+        })
+    }
+
+    /// Adds the task that runs these checks, and also checks the other replicas and the clocks of servers.
+    pub(super) fn add_checks(
+        &mut self,
+        mut checks: Checks,
+        farm: &Arc<Overview>,
+        profile_files: &ProfileFiles,
+    ) {
+        let replicas = Arc::new(Replicas {
+            farm: Arc::clone(farm),
+            profiles: profile_files.clone(),
+        });
+        replicas.add_to(&mut checks);
+        let feed = farm.feed.clone();
+        checks.add("clocks of servers", move || clocks::wrong(&feed.view()));
+        let checking = checks.run(farm.board.clone(), self.mesh.round, self.parts.stop_token());
+        self.parts.add("checks", checking);
+    }
+
+    /// Adds the server for metrics and health checks, if it has a port.
+    pub(super) fn add_monitoring(&mut self, brokers: &BrokerSet, farm: &Arc<Overview>) {
+        let sources = StatusSources {
+            farm: Arc::clone(farm),
+            requests: brokers.services.requests.clone(),
+            settings: brokers.settings.clone(),
+        };
+        let metrics = move || sources.metrics();
+        let phase = self.phase.subscribe();
+        if let Some(status) = StatusServer::bind(self.config.status, phase, metrics) {
+            let serving = status.run(self.parts.stop_token());
+            self.parts.add("monitoring", serving);
+        }
+    }
+
+    /// Adds the task that reloads the settings and reopens the log files.
+    pub(super) fn add_reloading(
+        &mut self,
+        reloaders: Vec<SettingsReloader>,
+        log: Log,
+    ) -> Result<()> {
+        let stop = self.parts.stop_token();
+        let reloading = reload_settings(reloaders, hangups()?, self.phase.subscribe(), log, stop);
+        self.parts.add("settings", reloading);
+        Ok(())
+    }
+
+    pub(super) fn add_legacy_poller(&mut self, brokers: &BrokerSet) {
+        let services = &brokers.services;
+        let poller = Poller::new(
+            brokers.settings.clone(),
+            services.legacy_agents.clone(),
+            services.feed.clone(),
+            services.warm_up,
+        );
+        let polling = poller.run(self.parts.stop_token());
+        self.parts.add("legacy agents", polling);
+    }
+
+    /// Adds the socket of the load checker, if the configuration has one.
+    pub(super) fn add_load_checker(
+        &mut self,
+        settings: &SettingsWatch,
+        feed: &FeedHandle,
+    ) -> Result<()> {
+        if let Some(path) = &self.config.http.load_checker {
+            let stop = self.parts.stop_token();
+            let serving = serve_load_checks(path, settings.clone(), feed.clone(), stop)?;
+            self.parts.add("load checker", serving);
+        }
+        Ok(())
+    }
+}
+
+/// Returns a stream of SIGHUPs, which reopen the log files and reload the configuration.
+fn hangups() -> Result<Signal> {
+    signal(SignalKind::hangup()).context("a signal handler can't be installed")
+}
+
+/// Within this many gossip rounds, a new replica has received the adverts of all agents.
+const WARM_UP_ROUNDS: u32 = 10;
