@@ -257,7 +257,8 @@ fn rust_files(path: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Modules of a crate, lowest first. A module may import only those before it.
+/// Modules of a crate, lowest first. A module may import only those before it. A submodule that is
+/// not listed has the place of its parent.
 const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "broker/src",
@@ -342,33 +343,36 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "agent/src",
         &[
-            "host",
-            "accounts",
-            "local_socket",
-            "sockets",
             "inventory",
             "shim_client",
-            "load",
+            "host",
+            "host/local_socket",
+            "host/sockets",
+            "host/programs",
+            "host/load",
             "keys",
-            "sshd_settings",
-            "programs",
+            "keys/sshd_settings",
             "config",
-            "listed_names",
+            "access",
+            "access/accounts",
+            "access/listed_names",
+            "access/authorise",
+            "access/login_proof",
             "operations",
-            "evacuation",
-            "forgotten",
-            "authorise",
-            "login_proof",
-            "xpra",
-            "tunnel",
+            "expiry",
+            "expiry/evacuation",
+            "expiry/forgotten",
+            "service/xpra",
+            "service/tunnel",
             "service",
-            "authorized_keys",
-            "farm_sessions",
-            "list_sessions",
-            "move_sessions",
+            "service/farm_sessions",
             "check",
             "app",
             "cli",
+            "cli/authorized_keys",
+            "cli/list_sessions",
+            "cli/move_sessions",
+            "cli/agentd",
         ],
     ),
 ];
@@ -417,16 +421,44 @@ fn modules_import_only_lower_modules() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
+/// Follows each path to the file that defines the item, so it also sees imports between submodules, and
+/// through the exports of the crate.
+#[test]
+fn files_use_only_items_of_lower_modules() {
+    let mut problems = Vec::new();
+    for (folder, order) in MODULE_ORDER {
+        let source = root().join(folder);
+        let level = |file: &Path| {
+            let module = file.strip_prefix(&source).unwrap().with_extension("");
+            let mut parents = module.ancestors();
+            parents.find_map(|name| order.iter().position(|listed| name == Path::new(listed)))
+        };
+        for (from, imported) in crate_roots(&source).flat_map(|file| imports::of_crate(&file)) {
+            for (to, items) in imported {
+                // The root of the crate has no place in the order.
+                if level(&from).is_some_and(|own| level(&to) > Some(own)) {
+                    let (from, to) = (from.display(), to.display());
+                    problems.push(format!("{from} must not use {items:?} of {to}"));
+                }
+            }
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+fn crate_roots(source: &Path) -> impl Iterator<Item = PathBuf> {
+    let files = ["lib.rs", "main.rs"].map(|name| source.join(name));
+    files.into_iter().filter(|file| file.exists())
+}
+
 #[test]
 fn files_do_not_import_each_other_in_circles() {
     let mut circles = Vec::new();
     for (krate, _) in OURS.iter().filter(|(krate, _)| *krate != "tests") {
         let source = root().join(krate).join("src");
-        for file in ["lib.rs", "main.rs"].map(|name| source.join(name)) {
-            if file.exists() {
-                let lines = imports::circles(&file);
-                circles.extend(lines.iter().map(|line| format!("{krate}/src: {line}")));
-            }
+        for file in crate_roots(&source) {
+            let lines = imports::circles(&file);
+            circles.extend(lines.iter().map(|line| format!("{krate}/src: {line}")));
         }
     }
     assert!(circles.is_empty(), "{}", circles.join("\n"));

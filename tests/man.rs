@@ -30,11 +30,11 @@ fn folder() -> PathBuf {
 /// Returns the clap commands of all programs except [`NOT_GENERATED`].
 fn programs() -> impl Iterator<Item = Command> {
     let others = [
-        agent::authorized_keys::Cli::command(),
-        agent::cli::Cli::command(),
-        agent::move_sessions::Cli::command(),
         ctl::Ctl::command(),
         gateway::cli::GatewayOptions::command(),
+        agent::cli::authorized_keys::Cli::command(),
+        agent::cli::agentd::Cli::command(),
+        agent::cli::move_sessions::Cli::command(),
         pki::cli::Cli::command(),
         pki::join::cli::Cli::command(),
         pki::renewal::cli::Cli::command(),

@@ -24,23 +24,24 @@ use tokio_stream::Stream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::accounts::Accounts;
+use crate::access::accounts::Accounts;
+use crate::access::listed_names::ListedNames;
+use crate::access::login_proof::LoginProofs;
 use crate::check::{self, Server};
 use crate::config::{Config, Expiry};
-use crate::farm_sessions::FarmSessions;
-use crate::forgotten::Forgotten;
+use crate::expiry::evacuation;
+use crate::expiry::forgotten::Forgotten;
+use crate::host::load::{self, LoadReader};
 use crate::inventory::{Inventory, SessionDatabase};
 use crate::keys::socket::answer_sshd;
 use crate::keys::{Keys, KeysMode, KeysSetup, LineRules, sshd_knows_utc_expiry};
-use crate::listed_names::ListedNames;
-use crate::load::{self, LoadReader};
-use crate::login_proof::LoginProofs;
 use crate::operations::{ACT_LIMIT, Operations};
+use crate::service::farm_sessions::FarmSessions;
+use crate::service::tunnel::Tunnels;
+use crate::service::xpra::{XpraStarter, report_sessions};
 use crate::service::{AgentService, MAX_WATCHES};
 use crate::shim_client::ShimClient;
-use crate::tunnel::Tunnels;
-use crate::xpra::{XpraStarter, report_sessions};
-use crate::{evacuation, host, keys};
+use crate::{host, keys};
 
 /// An agent that is ready to run.
 #[derive(Debug)]

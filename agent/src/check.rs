@@ -16,12 +16,12 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::listed_names;
 use crate::config::Config;
 use crate::inventory::{Backend, Inventory, PostgresDatabase, PostgresError};
 use crate::keys::Keys;
-use crate::listed_names;
+use crate::keys::sshd_settings;
 use crate::shim_client::{ShimClient, ShimError};
-use crate::sshd_settings;
 
 /// What the checks need to know.
 #[derive(Clone, Debug)]

@@ -19,8 +19,8 @@ use tokio::runtime::Handle;
 use toml::de::DeTable;
 
 use crate::host;
+use crate::host::load::{MAX_MHZ, MIN_MHZ};
 use crate::inventory::PostgresAccess;
-use crate::load::{MAX_MHZ, MIN_MHZ};
 pub use raw::{CONFIG_KEYS, Expiry, KEYS_SOCKET, RawConfig, SESSIONS_SOCKET};
 pub use suspended_limits::SuspendedLimits;
 

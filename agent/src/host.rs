@@ -1,4 +1,12 @@
 //! Names, addresses and users of this host, from the operating system.
+//!
+//! The submodules read its [`load`], listening `sockets` and installed `programs`, and answer its
+//! programs on a [`local_socket`].
+
+pub mod load;
+pub mod local_socket;
+pub(crate) mod programs;
+pub(crate) mod sockets;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::CString;

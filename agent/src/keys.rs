@@ -18,6 +18,7 @@ mod line;
 mod requested;
 pub mod socket;
 mod sshd;
+pub(crate) mod sshd_settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -33,7 +34,6 @@ use tokio_util::task::TaskTracker;
 use crate::shim_client::{KeyEdit, ShimClient};
 use journal::Journal;
 pub use line::LineRules;
-pub(crate) use requested::requested_files;
 use runtime::Clock;
 pub use sshd::sshd_knows_utc_expiry;
 

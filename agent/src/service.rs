@@ -2,11 +2,17 @@
 //!
 //! Each handler checks the caller's role, parses the request, calls the inventory or another
 //! part of the agent, and converts the result to a response.
+//!
+//! The agent has two other interfaces: [`tunnel`] connects xpra gateways to the sessions that [`xpra`]
+//! finds or starts, and [`farm_sessions`] answers `x2golistsessions`.
 
 mod drain;
+pub mod farm_sessions;
 mod operate;
 mod status;
+pub mod tunnel;
 mod watch;
+pub mod xpra;
 
 use std::sync::Arc;
 
@@ -20,16 +26,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status};
 
-use crate::accounts::Accounts;
-use crate::authorise::{Rpc, authorise};
+use crate::access::accounts::Accounts;
+use crate::access::authorise::{Rpc, authorise};
+use crate::access::login_proof::LoginProofs;
 use crate::inventory::{self, Inventory, Refusal, Verdict};
 use crate::keys::Keys;
-use crate::login_proof::LoginProofs;
 use crate::operations::Operations;
-use crate::xpra::XpraStarter;
 use runtime::{Board, Clock};
 use status::ServiceError;
 use watch::{Sources, sessions_to_wire, users_to_wire};
+use xpra::XpraStarter;
 
 /// The gRPC service of one agent.
 #[derive(Debug)]

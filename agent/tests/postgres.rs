@@ -6,11 +6,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use agent::cli::move_sessions::Server;
 use agent::inventory::{
     PostgresAccess, PostgresDatabase, PostgresError, PostgresServer, PostgresTls, Reading,
     SessionDatabase, Skip,
 };
-use agent::move_sessions::Server;
 use proto::{NodeId, Session, SessionState};
 use tempfile::TempDir;
 use tests::postgres::Postgres;

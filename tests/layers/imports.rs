@@ -34,12 +34,17 @@ struct Use {
     is_exported: bool,
 }
 
+/// Returns the imports between the files of the crate with this root file.
+pub(crate) fn of_crate(root: &Path) -> Imports {
+    let mut krate = Crate::default();
+    krate.read_file(root, root.parent().unwrap(), 0);
+    krate.imports()
+}
+
 /// Returns the imports that are part of a circle, as lines `importing file -> defining file: names`.
 pub(crate) fn circles(root: &Path) -> Vec<String> {
-    let mut krate = Crate::default();
     let folder = root.parent().unwrap();
-    krate.read_file(root, folder, 0);
-    let imports = krate.imports();
+    let imports = of_crate(root);
     let reached: BTreeMap<&Path, BTreeSet<&Path>> = imports
         .keys()
         .map(|file| (file.as_path(), reached(&imports, file)))

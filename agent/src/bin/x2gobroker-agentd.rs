@@ -1,5 +1,5 @@
-//! The agent of the X2Go session broker, see `agent::cli`.
+//! The agent of the X2Go session broker, see `agent::cli::agentd`.
 
 fn main() -> std::process::ExitCode {
-    agent::cli::main()
+    agent::cli::agentd::main()
 }

@@ -1,5 +1,5 @@
-//! `AuthorizedKeysCommand` for sshd, see `agent::authorized_keys`.
+//! `AuthorizedKeysCommand` for sshd, see `agent::cli::authorized_keys`.
 
 fn main() -> std::process::ExitCode {
-    agent::authorized_keys::main()
+    agent::cli::authorized_keys::main()
 }

@@ -1,5 +1,5 @@
-//! Moves the sessions of a server from PostgreSQL to SQLite, see `agent::move_sessions`.
+//! Moves the sessions of a server from PostgreSQL to SQLite, see `agent::cli::move_sessions`.
 
 fn main() -> std::process::ExitCode {
-    agent::move_sessions::main()
+    agent::cli::move_sessions::main()
 }

@@ -1,5 +1,5 @@
-//! `x2golistsessions` with the sessions of the whole farm, see `agent::list_sessions`.
+//! `x2golistsessions` with the sessions of the whole farm, see `agent::cli::list_sessions`.
 
 fn main() -> std::process::ExitCode {
-    agent::list_sessions::main()
+    agent::cli::list_sessions::main()
 }

@@ -12,7 +12,7 @@ use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 
 use super::Keys;
-use crate::local_socket::{MAX_CLIENTS, serve};
+use crate::host::local_socket::{MAX_CLIENTS, serve};
 
 /// Answers queries until `stop`.
 pub async fn answer_sshd(socket: LocalSocket, keys: Keys, stop: CancellationToken) {

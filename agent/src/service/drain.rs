@@ -9,9 +9,9 @@ use tonic::Request;
 
 use super::AgentService;
 use super::status::ServiceError;
-use crate::authorise::{Rpc, authorise};
+use crate::access::authorise::{Rpc, authorise};
+use crate::access::login_proof::ProofError;
 use crate::host;
-use crate::login_proof::ProofError;
 
 impl AgentService {
     pub(super) async fn try_set_drain(

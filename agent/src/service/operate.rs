@@ -11,10 +11,11 @@ use tonic::Request;
 
 use super::AgentService;
 use super::status::ServiceError;
-use crate::authorise::{Rpc, authorise};
+use super::xpra;
+use crate::access::authorise::{Rpc, authorise};
+use crate::host::programs;
 use crate::operations::Shown;
 use crate::shim_client::Act;
-use crate::{programs, xpra};
 
 impl AgentService {
     pub(super) async fn try_suspend(

@@ -3,8 +3,8 @@
 use proto::{DeadlineError, DrainWireError, NodeId, NodeIdError, SessionIdError, UsernameError};
 use tonic::{Code, Status};
 
-use crate::authorise::Denied;
-use crate::login_proof::ProofError;
+use crate::access::authorise::Denied;
+use crate::access::login_proof::ProofError;
 use crate::operations::OperationError;
 use crate::shim_client::ShimError;
 

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::{host, local_socket};
+use crate::host::{self, local_socket};
 
 /// Answers local users.
 #[derive(Clone, Debug)]

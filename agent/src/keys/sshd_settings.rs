@@ -16,7 +16,8 @@ use proto::{KeyFile, Problem};
 use runtime::files::{PUBLIC, write_file};
 use runtime::program::run;
 
-use crate::keys::{KeysMode, requested_files};
+use super::KeysMode;
+use super::requested::requested_files;
 
 /// The settings in force that concern keys, as `sshd -T` prints them.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -20,9 +20,9 @@ use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::login_proof::{LoginProofs, ProofError};
+use super::xpra::{StartError, XpraStarter};
+use crate::access::login_proof::{LoginProofs, ProofError};
 use crate::shim_client::ShimError;
-use crate::xpra::{StartError, XpraStarter};
 
 /// Serves the connections of gateways. Cheap to clone.
 #[derive(Clone, Debug)]

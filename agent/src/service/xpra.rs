@@ -9,9 +9,9 @@ use shim::xpra::display_at;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::host::{self, sockets};
 use crate::inventory::{Inventory, Refusal, Request, Verdict};
 use crate::shim_client::{ShimClient, ShimError};
-use crate::{host, sockets};
 
 /// Starts xpra sessions. Cheap to clone.
 #[derive(Clone, Debug)]

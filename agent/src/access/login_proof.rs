@@ -7,7 +7,7 @@ use pki::{IdentityWatch, Role, Signers, Subject, VerifyStatementError};
 use proto::{BrokerUser, MAX_SKEW, TUNNEL_PROOF_LIFE, Username, gateway_audience, v1};
 use runtime::Clock;
 
-use crate::listed_names::Logins;
+use super::listed_names::Logins;
 
 /// Verifies proofs of logins.
 #[derive(Debug)]

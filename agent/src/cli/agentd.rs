@@ -1,0 +1,165 @@
+//! Command line of `x2gobroker-agentd`.
+
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::Parser;
+use proto::Problem;
+use runtime::{Clock, process};
+
+use crate::access::listed_names::missing_accounts;
+use crate::app::App;
+use crate::check::{self, Server};
+use crate::config::{HostDefaults, RawConfig};
+use crate::keys::sshd_settings;
+use crate::shim_client::{self, ShimClient};
+
+/// The agent of the X2Go session broker. It runs on each X2Go server, reports sessions and
+/// load to the brokers of the farm, and admits new sessions.
+#[derive(Debug, Parser)]
+#[command(name = "x2gobroker-agentd", version)]
+pub struct Cli {
+    /// Configuration file
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/x2go/x2gobroker-agentd.toml"
+    )]
+    config: PathBuf,
+    /// Check the configuration and what the agent needs on this server: certificate, session
+    /// database, setuid program, and connections to the brokers. Root checks with the rights of the
+    /// account that owns the certificate. Exit with 1 if something is wrong
+    #[arg(long)]
+    check: bool,
+    /// With --check: check only the configuration file, for example on another host
+    #[arg(long, requires = "check")]
+    files_only: bool,
+    /// With --check: repeat it, for tests that look for false alarms
+    #[arg(long, hide = true, value_name = "N", default_value_t = 1)]
+    times: u32,
+    /// Let sshd find the temporary keys of users who log in through a broker, and exit. Writes
+    /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; other keys stay valid
+    #[arg(long, conflicts_with = "check")]
+    set_up_sshd: bool,
+    /// Print the configuration with all defaults and exit
+    #[arg(long, conflicts_with = "check")]
+    show_config: bool,
+    /// Run tasks for users in units of their own, which systemd starts for each connection to this
+    /// socket
+    #[arg(long, value_name = "SOCKET")]
+    task_socket: Option<PathBuf>,
+    /// Run one task, for x2gobroker-task@.service: standard input is the connection
+    #[arg(long, conflicts_with_all = ["check", "show_config", "task_socket"])]
+    run_task: bool,
+}
+
+/// Runs the program. The exit code is 0 after SIGTERM or SIGINT, and 1 after an error, which
+/// is printed to standard error.
+pub fn main() -> ExitCode {
+    let cli = Cli::parse();
+    process::start_log("info");
+    process::finish("x2gobroker-agentd", run(&cli))
+}
+
+/// Returns the output of the program.
+fn run(cli: &Cli) -> anyhow::Result<String> {
+    if cli.run_task {
+        return run_task(&task_program(&cli.config)).map(|()| String::new());
+    }
+    let (raw, warnings) = RawConfig::read(&cli.config)?;
+    if cli.show_config {
+        return toml::to_string(&raw).context("the configuration can't be written");
+    }
+    if cli.set_up_sshd {
+        return process::block_on(sshd_settings::set_up(raw.keys, &raw.state_directory));
+    }
+    let mut config = raw
+        .check(HostDefaults::of_this_host())
+        .with_context(|| cli.config.display().to_string())?;
+    config.task_socket.clone_from(&cli.task_socket);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(WORKERS)
+        .max_blocking_threads(BLOCKING)
+        .enable_all()
+        .build()
+        .context("can't start the runtime")?;
+    let result = if cli.check {
+        let mut problems = warnings;
+        if !cli.files_only {
+            let server = Server {
+                shim: ShimClient::new(&config.file.agent_program),
+                keys: None,
+                config,
+                clock: Clock::system(),
+                runtime: runtime.handle().clone(),
+            };
+            problems.extend(check::on_request(&server, cli.times));
+            // Notes, not problems: servers can share a file that names accounts of other servers.
+            for note in missing_accounts(&server.config) {
+                writeln!(io::stdout(), "note: {note}")?;
+            }
+        }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            let lines: Vec<String> = problems.iter().map(Problem::to_string).collect();
+            Err(anyhow::Error::msg(lines.join("\n")))
+        }
+    } else {
+        runtime.block_on(process::run_in_runtime(async move |stop| {
+            let app = App::build(config, warnings, Clock::system()).await?;
+            app.run(stop).await
+        }))
+    };
+    // Don't wait for blocked calls to a disk or directory service.
+    runtime.shutdown_background();
+    result.map(|()| String::new())
+}
+
+/// Returns the setuid program. It comes from the configuration file, which only root can change, and not
+/// from the request for the task. A mistake in the file that the running agent has not read yet must not
+/// stop its tasks.
+fn task_program(config: &Path) -> PathBuf {
+    match RawConfig::read(config) {
+        Ok((raw, _warnings)) => raw.agent_program,
+        Err(error) => {
+            let error = runtime::chain_text(&error);
+            tracing::warn!(
+                target: LOG_TARGET,
+                error,
+                "the task uses only the line with agent_program"
+            );
+            program_in_line(config).unwrap_or_else(|| RawConfig::default().agent_program)
+        }
+    }
+}
+
+/// Returns `agent_program` of a file in which other lines are wrong.
+fn program_in_line(config: &Path) -> Option<PathBuf> {
+    let bytes = std::fs::read(config).ok()?;
+    String::from_utf8_lossy(&bytes).lines().find_map(|line| {
+        let setting: toml::Table = line.parse().ok()?;
+        Some(setting.get("agent_program")?.as_str()?.into())
+    })
+}
+
+fn run_task(program: &Path) -> anyhow::Result<()> {
+    let connection = io::stdin()
+        .as_fd()
+        .try_clone_to_owned()
+        .context("can't use standard input")?;
+    let running = shim_client::run_task(program, connection);
+    process::block_on(async { running.await.context("can't run the task") })
+}
+
+/// Few, since the processors are for the users of the server.
+const WORKERS: usize = 2;
+/// One thread polls the session database; the others read load, certificates and files, and ask the name
+/// service. Seven can wait for a name service that hangs, and one for a disk.
+const BLOCKING: usize = 12;
+
+/// The name in log lines and in `RUST_LOG` filters.
+const LOG_TARGET: &str = "agent::cli";
