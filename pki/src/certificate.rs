@@ -1,4 +1,6 @@
-//! Parses the fields of a certificate that this crate uses.
+//! Parses the fields of a certificate that this crate uses. [`create`] creates certificates.
+
+pub(crate) mod create;
 
 use std::path::Path;
 use std::time::Duration;
@@ -128,8 +130,8 @@ mod tests {
     use rustls_pki_types::pem::PemObject as _;
 
     use super::{CertificateFacts, FactsError};
+    use crate::certificate::create::NewCa;
     use crate::name::FarmName;
-    use crate::signing::NewCa;
 
     #[test]
     fn only_whole_certificates_are_parsed() {

@@ -37,22 +37,21 @@ pub mod join;
 mod name;
 pub mod renewal;
 mod revocation;
-mod signed;
-mod signers;
-mod signing;
+mod signature;
 mod store;
 mod tls;
 
 pub use ca::{IssueRequest, Issued, init_ca, issue, own_address};
 pub use certificate::FactsError;
+pub use certificate::create::MEMBER_DNS_NAME;
 pub use identity::{
     Identity, IdentityPublisher, IdentityWatch, Reloader, certificate_problem, load_identity,
     open_member,
 };
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
-pub use signed::{SIGNATURE_BYTES, SignStatementError, TrustedLeaf, VerifyStatementError};
-pub use signers::Signers;
-pub use signing::MEMBER_DNS_NAME;
+pub use signature::{
+    SIGNATURE_BYTES, SignStatementError, Signers, TrustedLeaf, VerifyStatementError,
+};
 pub use store::{LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
 pub use tls::{
     ChannelLimits, ConnectError, Expect, HandshakeFailure, ListenerLimits, MeshIncoming,

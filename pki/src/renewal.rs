@@ -20,13 +20,13 @@ use tonic::transport::Channel;
 
 use crate::ca::{next_key, write_member};
 use crate::certificate::CertificateFacts;
+use crate::certificate::create::signing_request;
 use crate::identity::{
     Identity, IdentityPublisher, load_identity_as_root, load_renewable_identity,
 };
 use crate::join::{one_connection, parse_address, resolve, root_hash, with_name};
 use crate::name::Role;
 use crate::revocation::Revocations;
-use crate::signing::signing_request;
 use crate::store::{CA_ADDRESS, RENEWAL_PROBLEM};
 use crate::tls::{Expect, connect_pinned, mesh_connect};
 use runtime::files::{self, PUBLIC};

@@ -16,9 +16,9 @@ use rustls_pki_types::UnixTime;
 use super::issued::{IssuedLeaf, REVOKED};
 use super::lines::{List, write_lines};
 use super::trusted::TrustedCas;
+use crate::certificate::create::{serial_of, sign_leaf};
 use crate::name::{NodeName, Role, Subject};
 use crate::revocation::Revocations;
-use crate::signing::{serial_of, sign_leaf};
 use crate::store::{self, ISSUING_CERTIFICATE, ISSUING_KEY, KeyAccess};
 
 pub(super) use super::trusted::DEFAULT_LEAF_VALIDITY;

@@ -9,8 +9,8 @@ use rustls_pki_types::UnixTime;
 use super::authority::{Authority, IssueRequest};
 use super::member_files::write_member;
 use crate::certificate::CertificateFacts;
+use crate::certificate::create::new_key;
 use crate::name::Subject;
-use crate::signing::new_key;
 use crate::store::LEAF_CERTIFICATE;
 
 /// An issued leaf.

@@ -8,7 +8,7 @@ use runtime::files::{self, FileError, PRIVATE, PUBLIC};
 use zeroize::Zeroizing;
 
 use crate::certificate::CertificateFacts;
-use crate::signing::{is_key_of, new_key};
+use crate::certificate::create::{is_key_of, new_key};
 use crate::store::{self, KeyAccess, LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
 
 /// Writes the files of a member. They are usable at each step: until the certificate is replaced, the file

@@ -24,11 +24,11 @@ use super::authority::{Authority, DEFAULT_LEAF_VALIDITY, ISSUED, IssueRequest};
 use super::issued::IssuedLeaf;
 use super::tokens;
 use crate::certificate::CertificateFacts;
+use crate::certificate::create::{BACK_DATING, requested_key, serial_of};
 use crate::identity::IdentityWatch;
 use crate::join::own_name;
 use crate::name::{NodeName, Role, Subject};
 use crate::renewal::{RENEWABLE_FOR, RENEWAL};
-use crate::signing::{BACK_DATING, requested_key, serial_of};
 use crate::tls::{HandshakeFailure, PeerIdentity};
 
 /// The peer of a connection to the CA service.

@@ -16,9 +16,9 @@ use rustls_pki_types::UnixTime;
 
 use super::authority::Authority;
 use super::lines::{Entry, List, write_lines};
+use crate::certificate::create::serial_of;
 use crate::join::{JoinToken, SECRET_BYTES, root_hash};
 use crate::name::{NodeName, Role};
-use crate::signing::serial_of;
 use crate::store::{self, ROOT_CERTIFICATE};
 
 /// The contents of a new token.
@@ -255,8 +255,8 @@ mod tests {
 
     use super::{Authority, TOKENS, TokenRequest, create_token, read, redeem};
     use crate::ca::{IssueRequest, init_ca, issue, members, revoke};
+    use crate::certificate::create::{new_key, requested_key, signing_request};
     use crate::name::{FarmName, NodeName, Role};
-    use crate::signing::{new_key, requested_key, signing_request};
 
     const HOUR: Duration = Duration::from_secs(3600);
 

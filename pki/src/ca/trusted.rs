@@ -9,8 +9,8 @@ use runtime::{DAY, after, rfc3339};
 use rustls_pki_types::UnixTime;
 
 use crate::certificate::CertificateFacts;
+use crate::certificate::create::{BACK_DATING, NewCa};
 use crate::name::FarmName;
-use crate::signing::{BACK_DATING, NewCa};
 use crate::store::{ISSUING_CERTIFICATE, ISSUING_KEY, ROOT_CERTIFICATE};
 
 /// A CA of the farm, without its key. Certificates are PEM.

@@ -10,11 +10,11 @@ use runtime::{Clock, after, rfc3339, sha256};
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
+use crate::certificate::create::is_key_of;
 use crate::certificate::{CertificateFacts, FactsError};
 use crate::name::Subject;
 use crate::renewal::RENEWABLE_FOR;
 use crate::revocation::Revocations;
-use crate::signing::is_key_of;
 use crate::store::{self, KeyAccess, LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
 use crate::tls::MeshConfigs;
 

@@ -15,8 +15,8 @@ use super::request::{self, Temporary};
 use super::services;
 use super::{JoinToken, TokenSyntaxError};
 use crate::ca::roles_of_host;
+use crate::certificate::create::signing_request;
 use crate::name::{NodeName, Role};
-use crate::signing::signing_request;
 
 /// Makes this host a member of a farm: creates keys, gets certificates from the CA service, and
 /// starts the services.

@@ -15,7 +15,7 @@ pub(crate) const RENEWABLE_FOR: Duration = Duration::from_secs(90 * DAY.as_secs(
 /// Returns the time after which a certificate is renewed: between 60 % and 70 % of its validity. The
 /// random serial number decides, so that members that joined together don't renew together.
 pub(crate) fn renewal_time(not_before: UnixTime, not_after: UnixTime, serial: &str) -> UnixTime {
-    // The first digits are not random, see `serial_bytes` in `crate::signing`.
+    // The first digits are not random, see `serial_bytes` in `crate::certificate::create`.
     let last_digits = serial.get(serial.len().saturating_sub(4)..);
     let random = last_digits.and_then(|digits| u16::from_str_radix(digits, 16).ok());
     let share = 0.6 + 0.1 * f64::from(random.unwrap_or_default()) / f64::from(u16::MAX);

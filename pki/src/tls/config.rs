@@ -16,8 +16,8 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
+use crate::certificate::create::MEMBER_DNS_NAME;
 use crate::name::Role;
-use crate::signing::MEMBER_DNS_NAME;
 
 /// The client and server configuration of an identity.
 pub(crate) struct MeshConfigs {

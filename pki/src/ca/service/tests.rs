@@ -13,10 +13,10 @@ use tokio::sync::Semaphore;
 
 use super::{CaService, Caller, MAX_LEAVES};
 use crate::ca::{IssueRequest, Issued, init_ca, issue, members, revoke, write_member};
+use crate::certificate::create::{new_key, signing_request};
 use crate::identity::{IdentityPublisher, load_identity, load_renewable_identity};
 use crate::name::{FarmName, NodeName, Role};
 use crate::renewal::RENEWAL;
-use crate::signing::{new_key, signing_request};
 use crate::tls::PeerIdentity;
 
 /// A CA service with the member s1.

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use proto::{LoginProof, v1};
 use runtime::Clock;
 
+use super::{SignStatementError, TrustedLeaf, VerifyStatementError};
 use crate::identity::{Identity, IdentityWatch};
 use crate::name::Role;
-use crate::signed::{SignStatementError, TrustedLeaf, VerifyStatementError};
 
 /// Verifies the certificates of signers, and remembers valid ones, since few members sign all proofs.
 ///

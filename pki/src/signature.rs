@@ -3,6 +3,8 @@
 //! A member signs a message with the key of its leaf, and sends the leaf with the signature. All
 //! members can verify it offline: they have the root, and the issuing CA is in their own chain.
 
+mod signers;
+
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use rustls::CertificateError;
@@ -11,6 +13,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use crate::certificate::{CertificateFacts, FactsError};
 use crate::identity::Identity;
 use crate::name::{Role, Subject};
+pub use signers::Signers;
 
 /// Size of a signature of [`Identity::sign`]: two numbers of 32 bytes.
 pub const SIGNATURE_BYTES: usize = 64;
