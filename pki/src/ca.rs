@@ -27,7 +27,7 @@ use issued::REVOKED;
 use trusted::write_ca;
 
 pub use address::own_address;
-pub(crate) use address::with_port;
+pub(crate) use address::{own_name, with_port};
 pub use authority::IssueRequest;
 pub use issue::{Issued, issue};
 pub(crate) use issued::IssuedLeaf;

@@ -16,7 +16,7 @@ use crate::ca::{
     IssueRequest, ServeOptions, TokenRequest, create_token, init_ca, issue, members, own_address,
     revoke, rotate, serve, with_port,
 };
-use crate::join::parse_address;
+use crate::join_token::parse_address;
 use crate::name::{FarmName, NodeName, Role};
 use crate::store::{self, FIRST_CA_DIR, ca_dir};
 

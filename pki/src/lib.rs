@@ -34,12 +34,15 @@ mod certificate;
 pub mod cli;
 mod identity;
 pub mod join;
+mod join_token;
 mod name;
 pub mod renewal;
+mod renewal_schedule;
 mod revocation;
 mod signature;
 mod store;
 mod tls;
+mod tls_config;
 
 pub use ca::{IssueRequest, Issued, init_ca, issue, own_address};
 pub use certificate::FactsError;

@@ -1,7 +1,6 @@
 //! Renewal of the certificates on this host: `x2gobroker-renew`.
 
 pub mod cli;
-mod schedule;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,15 +23,16 @@ use crate::certificate::create::signing_request;
 use crate::identity::{
     Identity, IdentityPublisher, load_identity_as_root, load_renewable_identity,
 };
-use crate::join::{one_connection, parse_address, resolve, root_hash, with_name};
+use crate::join::{one_connection, resolve, with_name};
+use crate::join_token::{parse_address, root_hash};
 use crate::name::Role;
+use crate::renewal_schedule::{CHECK_INTERVAL, renewal_time, retry_interval};
 use crate::revocation::Revocations;
+use crate::signature::RENEWAL;
 use crate::store::{CA_ADDRESS, RENEWAL_PROBLEM};
 use crate::tls::{Expect, connect_pinned, mesh_connect};
 use runtime::files::{self, PUBLIC};
 use runtime::{Clock, rfc3339};
-use schedule::{CHECK_INTERVAL, retry_interval};
-pub(crate) use schedule::{RENEWABLE_FOR, renewal_time};
 
 /// A directory with the certificate of a service on this host.
 #[derive(Debug, Clone)]
@@ -273,8 +273,6 @@ fn no_connection(ca: &str) -> String {
     format!("no connection to the CA service at {ca}; does x2gobroker-ca run there?")
 }
 
-/// The context of signatures of requests, see [`Identity::sign`].
-pub(crate) const RENEWAL: &str = "renewal";
 const CA: Expect = Expect::AnyOf(&[Role::Ca]);
 /// Short, like the pause, so that a host that was cut off soon learns revocations.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);

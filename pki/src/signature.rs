@@ -135,5 +135,8 @@ fn signed_bytes(context: &str, message: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// The context of signatures of renewal requests, see [`Identity::sign`].
+pub(crate) const RENEWAL: &str = "renewal";
+
 /// Domain separation: no TLS message starts with these bytes.
 const PREFIX: &[u8] = b"x2gobroker statement\0";

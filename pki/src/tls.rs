@@ -1,7 +1,6 @@
 //! TLS connections of the mesh, and the TLS configurations for HTTPS.
 
 mod client;
-mod config;
 mod end_of_trust;
 mod failure;
 mod https;
@@ -14,7 +13,6 @@ mod stream;
 
 pub(crate) use client::connect_until_accepted;
 pub use client::{ChannelLimits, ConnectError, Expect, mesh_channel, mesh_connect, mesh_server};
-pub(crate) use config::MeshConfigs;
 pub use failure::HandshakeFailure;
 pub use https::{
     channel_binding_client_config, https_certificate_validity, https_client_config,

@@ -1,7 +1,9 @@
-//! The address of this host for others.
+//! The name and address of this host for others.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use crate::name::NodeName;
 
 /// Adds the default port of the CA service if there is none.
 pub(crate) fn with_port(address: &str) -> String {
@@ -12,6 +14,12 @@ pub(crate) fn with_port(address: &str) -> String {
         true => address.to_owned(),
         false => format!("{address}:{DEFAULT_CA_PORT}"),
     }
+}
+
+/// Returns the output of `hostname`.
+pub(crate) fn own_name() -> anyhow::Result<NodeName> {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
+    Ok(NodeName::parse(name.trim())?)
 }
 
 /// Returns the address of this host on the route to the first reachable target, or else on the default

@@ -18,7 +18,7 @@ use super::rotation::rotate_if_due;
 use super::service::{CaService, Caller};
 use crate::identity::{IdentityWatch, Reloader};
 use crate::name::{NodeName, Role};
-use crate::renewal::renewal_time;
+use crate::renewal_schedule::renewal_time;
 use crate::tls::{ChannelLimits, ListenerLimits, MeshListener, mesh_server};
 
 /// The settings of the CA service.

@@ -20,15 +20,16 @@ use tokio_stream::wrappers::WatchStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
+use super::address::own_name;
 use super::authority::{Authority, DEFAULT_LEAF_VALIDITY, ISSUED, IssueRequest};
 use super::issued::IssuedLeaf;
 use super::tokens;
 use crate::certificate::CertificateFacts;
 use crate::certificate::create::{BACK_DATING, requested_key, serial_of};
 use crate::identity::IdentityWatch;
-use crate::join::own_name;
 use crate::name::{NodeName, Role, Subject};
-use crate::renewal::{RENEWABLE_FOR, RENEWAL};
+use crate::renewal_schedule::RENEWABLE_FOR;
+use crate::signature::RENEWAL;
 use crate::tls::{HandshakeFailure, PeerIdentity};
 
 /// The peer of a connection to the CA service.

@@ -17,7 +17,7 @@ use rustls_pki_types::UnixTime;
 use super::authority::Authority;
 use super::lines::{Entry, List, write_lines};
 use crate::certificate::create::serial_of;
-use crate::join::{JoinToken, SECRET_BYTES, root_hash};
+use crate::join_token::{JoinToken, SECRET_BYTES, root_hash};
 use crate::name::{NodeName, Role};
 use crate::store::{self, ROOT_CERTIFICATE};
 

@@ -6,7 +6,7 @@ use runtime::rfc3339;
 use rustls_pki_types::UnixTime;
 
 use crate::ca::{Issued, IssuedLeaf, TokenRequest};
-use crate::join::JoinToken;
+use crate::join_token::JoinToken;
 use crate::name::{FarmName, NodeName, Role, Subject};
 use crate::store::{DEFAULT_CA_DIR, DEFAULT_NODE_DIR};
 

@@ -13,10 +13,10 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use crate::certificate::create::is_key_of;
 use crate::certificate::{CertificateFacts, FactsError};
 use crate::name::Subject;
-use crate::renewal::RENEWABLE_FOR;
+use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::revocation::Revocations;
 use crate::store::{self, KeyAccess, LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
-use crate::tls::MeshConfigs;
+use crate::tls_config::MeshConfigs;
 
 /// A certificate with its key and the trusted roots. Immutable.
 pub struct Identity {

@@ -13,9 +13,9 @@ use runtime::{Clock, hex, process, sha256};
 use super::files::{MemberDir, has_no_seeds, write_seeds};
 use super::request::{self, Temporary};
 use super::services;
-use super::{JoinToken, TokenSyntaxError};
-use crate::ca::roles_of_host;
+use crate::ca::{own_name, roles_of_host};
 use crate::certificate::create::signing_request;
+use crate::join_token::{JoinToken, TokenSyntaxError};
 use crate::name::{NodeName, Role};
 
 /// Makes this host a member of a farm: creates keys, gets certificates from the CA service, and
@@ -174,12 +174,6 @@ async fn get_certificates(
         report += &format!("Wrote the addresses of the brokers to {path}\n");
     }
     Ok(report)
-}
-
-/// Returns the output of `hostname`.
-pub(crate) fn own_name() -> anyhow::Result<NodeName> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
-    Ok(NodeName::parse(name.trim())?)
 }
 
 /// Parses a token, which may have been divided by line breaks.

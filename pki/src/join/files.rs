@@ -13,9 +13,10 @@ use rcgen::KeyPair;
 use runtime::Clock;
 use runtime::files::{self, FileError, PUBLIC};
 
-use super::{JoinToken, parse_address, seeds};
+use super::seeds;
 use crate::ca::{next_key, write_member};
 use crate::identity::{Identity, load_identity_as_root};
+use crate::join_token::{JoinToken, parse_address, root_hash};
 use crate::name::{NodeName, Role};
 use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR};
 
@@ -30,9 +31,10 @@ impl MemberDir {
     /// Creates the directory below `root`, and gives it to the account of the service. In tests, `root`
     /// is not `/`, and the owner is the caller.
     pub(super) fn create(root: &Path, role: Role) -> anyhow::Result<Self> {
-        let owner = match root == Path::new("/") {
-            true => Some(owner_of(role)?),
-            false => None,
+        let owner = if root == Path::new("/") {
+            Some(owner_of(role)?)
+        } else {
+            None
         };
         let base = root.join(DEFAULT_NODE_DIR.trim_start_matches('/'));
         let path = base.join(role.as_str());
@@ -68,7 +70,7 @@ impl MemberDir {
         let is_of_farm = identity
             .roots()
             .iter()
-            .any(|root| super::root_hash(root) == token.root);
+            .any(|root| root_hash(root) == token.root);
         if is_of_host && is_of_farm {
             Some(identity)
         } else {
@@ -141,9 +143,10 @@ pub(super) fn write_seeds(
     if hosts.is_empty() && role != Role::Agent {
         return Ok(None);
     }
-    let old = match files::exists(&path)? {
-        true => files::read(&path, |_| Ok(()))?.to_vec(),
-        false => Vec::new(),
+    let old = if files::exists(&path)? {
+        files::read(&path, |_| Ok(()))?.to_vec()
+    } else {
+        Vec::new()
     };
     let new = match role {
         // Rust's debug format of these texts is a list in TOML.

@@ -16,8 +16,8 @@ use tokio_rustls::client::TlsStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use super::{JoinToken, parse_address};
 use crate::identity::{Identity, IdentityPublisher};
+use crate::join_token::{JoinToken, parse_address};
 use crate::name::{FarmName, Role};
 use crate::tls::{Expect, HandshakeFailure, MeshStream, connect_pinned, connect_until_accepted};
 

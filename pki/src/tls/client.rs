@@ -13,12 +13,12 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Server, Uri};
 
-use super::config::member_name;
 use super::end_of_trust::EndOfTrust;
 use super::failure::HandshakeFailure;
 use super::stream::{MeshStream, PeerIdentity};
 use crate::identity::IdentityWatch;
 use crate::name::{NodeName, Role, Subject};
+use crate::tls_config::member_name;
 
 /// The members that are accepted as peer of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]

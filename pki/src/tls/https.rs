@@ -14,10 +14,10 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::UnixTime;
 
-use super::config::outside_provider;
 use super::server_trust::ServerTrust;
 use crate::certificate::CertificateFacts;
 use crate::store::{self, KeyAccess};
+use crate::tls_config::outside_provider;
 
 /// The certificate of an HTTPS server. New files are used as soon as both are valid: programs replace them
 /// one after the other.

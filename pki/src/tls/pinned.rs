@@ -10,12 +10,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 use super::client::connect_tls;
-use super::config::{CertificateTime, HTTP_2, provider};
 use super::failure::HandshakeFailure;
 use super::server_trust::ServerTrust;
 use crate::certificate::CertificateFacts;
-use crate::join::ROOT_HASH_BYTES;
+use crate::join_token::ROOT_HASH_BYTES;
 use crate::name::{FarmName, Role};
+use crate::tls_config::{CertificateTime, HTTP_2, provider};
 
 /// Connects to a CA service, and returns the name of its farm. Its certificate must lead to the root
 /// with the given hash, and have the role ca.

@@ -10,9 +10,9 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::config::outside_provider;
 use crate::certificate::CertificateFacts;
-use crate::join::{ROOT_HASH_BYTES, root_hash};
+use crate::join_token::{ROOT_HASH_BYTES, root_hash};
+use crate::tls_config::outside_provider;
 
 /// The accepted certificates. Their owner must always have the key.
 #[derive(Debug)]

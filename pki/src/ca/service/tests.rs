@@ -16,7 +16,7 @@ use crate::ca::{IssueRequest, Issued, init_ca, issue, members, revoke, write_mem
 use crate::certificate::create::{new_key, signing_request};
 use crate::identity::{IdentityPublisher, load_identity, load_renewable_identity};
 use crate::name::{FarmName, NodeName, Role};
-use crate::renewal::RENEWAL;
+use crate::signature::RENEWAL;
 use crate::tls::PeerIdentity;
 
 /// A CA service with the member s1.

@@ -6,7 +6,7 @@ use runtime::{DAY, after};
 use rustls_pki_types::UnixTime;
 
 /// Interval between checks of the clock and the files. Short, since the clock can be corrected.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long after its end the CA service renews the certificate of an absent host: a farm may be switched
 /// off for a summer.
@@ -23,7 +23,7 @@ pub(crate) fn renewal_time(not_before: UnixTime, not_after: UnixTime, serial: &s
 }
 
 /// Returns the pause after a failed renewal. Allows about 50 attempts until the end of the validity.
-pub(super) fn retry_interval(not_before: UnixTime, not_after: UnixTime) -> Duration {
+pub(crate) fn retry_interval(not_before: UnixTime, not_after: UnixTime) -> Duration {
     let pause = validity(not_before, not_after) / 200;
     pause.clamp(Duration::from_secs(1), Duration::from_secs(60 * 60))
 }

@@ -31,7 +31,7 @@ pub(crate) struct MeshConfigs {
 
 /// The clock as rustls wants it, for the validity of certificates.
 #[derive(Debug)]
-pub(super) struct CertificateTime(pub(super) Clock);
+pub(crate) struct CertificateTime(pub(crate) Clock);
 
 impl TimeProvider for CertificateTime {
     fn current_time(&self) -> Option<UnixTime> {
@@ -46,7 +46,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 /// The cryptography provider for certificates that do not come from the farm's CA. Unlike ring, it supports
 /// ECDSA P-521, and RSA keys with more than 4096 bits.
-pub(super) fn outside_provider() -> Arc<CryptoProvider> {
+pub(crate) fn outside_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
@@ -158,5 +158,5 @@ fn client_config(
     Ok(Arc::new(config))
 }
 
-pub(super) const HTTP_2: &[u8] = b"h2";
+pub(crate) const HTTP_2: &[u8] = b"h2";
 const UNUSABLE_ROOTS: &str = "the roots are not usable";
