@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::printable_lines;
+use crate::text::printable_lines;
 
 /// Runs a program for at most `limit`, without the environment of this one. Returns what it prints, or fails with
 /// its errors.
