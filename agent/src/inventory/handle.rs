@@ -173,9 +173,12 @@ impl Inventory {
     /// Tells the replicas that this agent ends a session because it was suspended for too long, or that the
     /// session stays.
     pub fn set_forgotten(&self, session: &SessionId, is_forgotten: bool) {
-        self.change(|state, _| match is_forgotten {
-            true => state.forgotten.insert(session.clone()),
-            false => state.forgotten.remove(session),
+        self.change(|state, _| {
+            if is_forgotten {
+                state.forgotten.insert(session.clone())
+            } else {
+                state.forgotten.remove(session)
+            }
         });
     }
 

@@ -209,9 +209,12 @@ mod tests {
     ) {
         let begun = Instant::now();
         let mut checks = Checks::default();
-        let check = move || match down.contains(&begun.elapsed().as_secs()) {
-            true => vec![Problem::error("down", "it does not run")],
-            false => Vec::new(),
+        let check = move || {
+            if down.contains(&begun.elapsed().as_secs()) {
+                vec![Problem::error("down", "it does not run")]
+            } else {
+                Vec::new()
+            }
         };
         add(&mut checks, "service", Box::new(check));
         checks.add("faulty", || panic!("for this test"));

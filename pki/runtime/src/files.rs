@@ -79,9 +79,10 @@ pub fn read_text(path: &Path) -> Result<String, FileError> {
 
 /// Reads a text of limited size. A missing file is like an empty one.
 pub fn read_optional(path: &Path) -> Result<String, FileError> {
-    match exists(path)? {
-        true => read_text(path),
-        false => Ok(String::new()),
+    if exists(path)? {
+        read_text(path)
+    } else {
+        Ok(String::new())
     }
 }
 

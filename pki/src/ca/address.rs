@@ -10,9 +10,10 @@ pub(crate) fn with_port(address: &str) -> String {
     if let Ok(ip) = address.trim_matches(['[', ']']).parse::<IpAddr>() {
         return SocketAddr::new(ip, DEFAULT_CA_PORT).to_string();
     }
-    match address.contains(':') {
-        true => address.to_owned(),
-        false => format!("{address}:{DEFAULT_CA_PORT}"),
+    if address.contains(':') {
+        address.to_owned()
+    } else {
+        format!("{address}:{DEFAULT_CA_PORT}")
     }
 }
 

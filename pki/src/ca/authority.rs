@@ -126,10 +126,7 @@ impl Authority {
                 has_changed = true;
             }
         }
-        match has_changed {
-            true => self.save(),
-            false => Ok(()),
-        }
+        if has_changed { self.save() } else { Ok(()) }
     }
 
     pub(super) fn subject(&self, request: &IssueRequest) -> Subject {

@@ -369,10 +369,11 @@ fn brokers(authority: &Authority, caller: &NodeName) -> Vec<BrokerHost> {
     last.into_iter()
         .map(|(node, address)| BrokerHost {
             node: node.to_string(),
-            address: match address.is_loopback() {
+            address: if address.is_loopback() {
                 // This broker is on the CA host, whose address the caller has.
-                true => String::new(),
-                false => address.to_string(),
+                String::new()
+            } else {
+                address.to_string()
             },
         })
         .collect()

@@ -92,9 +92,10 @@ fn check(
     if found.role == role && found.node == *node {
         return Ok(());
     }
-    let first_advice = match found.role == role {
-        true => "set node in the configuration, or ",
-        false => "",
+    let first_advice = if found.role == role {
+        "set node in the configuration, or "
+    } else {
+        ""
     };
     Err(FileError::new(format!(
         "the certificate in {} is for {}/{}, but this is {role}/{node}; {first_advice}run on \

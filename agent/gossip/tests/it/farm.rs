@@ -123,9 +123,10 @@ impl Farm {
         generation: u64,
     ) -> Node {
         self.last_port += 1;
-        let address = match self.is_over_tls {
-            true => ([127, 0, 0, 1], 0).into(),
-            false => ([10, 0, 0, 1], self.last_port).into(),
+        let address = if self.is_over_tls {
+            ([127, 0, 0, 1], 0).into()
+        } else {
+            ([10, 0, 0, 1], self.last_port).into()
         };
         self.start_at(address, role, name, seeds, generation).await
     }

@@ -138,9 +138,10 @@ async fn seeds_can_be_names(mut farm: Farm) {
     let first = farm.start(Broker, "b1", &[]).await;
     let mut seeds = vec!["no-such-host.invalid:7403".to_owned()];
     // There is no name service in memory, so the valid seed is an address there.
-    seeds.push(match farm.is_over_tls {
-        true => format!("localhost:{}", first.address.port()),
-        false => first.address.to_string(),
+    seeds.push(if farm.is_over_tls {
+        format!("localhost:{}", first.address.port())
+    } else {
+        first.address.to_string()
     });
     let second = farm.start(Agent, "a1", &seeds).await;
     all_see_all(&[first, second]).await;

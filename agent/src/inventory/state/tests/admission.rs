@@ -129,9 +129,10 @@ fn concurrent_logins_are_limited_unless_forced() {
             let reserved = fixture.admit_as(&format!("reserved{n}"), true);
             assert_eq!(reserved, Verdict::Reserve);
         }
-        let expected = match is_refused {
-            true => Verdict::Refused(Refusal::Crowded),
-            false => Verdict::Reserve,
+        let expected = if is_refused {
+            Verdict::Refused(Refusal::Crowded)
+        } else {
+            Verdict::Reserve
         };
         let found = fixture.admit("late");
         assert_eq!(found, expected, "{n_reserved} {n_started} {load:?}");
