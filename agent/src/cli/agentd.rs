@@ -4,16 +4,18 @@ use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Parser;
 use proto::Problem;
 use runtime::{Clock, process};
+use tokio::runtime::{Builder, Runtime};
 
 use crate::access::listed_names::missing_accounts;
 use crate::app::App;
 use crate::check::{self, Server};
-use crate::config::{HostDefaults, RawConfig};
+use crate::config::{Config, HostDefaults, RawConfig};
 use crate::keys::sshd_settings;
 use crate::shim_client::{self, ShimClient};
 
@@ -80,43 +82,50 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
         .check(HostDefaults::of_this_host())
         .with_context(|| cli.config.display().to_string())?;
     config.task_socket.clone_from(&cli.task_socket);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let mut threads = Builder::new_multi_thread();
+    threads
         .worker_threads(WORKERS)
-        .max_blocking_threads(BLOCKING)
-        .enable_all()
-        .build()
-        .context("can't start the runtime")?;
-    let result = if cli.check {
-        let mut problems = warnings;
-        if !cli.files_only {
-            let server = Server {
-                shim: ShimClient::new(&config.file.agent_program),
-                keys: None,
-                config,
-                clock: Clock::system(),
-                runtime: runtime.handle().clone(),
-            };
-            problems.extend(check::on_request(&server, cli.times));
-            // Notes, not problems: servers can share a file that names accounts of other servers.
-            for note in missing_accounts(&server.config) {
-                writeln!(io::stdout(), "note: {note}")?;
-            }
+        .max_blocking_threads(BLOCKING);
+    // Don't wait for blocked calls to a disk or directory service.
+    let result = process::with_runtime(&mut threads, Duration::ZERO, |runtime| {
+        if cli.check {
+            return check(cli, config, warnings, runtime);
         }
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            let lines: Vec<String> = problems.iter().map(Problem::to_string).collect();
-            Err(anyhow::Error::msg(lines.join("\n")))
-        }
-    } else {
         runtime.block_on(process::run_in_runtime(async move |stop| {
             let app = App::build(config, warnings, Clock::system()).await?;
             app.run(stop).await
         }))
-    };
-    // Don't wait for blocked calls to a disk or directory service.
-    runtime.shutdown_background();
-    result.map(|()| String::new())
+    });
+    result.context("can't start the runtime")??;
+    Ok(String::new())
+}
+
+/// Fails with the problems of the configuration and of this server, if there are any.
+fn check(
+    cli: &Cli,
+    config: Config,
+    mut problems: Vec<Problem>,
+    runtime: &Runtime,
+) -> anyhow::Result<()> {
+    if !cli.files_only {
+        let server = Server {
+            shim: ShimClient::new(&config.file.agent_program),
+            keys: None,
+            config,
+            clock: Clock::system(),
+            runtime: runtime.handle().clone(),
+        };
+        problems.extend(check::on_request(&server, cli.times));
+        // Notes, not problems: servers can share a file that names accounts of other servers.
+        for note in missing_accounts(&server.config) {
+            writeln!(io::stdout(), "note: {note}")?;
+        }
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<String> = problems.iter().map(Problem::to_string).collect();
+    Err(anyhow::Error::msg(lines.join("\n")))
 }
 
 /// Returns the setuid program. It comes from the configuration file, which only root can change, and not

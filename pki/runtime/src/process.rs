@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use sd_notify::NotifyState;
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::Level;
@@ -37,13 +38,24 @@ pub fn run(
 
 /// Runs the work of a program on this thread.
 pub fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("the asynchronous runtime can't be started")?;
-    let result = runtime.block_on(work);
-    runtime.shutdown_timeout(BLOCKED_LIMIT);
-    result
+    let mut threads = Builder::new_current_thread();
+    with_runtime(&mut threads, BLOCKED_LIMIT, |runtime| {
+        runtime.block_on(work)
+    })
+    .context("the asynchronous runtime can't be started")?
+}
+
+/// Calls `work` with a new runtime that has these threads. Then waits for at most `blocked_limit` for calls
+/// that still block.
+pub fn with_runtime<T>(
+    threads: &mut Builder,
+    blocked_limit: Duration,
+    work: impl FnOnce(&Runtime) -> T,
+) -> io::Result<T> {
+    let runtime = threads.enable_all().build()?;
+    let result = work(&runtime);
+    runtime.shutdown_timeout(blocked_limit);
+    Ok(result)
 }
 
 /// Like [`run`], in the runtime of the caller.
