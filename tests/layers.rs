@@ -443,6 +443,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "random",
             "text",
             "log_limit",
+            "lookup_schedule",
             "files",
             "owner",
             "displays",

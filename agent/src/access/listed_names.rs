@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use proto::logins::{KnownName, LoginRule, LoginRules};
 use proto::{BrokerUser, Problem, Username};
+use runtime::{LookupPauses, LookupSchedule};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, RawConfig};
@@ -32,8 +33,7 @@ pub(crate) struct ListedNames {
     rules: LoginRules,
     published: watch::Sender<Vec<KnownName>>,
     last: Found,
-    /// The pause after the next lookup that does not find all names.
-    retry_pause: Duration,
+    schedule: LookupSchedule,
 }
 
 /// The names in the rules, with the IDs of those that exist on this server.
@@ -82,7 +82,7 @@ impl ListedNames {
             rules: config.logins.clone(),
             published,
             last: Found::new(),
-            retry_pause: MIN_RETRY_PAUSE,
+            schedule: LookupSchedule::new(PAUSES, Instant::now()),
         };
         (names, logins)
     }
@@ -110,13 +110,11 @@ impl ListedNames {
         self.published.send_replace(known.collect());
         let are_all_found = found.values().all(Option::is_some);
         self.last = found;
-        if are_all_found {
-            self.retry_pause = MIN_RETRY_PAUSE;
-            return REFRESH_INTERVAL;
-        }
-        let pause = self.retry_pause;
-        self.retry_pause = MAX_RETRY_PAUSE.min(pause * 2);
-        pause
+        // The lists are short, so each lookup includes all names.
+        let now = Instant::now();
+        self.schedule.refreshed(now, Duration::ZERO);
+        let (due, _) = self.schedule.next(now, are_all_found);
+        due - now
     }
 }
 
@@ -179,6 +177,10 @@ pub(crate) fn missing_accounts(config: &Config) -> Vec<Problem> {
         .collect()
 }
 
+const PAUSES: LookupPauses = LookupPauses {
+    retry: MIN_RETRY_PAUSE..=MAX_RETRY_PAUSE,
+    refresh: REFRESH_INTERVAL..=REFRESH_INTERVAL,
+};
 /// For accounts that were added or removed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 /// For a directory service that is starting.
