@@ -265,7 +265,6 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         &[
             "ini",
             "keyed_limiter",
-            "child_process",
             "telemetry",
             "process",
             "access",

@@ -24,7 +24,6 @@ pub mod app;
 pub mod auth;
 pub mod autologin;
 mod checks;
-pub mod child_process;
 pub mod cli;
 pub mod config;
 pub mod farm;

@@ -14,13 +14,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::program::ProgramError;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 pub use message::{Facts, Stage, Values};
 pub use run::{ScriptError, check};
 
-use crate::child_process::ProgramError;
 use crate::keyed_limiter::KeyedLimiter;
 use crate::net::network_of;
 

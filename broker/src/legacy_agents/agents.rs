@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use proto::Username;
+use runtime::program::ProgramError;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +19,6 @@ use super::agent::LegacyAgent;
 use super::call::Call;
 use super::caller::{self, CallError};
 use super::connection::AgentConnection;
-use crate::child_process::ProgramError;
 use crate::keyed_limiter::{KeyedLimiter, Permit};
 
 /// Calls legacy agents. Clones share connections and limits.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use runtime::program::{self, Output, ProgramError};
 use tokio::io::{AsyncReadExt, Take};
 use tokio::process::ChildStderr;
 use tokio::time::timeout;
@@ -11,7 +12,6 @@ use super::agent::{LegacyAgent, SshLogin, Transport};
 use super::call::{Call, OperandError};
 use super::connection::AgentConnection;
 use super::ssh;
-use crate::child_process::{self, Output, ProgramError};
 
 /// Why a call to a legacy agent failed.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ pub(super) async fn call(
 ) -> Result<String, CallError> {
     let command = match &agent.transport {
         Transport::Local => {
-            let mut command = child_process::command(&*agent.command);
+            let mut command = program::isolated(&*agent.command);
             command.args(call.checked_operands()?);
             command
         }
@@ -58,7 +58,7 @@ pub(super) async fn call(
             ssh::call(login, connection.socket(), text)
         }
     };
-    let output = child_process::run(command, &[], limit).await?;
+    let output = program::run_isolated(command, &[], limit).await?;
     parse(connection, agent, call, output)
 }
 
@@ -189,8 +189,8 @@ mod tests {
     use std::time::Duration;
 
     use proto::Username;
+    use runtime::program::ProgramError;
 
-    use crate::child_process::ProgramError;
     use crate::legacy_agents::agent::testing::{agent, program};
     use crate::legacy_agents::{Call, CallError, LegacyAgent, LegacyAgents};
 

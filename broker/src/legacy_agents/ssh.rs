@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use runtime::program;
 use tokio::process::Command;
 
 use super::agent::SshLogin;
-use crate::child_process;
 use crate::profiles::HostKeyPolicy;
 
 /// Opens the shared connection to a server. It stays open until the process is killed. Its standard error
@@ -28,7 +28,7 @@ pub(super) fn call(login: &SshLogin, socket: &Path, text: String) -> Command {
 }
 
 fn command(login: &SshLogin, socket: &Path, options: &[&str]) -> Command {
-    let mut ssh = child_process::command("/usr/bin/ssh");
+    let mut ssh = program::isolated("/usr/bin/ssh");
     // Ignore ssh_config files: only these options determine how the broker's key is used.
     ssh.args(["-F", "none", "-T", "-n", "-x", "-a"])
         .args(options);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use crate::child_process::{self, ProgramError};
+use runtime::program::{self, ProgramError};
 
 /// Why a script gave no result.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ pub(super) async fn run(
     tokio::task::spawn_blocking(move || check(&script))
         .await
         .unwrap_or(Err(ScriptError::Broken))?;
-    let output = child_process::run(child_process::command(path), input, limit).await?;
+    let output = program::run_isolated(program::isolated(path), input, limit).await?;
     if !output.status.success() {
         return Err(ScriptError::Failed {
             status: output.status,
