@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use runtime::{Board, LogLimit};
+use runtime::{Board, LogLimit, Lookup, LookupPauses, LookupSchedule};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -45,8 +45,7 @@ struct Names {
     former: HashMap<Name, HashMap<u32, Identity>>,
     /// Whether a lookup had another result than before.
     have_changed: bool,
-    /// When all names are looked up again.
-    refresh_at: Instant,
+    schedule: LookupSchedule,
     /// One for each running lookup, also after its time is over: each uses a thread, which a hanging name
     /// service can block forever.
     permits: Arc<Semaphore>,
@@ -168,16 +167,15 @@ impl Names {
 
     /// Waits, then looks up all names again. If some are new or uncertain, looks up only those, and sooner.
     async fn refresh(&mut self) {
-        let retry_at = Instant::now() + RETRY_INTERVAL;
-        if retry_at < self.refresh_at && self.new_or_uncertain().next().is_some() {
-            sleep_until(retry_at).await;
+        let are_all_found = self.new_or_uncertain().next().is_none();
+        let (due, lookup) = self.schedule.next(Instant::now(), are_all_found);
+        sleep_until(due).await;
+        if lookup == Lookup::Retry {
             return self.look_up_new().await;
         }
-        sleep_until(self.refresh_at).await;
         let begun = Instant::now();
         self.look_up(self.wanted.iter().cloned().collect()).await;
-        let pause = begun.elapsed() * PAUSE_FACTOR;
-        self.refresh_at = Instant::now() + pause.clamp(MIN_PAUSE, MAX_PAUSE);
+        self.schedule.refreshed(Instant::now(), begun.elapsed());
     }
 
     fn new_or_uncertain(&self) -> impl Iterator<Item = &Name> {
@@ -264,7 +262,7 @@ impl Default for Names {
             uncertain: HashSet::new(),
             former: HashMap::new(),
             have_changed: false,
-            refresh_at: Instant::now() + MIN_PAUSE,
+            schedule: LookupSchedule::new(PAUSES, Instant::now()),
             permits: Arc::new(Semaphore::new(MAX_AT_ONCE)),
         }
     }
@@ -314,10 +312,10 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// How long a part of the name service may take to start.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Long lists must not keep the directory service busy: it works for them at most 1 % of the time.
-const PAUSE_FACTOR: u32 = 100;
-const MIN_PAUSE: Duration = Duration::from_secs(30);
-const MAX_PAUSE: Duration = Duration::from_secs(600);
+const PAUSES: LookupPauses = LookupPauses {
+    retry: RETRY_INTERVAL..=RETRY_INTERVAL,
+    refresh: Duration::from_secs(30)..=Duration::from_secs(600),
+};
 
 #[cfg(test)]
 mod tests;

@@ -32,7 +32,9 @@ async fn group_that_vanishes_for_a_moment_keeps_its_meaning() {
     assert_eq!(members_of_3000(&names), 1, "it was missing only once");
     assert!(!names.have_changed);
     assert_eq!(names.new_or_uncertain().count(), 1, "it is looked up soon");
-    assert!(names.refresh_at > tokio::time::Instant::now() + RETRY_INTERVAL);
+    let now = tokio::time::Instant::now();
+    let retry = (now + RETRY_INTERVAL, runtime::Lookup::Retry);
+    assert_eq!(names.schedule.next(now, false), retry);
 
     // It is back.
     names.record(name.clone(), Ok(answer(Some(3000))));
