@@ -126,13 +126,8 @@ impl Options {
 pub fn main() -> ExitCode {
     let options = Options::parse();
     process::start_log(if options.debug { "debug" } else { "info" });
-    match run(&options) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!("{error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    let result = run(&options).map(|()| ExitCode::SUCCESS);
+    process::exit_code(result, |error| tracing::error!("{error}"))
 }
 
 fn run(options: &Options) -> Result<()> {

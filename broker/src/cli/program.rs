@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Parser;
+use runtime::process;
 use tokio::runtime::{Builder, Runtime};
 
 use super::terminal::note;
@@ -23,30 +24,19 @@ pub fn block_on<T>(task: impl Future<Output = T>) -> Result<T> {
 
 /// Calls `run` with a new runtime.
 pub(super) fn with_runtime<T>(run: impl FnOnce(&Runtime) -> T) -> Result<T> {
-    let runtime = Builder::new_multi_thread()
-        .worker_threads(WORKER_THREADS)
-        .enable_all()
-        .build()
-        .context("the asynchronous runtime can't be started")?;
-    let result = run(&runtime);
-    runtime.shutdown_timeout(SHUTDOWN);
-    Ok(result)
+    let mut threads = Builder::new_multi_thread();
+    process::with_runtime(threads.worker_threads(WORKER_THREADS), SHUTDOWN, run)
+        .context("the asynchronous runtime can't be started")
 }
 
 /// Converts the result of a service to an exit code, and logs an error with its causes.
 pub fn end_service(result: Result<ExitCode>) -> ExitCode {
-    result.unwrap_or_else(|error| {
-        tracing::error!("{error:#}");
-        ExitCode::FAILURE
-    })
+    process::exit_code(result, |error| tracing::error!("{error}"))
 }
 
 /// Converts the result of a tool to an exit code, and prints an error with its causes.
 pub fn end_tool(program: &str, result: Result<ExitCode>) -> ExitCode {
-    result.unwrap_or_else(|error| {
-        note(program, &format!("{error:#}"));
-        ExitCode::FAILURE
-    })
+    process::exit_code(result, |error| note(program, error))
 }
 
 /// Two threads serve thousands of requests per second; more would only cost memory.

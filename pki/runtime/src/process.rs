@@ -88,13 +88,19 @@ pub async fn run_in_runtime(
 /// Prints the output or the error of a program, and returns its exit code.
 pub fn finish(program: &str, output: anyhow::Result<String>) -> ExitCode {
     let printed = output.and_then(|text| Ok(io::stdout().write_all(text.as_bytes())?));
-    let Err(error) = printed else {
-        return ExitCode::SUCCESS;
-    };
-    let text = format!("{program}: {error:#}\n");
-    // If writing fails, only the exit code reports the error.
-    let _unwritten = Messages::of_level(Level::ERROR).write_all(text.as_bytes());
-    ExitCode::FAILURE
+    exit_code(printed.map(|()| ExitCode::SUCCESS), |error| {
+        let text = format!("{program}: {error}\n");
+        // If writing fails, only the exit code reports the error.
+        let _unwritten = Messages::of_level(Level::ERROR).write_all(text.as_bytes());
+    })
+}
+
+/// Returns the exit code of a program. After an error, it is 1, and `report` gets the error with its causes.
+pub fn exit_code(result: anyhow::Result<ExitCode>, report: impl FnOnce(&str)) -> ExitCode {
+    result.unwrap_or_else(|error| {
+        report(&format!("{error:#}"));
+        ExitCode::FAILURE
+    })
 }
 
 /// Tells systemd that the service is ready, or that a reload has ended, successfully or not.
