@@ -1,6 +1,6 @@
 //! The page where operators see the farm and drain servers.
 //!
-//! It shows the same data as `x2gobrokerctl`, from `farm::operator`. Operators log in with the password
+//! It shows the same data as `x2gobrokerctl`, from `operator_service`. Operators log in with the password
 //! that the broker accepts, and must be in a configured group. An agent accepts a drain only with the proof
 //! of this login, so a replica can't drain servers by itself.
 
