@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
@@ -104,16 +105,36 @@ fn load(root: &Path, name: &str) -> anyhow::Result<Case> {
         .into_iter()
         .map(|steps| steps.into_iter().map(&mut step).collect())
         .collect();
-    Ok(Case {
+    let case = Case {
         name: name.to_owned(),
         config: text("x2gobroker.conf")?,
         profiles: text("sessionprofiles.conf")?,
         connections: connections?,
         notes,
-    })
+    };
+    case.with_slack().with_context(|| name.to_owned())
 }
 
 impl Case {
+    /// Adds [`SLACK`] to `auth-timeout` and to the last wait, in a case that waits for an AUTHID to expire. The
+    /// last step stays as far beyond the timeout as it was recorded, and the others no longer need a fast machine
+    /// to stay within it.
+    fn with_slack(mut self) -> anyhow::Result<Self> {
+        let steps = self.connections.iter_mut().flatten();
+        let mut pauses = steps.map(|step| &mut step.noted.pause);
+        let Some(last_wait) = pauses.rfind(|pause| !pause.is_zero()) else {
+            return Ok(self);
+        };
+        *last_wait += SLACK;
+        let mut lines = self.config.lines();
+        let seconds = lines.find_map(|line| line.strip_prefix("auth-timeout = "));
+        let seconds: u64 = seconds.context("a wait without auth-timeout")?.parse()?;
+        let [recorded, longer] =
+            [seconds, seconds + SLACK.as_secs()].map(|value| format!("auth-timeout = {value}"));
+        self.config = self.config.replace(&recorded, &longer);
+        Ok(self)
+    }
+
     /// Returns whether the original queried X2Go servers in this case.
     pub(crate) fn asks_servers(&self) -> bool {
         let mut lines = self.config.lines().filter_map(|line| line.split_once('='));
@@ -122,3 +143,6 @@ impl Case {
         })
     }
 }
+
+/// Far longer than a request takes on a busy machine.
+const SLACK: Duration = Duration::from_secs(10);
