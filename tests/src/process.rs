@@ -206,6 +206,13 @@ impl Process {
         cpu_time_of_children(self.target).with_context(|| format!("{} has exited", self.name))
     }
 
+    /// Returns how long threads of this process and of the test have waited for a CPU. A test subtracts the
+    /// increase from a latency, which then does not depend on the load of the machine.
+    pub fn time_without_cpu(&self) -> Duration {
+        let both = [self.target, std::process::id()];
+        both.into_iter().filter_map(proc::time_without_cpu).sum()
+    }
+
     /// Returns the exit status, or `None` while the process runs.
     fn poll(&mut self) -> Option<ExitStatus> {
         if self.exit_status.is_none() {

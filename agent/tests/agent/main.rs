@@ -161,7 +161,7 @@ async fn access_depends_on_the_role_in_the_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn watch_sends_a_snapshot_and_then_changes_within_250_ms() {
+async fn watch_sends_a_snapshot_and_then_each_change_within_250_ms() {
     let mut server = start().await;
     server.sessions.run("alice", 50).unwrap();
     server.wait_for(|state| state.counts.active == 1).await;
@@ -185,15 +185,16 @@ async fn watch_sends_a_snapshot_and_then_changes_within_250_ms() {
     for n in 0..10 {
         let user = format!("user{n}");
         server.sessions.run(&user, 60 + n).unwrap();
+        let waited_before = server.agent.time_without_cpu();
         let began = tokio::time::Instant::now();
         let changes = changed_sessions(&mut events).await;
-        times.push(began.elapsed());
+        let took = began.elapsed();
+        let waited = server.agent.time_without_cpu();
+        times.push(took.saturating_sub(waited.saturating_sub(waited_before)));
         assert_eq!(changes.upserted[0].user, user);
     }
-    times.sort();
-    println!("from commit to Watch event: {times:?}");
-    // A busy machine may delay most events, and one can be early by chance.
-    assert!(times[1] < Duration::from_millis(250), "{times:?}");
+    let limit = Duration::from_millis(250);
+    assert!(times.iter().all(|time| *time < limit), "{times:?}");
 
     server.agent.signal("INT").unwrap();
     let mut last = None;

@@ -45,3 +45,16 @@ fn stat_fields(pid: u32) -> Option<Vec<String>> {
     let (_, rest) = stat.rsplit_once(')')?;
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
+
+/// Returns how long the threads of a process were ready to run but had no CPU, or `None` if the process has exited
+/// or the kernel does not count this.
+pub(super) fn time_without_cpu(pid: u32) -> Option<Duration> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).ok()?;
+    let delays = threads.flatten().filter_map(|thread| {
+        let counters = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        counters.split(' ').nth(1)?.parse().ok()
+    });
+    delays
+        .map(Duration::from_nanos)
+        .reduce(|sum, delay| sum + delay)
+}
