@@ -145,7 +145,7 @@ fn check_reports_all_problems_and_fails() {
         site.path("agentd.toml").display()
     );
     assert_eq!(text(&output.stderr), expected);
-    let output = with_config(&site, "lissten = 'x'\n", "--check");
+    let output = with_config(&site, &format!("lissten = 'x'\n{database}"), "--check");
     let message = text(&output.stderr);
     assert!(
         message.contains("agentd.toml:1: lissten is not known"),
