@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::ensure;
 use pki::Role;
 use tests::bench::DESKTOP_OPTIONS;
-use tests::bench::bare::Before;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine};
 use tests::bench::simulated_agents::{Server, SimulatedAgents, request, user};
 use tests::site::{BROKER, Site};
@@ -44,7 +43,7 @@ fn main() -> anyhow::Result<ExitCode> {
 
     let mut targets = PerformanceTargets::new("listsessions");
     let users: Vec<Vec<u8>> = (0..=last).map(list).collect();
-    let bare = site.bare_handler(&endpoint, &list(last), Before::Nothing)?;
+    let bare = site.bare_handler(&endpoint, &list(last))?;
     for n_clients in [1, 8] {
         let cpu = || replica.process.cpu();
         let [answers, reference] = endpoint.compare(&bare, n_clients, &users, is_complete, cpu)?;

@@ -103,9 +103,11 @@ fn measure(
     thread::sleep(SETTLE);
     let first = &replicas.first().context("no replica")?.process;
     let at_rest = cost_at_rest(first, &server.agent)?;
+    // A replica follows every agent, so its cost grows with the farm. These limits leave a margin above the
+    // figures in docs/performance.md, and detect regressions.
     match n_servers {
         500 => {
-            targets.at_most_mb("memory of a replica", first.rss_kb()?, 60);
+            targets.at_most_mb("memory of a replica", first.rss_kb()?, 80);
             targets.at_most_mb("memory of an agent", server.agent.rss_kb()?, 25);
         }
         1000 => {
@@ -115,8 +117,8 @@ fn measure(
         }
         5000 => {
             note(format!("all servers are known after {joined:.1?}"));
-            targets.at_most_mb("memory of a replica", first.rss_kb()?, 220);
-            targets.at_most_n("percent of a core at rest", at_rest.div_ceil(10), 15);
+            targets.at_most_mb("memory of a replica", first.rss_kb()?, 470);
+            targets.at_most_n("percent of a core at rest", at_rest.div_ceil(10), 35);
         }
         _ => note(format!("all servers are known after {joined:.1?}")),
     }

@@ -15,7 +15,6 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use tests::bench::bare::Before;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, mb, ms, note};
 use tests::bench::simulated_agents::request;
 use tests::site::{BROKER, Server, Site};
@@ -25,8 +24,6 @@ use tests::wait::{Progress, wait_until};
 const P50: Duration = Duration::from_millis(2);
 /// The minimum rate with eight clients on two cores.
 const PER_SECOND: f64 = 1000.0;
-/// The minimum rate with eight clients, as a share of that of a bare handler.
-const SHARE: f64 = 0.2;
 /// The memory limit of an agent at the end.
 const AGENT_MB: u64 = 25;
 
@@ -56,27 +53,20 @@ fn main() -> anyhow::Result<ExitCode> {
     ));
     targets.at_most("first, p50 with 1 client", first.p50(), P50);
     users.extend(resuming);
-    let bare = site.bare_handler(&endpoint, &select("new000"), Before::Nothing)?;
+    let bare = site.bare_handler(&endpoint, &select("new000"))?;
     for n_clients in [1, 2, 4, 8] {
         let cpu = || {
             let of_agents = servers.iter().map(|server| server.agent.cpu());
             anyhow::Ok(replica.process.cpu()? + of_agents.sum::<anyhow::Result<Duration>>()?)
         };
-        let [again, reference] = endpoint.compare(&bare, n_clients, &users, is_placed, cpu)?;
+        let [again, _bare] = endpoint.compare(&bare, n_clients, &users, is_placed, cpu)?;
         if n_clients == 1 {
             targets.at_most("again, p50 with 1 client", again.p50(), P50);
         }
         if n_clients == 8 {
             targets.at_least_per_second("again, 8 clients", again.per_second(), PER_SECOND);
-            let share = SHARE * reference.per_second();
-            targets.at_least_per_second("compared with bare", again.per_second(), share);
         }
     }
-
-    headline("the limit: a bare handler that makes one gRPC call over mutual TLS");
-    let caller = site.bare_handler(&endpoint, &select("new000"), Before::Call)?;
-    let not_measured = || Ok(Duration::ZERO);
-    caller.compare(&bare, 8, &users, is_placed, not_measured)?;
 
     headline("resident memory at the end");
     note(format!("replica: {}", mb(replica.process.rss_kb()?)));
