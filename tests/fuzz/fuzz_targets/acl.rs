@@ -43,12 +43,18 @@ fuzz_target!(|input: Input<'_>| {
     };
     let acl = &profile.acl;
     if acl.needs_groups(&asker) {
-        assert!(!acl.allows(&asker), "access was allowed with unknown groups");
+        assert!(
+            !acl.allows(&asker),
+            "access was allowed with unknown groups"
+        );
     }
     if let Some(stricter) = with_one_more_deny(acl, input.kind, input.more)
         && stricter.allows(&asker)
     {
-        assert!(acl.allows(&asker), "an additional deny entry allows more: {acl:?}");
+        assert!(
+            acl.allows(&asker),
+            "an additional deny entry allows more: {acl:?}"
+        );
     }
 });
 
@@ -61,8 +67,16 @@ fn with_one_more_deny(acl: &Acl, kind: u8, entry: &str) -> Option<Acl> {
             let pattern = ClientPattern::parse(entry).ok()?;
             stricter.clients.as_mut()?.deny.push(pattern);
         }
-        1 => stricter.users.as_mut()?.deny.extend([NamePattern::parse(entry)]),
-        _ => stricter.groups.as_mut()?.deny.extend([NamePattern::parse(entry)]),
+        1 => stricter
+            .users
+            .as_mut()?
+            .deny
+            .extend([NamePattern::parse(entry)]),
+        _ => stricter
+            .groups
+            .as_mut()?
+            .deny
+            .extend([NamePattern::parse(entry)]),
     }
     Some(stricter)
 }

@@ -14,6 +14,9 @@ fuzz_target!(|text: &[u8]| {
     for desktop in &listing.desktops {
         let line = desktop.to_string();
         assert_eq!(Desktop::parse(&line).as_ref(), Ok(desktop));
-        assert!(!line.contains(|c: char| c.is_control() || c.is_whitespace()), "{line:?}");
+        assert!(
+            !line.contains(|c: char| c.is_control() || c.is_whitespace()),
+            "{line:?}"
+        );
     }
 });

@@ -20,7 +20,12 @@ enum Input<'a> {
     /// Command-line arguments of the program.
     Words(Vec<&'a [u8]>),
     /// A valid key task, since random arguments rarely contain one.
-    Key { add: bool, line: &'a str, file: &'a str, content: &'a [u8] },
+    Key {
+        add: bool,
+        line: &'a str,
+        file: &'a str,
+        content: &'a [u8],
+    },
     Session(&'a str),
     /// The command line that an SSH client sends.
     Command(&'a [u8]),
@@ -28,7 +33,12 @@ enum Input<'a> {
 
 fuzz_target!(|input: Input<'_>| match input {
     Input::Words(words) => check(&words, b""),
-    Input::Key { add, line, file, content } => {
+    Input::Key {
+        add,
+        line,
+        file,
+        content,
+    } => {
         let task: &[u8] = if add { b"addauthkey" } else { b"delauthkey" };
         check(&[b"alice", task, line.as_bytes(), file.as_bytes()], content);
     }
@@ -56,17 +66,28 @@ fn check(words: &[&[u8]], content: &[u8]) {
             command.push(b'\'');
         }
         if command.len() <= 16 * 1024 {
-            assert_eq!(Request::read(&[], Some(OsStr::from_bytes(&command))), parsed);
+            assert_eq!(
+                Request::read(&[], Some(OsStr::from_bytes(&command))),
+                parsed
+            );
         }
     }
 }
 
 /// Checks what must be true for each accepted request.
 fn check_request(request: &Request, content: &[u8]) {
-    let Request::AsUser(user, task) = request else { return };
+    let Request::AsUser(user, task) = request else {
+        return;
+    };
     let user = user.as_str();
-    assert!(!user.is_empty() && !user.starts_with(['-', '.', '~']), "{user:?}");
-    assert!(!user.contains("..") && !user.contains(is_special_in_name), "{user:?}");
+    assert!(
+        !user.is_empty() && !user.starts_with(['-', '.', '~']),
+        "{user:?}"
+    );
+    assert!(
+        !user.contains("..") && !user.contains(is_special_in_name),
+        "{user:?}"
+    );
     match task {
         Task::SuspendSession(id) | Task::TerminateSession(id) => {
             let kept = |c: &char| c.is_ascii_alphanumeric() || "._-@".contains(*c);
@@ -97,10 +118,20 @@ fn check_key_line(line: &KeyLine, content: &[u8]) {
     assert!(!text.contains(char::is_control), "{text:?}");
     // Only the first word can contain options. A comment may contain "command=".
     let options = text.split(' ').next().unwrap_or_default();
-    assert!(!options.to_ascii_lowercase().contains("command="), "{text:?}");
-    assert!(!text.contains(['\'', '`', '$', '\\', ';', '&', '|', '<', '>']), "{text:?}");
+    assert!(
+        !options.to_ascii_lowercase().contains("command="),
+        "{text:?}"
+    );
+    assert!(
+        !text.contains(['\'', '`', '$', '\\', ';', '&', '|', '<', '>']),
+        "{text:?}"
+    );
     let lines = |content: &[u8]| -> Vec<Vec<u8>> {
-        content.split(|b| *b == b'\n').filter(|l| !l.is_empty()).map(<[u8]>::to_vec).collect()
+        content
+            .split(|b| *b == b'\n')
+            .filter(|l| !l.is_empty())
+            .map(<[u8]>::to_vec)
+            .collect()
     };
     let before = lines(content);
     let mut expected = before.clone();
@@ -110,8 +141,10 @@ fn check_key_line(line: &KeyLine, content: &[u8]) {
     let with = add(content, line).unwrap_or_else(|| content.to_vec());
     assert_eq!(lines(&with), expected);
     let without = remove(&with, line).expect("the line was added");
-    let others: Vec<Vec<u8>> =
-        before.into_iter().filter(|l| l != text.as_bytes()).collect();
+    let others: Vec<Vec<u8>> = before
+        .into_iter()
+        .filter(|l| l != text.as_bytes())
+        .collect();
     assert_eq!(lines(&without), others);
 }
 

@@ -15,13 +15,30 @@ enum Input {
     /// Arguments set by the administrator, and the command line that an SSH client sends.
     Original(Vec<String>, String),
     /// A call of X2Go Client with these values.
-    Call { values: Vec<(u8, String)>, framed: bool },
+    Call {
+        values: Vec<(u8, String)>,
+        framed: bool,
+    },
 }
 
 const UUID: &str = "832d4325-b16c-4d38-a7e4-b1ef5aea707b";
 const NAMES: [&str; 16] = [
-    "--task", "--user", "--login", "--authid", "--sid", "--backend", "--event", "--server",
-    "--client", "--cmd", "--display", "--start", "--elapsed", "--newpass", "--profile-id", "-C",
+    "--task",
+    "--user",
+    "--login",
+    "--authid",
+    "--sid",
+    "--backend",
+    "--event",
+    "--server",
+    "--client",
+    "--cmd",
+    "--display",
+    "--start",
+    "--elapsed",
+    "--newpass",
+    "--profile-id",
+    "-C",
 ];
 
 fuzz_target!(|input: Input| match input {
@@ -29,7 +46,10 @@ fuzz_target!(|input: Input| match input {
         let _ = Command::read(&words, None);
     }
     Input::Original(words, original) => {
-        if let Ok(Command::Ask { frame: Some(frame), .. }) = Command::read(&words, Some(&original)) {
+        if let Ok(Command::Ask {
+            frame: Some(frame), ..
+        }) = Command::read(&words, Some(&original))
+        {
             // The only client text in the output must be the two requested marker lines.
             assert!(frame.iter().all(|line| original.contains(line)));
         }
@@ -54,9 +74,14 @@ fn call(values: &[(u8, String)], framed: bool) {
         );
         line = format!("bash -l -c {}", quote(&script));
     }
-    let Ok(read) = Command::read(&[], Some(&line)) else { return };
+    let Ok(read) = Command::read(&[], Some(&line)) else {
+        return;
+    };
     let direct = Command::read(&words, None);
-    assert_eq!(request(&read), request(&direct.expect("the same arguments are valid")));
+    assert_eq!(
+        request(&read),
+        request(&direct.expect("the same arguments are valid"))
+    );
 }
 
 fn request(command: &Command) -> Option<String> {
