@@ -5,9 +5,14 @@
     reason = "this program runs cargo and measures the time"
 )]
 
+mod bench;
+mod cargo;
+mod demo;
+mod farm;
+mod machine;
 mod package;
-mod packages;
 mod steps;
+mod test;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -31,13 +36,9 @@ enum Command {
         #[arg(long)]
         once: bool,
     },
-    /// Runs all checks: formatting, lints, tests (including farm tests with real X2Go servers and
-    /// clients), documentation and demo.
-    Test {
-        /// Don't install packages. If some are missing, skip the ignored tests.
-        #[arg(long)]
-        no_install: bool,
-    },
+    /// Checks formatting, lints and documentation, and runs the demo and every test that needs neither root
+    /// nor X2Go software. Installs nothing.
+    Test(test::Options),
     /// Runs the benches and compares the results with the performance targets.
     Bench,
     /// Builds the Debian packages. Needs debhelper.
@@ -62,9 +63,9 @@ enum Command {
 
 fn main() -> ExitCode {
     let result = match Cli::parse().command {
-        Command::Demo { once } => steps::demo(once),
-        Command::Test { no_install } => steps::test(!no_install),
-        Command::Bench => steps::bench(),
+        Command::Demo { once } => demo::demo(once),
+        Command::Test(options) => test::test(&options),
+        Command::Bench => bench::bench(),
         Command::Package {
             programs: Some(programs),
             ..

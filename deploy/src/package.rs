@@ -7,16 +7,17 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::packages;
-use crate::steps::{self, programs, run, say};
+use crate::cargo::{self, programs};
+use crate::machine;
+use crate::steps::{self, run, say};
 
 /// Builds the programs with a profile of Cargo. Returns their folder.
 pub(crate) fn build(profile: &str) -> Result<PathBuf> {
     ensure!(
-        packages::can_link_pam()?,
+        machine::can_link_pam()?,
         "libpam is missing; install it first (Debian: libpam0g-dev)"
     );
-    steps::build(&["--bins", "--profile", profile])?;
+    cargo::build(&["--bins", "--profile", profile])?;
     let folder = if profile == "dev" { "debug" } else { profile };
     Ok(programs()?.with_file_name(folder))
 }

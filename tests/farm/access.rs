@@ -58,7 +58,7 @@ fn install_directory(lab: &Lab, host: HostName, options: &[&str]) {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn users_and_groups_of_a_directory_are_meant_in_every_spelling() {
     let setup = Setup {
         servers: 1,
@@ -92,7 +92,7 @@ fn users_and_groups_of_a_directory_are_meant_in_every_spelling() {
 
 /// The agent and the broker agree on who a user is, and on the user of a login rule.
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn login_rules_are_for_users_of_a_directory_in_every_spelling() {
     let setup = Setup {
         servers: 1,
@@ -134,7 +134,7 @@ fn login_rules_are_for_users_of_a_directory_in_every_spelling() {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn group_with_seventy_thousand_members_allows_and_denies_them() {
     let setup = Setup {
         servers: 1,
@@ -162,7 +162,7 @@ fn group_with_seventy_thousand_members_allows_and_denies_them() {
 
 /// Looking up all names one by one takes 25 seconds.
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn five_thousand_names_in_a_slow_directory_do_not_delay_the_first_login() {
     let people: Vec<String> = (1..=5000).map(|number| format!("person{number}")).collect();
     let people = people.join(",");
@@ -239,7 +239,7 @@ done
 touch /tmp/generated"#;
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn logins_get_complete_profiles_while_a_script_writes_them() {
     let site = Site::up(Setup {
         servers: 1,

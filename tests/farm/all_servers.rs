@@ -28,7 +28,7 @@ const START: &[&str] = &[
 ];
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn users_list_their_sessions_on_all_servers_and_limits_count_them() {
     let mut site = Site::up(Setup {
         servers: 2,

@@ -22,7 +22,7 @@ const B2: HostName = HostName::broker(2);
 const B3: HostName = HostName::broker(3);
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn authids_work_once_on_any_replica() {
     let mut site = Site::up(Setup {
         brokers: 3,

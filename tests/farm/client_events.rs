@@ -7,7 +7,7 @@ use crate::requests::USED_BEFORE;
 use crate::site::{BROKER, Site};
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn x2goclient_reports_events_until_its_session_is_terminated() {
     let keys = "client-events = true\nclient-live-event = 2\n";
     let site = Site::open(keys);

@@ -8,7 +8,7 @@ const SERVER: HostName = HostName::server(1);
 const AGENT: &str = "/usr/lib/x2go/x2gobroker-agent";
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn companion_tools_create_authorize_and_use_a_key() {
     let site = Site::up(Setup {
         servers: 1,

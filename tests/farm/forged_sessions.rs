@@ -13,7 +13,7 @@ const AGENT: &str = "exec -a x2goagent sh -c 'sleep 600; :' \"$0\" \"$@\"";
 const PROFILES: &str = "[farm]\nname=Farm\nhost=s1\ncommand=TERMINAL\nuser=BROKER_USER\n";
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn sessions_are_offered_only_if_their_process_belongs_to_the_user() {
     let site = Site::up(Setup {
         servers: 1,

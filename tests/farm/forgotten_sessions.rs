@@ -12,7 +12,7 @@ const SERVER: HostName = HostName::server(1);
 const LIMITS: &str = r#"suspended_session_limit = "3s"\nsuspended_session_notice = "3s""#;
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn forgotten_sessions_end_with_an_event() {
     let mut site = Site::up(Setup {
         servers: 1,

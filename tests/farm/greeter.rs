@@ -10,7 +10,7 @@ use tests::wait::now;
 use crate::site::{Setup, Site};
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn greeter_gets_the_servers_of_the_user() {
     let setup = Setup {
         global: UCCS,

@@ -20,7 +20,7 @@ fn small_lab() -> Lab {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn labs_run_independently_and_leave_nothing() {
     let (one, two) = (small_lab(), small_lab());
     println!("a lab with {SMALL:?} was up after {:?}", one.took());
@@ -52,7 +52,7 @@ fn labs_run_independently_and_leave_nothing() {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn lab_is_cleaned_up_after_its_owner_is_killed() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut owner = command(own_folder().unwrap().join("lab"));

@@ -8,7 +8,7 @@ use crate::mesh::STATE;
 use crate::site::{BROKER, Setup, Site};
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn replica_that_starts_alone_waits_for_the_agents_that_it_knows() {
     let mut site = Site::up(Setup {
         servers: 2,

@@ -1,6 +1,6 @@
 //! End-to-end tests of whole farms: real programs on hosts that are network namespaces.
 //!
-//! They need root and the Debian packages in `packages.txt`.
+//! They need root and the Debian packages in `packages.txt`, which `cargo xtask test --farm` provides.
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,
@@ -54,8 +54,10 @@ mod mixed_farm;
 mod no_secrets;
 mod operator_commands;
 mod operator_page;
+mod packaged_hosts;
 mod problems;
 mod pyhoca;
+mod readme;
 mod renamed_server;
 mod replicas_restarted;
 mod requests;
@@ -69,6 +71,7 @@ mod sshd_settings;
 mod units;
 mod user_page;
 mod values;
+mod versions;
 mod x2goclient;
 mod xpra;
 mod xpra_6;

@@ -24,7 +24,7 @@ const LOG: &str = "debug,broker=trace,gossip=trace,pki=trace,proto=trace,hyper=t
                    hyper_util=trace,axum=trace,tower=trace,chitchat=trace";
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn secrets_do_not_leak_into_logs_processes_or_core_dumps() {
     let mut farm = Site::up(Setup {
         servers: 1,

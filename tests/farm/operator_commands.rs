@@ -11,7 +11,7 @@ use crate::mesh::{OPERATOR, program};
 use crate::site::Site;
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn operators_see_and_control_a_farm_with_real_sessions() {
     let site = Site::open("");
     let mut commands = Transcript::new(&site.lab);

@@ -6,7 +6,7 @@ use crate::forged_sessions::add_session;
 use crate::site::{BROKER, Setup, Site};
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn operators_see_the_farm_and_drain_servers_in_a_browser() {
     let ca = WebCa::new("Own web CA").unwrap();
     let mut site = Site::up(Setup {

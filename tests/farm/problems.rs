@@ -12,7 +12,7 @@ const OTHER_BROKER: HostName = HostName::broker(2);
 const SERVER: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
     let site = Site::up(Setup {
         brokers: 2,
@@ -45,7 +45,7 @@ fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
     let site = Site::up(Setup {
         servers: 1,

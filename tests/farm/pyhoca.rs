@@ -7,7 +7,7 @@ use crate::site::{BROKER, Setup, Site};
 use crate::x2goclient::sessions;
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn pyhoca_lists_profiles_and_starts_a_session_on_the_chosen_server() {
     let site = Site::up(Setup {
         servers: 2,

@@ -9,7 +9,7 @@ use crate::site::{BROKER, Setup, Site};
 const RENAMED: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn users_of_a_renamed_server_resume_their_sessions() {
     let mut site = Site::up(Setup {
         servers: 2,

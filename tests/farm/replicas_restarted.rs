@@ -12,7 +12,7 @@ use crate::site::Site;
 use crate::units::{DAEMON, install_units, start};
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn users_do_not_notice_restarts_of_replicas() {
     let mut mesh = Site::open("");
     let brokers = mesh.lab.brokers();

@@ -18,7 +18,7 @@ const OTHER: HostName = HostName::broker(2);
 const LOST: HostName = HostName::server(2);
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn no_login_fails_or_waits_when_a_replica_or_server_is_lost() {
     let mut site = Site::open("");
     let mut users = Users::default();

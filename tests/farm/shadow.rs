@@ -28,7 +28,7 @@ command=SHADOW
 ";
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn a_shadow_profile_leads_to_the_server_that_has_a_desktop() {
     let mut site = Site::up(Setup {
         servers: 2,
@@ -81,7 +81,7 @@ fn a_shadow_profile_leads_to_the_server_that_has_a_desktop() {
 
 /// The rows and processes are those of x2goserver 4.1.0.3 for users who watch a desktop.
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn sessions_that_show_a_desktop_are_listed_and_not_offered() {
     let site = Site::up(Setup {
         servers: 1,

@@ -63,7 +63,7 @@ fn up() -> Site {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn sessions_in_postgresql_are_offered_and_survive_the_move_to_sqlite() {
     let site = up();
     let lab = &site.lab;

@@ -12,7 +12,7 @@ pub(crate) const URL: &str = "ssh://broker1:22/usr/bin/x2gobroker-ssh";
 const SSH: &str = "/usr/bin/x2gobroker-ssh";
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn session_starts_over_ssh_with_password_key_kerberos_and_forced_command() {
     let setup = Setup {
         servers: 1,

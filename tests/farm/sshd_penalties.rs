@@ -9,7 +9,7 @@ const PROFILES: &str = "[farm]\nname=Farm\nhost=client,broker1\ncommand=TERMINAL
 
 /// sshd 9.8 and later refuse a host after 15 connections without a login.
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn sshd_of_debian_13_accepts_the_broker_host_after_many_checks() {
     let site = Site::up(Setup {
         open: true,

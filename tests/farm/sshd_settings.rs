@@ -7,7 +7,7 @@ use crate::units::run;
 const SERVER: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     let plan = Plan {
         brokers: 0,

@@ -86,7 +86,7 @@ const EXPOSURE: [(&str, &str); 5] = [
 ];
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn systemd_analyze_accepts_the_units_and_the_drop_in() {
     let plan = Plan {
         brokers: 1,
@@ -123,7 +123,7 @@ fn systemd_analyze_accepts_the_units_and_the_drop_in() {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn daemon_can_run_the_setuid_agent_only_with_the_drop_in() {
     let plan = Plan {
         brokers: 1,

@@ -9,7 +9,7 @@ use crate::operator_page::{install_scripts, save_pictures};
 use crate::site::{BROKER, Setup, Site};
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn users_end_only_their_own_stuck_sessions_in_a_browser() {
     let ca = WebCa::new("Own web CA").unwrap();
     let site = Site::up(Setup {

@@ -7,7 +7,7 @@ use tests::lab::{ClientRelease, Desktop, Login};
 use crate::site::{BROKER, Setup, Site};
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn x2goclient_shows_and_starts_profiles_with_special_characters() {
     let setup = Setup {
         open: true,

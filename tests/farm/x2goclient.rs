@@ -13,7 +13,7 @@ const FIRST: HostName = HostName::broker(1);
 const SECOND: HostName = HostName::broker(2);
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
     let mut site = Site::open("");
     let (mut desktop, session) = site.start_session(FIRST, "alice", "Farm");
@@ -90,7 +90,7 @@ fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
     let mut site = Site::up(Setup {
         servers: 2,

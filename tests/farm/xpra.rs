@@ -32,7 +32,7 @@ const CAROL: Session<'_> = Session {
 };
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn users_reach_only_their_own_xpra_sessions_on_another_host() {
     let site = Site::up(Setup {
         servers: 2,

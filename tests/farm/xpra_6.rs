@@ -21,7 +21,7 @@ const STARTED: Session<'_> = Session {
 };
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn clients_of_xpra_6_start_and_use_sessions_and_connect_again_after_a_drain() {
     let site = up();
     let lab = &site.lab;
@@ -66,7 +66,7 @@ fn clients_of_xpra_6_start_and_use_sessions_and_connect_again_after_a_drain() {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn sessions_of_xpra_6_start_as_logins() {
     let lab = &one_server();
     install(lab, SESSION.host);

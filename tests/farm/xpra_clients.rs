@@ -23,7 +23,7 @@ pub(crate) fn up() -> Site {
 }
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn browsers_and_clients_use_a_session_until_its_host_is_lost() {
     let site = up();
     let lab = &site.lab;

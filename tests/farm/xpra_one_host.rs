@@ -30,7 +30,7 @@ const CAROL: Session<'_> = Session {
 };
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn users_reach_and_start_only_their_own_xpra_sessions_on_a_host_without_a_farm() {
     let plan = Plan {
         brokers: 1,

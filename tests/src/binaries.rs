@@ -29,7 +29,7 @@ pub fn folder() -> anyhow::Result<PathBuf> {
     FOLDER
         .get_or_init(|| match std::env::var_os("X2GOBROKER_BIN_DIR") {
             Some(folder) => Ok(PathBuf::from(folder)),
-            None => build(&PACKAGES).map_err(|error| format!("{error:#}")),
+            None => build(&[]).map_err(|error| format!("{error:#}")),
         })
         .clone()
         .map_err(anyhow::Error::msg)
@@ -40,12 +40,13 @@ pub fn folder() -> anyhow::Result<PathBuf> {
 pub fn add_authservice() -> anyhow::Result<()> {
     match std::env::var_os("X2GOBROKER_BIN_DIR") {
         Some(_) => binary("x2gobroker-authservice").map(drop),
-        None => build(&["authservice"]).map(drop),
+        None => build(&["--workspace"]).map(drop),
     }
 }
 
-/// Builds the programs of these packages in the folder of the running test. Returns the folder.
-fn build(packages: &[&str]) -> anyhow::Result<PathBuf> {
+/// Builds programs in the folder of the running test, and returns the folder. Without a `selection`, cargo builds
+/// all but the authservice. Single packages would get other features of their dependencies.
+fn build(selection: &[&str]) -> anyhow::Result<PathBuf> {
     let folder = own_folder()?;
     let profile = match folder.file_name().and_then(|name| name.to_str()) {
         Some("debug") => "dev",
@@ -60,7 +61,7 @@ fn build(packages: &[&str]) -> anyhow::Result<PathBuf> {
     without_crate_variables(&mut cargo);
     let status = cargo
         .args(["build", "--quiet", "--bins"])
-        .args(packages.iter().flat_map(|package| ["-p", package]))
+        .args(selection)
         .args(["--profile", profile])
         .arg("--target-dir")
         .arg(target)
@@ -112,6 +113,3 @@ fn workspace() -> &'static Path {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here)
 }
-
-/// The packages whose programs can be built without libpam.
-const PACKAGES: [&str; 5] = ["agent", "broker", "pki", "shim", "x2gobrokerctl"];

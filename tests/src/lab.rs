@@ -1,7 +1,7 @@
 //! A lab: a test farm of hosts in Linux namespaces, with real X2Go software.
 //!
 //! Each host has its own namespaces (network, mount, PID, UTS, IPC), name, address and accounts.
-//! Its file system is that of this machine, or of Debian 13, with a private in-memory layer on top. A lab
+//! Its file system is the one in which the test runs, or Debian 13, with a private in-memory layer on top. A lab
 //! writes only to its temporary folder and sends no packets outside, so several labs can run at the same time
 //! with the same addresses.
 //!

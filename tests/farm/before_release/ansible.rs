@@ -7,9 +7,9 @@ use tests::lab::{Booted, CLIENT_HOST, Lab};
 use tests::process::{command, run};
 use tests::wait::now;
 
-use super::hosts::{boot, ready_system, share, shell, up};
 use super::logins::Users;
-use super::versions::{build, released};
+use crate::packaged_hosts::{boot, ready_system, share, shell, up};
+use crate::versions::{build, released};
 
 #[test]
 #[ignore = "needs ansible-core, and builds packages of the released version"]

@@ -25,7 +25,7 @@ broker-session-autologin=true
 ";
 
 #[test]
-#[ignore = "needs root and the packages in tests/farm/packages.txt"]
+#[ignore = "needs root and X2Go software"]
 fn broken_servers_get_users_only_until_they_fail_and_again_after_the_repair() {
     let mut site = Site::up(Setup {
         servers: 3,

@@ -3,9 +3,11 @@
 use tests::lab::HostName;
 use tests::wait::{Progress, now, wait_until};
 
-use super::hosts::{boot, on_all, ready_system, set_up, share, shell, up, wait_until_placing};
-use super::versions::build;
+use crate::packaged_hosts::{
+    boot, on_all, ready_system, set_up, share, shell, up, wait_until_placing,
+};
 use crate::site::libfaketime;
+use crate::versions::build;
 
 #[test]
 #[ignore = "builds packages"]

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use tests::lab::{Booted, HostName, Lab};
 use tests::wait::{Progress, now, wait_for};
 
-use super::hosts::{boot, join_command, ready_system, set_up, share, shell, up};
-use super::versions::build;
+use crate::packaged_hosts::{boot, join_command, ready_system, set_up, share, shell, up};
 use crate::site::libfaketime;
+use crate::versions::build;
 use table::{B1, B2, FAULTS, Fault, Repair, S1, S2, S3};
 
 /// The hosts of the farm. Their files and services are those of the packages.

@@ -6,11 +6,11 @@ use tests::lab::debian::{LEGACY_DAEMON, fetch};
 use tests::lab::{Booted, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, now, wait_until};
 
-use super::hosts::{
+use crate::packaged_hosts::{
     ON_BROKER, ON_SERVER, boot, debian, install, list_sessions, ready_system, set_up, share, shell,
     up,
 };
-use super::versions::build;
+use crate::versions::build;
 
 const BROKER: HostName = HostName::broker(1);
 

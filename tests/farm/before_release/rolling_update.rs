@@ -6,9 +6,9 @@ use std::time::Duration;
 use tests::lab::HostName;
 use tests::wait::now;
 
-use super::hosts::{boot, on_all, ready_system, set_up, share, shell, up, update};
 use super::logins::{Seen, Users};
-use super::versions::{build, released};
+use crate::packaged_hosts::{boot, on_all, ready_system, set_up, share, shell, up, update};
+use crate::versions::{build, released};
 
 const B1: HostName = HostName::broker(1);
 const B2: HostName = HostName::broker(2);

@@ -35,6 +35,9 @@ pub const LEGACY_DAEMON: &[&str] = &[
 pub fn fetch(packages: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
     let folder = binaries::own_folder()?.join("debian-packages");
     fs::create_dir_all(&folder).context("creating the package folder")?;
+    // Tests run concurrently, and must not find a file that another one is still downloading.
+    let lock = fs::File::open(&folder).context("opening the package folder")?;
+    lock.lock().context("locking the package folder")?;
     packages
         .iter()
         .map(|package| match find(&folder, package)? {

@@ -26,7 +26,7 @@ pub(super) fn check() -> anyhow::Result<()> {
         .collect();
     if !missing.is_empty() {
         reasons.push(format!(
-            "packages are missing; install them with: apt-get install {}",
+            "run this test with `cargo xtask test --farm NAME`, or install these packages: {}",
             missing.join(" ")
         ));
     }

@@ -1,4 +1,4 @@
-//! The system of a lab's hosts: that of this machine, or Debian 13 if the environment variable
+//! The system of a lab's hosts: the one in which the test runs, or Debian 13 if the environment variable
 //! `X2GOBROKER_FARM_SYSTEM` is `debian-13`.
 
 use std::env;
@@ -22,7 +22,7 @@ pub(super) fn root() -> anyhow::Result<PathBuf> {
 /// runs use it again.
 pub(super) fn debian_13() -> anyhow::Result<PathBuf> {
     let root = binaries::own_folder()?.join(DEBIAN_13);
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("farm/debian-13.sh");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("farm/create-system.sh");
     run(command("sh").arg("-e").arg(script).arg(&root))?;
     Ok(root)
 }

@@ -7,7 +7,7 @@ use tests::binaries::{binary, folder, own_folder, without_crate_variables};
 use tests::process::{command, run};
 
 /// Builds the packages of this version. Returns their files.
-pub(super) fn build() -> Vec<PathBuf> {
+pub(crate) fn build() -> Vec<PathBuf> {
     let programs = folder().unwrap();
     let mut build = command(binary("xtask").unwrap());
     run(build.args(["package", "--programs"]).arg(&programs)).unwrap();
@@ -15,7 +15,7 @@ pub(super) fn build() -> Vec<PathBuf> {
 }
 
 /// Builds the packages of the released version, unless they exist. Returns their files.
-pub(super) fn released() -> Vec<PathBuf> {
+pub(crate) fn released() -> Vec<PathBuf> {
     let folder = own_folder().unwrap().with_file_name("released");
     let folder = folder.join(RELEASED);
     let packages = folder.join("packages");

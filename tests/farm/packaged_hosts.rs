@@ -9,16 +9,16 @@ use tests::lab::{Booted, HostName, Lab, Plan, password};
 use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
-pub(super) const ON_BROKER: &[&str] = &["common", "ca", "daemon"];
-pub(super) const ON_SERVER: &[&str] = &["common", "agent"];
+pub(crate) const ON_BROKER: &[&str] = &["common", "ca", "daemon"];
+pub(crate) const ON_SERVER: &[&str] = &["common", "agent"];
 
 /// Starts a lab for hosts with a system of their own.
-pub(super) fn up(brokers: u8, servers: u8) -> Lab {
+pub(crate) fn up(brokers: u8, servers: u8) -> Lab {
     Lab::up(Plan { brokers, servers }, &binaries::folder().unwrap()).unwrap()
 }
 
 /// Copies package files to a new folder that all hosts see. Returns its path there.
-pub(super) fn share(lab: &Lab, name: &str, packages: &[PathBuf]) -> String {
+pub(crate) fn share(lab: &Lab, name: &str, packages: &[PathBuf]) -> String {
     let folder = lab.shared().join(name);
     fs::create_dir(&folder).unwrap();
     run(command("cp").args(packages).arg(folder)).unwrap();
@@ -27,7 +27,7 @@ pub(super) fn share(lab: &Lab, name: &str, packages: &[PathBuf]) -> String {
 
 /// Creates a Debian system, unless it exists. Returns its path in the hosts of a lab. The script `create` gets
 /// the name of the release and the new folder.
-pub(super) fn debian(name: &str, release: &str, create: &str) -> String {
+pub(crate) fn debian(name: &str, release: &str, create: &str) -> String {
     let root = binaries::own_folder().unwrap().join(name);
     if !root.exists() {
         let new = root.with_extension("new");
@@ -41,12 +41,12 @@ pub(super) fn debian(name: &str, release: &str, create: &str) -> String {
 }
 
 /// Returns a Debian 12 where the packages that ours need are installed.
-pub(super) fn ready_system() -> String {
+pub(crate) fn ready_system() -> String {
     debian("ready-system", "bookworm", READY_SYSTEM)
 }
 
 /// Starts a host with the system in this folder.
-pub(super) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a> {
+pub(crate) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a> {
     // That of the lab uses the same port.
     let _none = lab.exec(name, "root", &["pkill", "sshd"]);
     let host = lab.boot_system(name, system).unwrap();
@@ -56,7 +56,7 @@ pub(super) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a>
 
 /// Installs the packages in a folder on new hosts, and makes them a farm with commands that all versions know. The
 /// first broker host also has the CA.
-pub(super) fn set_up(packages: &str, brokers: &[&Booted<'_>], servers: &[&Booted<'_>]) {
+pub(crate) fn set_up(packages: &str, brokers: &[&Booted<'_>], servers: &[&Booted<'_>]) {
     let (first, others) = brokers.split_first().unwrap();
     install(first, packages, ON_BROKER);
     let answer = list_sessions(first).unwrap();
@@ -80,7 +80,7 @@ pub(super) fn set_up(packages: &str, brokers: &[&Booted<'_>], servers: &[&Booted
 }
 
 /// Does the same on several hosts at once.
-pub(super) fn on_all(hosts: &[&Booted<'_>], act: impl Fn(&Booted<'_>) + Sync) {
+pub(crate) fn on_all(hosts: &[&Booted<'_>], act: impl Fn(&Booted<'_>) + Sync) {
     thread::scope(|scope| {
         for host in hosts {
             scope.spawn(|| act(host));
@@ -89,7 +89,7 @@ pub(super) fn on_all(hosts: &[&Booted<'_>], act: impl Fn(&Booted<'_>) + Sync) {
 }
 
 /// Waits until a replica sends users to an X2Go server.
-pub(super) fn wait_until_placing(broker: &Booted<'_>) {
+pub(crate) fn wait_until_placing(broker: &Booted<'_>) {
     wait_until(|| match request(broker, SELECT_SESSION) {
         Ok(answer) => Progress::when(answer.contains("SERVER:s"), || answer.clone()),
         Err(error) => Progress::NotYet(format!("{error:#}")),
@@ -97,7 +97,7 @@ pub(super) fn wait_until_placing(broker: &Booted<'_>) {
 }
 
 /// Creates a token. Returns the command for the new host.
-pub(super) fn join_command(ca: &Booted<'_>, options: &str) -> String {
+pub(crate) fn join_command(ca: &Booted<'_>, options: &str) -> String {
     let printed = shell(ca, &format!("x2gobroker-ca token {options}"));
     let mut lines = printed.lines();
     let command = lines.find(|line| line.contains("x2gobroker-join"));
@@ -105,7 +105,7 @@ pub(super) fn join_command(ca: &Booted<'_>, options: &str) -> String {
 }
 
 /// Installs some of the packages in a folder.
-pub(super) fn install(host: &Booted<'_>, folder: &str, packages: &[&str]) {
+pub(crate) fn install(host: &Booted<'_>, folder: &str, packages: &[&str]) {
     let files = packages
         .iter()
         .map(|package| format!(" {folder}/x2gobroker-{package}_*.deb"));
@@ -116,12 +116,12 @@ pub(super) fn install(host: &Booted<'_>, folder: &str, packages: &[&str]) {
 }
 
 /// Updates all installed packages of ours with those in a folder.
-pub(super) fn update(host: &Booted<'_>, folder: &str) {
+pub(crate) fn update(host: &Booted<'_>, folder: &str) {
     shell(host, &format!("cd {folder}; {UPDATE}"));
 }
 
 /// Runs a script as root, and returns its output.
-pub(super) fn shell(host: &Booted<'_>, script: &str) -> String {
+pub(crate) fn shell(host: &Booted<'_>, script: &str) -> String {
     crate::units::run(
         host,
         &format!("export DEBIAN_FRONTEND=noninteractive; {script}"),
@@ -129,7 +129,7 @@ pub(super) fn shell(host: &Booted<'_>, script: &str) -> String {
 }
 
 /// Requests the session profiles of alice, as X2Go Client does.
-pub(super) fn list_sessions(host: &Booted<'_>) -> anyhow::Result<String> {
+pub(crate) fn list_sessions(host: &Booted<'_>) -> anyhow::Result<String> {
     request(host, "task=listsessions")
 }
 

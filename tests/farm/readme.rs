@@ -3,8 +3,8 @@
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
-use super::hosts::{boot, debian, share, shell, up, wait_until_placing};
-use super::versions::build;
+use crate::packaged_hosts::{boot, debian, share, shell, up, wait_until_placing};
+use crate::versions::build;
 
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
@@ -46,7 +46,7 @@ fn commands_of_the_readme_give_a_user_a_desktop() {
 
 /// Returns the block of commands in an item of the numbered list.
 fn commands_of_step(number: u8) -> String {
-    let readme = include_str!("../../../README.md");
+    let readme = include_str!("../../README.md");
     let (_, step) = readme.split_once(&format!("\n{number}. ")).unwrap();
     let block = step.split("```").nth(1).unwrap();
     Vec::from_iter(block.lines().map(str::trim)).join("\n")

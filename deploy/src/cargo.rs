@@ -1,0 +1,66 @@
+//! Calls of cargo, and the folders of the workspace.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::steps::run;
+
+/// Returns a command for cargo with these arguments.
+pub(crate) fn cargo(args: &[&str]) -> Command {
+    let mut command = without_crate_variables(Command::new(cargo_path()));
+    command.args(args);
+    command
+}
+
+/// Like [`cargo`], with the lowest priority.
+pub(crate) fn in_background(args: &[&str]) -> Command {
+    let mut command = without_crate_variables(Command::new("nice"));
+    command.arg("-n19").arg(cargo_path()).args(args);
+    command
+}
+
+/// Builds targets of the whole workspace. Each cargo command selects all packages, because another
+/// selection has other features and would compile most dependencies again.
+pub(crate) fn build(targets: &[&str]) -> Result<()> {
+    run("build", cargo(&["build", "--workspace"]).args(targets))
+}
+
+/// Returns whether `cargo nextest` is installed.
+pub(crate) fn has_nextest() -> Result<bool> {
+    let version = cargo(&["nextest", "--version"]).output();
+    Ok(version.context("can't start cargo")?.status.success())
+}
+
+/// Returns the folder of the programs that were built with the profile of this program.
+pub(crate) fn programs() -> Result<PathBuf> {
+    let own = std::env::current_exe().context("can't find the directory of the programs")?;
+    Ok(own.parent().unwrap_or(&own).to_path_buf())
+}
+
+fn cargo_path() -> OsString {
+    std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"))
+}
+
+/// Removes the variables that cargo sets about the xtask crate. Build scripts that read them (such as
+/// ring's) would run again and cause a rebuild of all dependent crates.
+fn without_crate_variables(mut command: Command) -> Command {
+    let names = std::env::vars_os().map(|(name, _)| name);
+    let is_about_xtask = |name: &OsString| {
+        let name = name.to_string_lossy();
+        [
+            "CARGO_PKG_",
+            "CARGO_MANIFEST_",
+            "CARGO_BIN_",
+            "CARGO_CRATE_",
+        ]
+        .iter()
+        .any(|start| name.starts_with(start))
+    };
+    for name in names.filter(is_about_xtask) {
+        command.env_remove(name);
+    }
+    command
+}

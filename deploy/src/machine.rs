@@ -1,0 +1,53 @@
+//! What this machine has: root privileges, libpam, and Debian packages.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::steps::run;
+
+/// Installs Debian packages, without those that they only recommend.
+pub(crate) fn install(packages: &[&str]) -> Result<()> {
+    let apt_get = |args: &[&str]| {
+        let mut command = Command::new("apt-get");
+        command.env("DEBIAN_FRONTEND", "noninteractive");
+        command.arg("--quiet").args(args);
+        command
+    };
+    run("package lists", &apt_get(&["update"]))?;
+    let mut install = apt_get(&["install", "--yes", "--no-install-recommends"]);
+    let name = format!("installation of {}", packages.join(" and "));
+    run(&name, install.args(packages))
+}
+
+/// Returns whether a program is in `PATH`.
+pub(crate) fn has_program(name: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|folder| folder.join(name).is_file())
+}
+
+/// Returns whether this process is root.
+pub(crate) fn is_root() -> Result<bool> {
+    let process = std::fs::metadata("/proc/self").context("can't read /proc/self")?;
+    Ok(process.uid() == 0)
+}
+
+/// Returns whether the C compiler finds libpam.
+pub(crate) fn can_link_pam() -> Result<bool> {
+    let output = Command::new("cc")
+        .arg("-print-file-name=libpam.so")
+        .output()
+        .context("can't start the C compiler (cc)")?;
+    // If the library is missing, cc prints only its name, without a path.
+    Ok(String::from_utf8_lossy(&output.stdout).trim().contains('/'))
+}
+
+/// Returns the options of cargo that exclude the authservice if libpam is missing.
+pub(crate) fn unbuildable() -> Result<&'static [&'static str]> {
+    Ok(if can_link_pam()? {
+        &[]
+    } else {
+        &["--exclude", "authservice"]
+    })
+}

@@ -1,0 +1,146 @@
+//! `cargo xtask test`: the daily checks, and with `--farm` the tests with real software.
+
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::Result;
+
+use crate::cargo::{build, cargo, has_nextest, in_background, programs};
+use crate::steps::{run, say, together};
+use crate::{demo, farm, machine};
+
+/// The options of the command.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Also run the tests that need root and real software, such as X2Go, sshd and PostgreSQL. That software
+    /// is installed below `target`. This machine only gets the packages libpam0g-dev and mmdebstrap.
+    #[arg(long)]
+    farm: bool,
+    /// With --farm, fail if this machine lacks a package, instead of installing it.
+    #[arg(long)]
+    no_install: bool,
+    /// Run only the tests whose names contain one of these texts, and no other checks.
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+}
+
+pub(crate) fn test(options: &Options) -> Result<()> {
+    let started = Instant::now();
+    if options.farm {
+        farm::prepare_machine(!options.no_install)?;
+    }
+    let exclude = machine::unbuildable()?;
+    let build_all = || build(&[&["--bins", "--tests"], exclude].concat());
+    if options.farm {
+        together(build_all, farm::create_systems)?;
+        farm::check_c_library()?;
+    } else {
+        build_all()?;
+    }
+    if !options.names.is_empty() {
+        return run_tests("tests", options, |tests| tests.args(&options.names));
+    }
+
+    // Most tests wait most of the time, so the source code is checked meanwhile.
+    together(|| all_tests(options), || check_source(exclude))?;
+    run("demo", demo::command()?.arg("--once"))?;
+    let seconds = started.elapsed().as_secs();
+    say(&format!("PASSED in {seconds} s. Left out:"));
+    for line in left_out(options)? {
+        say(&format!("  - {line}"));
+    }
+    Ok(())
+}
+
+fn all_tests(options: &Options) -> Result<()> {
+    let mut skipped = vec!["--skip", ON_REQUEST];
+    if !farm::has_xpra_6()? {
+        skipped.extend(["--skip", "xpra_6::"]);
+    }
+    run_tests("tests", options, |tests| tests.args(&skipped))?;
+    if options.farm {
+        run_tests("tests on Debian 13", options, |tests| {
+            tests.env("X2GOBROKER_FARM_SYSTEM", farm::DEBIAN_13);
+            tests.args(ON_DEBIAN_13)
+        })?;
+    }
+    Ok(())
+}
+
+/// Runs the tests that `select` names. It prefers `cargo nextest`, which runs each test in its own process and
+/// stops tests that hang.
+fn run_tests(
+    name: &str,
+    options: &Options,
+    select: impl Fn(&mut Command) -> &mut Command,
+) -> Result<()> {
+    let run_with = |cargo_args: &[&str], test_args: &[&str]| {
+        let mut tests = cargo(cargo_args);
+        tests.args(["--workspace", "--no-fail-fast"]);
+        tests.args(machine::unbuildable()?);
+        if options.farm {
+            tests.arg("--config").arg(farm::runner()?);
+        }
+        tests.env("X2GOBROKER_BIN_DIR", programs()?);
+        run(name, select(tests.arg("--").args(test_args)))
+    };
+    if has_nextest()? {
+        let ignored = options.farm.then_some("--include-ignored");
+        return run_with(&["nextest", "run"], ignored.as_slice());
+    }
+    say("cargo-nextest is not installed; using cargo test, one test at a time");
+    let test = ["test", "--lib", "--bins", "--tests"];
+    run_with(&test, &["--test-threads=1"])?;
+    if options.farm {
+        run_with(&test, &["--test-threads=1", "--ignored"])?;
+    }
+    Ok(())
+}
+
+/// Checks formatting, lints and documentation. The lints also show that benches and fuzz targets compile.
+fn check_source(exclude: &[&str]) -> Result<()> {
+    // First, since it needs no lock: cargo holds one until the tests start.
+    run("format", &in_background(&["fmt", "--all", "--check"]))?;
+
+    let mut lints = in_background(&["clippy", "--workspace", "--all-targets", "--quiet"]);
+    lints.args(["--features", "fuzz/targets"]).args(exclude);
+    run("lints", lints.args(["--", "--deny", "warnings"]))?;
+
+    let mut docs = in_background(&["doc", "--workspace", "--no-deps", "--quiet"]);
+    docs.arg("--document-private-items").args(exclude);
+    run("documentation", docs.env("RUSTDOCFLAGS", "--deny warnings"))?;
+
+    let mut examples = in_background(&["test", "--workspace", "--doc", "--quiet"]);
+    run("examples in the documentation", examples.args(exclude))
+}
+
+/// Returns what did not run, each with the way to run it.
+fn left_out(options: &Options) -> Result<Vec<String>> {
+    let mut lines = Vec::new();
+    if !machine::can_link_pam()? {
+        lines.push("the authservice: install libpam (Debian: libpam0g-dev)".to_owned());
+    }
+    if !options.farm {
+        let line = "tests that need root or real X2Go software: as root, cargo xtask test --farm";
+        lines.push(line.to_owned());
+    } else if !farm::has_xpra_6()? {
+        lines.push("tests with xpra 6: install micromamba".to_owned());
+    }
+    lines.push(format!(
+        "long tests for a release: as root, cargo xtask test --farm {ON_REQUEST}"
+    ));
+    lines.push("benches, which were only compiled: cargo xtask bench".to_owned());
+    lines.push("fuzz targets, which were only compiled: see CONTRIBUTING.md".to_owned());
+    Ok(lines)
+}
+
+/// Part of the names of ignored tests that run only on request, see `tests/farm/before_release.rs`.
+const ON_REQUEST: &str = "before_release::";
+/// Farm tests that run a second time, on hosts with Debian 13: sessions, temporary keys and systemd units.
+const ON_DEBIAN_13: [&str; 5] = [
+    "autologin::clients_start_and_take_over_sessions_without_a_password",
+    "sshd_settings::sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory",
+    "units::systemd_analyze_accepts_the_units_and_the_drop_in",
+    "units::daemon_can_run_the_setuid_agent_only_with_the_drop_in",
+    "xpra_logins::logins_follow_pam_and_report_why_they_fail",
+];

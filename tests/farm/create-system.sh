@@ -1,0 +1,34 @@
+# Creates the root folder $1 with Debian and the packages of the farm tests, unless it is up to date.
+# The name of the folder selects the release.
+
+list=$(cat "$(dirname "$0")/packages.txt")
+case ${1##*/} in
+debian-12)
+    # The tests themselves run here, see enter-system.sh.
+    release=bookworm
+    list="$list $(cat "$(dirname "$0")/tools.txt")"
+    ;;
+debian-13)
+    # Debian 13 has no xpra. Its x2goserver needs the last package to resume sessions, but does not depend on it.
+    release=trixie
+    list="$(echo "$list" | grep -vx xpra) libencode-locale-perl"
+    ;;
+*)
+    echo "$1 must be named debian-12 or debian-13" >&2
+    exit 2
+    ;;
+esac
+packages=$(echo $list | tr ' ' ,)
+
+# Tests run concurrently, in several processes.
+exec 9>"$1.lock"
+flock 9
+if [ "$packages" = "$(cat "$1/packages" 2>&1)" ]; then exit; fi
+rm -rf --one-file-system "$1" "$1.new"
+# In namespaces of its own, so that an interrupted run leaves no mounts behind.
+unshare --mount mmdebstrap --quiet --variant=apt --include="$packages" --skip=cleanup/apt/lists \
+    --aptopt='APT::Install-Recommends "false"' --dpkgopt=force-unsafe-io \
+    --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' \
+    "$release" "$1.new"
+echo "$packages" >"$1.new/packages"
+mv "$1.new" "$1"
