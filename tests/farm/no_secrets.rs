@@ -20,7 +20,7 @@ const WRONG: &str = "Wr0ng-pl4nted-passw0rd";
 const NEW: &str = "unr3lated.Kn0wn.t0.nobody";
 const COOKIE: &str = "5ec4e7c00c1e5ec4e7c00c1e5ec4e7c0";
 /// Traces of our crates and their dependencies, except h2, which dumps whole frames.
-const LOG: &str = "debug,broker=trace,gossip=trace,pki=trace,proto=trace,hyper=trace,\
+const LOG: &str = "debug,broker=trace,gateway=trace,runtime=trace,gossip=trace,pki=trace,proto=trace,hyper=trace,\
                    hyper_util=trace,axum=trace,tower=trace,chitchat=trace";
 
 #[test]

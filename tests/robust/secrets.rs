@@ -11,7 +11,7 @@ use crate::audit::{LOGS, check_records};
 use crate::raw::{exchange, post};
 use crate::small_farm::{Plan, SmallFarm};
 
-const LOG_LEVEL: &str = "debug,broker=trace,agent=trace,gossip=trace,pki=trace,proto=trace,\
+const LOG_LEVEL: &str = "debug,broker=trace,gateway=trace,runtime=trace,agent=trace,gossip=trace,pki=trace,proto=trace,\
                          hyper=trace,hyper_util=trace,axum=trace,tower=trace,chitchat=trace";
 pub(crate) const COOKIE: &str = "5ec4e7c00c1e5ec4e7c00c1e5ec4e7c0";
 pub(crate) const PASSWORD: &str = "pl4nted-Passw0rd";

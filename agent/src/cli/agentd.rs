@@ -136,11 +136,7 @@ fn task_program(config: &Path) -> PathBuf {
         Ok((raw, _warnings)) => raw.agent_program,
         Err(error) => {
             let error = runtime::chain_text(&error);
-            tracing::warn!(
-                target: LOG_TARGET,
-                error,
-                "the task uses only the line with agent_program"
-            );
+            tracing::warn!(error, "the task uses only the line with agent_program");
             program_in_line(config).unwrap_or_else(|| RawConfig::default().agent_program)
         }
     }
@@ -169,6 +165,3 @@ const WORKERS: usize = 2;
 /// One thread polls the session database; the others read load, certificates and files, and ask the name
 /// service. Seven can wait for a name service that hangs, and one for a disk.
 const BLOCKING: usize = 12;
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::cli";

@@ -60,7 +60,6 @@ pub async fn run(
                     && last_errors.get(&session) != Some(&error)
                 {
                     tracing::warn!(
-                        target: LOG_TARGET,
                         %session, error,
                         "session operation failed at the deadline of the drain; retrying every minute"
                     );
@@ -123,7 +122,6 @@ async fn perform(
     let result = match operations.perform(act, &user, &id).await {
         Ok(()) => {
             tracing::info!(
-                target: LOG_TARGET,
                 %user, session = %id, %act,
                 "session operation done at the deadline of the drain"
             );
@@ -144,9 +142,6 @@ const MAX_OPERATIONS: usize = 3;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Limits the effort for sessions that can't be stopped or start again each time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::evacuation";
 
 #[cfg(test)]
 mod tests;

@@ -157,7 +157,6 @@ impl Forgotten {
             Err(_invalid) => 0,
         };
         tracing::info!(
-            target: LOG_TARGET,
             %user, session = %id, shown, notice = ?self.limits.notice,
             "a session was suspended for too long, and ends after the notice"
         );
@@ -175,7 +174,6 @@ impl Forgotten {
         let ended = self.operations.perform(Act::Terminate, user, id).await;
         match &ended {
             Ok(()) => tracing::info!(
-                target: LOG_TARGET,
                 %user, session = %id, ?suspended_for,
                 "a session was ended because it was suspended for too long"
             ),
@@ -186,7 +184,6 @@ impl Forgotten {
                 if LINES.record(id.clone()).is_some() {
                     let error = runtime::chain_text(error);
                     tracing::warn!(
-                        target: LOG_TARGET,
                         %user, session = %id, error,
                         "a forgotten session can't be ended"
                     );
@@ -240,7 +237,6 @@ fn report_unknown(user: &Username) {
     static LINES: LogLimit<Username> = LogLimit::new(Duration::from_secs(24 * 60 * 60));
     if LINES.record(user.clone()).is_some() {
         tracing::warn!(
-            target: LOG_TARGET,
             %user,
             "suspended sessions of this user do not end: this server does not know the user, or a group in \
              suspended_session_limits"
@@ -255,9 +251,6 @@ const NOTICE: &str = "One of your suspended sessions on this server will end soo
 const INTERVAL: Duration = Duration::from_secs(60);
 /// For short notices.
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::forgotten";
 
 #[cfg(test)]
 mod tests;

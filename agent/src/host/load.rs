@@ -77,7 +77,6 @@ impl LoadReader {
         if found.is_none() {
             let mhz = cpu::DEFAULT_MHZ;
             tracing::info!(
-                target: LOG_TARGET,
                 mhz,
                 "processor frequency is unknown, using the default; set capacity_mhz to change it"
             );
@@ -161,12 +160,9 @@ pub async fn run(mut reader: LoadReader, inventory: Inventory, stop: Cancellatio
         if was_readable != load.is_some() {
             was_readable = load.is_some();
             if was_readable {
-                tracing::info!(target: LOG_TARGET, "load can be read again");
+                tracing::info!("load can be read again");
             } else {
-                tracing::warn!(
-                    target: LOG_TARGET,
-                    "load can't be read: /proc/loadavg, /proc/meminfo or processors"
-                );
+                tracing::warn!("load can't be read: /proc/loadavg, /proc/meminfo or processors");
             }
         }
         if let Some(load) = load {
@@ -183,9 +179,6 @@ const USER_SLICES: [&str; 2] = [
     "sys/fs/cgroup/user.slice",
     "sys/fs/cgroup/unified/user.slice",
 ];
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::load";
 
 #[cfg(test)]
 mod tests;

@@ -44,7 +44,7 @@ pub async fn serve<F>(
         let answered = tokio::time::timeout(ANSWER_LIMIT, answer(stream, uid));
         let task = clients.spawn(async move {
             let answered = answered.await;
-            tracing::debug!(target: LOG_TARGET, uid, ?answered, "answered a local program");
+            tracing::debug!(uid, ?answered, "answered a local program");
         });
         user_of_task.insert(task.id(), uid);
     }
@@ -54,6 +54,3 @@ pub async fn serve<F>(
 pub const MAX_CLIENTS: usize = 64;
 /// The clients time out after a second, too.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::local_socket";

@@ -247,7 +247,7 @@ pub(crate) async fn check(
         // `--check` finds the problem.
         Err(error) => {
             let error = format!("{error:#}");
-            tracing::debug!(target: LOG_TARGET, error, "sshd does not tell its settings");
+            tracing::debug!(error, "sshd does not tell its settings");
             return None;
         }
     };
@@ -276,9 +276,6 @@ const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
 const OWN_FILE: &str = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
 const TITLE: &str = "# Written by x2gobroker-agentd --set-up-sshd, for temporary keys of the X2Go session \
                      broker.\n# sshd uses these values, not those of later files.\n";
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::sshd_settings";
 
 #[cfg(test)]
 mod tests {

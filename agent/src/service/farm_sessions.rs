@@ -75,7 +75,6 @@ impl FarmSessions {
                 if warnings.record(()).is_some() {
                     let error = runtime::chain_text(&error);
                     tracing::warn!(
-                        target: LOG_TARGET,
                         %user, error,
                         "sessions on other servers are unknown"
                     );
@@ -154,6 +153,3 @@ const REPLICA_LIMIT: Duration = Duration::from_millis(250);
 const MAX_OF_USER: usize = 4;
 /// Any user can cause many warnings.
 const WARN_PERIOD: Duration = Duration::from_secs(60);
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::farm_sessions";

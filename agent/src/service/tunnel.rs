@@ -88,7 +88,7 @@ impl Tunnels {
     fn start_serving(&self, stream: MeshStream) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             let by = &stream.peer().subject.node;
-            tracing::warn!(target: LOG_TARGET, %by, "connection closed: gateways have too many");
+            tracing::warn!(%by, "connection closed: gateways have too many");
             return;
         };
         let tunnels = self.clone();
@@ -103,11 +103,11 @@ impl Tunnels {
         let subject = stream.peer().subject.clone();
         let by = &subject.node;
         if let Err(error) = pki::keep_alive(&stream, LOST_AFTER) {
-            tracing::debug!(target: LOG_TARGET, %by, %error, "keep-alive could not be set");
+            tracing::debug!(%by, %error, "keep-alive could not be set");
         }
         let received = timeout(REQUEST_LIMIT, stream.receive_message(MAX_TUNNEL_MESSAGE)).await;
         let Ok(Ok(request)) = received else {
-            tracing::debug!(target: LOG_TARGET, %by, "a gateway has sent no request");
+            tracing::debug!(%by, "a gateway has sent no request");
             return;
         };
         let opened = self.connect(&subject, &request).await;
@@ -116,7 +116,7 @@ impl Tunnels {
             Ok(session) => answer.display = session.display,
             Err(refusal) => {
                 let error = runtime::chain_text(refusal);
-                tracing::warn!(target: LOG_TARGET, %by, error, "refused to open an xpra session");
+                tracing::warn!(%by, error, "refused to open an xpra session");
                 answer.refusal = refusal.to_string();
             }
         }
@@ -149,7 +149,6 @@ impl Tunnels {
         if let Some(new) = request.new_session {
             number = self.starter.start(&user, number, new.commands).await?;
             tracing::info!(
-                target: LOG_TARGET,
                 %user, display = number, %by,
                 "xpra session started"
             );
@@ -160,7 +159,7 @@ impl Tunnels {
             .connect_xpra(&user, number)
             .await
             .map_err(Refusal::Connect)?;
-        tracing::info!(target: LOG_TARGET, %user, display = number, %by, "xpra session opened");
+        tracing::info!(%user, display = number, %by, "xpra session opened");
         Ok(OpenSession {
             connection,
             display: number,
@@ -235,6 +234,3 @@ const CLOSE_LIMIT: Duration = Duration::from_secs(3);
 const UP_BUFFER_BYTES: usize = 8 * 1024;
 /// Larger buffers save no CPU time.
 const DOWN_BUFFER_BYTES: usize = 64 * 1024;
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::tunnel";

@@ -178,7 +178,6 @@ fn displays_by_uid() -> Option<BTreeMap<u32, BTreeSet<u32>>> {
     {
         let error = runtime::chain_text(error);
         tracing::warn!(
-            target: LOG_TARGET,
             error,
             "can't find xpra sessions: the kernel lists no sockets"
         );
@@ -196,6 +195,3 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_DISPLAYS: usize = 32;
 /// The most sessions that a user gets through gateways. Each has an X server.
 const MAX_STARTED: usize = 8;
-
-/// The name in log lines and in `RUST_LOG` filters.
-const LOG_TARGET: &str = "agent::xpra";

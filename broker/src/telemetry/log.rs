@@ -4,8 +4,6 @@
 //! with the target [`ACCESS`], which go to `access.log`. `error.log` contains only errors,
 //! which need an operator. The files are readable only by their owner and group.
 
-mod targets;
-
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -43,10 +41,7 @@ struct Files {
 impl Log {
     /// Starts logging to standard error, at this level unless `RUST_LOG` is set.
     pub fn start(level: &str) -> Self {
-        let filter = std::env::var(EnvFilter::DEFAULT_ENV)
-            .ok()
-            .and_then(|text| EnvFilter::builder().parse(targets::filter(&text)).ok())
-            .unwrap_or_else(|| EnvFilter::new(level));
+        let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));
         let (filter, level) = reload::Layer::new(filter);
         let sink = Sink::default();
         let messages = tracing_subscriber::fmt::layer()
@@ -103,19 +98,6 @@ impl Sink {
         Ok(())
     }
 
-    fn output(&self, message: &Metadata<'_>) -> Box<dyn Write> {
-        let Some(files) = self.files() else {
-            return Box::new(Messages.make_writer_for(message));
-        };
-        if message.target() == ACCESS {
-            Box::new(files.access)
-        } else if *message.level() == Level::ERROR {
-            Box::new(Tee::new(files.broker, files.error))
-        } else {
-            Box::new(files.broker)
-        }
-    }
-
     fn files(&self) -> Option<Files> {
         self.0.read().ok()?.clone()
     }
@@ -130,7 +112,16 @@ impl<'a> MakeWriter<'a> for Sink {
     }
 
     fn make_writer_for(&'a self, message: &Metadata<'_>) -> Box<dyn Write> {
-        targets::writer(message.target(), self.output(message))
+        let Some(files) = self.files() else {
+            return Box::new(Messages.make_writer_for(message));
+        };
+        if message.target() == ACCESS {
+            Box::new(files.access)
+        } else if *message.level() == Level::ERROR {
+            Box::new(Tee::new(files.broker, files.error))
+        } else {
+            Box::new(files.broker)
+        }
     }
 }
 
