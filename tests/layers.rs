@@ -39,6 +39,10 @@ const OURS: &[(&str, &[&str])] = &[
         "tests",
         &["agent", "broker", "gossip", "pki", "proto", "runtime"],
     ),
+    (
+        "tests/fuzz",
+        &["broker", "gateway", "pki", "proto", "runtime", "shim"],
+    ),
     ("deploy", &[]),
 ];
 
@@ -560,7 +564,7 @@ fn crate_roots(source: &Path) -> impl Iterator<Item = PathBuf> {
 #[test]
 fn files_do_not_import_each_other_in_circles() {
     let mut circles = Vec::new();
-    for (krate, _) in OURS.iter().filter(|(krate, _)| *krate != "tests") {
+    for (krate, _) in OURS.iter().filter(|(krate, _)| !krate.starts_with("tests")) {
         let source = root().join(krate).join("src");
         for file in crate_roots(&source) {
             let lines = imports::circles(&file);

@@ -146,17 +146,19 @@ fn generation_of(body: &str) -> Result<usize, String> {
     let generation: usize = first
         .parse()
         .map_err(|_error| format!("unexpected profile name: {body}"))?;
-    let hosts = match generation.is_multiple_of(2) {
-        true => format!("s{generation},t{generation}"),
-        false => format!("s{generation}"),
+    let hosts = if generation.is_multiple_of(2) {
+        format!("s{generation},t{generation}")
+    } else {
+        format!("s{generation}")
     };
     let n_hosts = body.matches(&format!("host={hosts}\n")).count();
     let is_whole = generations.len() == N_PROFILES
         && generations.iter().all(|other| *other == first)
         && n_hosts == N_PROFILES
         && body.contains("END_USER_SESSIONS\n");
-    match is_whole {
-        true => Ok(generation),
-        false => Err(format!("old and new in one answer: {body}")),
+    if is_whole {
+        Ok(generation)
+    } else {
+        Err(format!("old and new in one answer: {body}"))
     }
 }

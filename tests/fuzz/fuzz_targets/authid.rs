@@ -1,6 +1,11 @@
 //! Fuzz target: AUTHIDs from clients. The parser must not panic, and a replica must accept only
 //! what it has signed.
 #![no_main]
+#![expect(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "a target fails by panicking"
+)]
 
 use std::sync::LazyLock;
 
