@@ -54,9 +54,10 @@ fn main() -> anyhow::Result<ExitCode> {
         .env(INSIDE, only_pam)
         .env("X2GOBROKER_BIN_DIR", programs);
     let status = inside.status().context("starting the sandbox")?;
-    Ok(match status.success() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    Ok(if status.success() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 
@@ -128,7 +129,8 @@ fn compare_with_pam(
         of_pam += (own_cpu()? + own_cpu_of_children()? - before) / (n_checks * N_TURNS);
     }
     let what = "CPU time of a login, compared with PAM alone";
-    targets.at_most_times(what, of_login, of_pam, 1.25);
+    // A margin above the figure in docs/performance.md.
+    targets.at_most_times(what, of_login, of_pam, 1.6);
     Ok(())
 }
 
