@@ -89,6 +89,12 @@ fn named_files_and_man_pages_exist() {
     for (path, text) in documents() {
         let is_file = |name: &&str| SOURCES.iter().any(|folder| name.starts_with(folder));
         for file in code(&text).into_iter().filter(is_file) {
+            // In a tree of folders, a description follows.
+            let file = file
+                .split("  ")
+                .next()
+                .unwrap_or(file)
+                .trim_end_matches(" *");
             assert!(root().join(file).exists(), "{}: {file}", path.display());
         }
         let is_between = |c: char| !(c.is_ascii_alphanumeric() || "-.()".contains(c));
