@@ -197,6 +197,8 @@ fn get_page_of_sessions(gateway: SocketAddr, certificate: &Path) -> String {
     let mut answer = Vec::new();
     // Callers check the answer, however the connection ends.
     let _ = browser.read_to_end(&mut answer);
+    // A ticket that arrives while an xpra client writes its hello makes the client lose the hello.
+    assert_eq!(browser.conn.tls13_tickets_received(), 0);
     String::from_utf8_lossy(&answer).into_owned()
 }
 

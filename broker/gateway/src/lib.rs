@@ -56,7 +56,7 @@ use broker::net::connection_limits::ConnectionLimits;
 use broker::net::socket::Socket;
 use broker::process::Phase;
 use broker::telemetry::audit::{Audit, AuditTarget, AuditWriter};
-use pki::{Reloader, Role, https_client_config, https_server_config, open_member};
+use pki::{Reloader, Role, https_client_config, open_member};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -167,11 +167,7 @@ impl Gateway {
             connections: Connections::default(),
             answers: Answers::default(),
         });
-        let tls = gateway
-            .tls
-            .as_ref()
-            .map(|files| https_server_config(&files.certificate, &files.key))
-            .transpose()?;
+        let tls = gateway.tls.as_ref().map(listen::tls_config).transpose()?;
         let socket = Socket::bind_tcp(gateway.listen)?;
         socket.announce("xpra clients");
         let listener = Listener {

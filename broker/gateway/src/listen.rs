@@ -4,9 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::config::GatewayTls;
 use broker::net::connection_limits::{ConnectionLimits, ConnectionPermit};
 use broker::net::socket::{Peer, Socket, Stream};
 use broker::process::Phase;
+use runtime::files::FileError;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -39,6 +41,15 @@ struct Connection {
     tls: Option<Arc<ServerConfig>>,
     clients: Arc<Clients>,
     stop: CancellationToken,
+}
+
+/// Returns the TLS settings of the port.
+pub(crate) fn tls_config(files: &GatewayTls) -> Result<Arc<ServerConfig>, FileError> {
+    let mut config = pki::https_server_config(&files.certificate, &files.key)?;
+    // xpra clients read and write in two threads, which OpenSSL does not support. If one thread reads a session
+    // ticket while the other writes the hello, the hello is lost.
+    Arc::make_mut(&mut config).send_tls13_tickets = 0;
+    Ok(config)
 }
 
 impl Listener {
