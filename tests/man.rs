@@ -1,6 +1,6 @@
 //! Generator and checks of the man pages in `deploy/man`, and checks of the documents.
 //!
-//! `UPDATE_EXPECT=1 cargo nextest run -p tests --test man` generates the pages from the
+//! `UPDATE_EXPECT=1 cargo xtask test pages_are_up_to_date` generates the pages from the
 //! command-line definitions of the programs. Exceptions: the page of the setuid program, which has
 //! no options, is written by hand, and a test of the authservice crate generates the page of
 //! x2gobroker-authservice. The pages of configuration files are generated from the tables of keys.

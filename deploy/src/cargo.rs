@@ -64,3 +64,35 @@ fn without_crate_variables(mut command: Command) -> Command {
     }
     command
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::cargo;
+    use crate::steps::root;
+
+    /// Returns the crates of a build, each with its features.
+    fn crates(selection: &[&str]) -> BTreeSet<String> {
+        let mut tree = cargo(&["tree", "--offline", "--locked"]);
+        tree.args(["--prefix", "none", "--format", "{p} {f}"]);
+        let done = tree.args(selection).current_dir(root()).output().unwrap();
+        assert!(done.status.success(), "{done:?}");
+        let lines = String::from_utf8(done.stdout).unwrap();
+        let without_mark = |line: &str| line.trim_end_matches(" (*)").to_owned();
+        lines.lines().map(without_mark).collect()
+    }
+
+    #[test]
+    fn tests_reuse_the_crates_of_other_builds() {
+        let of_tests = crates(&["--workspace"]);
+        for build in [
+            &["--edges", "no-dev", "--workspace"][..],
+            &["--edges", "no-dev"],
+        ] {
+            let of_build = crates(build);
+            let compiled_twice: Vec<_> = of_build.difference(&of_tests).collect();
+            assert!(compiled_twice.is_empty(), "{build:?}: {compiled_twice:?}");
+        }
+    }
+}
