@@ -54,6 +54,7 @@ mod mixed_farm;
 mod no_secrets;
 mod operator_commands;
 mod operator_page;
+mod own_desktop;
 mod packaged_hosts;
 mod problems;
 mod pyhoca;

@@ -20,7 +20,8 @@ const LOST: HostName = HostName::server(2);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn no_login_fails_or_waits_when_a_replica_or_server_is_lost() {
-    let mut site = Site::open("");
+    // These users keep reservations from earlier logins, which they would wait for by default.
+    let mut site = Site::open("other-server-after = 0");
     let mut users = Users::default();
     check_logins(&site, &mut users);
     check_reservations(&site);

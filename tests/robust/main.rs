@@ -27,6 +27,7 @@ mod login_keys;
 mod memory;
 mod operator_page;
 mod operators;
+mod own_desktop;
 mod profiles;
 mod proxies;
 mod raw;

@@ -195,7 +195,8 @@ impl SmallFarm {
 /// Returns whether the answer names a server of the farm. One that only offers sessions to resume has their port.
 pub(crate) fn is_placed(answer: &PlainAnswer) -> bool {
     let server = answer.server.as_ref();
-    let is_ours = |(name, port): &(String, u16)| *port >= FIRST_SSH_PORT && !name.contains('@');
+    let is_ours =
+        |(name, port): &(String, u16)| *port >= FIRST_SSH_PORT && !name.contains("no-X2Go");
     answer.granted && server.is_some_and(is_ours)
 }
 

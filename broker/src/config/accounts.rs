@@ -1,5 +1,7 @@
 //! Settings for group memberships and account mappings.
 
+use std::time::Duration;
+
 use super::raw::RawConfig;
 use proto::logins::{LoginRule, LoginRules};
 
@@ -13,6 +15,8 @@ pub struct AccountsConfig {
     pub logins: LoginRules,
     /// `max-sessions-per-user`: on all servers; None for no limit.
     pub max_sessions: Option<u32>,
+    /// `other-server-after`: how long users wait for a server with their session. [`Duration::MAX`] for `never`.
+    pub other_server_after: Duration,
 }
 
 impl AccountsConfig {
@@ -30,8 +34,17 @@ impl AccountsConfig {
             ignore_primary_groups: raw.flag("global", "ignore-primary-group-memberships"),
             logins: logins(raw),
             max_sessions: (max_sessions > 0).then_some(max_sessions),
+            other_server_after: raw.parse("global", "other-server-after", seconds_or_never),
         }
     }
+}
+
+fn seconds_or_never(text: &str) -> Result<Duration, &'static str> {
+    if text.eq_ignore_ascii_case("never") {
+        return Ok(Duration::MAX);
+    }
+    let seconds = text.parse().map(Duration::from_secs);
+    seconds.or(Err("this is neither a number of seconds nor never"))
 }
 
 fn logins(raw: &mut RawConfig<'_>) -> LoginRules {
@@ -85,6 +98,19 @@ mod tests {
             let user = BrokerUser::parse(user).unwrap();
             let login = accounts.logins.login(&user, login).unwrap();
             assert_eq!(login.account.as_str(), account);
+        }
+    }
+
+    #[test]
+    fn other_server_is_given_after_seconds_or_never() {
+        let file = |value| format!("[global]\nother-server-after = {value}\n");
+        assert_eq!(parse("").0.accounts.other_server_after.as_secs(), 120);
+        for (value, seconds) in [("0", 0), ("45", 45), ("Never", u64::MAX)] {
+            let accounts = parse(&file(value)).0.accounts;
+            assert_eq!(accounts.other_server_after.as_secs(), seconds);
+        }
+        for value in ["-1", "2m", "no"] {
+            assert_eq!(refused(&file(value)).len(), 1, "{value}");
         }
     }
 

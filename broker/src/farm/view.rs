@@ -58,6 +58,8 @@ pub struct NodeView {
     pub installs_keys: bool,
     /// Whether the stream of its sessions is open. If not, the sessions in the view are outdated.
     pub followed: bool,
+    /// Since when its stream is closed, or its agent has failed all logins.
+    pub silent_since: Option<Instant>,
     /// Why and since when the stream can't be opened.
     pub unreachable: Option<Arc<Unreachable>>,
     /// What is wrong, as its agent reports.
@@ -88,6 +90,12 @@ impl NodeView {
     #[must_use]
     pub fn is_suspect(&self) -> bool {
         self.suspect_until.is_some()
+    }
+
+    /// Returns whether gossip hears its agent, directly or through other members.
+    #[must_use]
+    pub fn is_heard(&self) -> bool {
+        self.listed && self.member.as_ref().is_some_and(|member| member.live)
     }
 }
 
@@ -231,20 +239,9 @@ impl FarmView {
     pub fn of_user(&self, user: &Username) -> UserSessions {
         let mut sessions = Vec::new();
         let mut reserved = Vec::new();
-        let live = self
-            .user_index
-            .servers(user)
-            .filter_map(|node| self.node(node))
-            .filter(|server| server.live);
-        for server in live {
-            let Some(here) = server.users.get(user) else {
-                continue;
-            };
+        for (server, here) in self.servers_with(user).filter(|(server, _)| server.live) {
             let node = &server.node;
-            sessions.extend(here.sessions.iter().map(|session| PlacedSession {
-                node: node.clone(),
-                session: session.clone(),
-            }));
+            sessions.extend(here.placed_on(node));
             if let Some(since) = here.reserved {
                 reserved.push((since, node.clone()));
             }
@@ -256,30 +253,35 @@ impl FarmView {
         }
     }
 
-    /// Returns whether an agent with a session of the user has announced its stop less than `limit` ago, and
-    /// has not returned.
-    #[must_use]
-    pub fn has_stopped_server_of(&self, user: &Username, limit: Duration, now: Instant) -> bool {
-        let has_session = |server: &NodeView| {
-            server
-                .users
-                .get(user)
-                .is_some_and(|here| here.sessions.iter().any(Session::is_resumable))
-        };
-        self.user_index
-            .servers(user)
-            .filter_map(|node| self.node(node))
-            .filter(|server| server.state.readiness == Readiness::Leaving)
-            .filter(|server| server.changed_at.is_some_and(|at| now < at + limit))
-            .any(|server| has_session(server))
+    /// Returns the servers on which a user has sessions or a reservation, or had them when the server went down.
+    pub fn servers_with<'a>(
+        &'a self,
+        user: &'a Username,
+    ) -> impl Iterator<Item = (&'a NodeView, &'a UserOnServer)> {
+        self.user_index.servers(user).filter_map(move |node| {
+            let server = self.node(node)?;
+            Some((&**server, server.users.get(user)?))
+        })
     }
 
-    /// The number of sessions and reservations of a profile, on all live servers.
+    /// Returns since when no session can be resumed on a server. None if this replica knows of no such fault.
     #[must_use]
-    pub fn n_sessions_of(&self, profile: &SessionProfileId) -> u32 {
+    pub fn unavailable_since(&self, server: &NodeView) -> Option<Instant> {
+        let refuses_since = match server.state.readiness {
+            Readiness::NotReady { .. } | Readiness::Leaving => self.unchanged_since(server),
+            Readiness::Ready | Readiness::Full | Readiness::Draining(_) => None,
+        };
+        server.silent_since.into_iter().chain(refuses_since).min()
+    }
+
+    /// The number of sessions and reservations of a profile. The last known ones of a server that is down count for
+    /// 15 minutes.
+    #[must_use]
+    pub fn n_sessions_of(&self, profile: &SessionProfileId, now: Instant) -> u32 {
+        let was_live = |node: &NodeView| node.changed_at.is_some_and(|at| now < at + STILL_COUNTED);
         self.nodes
             .iter()
-            .filter(|node| node.live)
+            .filter(|node| node.live || was_live(node))
             .filter_map(|node| node.profiles.get(profile))
             .fold(0, |sum, count| sum.saturating_add(*count))
     }
@@ -346,3 +348,17 @@ pub struct PlacedSession {
     pub node: NodeId,
     pub session: Session,
 }
+
+impl UserOnServer {
+    /// Returns the sessions, each with the name of their server.
+    pub fn placed_on(&self, node: &NodeId) -> impl Iterator<Item = PlacedSession> {
+        self.sessions.iter().map(|session| PlacedSession {
+            node: node.clone(),
+            session: session.clone(),
+        })
+    }
+}
+
+/// Longer than an outage of an agent or a link usually lasts, and short enough that a dead server does not keep a
+/// limited profile closed.
+const STILL_COUNTED: Duration = Duration::from_secs(15 * 60);

@@ -28,7 +28,9 @@ pub fn answer(reply: &Reply<'_>, request: &Request) -> String {
         Answer::Selected(selected) => Some((SELECTED, selected_session(selected))),
         Answer::NoSuchProfile if request.sid.is_empty() => Some((SELECTED, json!({}))),
         Answer::NoSuchProfile => Some((SELECTED, no_server(NO_SUCH_PROFILE, DEFAULT_SSH_PORT))),
-        Answer::NoServer { sshport, .. } => Some((SELECTED, no_server(NO_SERVER, *sshport))),
+        Answer::NoServer { sshport, .. } | Answer::TryAgain { sshport, .. } => {
+            Some((SELECTED, no_server(NO_SERVER, *sshport)))
+        }
     };
     let authid = reply
         .authid

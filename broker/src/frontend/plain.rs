@@ -3,7 +3,7 @@
 //! Lines end with LF, since X2Go Client can't parse CR LF. An answer to `selectsession` always
 //! has a `SERVER:` line with a port, since the client exits without such a line.
 
-use proto::Username;
+use proto::{NodeId, Username};
 
 use crate::config::ClientEvents;
 use crate::farm::names::ServerAddress;
@@ -29,7 +29,19 @@ pub fn answer(reply: &Reply<'_>) -> String {
         Answer::Selected(selected) => select_session(authid, selected),
         Answer::NoSuchProfile => unavailable(authid, NO_SUCH_PROFILE, DEFAULT_SSH_PORT),
         Answer::NoServer { sshport, .. } => unavailable(authid, NO_SERVER, *sshport),
+        Answer::TryAgain { sshport, node } => unavailable(authid, &try_again(node), *sshport),
     }
+}
+
+/// Returns a message disguised as a host name, like [`NO_SERVER`]. All versions of X2Go Client show it when its
+/// lookup fails. It must be a valid name, whose parts have at most 63 characters.
+fn try_again(node: &NodeId) -> String {
+    let short_name = node.as_str().chars().take_while(|c| *c != '.').take(40);
+    let name: String = short_name.map(|c| if c == '_' { '-' } else { c }).collect();
+    let name = name.trim_end_matches('-');
+    format!(
+        "Your-desktop-is-on-{name}.It-is-not-available-now.Try-again-in-a-minute.no-X2Go-Server-available."
+    )
 }
 
 /// The answer to a denied request, if the configuration sets no HTTP error status for it. X2Go

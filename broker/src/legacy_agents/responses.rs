@@ -218,6 +218,7 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
         live: true,
         installs_keys: false,
         followed: true,
+        silent_since: None,
         unreachable: None,
         problems: Arc::default(),
         clock_difference: 0,

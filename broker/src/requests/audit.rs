@@ -74,6 +74,7 @@ impl Decision {
             // Not a failure of the farm, so it raises no alert.
             Ok(Answer::NoServer { is_limit: true, .. }) => "limit",
             Ok(Answer::NoServer { .. }) => "no server",
+            Ok(Answer::TryAgain { .. }) => "try again",
             Ok(Answer::NoSuchProfile) => "no profile",
             Ok(_) => "granted",
         };
@@ -133,6 +134,10 @@ fn with_answer(record: Record, answer: &Answer<'_>) -> Record {
         }
         Answer::NoSuchProfile => record.with("answer", "no such profile for this user"),
         Answer::NoServer { .. } => record.with("answer", "no server takes the session"),
+        Answer::TryAgain { node, .. } => record.with("answer", "no server takes the session").with(
+            "why",
+            format!("the user's session is on {node}, which is not available"),
+        ),
     }
 }
 

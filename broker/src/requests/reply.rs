@@ -1,6 +1,6 @@
 //! Replies to requests, independent of the front end.
 
-use proto::Secret;
+use proto::{NodeId, Secret};
 
 use super::list_sessions::Listed;
 use super::selected::Selected;
@@ -41,5 +41,10 @@ pub enum Answer<'a> {
         sshport: u16,
         /// Whether the user or the profile has its maximum number of sessions.
         is_limit: bool,
+    },
+    /// The user's session is on a server that is not available now.
+    TryAgain {
+        sshport: u16,
+        node: NodeId,
     },
 }

@@ -14,16 +14,16 @@ mod limits;
 mod new_session;
 mod offer;
 mod place;
-mod restart;
 mod selection;
 mod shadow;
+mod silent_servers;
 mod take_over;
 mod without_agent;
 
 use std::time::Duration;
 
 use proto::Username;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::access::{Access, Directory};
@@ -37,14 +37,14 @@ use super::services::FarmServices;
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, SessionProfile};
 use anonymous::select_anonymous;
-use existing_session::try_servers_with_sessions;
+use existing_session::{try_servers_with_reservations, try_servers_with_sessions};
 use legacy::{legacy_servers, wait_for_slow_server};
 use limits::{UserLimit, check_limits};
 use new_session::server_for_new_session;
 use place::{any_server_refused, place};
-use restart::view_after_restarts;
-use selection::{LOGIN_LIMIT, NoServer, Progress, Selection};
+use selection::{Cause, LOGIN_LIMIT, NoServer, Progress, Selection};
 use shadow::select_shadow;
+use silent_servers::{check_silent_servers, report_second_desktop};
 use without_agent::{hand_out_silent_host, pick_without_agent};
 
 /// Checks whether the user may use the profile, selects a server, runs the operator's scripts, and
@@ -85,9 +85,13 @@ pub(super) async fn select_session(
         Ok(selected) => selected,
         Err(none) => {
             report_no_server(services, profile, user, &none);
-            return Answer::NoServer {
-                sshport: profile.sshport,
-                is_limit: none.is_limit,
+            let sshport = profile.sshport;
+            return match none.cause {
+                Cause::WaitingFor(node) => Answer::TryAgain { sshport, node },
+                cause => Answer::NoServer {
+                    sshport,
+                    is_limit: cause == Cause::Limit,
+                },
             };
         }
     };
@@ -110,11 +114,38 @@ pub(super) async fn select_session(
     Answer::Selected(selected)
 }
 
-/// Selects a server for a session of `user`, who may use the profile. The proof in `login` shows agents that
-/// the user has logged in.
+/// Selects a server for a session of `user`, who may use the profile. If the server with the user's session is
+/// not available, tries again with newer views of the farm, for [`WAIT_LIMIT`].
+async fn select_server(
+    services: &FarmServices,
+    backend: &Backend,
+    profile: &SessionProfile,
+    user: &Username,
+    login: &Login,
+    request: &Request,
+) -> Result<Selected, NoServer> {
+    let deadline = Instant::now() + WAIT_LIMIT;
+    let mut is_first = true;
+    loop {
+        let found = try_select(services, backend, profile, user, login, request).await;
+        match &found {
+            Err(NoServer {
+                cause: Cause::WaitingFor(node),
+                ..
+            }) if Instant::now() < deadline => {
+                if std::mem::take(&mut is_first) {
+                    info!(%user, %node, "waiting for the server with the user's session");
+                }
+                sleep(WAIT_PAUSE).await;
+            }
+            _ => return found,
+        }
+    }
+}
+
+/// Selects a server with the current view. The proof in `login` shows agents that the user has logged in.
 ///
 /// # Time limits
-/// * If an agent that has just stopped had a session of the user, its restart is awaited for some seconds.
 /// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only
 ///   busy, it has up to [`LOGIN_LIMIT`].
 /// * After [`LOGIN_LIMIT`], no further server with a session of the user is asked, and after the same
@@ -126,7 +157,7 @@ pub(super) async fn select_session(
 /// * Suspending a running session takes at most
 ///   [`SUSPEND_DEADLINE`](crate::farm::agents::SUSPEND_DEADLINE) in the mesh, and about 12 s on a
 ///   legacy server, but never more than 21 s.
-async fn select_server(
+async fn try_select(
     services: &FarmServices,
     backend: &Backend,
     profile: &SessionProfile,
@@ -140,7 +171,7 @@ async fn select_server(
         // Boxed to keep this future small: few profiles need it.
         return Box::pin(select_shadow(services, mode, profile, user, proof)).await;
     }
-    let view = view_after_restarts(services, user).await;
+    let view = services.feed.view();
     let now = Instant::now();
     let warm_up = match mode {
         // This mode is for hosts without agents, so there are none to wait for.
@@ -161,6 +192,7 @@ async fn select_server(
         user,
         of_user: view.of_user(user),
         offered: backend.clients.offered,
+        other_server_after: backend.accounts.other_server_after,
         proof,
         mesh: &view.servers_of(profile),
         legacy: &legacy,
@@ -191,11 +223,31 @@ async fn select_among(
     if let Some(selected) = try_servers_with_sessions(selection, &mut progress).await {
         return Ok(selected);
     }
-    check_limits(selection, &progress, max_of_user)?;
+    // Before the reservations: one on another server would lead to a second desktop, too.
+    let lost = Box::pin(check_silent_servers(selection, &progress)).await?;
+    let selected = select_for_new_session(selection, &mut progress, max_of_user).await?;
+    report_second_desktop(selection, &lost);
+    Ok(selected)
+}
+
+/// Selects the server with a reservation of the user, or else the best one.
+async fn select_for_new_session<'a>(
+    selection: &Selection<'a>,
+    progress: &mut Progress<'a>,
+    max_of_user: Option<UserLimit>,
+) -> Result<Selected, NoServer> {
+    let n_unresponsive = progress.unresponsive.len();
+    if let Some(selected) = try_servers_with_reservations(selection, progress).await {
+        return Ok(selected);
+    }
+    if progress.unresponsive.len() > n_unresponsive {
+        Box::pin(check_silent_servers(selection, progress)).await?;
+    }
+    check_limits(selection, progress, max_of_user).await?;
     progress.deadline = Instant::now() + LOGIN_LIMIT;
-    match place(selection, &mut progress).await {
+    match place(selection, progress).await {
         // Boxed to keep this future small: few logins need it.
-        Err(none) => Box::pin(select_without_placement(selection, &progress, none)).await,
+        Err(none) => Box::pin(select_without_placement(selection, progress, none)).await,
         placed => placed,
     }
 }
@@ -229,9 +281,15 @@ fn report_no_server(
         history.login(user, "", format!("got no server: {why}"));
     }
     let user = user.map(tracing::field::display);
-    if none.is_limit {
+    if none.cause == Cause::Limit {
         info!(user, profile = %profile.id, why, "a limit allows no other session");
     } else {
         warn!(user, profile = %profile.id, why, "no server for a session");
     }
 }
+
+/// How long a login waits for the server with the user's session. systemd restarts an agent within this time, and
+/// gossip notices a dead host.
+const WAIT_LIMIT: Duration = Duration::from_secs(10);
+/// The pause between two attempts.
+const WAIT_PAUSE: Duration = Duration::from_millis(500);

@@ -13,6 +13,7 @@ pub struct RequestMetrics {
     answers: Family<[Label; 2], Counter>,
     seconds: Family<[Label; 1], Histogram, fn() -> Histogram>,
     refusals: Family<[Label; 1], Counter>,
+    second_desktops: Counter,
 }
 
 type Label = (&'static str, &'static str);
@@ -27,6 +28,7 @@ impl Default for RequestMetrics {
         Self {
             answers,
             refusals: Family::default(),
+            second_desktops: Counter::default(),
             // From 1 ms to 16 s: the fastest answers, and a session that is taken over.
             seconds: Family::new_with_constructor(|| {
                 Histogram::new(exponential_buckets(0.001, 2.0, 15))
@@ -50,6 +52,11 @@ impl RequestMetrics {
         self.refusals.get_or_create(&[("reason", reason)]).inc();
     }
 
+    /// Counts a user who was sent to another server than the one with the user's session.
+    pub(crate) fn second_desktop(&self) {
+        self.second_desktops.inc();
+    }
+
     /// Adds the counters to a registry.
     pub(crate) fn register(&self, registry: &mut Registry) {
         let help = "Requests of clients, by task and answer";
@@ -58,5 +65,8 @@ impl RequestMetrics {
         registry.register("request_seconds", help, self.seconds.clone());
         let help = "Servers that were asked for a session and gave none, by reason";
         registry.register("refusals", help, self.refusals.clone());
+        let help =
+            "Users who got a new session because the server with their session was not available";
+        registry.register("second_desktops", help, self.second_desktops.clone());
     }
 }

@@ -55,6 +55,8 @@ struct NodeRecord {
     /// Whether it has joined or returned, and has not reported its load since.
     is_joining: bool,
     stream_broke_at: Option<Instant>,
+    /// When it last failed to answer a login.
+    failed_at: Option<Instant>,
     /// Time of the last warning about its reports.
     warned_at: Option<Instant>,
     /// When the server's full limit of log lines is available again.
@@ -168,12 +170,8 @@ impl FarmState {
         let is_back = !next.live && member.live;
         if is_back {
             self.record(&member.node).is_joining = true;
+            // The last known sessions stay until the agent sends the current ones: their users wait for it.
             next.live = true;
-            // After an announced stop, the old sessions stay until the agent has sent them again: their users
-            // wait for it.
-            if next.state.readiness != Readiness::Leaving {
-                next.users = Arc::default();
-            }
         }
         // While its stream is open, another address is outdated or forged.
         let has_moved = member.live && !next.followed && next.address != member.address;
@@ -201,6 +199,7 @@ impl FarmState {
             live: member.live,
             installs_keys: false,
             followed: false,
+            silent_since: None,
             unreachable: None,
             problems: Arc::default(),
             clock_difference: 0,
@@ -260,6 +259,9 @@ impl FarmState {
         let known = (next.state.generation, next.state.version);
         let is_newer = (reported.generation, reported.version) > known;
         self.report(&mut next, reported, now);
+        if next.followed {
+            next.silent_since = None;
+        }
         if let Some(user) = admitted {
             next.placed = Some(self.record(node).place(&user, now));
             // The stream reports the reservation, too, and later its end. If it has already reported this
@@ -340,6 +342,8 @@ impl FarmState {
     pub(super) fn no_answer(&mut self, node: &NodeId, now: Instant) {
         if let Some(mut next) = self.node(node) {
             next.suspect_until = Some(now + SUSPICION);
+            next.silent_since.get_or_insert(now);
+            self.record(node).failed_at = Some(now);
             self.replace(next, now);
         }
     }
@@ -348,7 +352,9 @@ impl FarmState {
     /// as down. An idle server sends no updates, so its open stream also ends a suspicion.
     pub(super) fn tick(&mut self, now: Instant) {
         let changes_with_time = |server: &&Arc<NodeView>| {
-            server.suspect_until.is_some() || server.placed.is_some_and(|placed| placed > 0)
+            server.suspect_until.is_some()
+                || (server.followed && server.silent_since.is_some())
+                || server.placed.is_some_and(|placed| placed > 0)
         };
         let changing: Vec<NodeView> = self
             .view
@@ -364,7 +370,11 @@ impl FarmState {
             if next.followed && has_waited {
                 next.suspect_until = None;
             }
-            next.placed = Some(self.record(&next.node).n_placed(now));
+            let record = self.record(&next.node);
+            if next.followed && record.failed_at.is_none_or(|at| now >= at + FAILURE_KEPT) {
+                next.silent_since = None;
+            }
+            next.placed = Some(record.n_placed(now));
             self.replace(next, now);
         }
         let elapsed = now.saturating_duration_since(self.averaged_at);
@@ -440,6 +450,10 @@ const SUSPICION: Duration = Duration::from_secs(5);
 /// Time after [`SUSPICION`] until an open stream proves that its server is alive: the pings of the
 /// connection detect a dead host within 10 s.
 const STREAM_CHECKED: Duration = Duration::from_secs(5);
+
+/// Failed logins at a server with an open stream belong to one outage if they are closer than this. Longer than
+/// users wait until they try again.
+const FAILURE_KEPT: Duration = Duration::from_secs(90);
 
 /// How long this replica counts the users whom it sent to a server.
 const PLACED_FOR: Duration = Duration::from_secs(60);

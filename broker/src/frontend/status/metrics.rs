@@ -173,6 +173,7 @@ mod tests {
         let requests = RequestMetrics::default();
         requests.add("selectsession", "granted", Duration::from_millis(20));
         requests.refused("full");
+        requests.second_desktop();
         let problem = Problem::warning("disk-full", "the disk is full").on_host("s1");
         let text = text(&servers, &[replica], &[problem], &requests, 7, true);
         for line in [
@@ -185,6 +186,7 @@ mod tests {
             "x2gobroker_load_percent{node=\"s1\",resource=\"cpu\"} 41",
             "x2gobroker_refusals_total{reason=\"full\"} 1",
             "x2gobroker_problem{node=\"s1\",code=\"disk-full\",severity=\"warning\"} 1",
+            "x2gobroker_second_desktops_total 1",
             "x2gobroker_gossip_percent 7",
             "x2gobroker_settings_old 1",
             "x2gobroker_server_up{node=\"s1\"} 1",

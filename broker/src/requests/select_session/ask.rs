@@ -69,6 +69,9 @@ pub(super) async fn ask<'a>(
         Verdict::Refused(refusal) => {
             selection.services.requests.refused(text_of(refusal));
             progress.refused.insert(&node.node);
+            if !matches!(refusal, Refusal::NotReady | Refusal::Leaving) {
+                progress.refused_for_good.insert(&node.node);
+            }
             return ServerAnswer::Refused(refusal, state);
         }
         Verdict::Admitted => Vec::new(),

@@ -11,14 +11,32 @@ use crate::farm::agents::text_of;
 use crate::placement::{Prior, Reason, best_first};
 use crate::requests::selected::Selected;
 
-/// Asks the servers on which the user has a session or a reservation, in order of preference,
-/// until one accepts. Trying all of them avoids a new session while another one could be
-/// resumed.
+/// Asks the servers on which the user has a session. Trying all of them avoids a new session while another
+/// one could be resumed.
 pub(super) async fn try_servers_with_sessions<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
 ) -> Option<Selected> {
-    for prior in best_first(prior_servers(selection)) {
+    try_in_order(selection, progress, with_sessions(selection)).await
+}
+
+/// Asks the servers on which the user has a reservation, unless they were asked for a session.
+pub(super) async fn try_servers_with_reservations<'a>(
+    selection: &Selection<'a>,
+    progress: &mut Progress<'a>,
+) -> Option<Selected> {
+    let mut servers = with_reservations(selection);
+    servers.retain(|prior| !selection.has_session_on(prior.node));
+    try_in_order(selection, progress, servers).await
+}
+
+/// Asks these servers in order of preference, until one accepts.
+async fn try_in_order<'a>(
+    selection: &Selection<'a>,
+    progress: &mut Progress<'a>,
+    servers: Vec<Prior<'a>>,
+) -> Option<Selected> {
+    for prior in best_first(servers) {
         if Instant::now() >= progress.deadline {
             return None;
         }
@@ -41,8 +59,8 @@ pub(super) async fn try_servers_with_sessions<'a>(
     None
 }
 
-/// Returns the live servers with sessions or reservations of the user.
-fn prior_servers<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
+/// Returns the live servers with sessions of the user.
+fn with_sessions<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
     let mut found = Vec::new();
     for placed in &selection.of_user.sessions {
         if placed.session.is_resumable()
@@ -55,9 +73,13 @@ fn prior_servers<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
             });
         }
     }
-    if !selection.only_new {
-        found.extend(prior_legacy_servers(selection));
-    }
+    found.extend(prior_legacy_servers(selection));
+    found
+}
+
+/// Returns the live servers with a reservation of the user.
+fn with_reservations<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
+    let mut found = Vec::new();
     // Their order is known, but not their times: the latest reservation is the last one.
     for (node, number) in selection.of_user.reservations.iter().zip(0..) {
         if let Some((_, server)) = selection.live_host_of(node) {

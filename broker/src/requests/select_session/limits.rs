@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use proto::{Readiness, SessionState, Username};
+use tokio::time::Instant;
 
 use super::selection::{NoServer, Progress, Selection};
+use super::silent_servers::sessions_without_agent;
 use crate::farm::view::{FarmView, PlacedSession, UserSessions};
 use crate::profiles::SessionProfile;
 
@@ -19,7 +21,7 @@ pub(super) struct UserLimit {
 
 /// Refuses a new session if the user or the profile has its maximum number of sessions and
 /// reservations on the servers of the farm. Logins within the same few milliseconds can exceed it.
-pub(super) fn check_limits(
+pub(super) async fn check_limits(
     selection: &Selection<'_>,
     progress: &Progress<'_>,
     max_of_user: Option<UserLimit>,
@@ -37,6 +39,9 @@ pub(super) fn check_limits(
         .retain(|node| !progress.refused.contains(node));
     let now = services.clock.since_epoch();
     if let Some(limit) = max_of_user {
+        // Boxed to keep this future small: few farms have this limit.
+        let without_agent = Box::pin(sessions_without_agent(selection)).await;
+        of_user.sessions.extend(without_agent);
         check_user(view, user, &of_user, limit, now)?;
     }
     check_profile(view, profile)
@@ -66,7 +71,7 @@ fn check_user(
 fn check_profile(view: &FarmView, profile: &SessionProfile) -> Result<(), NoServer> {
     let id = &profile.id;
     match profile.max_sessions {
-        Some(max) if view.n_sessions_of(id) >= max => {
+        Some(max) if view.n_sessions_of(id, Instant::now()) >= max => {
             let why = format!("the profile {id} has its maximum of {max} sessions");
             Err(NoServer::by_limit(why))
         }

@@ -4,7 +4,7 @@
 //! new one on the server of the answer, without asking the broker again. So that server must accept
 //! a new session, even if the old one is on a server that is drained or full.
 
-use super::existing_session::try_servers_with_sessions;
+use super::existing_session::try_servers_with_reservations;
 use super::limits::{UserLimit, check_limits};
 use super::place::place;
 use super::selection::{Progress, Selection};
@@ -20,7 +20,7 @@ pub(super) async fn server_for_new_session(
     let mut progress = Progress::begin(selection.legacy);
     // The selected server is not asked to reserve a place for a new session, since most users resume.
     if let NewSession::Here = selected.new_session {
-        return match check_limits(selection, &progress, max_of_user) {
+        return match check_limits(selection, &progress, max_of_user).await {
             Ok(()) => NewSession::Here,
             Err(_) => NewSession::Refused,
         };
@@ -36,10 +36,15 @@ pub(super) async fn server_for_new_session(
         ..*selection
     };
     // A reservation from a login in the last minute counts for the limits, but is for this session.
-    let reserved = try_servers_with_sessions(&for_new_session, &mut progress).await;
+    let reserved = try_servers_with_reservations(&for_new_session, &mut progress).await;
     let found = match reserved {
         Some(found) => Some(found),
-        None if check_limits(selection, &progress, max_of_user).is_err() => None,
+        None if check_limits(selection, &progress, max_of_user)
+            .await
+            .is_err() =>
+        {
+            None
+        }
         None => place(&for_new_session, &mut progress).await.ok(),
     };
     match found {

@@ -25,6 +25,8 @@ pub(super) struct Selection<'a> {
     pub(super) of_user: UserSessions,
     /// Which of several sessions the client is offered.
     pub(super) offered: Offered,
+    /// How long the user waits for a server with a session, see [`super::silent_servers`].
+    pub(super) other_server_after: Duration,
     /// Shows agents that the user has logged in.
     pub(super) proof: Option<&'a LoginProof>,
     pub(super) mesh: &'a ProfileServers<'a>,
@@ -42,6 +44,8 @@ pub(super) struct Progress<'a> {
     pub(super) unresponsive: HashSet<&'a NodeId>,
     /// Servers that have refused the session. A reservation there is void.
     pub(super) refused: HashSet<&'a NodeId>,
+    /// Servers whose refusal is not due to a fault, such as a drain. Waiting for them would not help.
+    pub(super) refused_for_good: HashSet<&'a NodeId>,
     /// After this time, no other server is asked.
     pub(super) deadline: Instant,
 }
@@ -51,8 +55,18 @@ pub(super) struct Progress<'a> {
 pub(super) struct NoServer {
     /// The reason, for the log. Clients are not told.
     pub(super) why: String,
-    /// Whether the user or the profile has its maximum number of sessions.
-    pub(super) is_limit: bool,
+    pub(super) cause: Cause,
+}
+
+/// The kinds of [`NoServer`] that are answered or counted differently.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// All servers refuse or are down.
+    Unavailable,
+    /// The user or the profile has its maximum number of sessions.
+    Limit,
+    /// This server has a session of the user, and may be back soon.
+    WaitingFor(NodeId),
 }
 
 impl<'a> Selection<'a> {
@@ -114,6 +128,7 @@ impl<'a> Progress<'a> {
                 .map(|legacy| &legacy.view.node)
                 .collect(),
             refused: HashSet::new(),
+            refused_for_good: HashSet::new(),
             deadline: Instant::now() + LOGIN_LIMIT,
         }
     }
@@ -123,14 +138,21 @@ impl NoServer {
     pub(super) fn because(why: impl Into<String>) -> Self {
         Self {
             why: why.into(),
-            is_limit: false,
+            cause: Cause::Unavailable,
         }
     }
 
     pub(super) fn by_limit(why: String) -> Self {
         Self {
             why,
-            is_limit: true,
+            cause: Cause::Limit,
+        }
+    }
+
+    pub(super) fn waiting_for(node: &NodeId) -> Self {
+        Self {
+            why: format!("{node} has the user's desktop, and is alive, but can't resume it now"),
+            cause: Cause::WaitingFor(node.clone()),
         }
     }
 }

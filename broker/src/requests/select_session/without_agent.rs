@@ -64,7 +64,7 @@ pub(super) async fn hand_out_silent_host(
     Ok(selected)
 }
 
-async fn accepts_ssh(server: &ServerAddress) -> bool {
+pub(super) async fn accepts_ssh(server: &ServerAddress) -> bool {
     let any_is_open = async {
         let Ok(addresses) = lookup_host((server.host.as_str(), server.port)).await else {
             return false;

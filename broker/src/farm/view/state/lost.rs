@@ -30,11 +30,7 @@ impl FarmState {
     /// Marks servers as down that gossip does not hear and whose streams stay closed. This replica goes on trying to
     /// open the streams, because gossip may be forged or silent.
     pub(super) fn mark_silent_as_down(&mut self, now: Instant) {
-        let is_alive = |server: &NodeView| {
-            let is_heard =
-                server.listed && server.member.as_ref().is_some_and(|member| member.live);
-            is_heard || self.is_connected(server, now)
-        };
+        let is_alive = |server: &NodeView| server.is_heard() || self.is_connected(server, now);
         let silent: Vec<NodeView> = self
             .view
             .nodes

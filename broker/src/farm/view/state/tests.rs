@@ -11,8 +11,11 @@ use runtime::Clock;
 use tokio::time::Instant;
 
 use super::watched::MAX_ENTRIES;
-use super::{FarmState, NodeView, PLACED_FOR, RECONNECT_LIMIT, STREAM_CHECKED, SUSPICION};
+use super::{
+    FAILURE_KEPT, FarmState, NodeView, PLACED_FOR, RECONNECT_LIMIT, STREAM_CHECKED, SUSPICION,
+};
 use crate::farm::history::History;
+use crate::farm::view::STILL_COUNTED;
 use crate::farm::view::event::{Changes, RememberedServer, WatchUpdate};
 use crate::farm::view::testing::{empty_farm, member, node, session, snapshot, state, user};
 use crate::placement::CapacityBounds;
@@ -59,14 +62,17 @@ fn n_sessions(farm: &FarmState, name: &str) -> usize {
 }
 
 #[test]
-fn sessions_of_a_limited_profile_are_counted_on_live_servers() {
+fn sessions_of_a_limited_profile_still_count_when_their_server_has_just_gone_down() {
     let (mut farm, now) = farm();
     farm.watched(&node("s1"), update(2, Changes::default()), now);
-    assert_eq!(farm.view().n_sessions_of(&cad()), 7);
-    farm.apply_members(&Members::default(), now);
+    assert_eq!(farm.view().n_sessions_of(&cad(), now), 7);
     farm.watch_broke(&node("s1"), now);
-    farm.tick(now + RECONNECT_LIMIT);
-    assert_eq!(farm.view().n_sessions_of(&cad()), 0);
+    let down = now + RECONNECT_LIMIT;
+    farm.apply_members(&Members::default(), down);
+    assert!(!s1(&farm).live);
+    let almost = STILL_COUNTED - Duration::from_secs(1);
+    assert_eq!(farm.view().n_sessions_of(&cad(), down + almost), 7);
+    assert_eq!(farm.view().n_sessions_of(&cad(), down + STILL_COUNTED), 0);
 }
 
 #[test]
@@ -126,30 +132,49 @@ fn watch_stream_updates_sessions() {
 }
 
 #[test]
-fn stopped_server_is_awaited_for_users_with_a_session_there() {
-    let (mut farm, now) = farm();
-    let sessions = vec![session("alice", "alice-50")];
-    farm.watched(&node("s1"), snapshot(1, 1, sessions.clone()), now);
-    let is_awaited = |farm: &FarmState, name: &str, at: u64| {
-        let at = now + Duration::from_secs(at);
-        let limit = Duration::from_secs(4);
-        farm.view().has_stopped_server_of(&user(name), limit, at)
-    };
-    assert!(!is_awaited(&farm, "alice", 0));
-    let mut last = update(2, Changes::default());
-    last.state.readiness = Readiness::Leaving;
-    farm.watched(&node("s1"), last, now);
-    farm.watch_broke(&node("s1"), now);
-    assert!(is_awaited(&farm, "alice", 3));
-    assert!(!is_awaited(&farm, "alice", 4));
-    assert!(!is_awaited(&farm, "bob", 0));
-    // Gossip may hear the new agent before it has sent its sessions.
-    for is_live in [false, true] {
-        gossip(&mut farm, is_live, now);
-        assert!(is_awaited(&farm, "alice", 3));
+fn sessions_of_a_lost_server_stay_known_until_its_agent_reports_again() {
+    for readiness in [Readiness::Ready, Readiness::Leaving] {
+        let (mut farm, now) = farm();
+        let sessions = vec![session("alice", "alice-50")];
+        farm.watched(&node("s1"), snapshot(1, 1, sessions), now);
+        let known = |farm: &FarmState, name| farm.view().servers_with(&user(name)).count();
+        let since = |farm: &FarmState| farm.view().unavailable_since(s1(farm));
+        assert_eq!(since(&farm), None);
+        let mut last = update(2, Changes::default());
+        last.state.readiness = readiness;
+        farm.watched(&node("s1"), last, now);
+        farm.watch_broke(&node("s1"), now);
+        let later = now + RECONNECT_LIMIT;
+        // Gossip may hear the new agent before it has sent its sessions.
+        for is_live in [false, true] {
+            gossip(&mut farm, is_live, later);
+            assert_eq!(s1(&farm).live, is_live);
+            assert_eq!((known(&farm, "alice"), known(&farm, "bob")), (1, 0));
+            assert_eq!(since(&farm), Some(now));
+        }
+        farm.watched(&node("s1"), snapshot(2, 1, vec![]), later);
+        assert_eq!((known(&farm, "alice"), since(&farm)), (0, None));
     }
-    farm.watched(&node("s1"), snapshot(2, 1, sessions), now);
-    assert!(!is_awaited(&farm, "alice", 0));
+}
+
+#[test]
+fn failed_logins_are_one_outage_until_an_answer_or_a_long_pause() {
+    let (mut farm, now) = farm();
+    farm.watched(&node("s1"), snapshot(1, 1, vec![]), now);
+    let since = |farm: &FarmState| farm.view().unavailable_since(s1(farm));
+    let second = now + FAILURE_KEPT / 2;
+    for at in [now, second] {
+        farm.no_answer(&node("s1"), at);
+    }
+    farm.tick(now + FAILURE_KEPT);
+    assert_eq!(since(&farm), Some(now));
+    let later = second + FAILURE_KEPT;
+    farm.tick(later);
+    assert_eq!(since(&farm), None);
+    farm.no_answer(&node("s1"), later);
+    assert_eq!(since(&farm), Some(later));
+    farm.answered(&node("s1"), &state(1, 2, 0), None, later);
+    assert_eq!(since(&farm), None);
 }
 
 #[test]

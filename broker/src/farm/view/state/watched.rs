@@ -36,6 +36,7 @@ impl FarmState {
         if update.is_snapshot {
             next.users = Arc::default();
             next.followed = true;
+            next.silent_since = None;
             next.unreachable = None;
             next.problems = Arc::default();
             // The generation increases with each start of an agent. If a copy of the server has reported a
@@ -128,6 +129,7 @@ impl FarmState {
             return false;
         }
         next.followed = false;
+        next.silent_since = Some(now);
         next.suspect_until = Some(now + SUSPICION);
         self.replace(next, now);
         self.record(node).stream_broke_at = Some(now);

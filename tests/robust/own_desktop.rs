@@ -1,0 +1,163 @@
+//! Logins of a user whose session is on a server with a dead or stalled agent. The host stays alive.
+
+use std::thread;
+
+use tests::plain::PlainAnswer;
+use tests::process::run;
+use tests::session_db::SessionDatabase;
+use tests::wait::{Progress, wait_until};
+
+use crate::small_farm::{FIRST_SSH_PORT, Plan, SmallFarm, is_placed};
+
+const TWO_SERVERS: Plan = Plan {
+    servers: &["s1", "s2"],
+    ..Plan::ONE_SERVER
+};
+
+/// Starts a farm in which alice has a suspended session on s1, which lasts as long as the returned database.
+fn up(plan: Plan) -> (SmallFarm, SessionDatabase) {
+    let farm = SmallFarm::up(plan);
+    farm.wait_for_server("second", None);
+    let s1 = SessionDatabase::open(&farm.site.session_database("s1"), "s1").unwrap();
+    let id = s1.run("alice", 50).unwrap();
+    s1.suspend(&id).unwrap();
+    wait_until(|| {
+        let table = ctl(&farm, &["sessions"]);
+        Progress::when(table.contains(&id), || table.clone())
+    });
+    (farm, s1)
+}
+
+fn ctl(farm: &SmallFarm, args: &[&str]) -> String {
+    run(farm.site.ctl(&[farm.seed]).args(args)).unwrap()
+}
+
+/// Kills the agent of s1, and waits until the replica counts s1 as down.
+fn lose_agent(farm: &mut SmallFarm) {
+    farm.agents[0].kill().unwrap();
+    let down = ["member left without notice", "node=s1"];
+    farm.daemon.wait_for_log(&down).unwrap();
+}
+
+fn is_told_to_wait(answer: &PlainAnswer) -> bool {
+    answer.text.contains("SERVER:Your-desktop-is-on-s1.")
+}
+
+fn is_on_s2(answer: &PlainAnswer) -> bool {
+    is_placed(answer) && answer.text.contains(&format!(":{}\n", FIRST_SSH_PORT + 1))
+}
+
+/// Logs alice in, and calls `repair` while the login waits. Like a user, tries again if told to.
+fn assert_resumed_after(farm: &mut SmallFarm, repair: impl FnOnce(&mut SmallFarm)) {
+    let mut client = farm.client();
+    let login = thread::spawn(move || {
+        wait_until(|| {
+            let answer = tests::plain::select_session(&mut client, "alice", "pw", "farm").unwrap();
+            if is_told_to_wait(&answer) {
+                return Progress::NotYet(answer.text);
+            }
+            Progress::Ready(answer)
+        })
+    });
+    wait_until(|| {
+        let waits = farm.daemon.log_lines(&["waiting for the server with"]);
+        Progress::when(login.is_finished() || !waits.is_empty(), String::new)
+    });
+    repair(farm);
+    let answer = login.join().unwrap();
+    let id = answer.session_field(2).unwrap_or_default();
+    assert!(id.starts_with("alice-50-"), "{}", answer.text);
+}
+
+#[test]
+fn login_waits_for_an_agent_that_was_killed() {
+    let (mut farm, _s1) = up(TWO_SERVERS);
+    farm.agents[0].kill().unwrap();
+    assert_resumed_after(&mut farm, |farm| farm.start_agent("s1"));
+}
+
+#[test]
+fn login_waits_for_an_agent_that_stalls() {
+    let (mut farm, _s1) = up(TWO_SERVERS);
+    farm.agents[0].signal("STOP").unwrap();
+    assert_resumed_after(&mut farm, |farm| farm.agents[0].signal("CONT").unwrap());
+}
+
+#[test]
+fn login_waits_for_an_agent_that_restarts() {
+    let (mut farm, _s1) = up(TWO_SERVERS);
+    farm.agents[0].terminate().unwrap();
+    farm.agents[0].wait_exit().unwrap();
+    assert_resumed_after(&mut farm, |farm| farm.start_agent("s1"));
+}
+
+#[test]
+fn only_the_owner_of_a_desktop_is_told_to_wait_for_its_server() {
+    let (mut farm, _s1) = up(Plan {
+        global: "other-server-after = never",
+        ..TWO_SERVERS
+    });
+    lose_agent(&mut farm);
+    for (user, profile) in [("bob", "farm"), ("alice", "second")] {
+        let answer = farm.select(user, profile);
+        assert!(is_on_s2(&answer), "{user}: {}", answer.text);
+    }
+    let waits = farm.daemon.log_lines(&["waiting for the server with"]);
+    assert!(waits.is_empty(), "{waits:?}");
+
+    // Her reservation on s2 makes no difference.
+    let answer = farm.select("alice", "farm");
+    assert!(is_told_to_wait(&answer), "{}", answer.text);
+    let explained = ctl(&farm, &["explain", "alice"]);
+    assert!(
+        explained.contains("s1 has the user's desktop"),
+        "{explained}"
+    );
+}
+
+#[test]
+fn session_that_starts_while_its_agent_is_dead_is_awaited() {
+    let mut farm = SmallFarm::up(TWO_SERVERS);
+    farm.wait_for_server("first", None);
+    farm.wait_for_server("second", None);
+    assert!(is_placed(&farm.select("alice", "first")));
+    lose_agent(&mut farm);
+    let s1 = SessionDatabase::open(&farm.site.session_database("s1"), "s1").unwrap();
+    s1.suspend(&s1.run("alice", 50).unwrap()).unwrap();
+    assert_resumed_after(&mut farm, |farm| farm.start_agent("s1"));
+}
+
+#[test]
+fn second_desktop_is_given_after_the_set_time_and_reported() {
+    let (mut farm, _s1) = up(Plan {
+        global: "other-server-after = 3",
+        ..TWO_SERVERS
+    });
+    let killed = tests::wait::now();
+    farm.agents[0].kill().unwrap();
+    let answer = wait_until(|| match farm.select("alice", "farm") {
+        answer if is_told_to_wait(&answer) => Progress::NotYet(answer.text),
+        answer => Progress::Ready(answer),
+    });
+    assert!(is_on_s2(&answer), "{}", answer.text);
+    assert!(killed.elapsed().as_secs() >= 3, "{:?}", killed.elapsed());
+    let reason = "got a second desktop: s1 has the first one";
+    for command in [&["explain", "alice"][..], &["events"]] {
+        let shown = ctl(&farm, command);
+        assert!(shown.contains(reason), "{shown}");
+    }
+}
+
+#[test]
+fn session_without_an_agent_counts_for_the_limit_of_its_user() {
+    let (mut farm, _s1) = up(Plan {
+        global: "other-server-after = 0\nmax-sessions-per-user = 1",
+        ..TWO_SERVERS
+    });
+    lose_agent(&mut farm);
+    for profile in ["farm", "second"] {
+        let answer = farm.select("alice", profile);
+        assert!(!is_placed(&answer), "{profile}: {}", answer.text);
+    }
+    assert!(is_on_s2(&farm.select("bob", "farm")));
+}
