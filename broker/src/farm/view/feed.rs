@@ -189,8 +189,17 @@ impl Feed {
         let to_follow = self.state.apply_members(&members, now);
         for (node, address) in to_follow {
             let link = AgentLink::new(&node, address, self.identity.clone());
+            let is_live = {
+                let (views, node) = (self.published.subscribe(), node.clone());
+                move || views.borrow().node(&node).is_some_and(|server| server.live)
+            };
             // In a box, because each function that takes the future needs memory for it.
-            let follower = Box::pin(follow(node.clone(), link.clone(), self.sender.clone()));
+            let follower = Box::pin(follow(
+                node.clone(),
+                link.clone(),
+                self.sender.clone(),
+                is_live,
+            ));
             let stop_follower = stop.child_token();
             let guard = stop_follower.clone().drop_guard();
             followers.spawn(async move {

@@ -15,8 +15,13 @@ use tracing::{debug, warn};
 use super::event::{Changes, FailedStart, FarmEvent, WatchUpdate};
 use crate::farm::agents::{AgentLink, AskError};
 
-/// Follows one server. Never returns.
-pub(super) async fn follow(node: NodeId, link: AgentLink, events: mpsc::Sender<FarmEvent>) {
+/// Follows one server. Never returns. `is_live` tells whether there are other signs of its life.
+pub(super) async fn follow(
+    node: NodeId,
+    link: AgentLink,
+    events: mpsc::Sender<FarmEvent>,
+    is_live: impl Fn() -> bool,
+) {
     let mut backoff = FIRST_BACKOFF;
     let mut spent_until = Instant::now();
     loop {
@@ -41,8 +46,13 @@ pub(super) async fn follow(node: NodeId, link: AgentLink, events: mpsc::Sender<F
         // marked the server as connected.
         let _ = events.send(FarmEvent::WatchBroke(node.clone())).await;
         tokio::time::sleep(jittered(backoff)).await;
-        backoff = (backoff * 2).min(LAST_BACKOFF);
+        backoff = next_backoff(backoff, is_live());
     }
+}
+
+fn next_backoff(last: Duration, is_live: bool) -> Duration {
+    let longest = if is_live { LIVE_BACKOFF } else { LAST_BACKOFF };
+    (last * 2).min(longest)
 }
 
 /// Describes why a server can't be followed.
@@ -215,6 +225,9 @@ fn jittered(backoff: Duration) -> Duration {
 }
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(200);
+/// The longest delay for a server that gossip hears. Nothing announces the repair of the link to it, and its users
+/// start sessions through other replicas meanwhile.
+const LIVE_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest delay for a server that is down. It is called at once when gossip hears it again.
 const LAST_BACKOFF: Duration = Duration::from_secs(30);
 
@@ -239,7 +252,7 @@ mod tests {
     use proto::v1;
     use tokio::time::Instant;
 
-    use super::{WatchUpdate, cost_of, read_event, wait_for_turn};
+    use super::{FIRST_BACKOFF, WatchUpdate, cost_of, next_backoff, read_event, wait_for_turn};
     use crate::farm::view::testing::{node, state};
 
     #[test]
@@ -303,6 +316,14 @@ mod tests {
             wait_for_turn(&mut spent_until, cost_of(&snapshot(10_000))).await;
         }
         assert!(start.elapsed() > Duration::from_secs(10));
+    }
+
+    #[test]
+    fn only_servers_without_a_sign_of_life_are_called_rarely() {
+        let after_many =
+            |is_live| (0..20).fold(FIRST_BACKOFF, |last, _| next_backoff(last, is_live));
+        assert_eq!(after_many(true), Duration::from_secs(1));
+        assert_eq!(after_many(false), Duration::from_secs(30));
     }
 
     #[test]
