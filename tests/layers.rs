@@ -449,6 +449,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "lookup_schedule",
             "files",
             "owner",
+            "disk",
             "displays",
             "units",
             "socket",

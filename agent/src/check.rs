@@ -38,7 +38,7 @@ pub(crate) struct Server {
 type Check = fn(&Server) -> Vec<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 7] = [
+const CHECKS: [(&str, Check); 8] = [
     ("session database", session_database),
     ("certificate", certificate),
     ("setuid program", setuid_program),
@@ -46,6 +46,7 @@ const CHECKS: [(&str, Check); 7] = [
     ("groups in the configuration", groups),
     ("xpra", xpra),
     ("units", |_| hidden_units()),
+    ("disk", disk),
 ];
 
 /// Returns the checks of the running agent, with its rights and its network.
@@ -102,6 +103,10 @@ pub(crate) async fn report_starts(inventory: Inventory, board: Board, stop: Canc
             return;
         }
     }
+}
+
+fn disk(server: &Server) -> Vec<Problem> {
+    Vec::from_iter(runtime::full_disk(&server.config.file.state_directory))
 }
 
 /// Checks that the agent can read the sessions of x2goserver.

@@ -94,6 +94,8 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
         });
     }
     checks.add("units", hidden_units);
+    let state = host.config.mesh.state_directory.clone();
+    checks.add("disk", move || Vec::from_iter(runtime::full_disk(&state)));
     let seeds = host.config.mesh.seeds.clone();
     let runtime = host.runtime.clone();
     checks.add("seeds", move || {

@@ -18,6 +18,7 @@ mod choices;
 mod compromised_server;
 mod flood;
 mod frozen;
+mod full_disk;
 mod gateway;
 mod gateway_users;
 mod invalid_requests;

@@ -11,7 +11,7 @@ use runtime::files::FileError;
 /// Returns the next generation: the stored one plus one, or the Unix time in milliseconds if that
 /// is higher. Stores it on disk before returning. Blocks.
 ///
-/// An invalid stored value is ignored with a warning. A generation could then only repeat if the
+/// An invalid stored value and a full disk cause only a warning. A generation could then only repeat if the
 /// clock was also set back.
 pub(crate) fn next_generation(state_dir: &Path, clock: &Clock) -> Result<Generation, FileError> {
     // The gossip may restart in several cells at the same time.
@@ -30,7 +30,13 @@ pub(crate) fn next_generation(state_dir: &Path, clock: &Clock) -> Result<Generat
     };
     let now = runtime::milliseconds(clock.since_epoch());
     let next = stored.saturating_add(1).max(now);
-    runtime::files::write_file(&path, format!("{next}\n"), 0o600)?;
+    match runtime::files::write_file(&path, format!("{next}\n"), 0o600) {
+        Err(error) if runtime::is_disk_full(&error) => {
+            let error = runtime::chain_text(&error);
+            tracing::warn!(error, "the generation is not stored");
+        }
+        stored => stored?,
+    }
     Ok(Generation(next))
 }
 

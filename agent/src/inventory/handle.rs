@@ -1,6 +1,7 @@
 //! The handle of the inventory, which all parts of the agent share.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -32,6 +33,8 @@ struct Shared {
     clock: Clock,
     /// Locked while the drain changes.
     drain_file: Mutex<PathBuf>,
+    /// Whether the disk was too full for the current drain.
+    is_drain_unsaved: AtomicBool,
     profiles_file: PathBuf,
     polls: SyncSender<PollRequest>,
 }
@@ -63,6 +66,7 @@ impl Inventory {
             state: Mutex::new(state),
             clock,
             drain_file: Mutex::new(drain_file),
+            is_drain_unsaved: AtomicBool::new(false),
             profiles_file,
             polls,
         }))
@@ -71,8 +75,26 @@ impl Inventory {
     /// Publishes changes that come with time, such as the end of a reservation, until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         while stop.run_until_cancelled(sleep(TICK)).await.is_some() {
-            let (state, now) = self.lock();
-            self.publish(&state, now);
+            self.change(|_, _| {});
+            if self.0.is_drain_unsaved.load(Ordering::Relaxed) {
+                let inventory = self.clone();
+                let _saved_or_not =
+                    tokio::task::spawn_blocking(move || inventory.save_drain()).await;
+            }
+        }
+    }
+
+    /// Tries again to save the current drain. Blocks.
+    fn save_drain(&self) {
+        let file = self
+            .0
+            .drain_file
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let drain = self.lock().0.drain.clone();
+        if drain::store(&file, drain.as_ref()).is_ok() {
+            self.0.is_drain_unsaved.store(false, Ordering::Relaxed);
+            tracing::info!("the drain is saved now");
         }
     }
 
@@ -122,8 +144,8 @@ impl Inventory {
         }
     }
 
-    /// Starts, changes or ends a drain. It survives a restart. An operator who ends one says that the server
-    /// works, so earlier failures no longer count.
+    /// Starts, changes or ends a drain. It survives a restart; on a full disk, only once there is space again. An
+    /// operator who ends one says that the server works, so earlier failures no longer count.
     pub async fn set_drain(&self, drain: Option<Drain>) -> Result<(), FileError> {
         let inventory = self.clone();
         let saving = tokio::task::spawn_blocking(move || {
@@ -133,7 +155,22 @@ impl Inventory {
                 .drain_file
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner);
-            drain::store(&file, drain.as_ref())?;
+            let is_unsaved = match drain::store(&file, drain.as_ref()) {
+                Ok(()) => false,
+                Err(error) if runtime::is_disk_full(&error) => {
+                    let error = runtime::chain_text(&error);
+                    tracing::warn!(
+                        error,
+                        "the drain holds only in memory until the disk has space"
+                    );
+                    true
+                }
+                Err(error) => return Err(error),
+            };
+            inventory
+                .0
+                .is_drain_unsaved
+                .store(is_unsaved, Ordering::Relaxed);
             inventory.change(|state, _| {
                 if drain.is_none() {
                     state.starts.forgive();

@@ -10,6 +10,7 @@ use runtime::{Board, Checks, Clock};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
+use tracing::warn;
 
 use super::brokers::{AddedBroker, BrokerSet};
 use crate::access::accounts::Accounts;
@@ -106,10 +107,17 @@ impl Builder<'_> {
     pub(super) fn add_services(&mut self, feed: &FeedHandle) -> Result<FarmServices> {
         let state_dir = &self.config.mesh.state_directory;
         let legacy_agents = LegacyAgents::new(state_dir.join("old-agents"));
-        legacy_agents.prepare().with_context(|| {
-            let dir = state_dir.display();
-            format!("the directory for SSH connections to legacy agents can't be created in {dir}")
-        })?;
+        match legacy_agents.prepare() {
+            Err(error) if runtime::is_disk_full(&error) => {
+                warn!(%error, "calls to legacy agents fail until a restart with free disk space");
+            }
+            prepared => prepared.with_context(|| {
+                let dir = state_dir.display();
+                format!(
+                    "the directory for SSH connections to legacy agents can't be created in {dir}"
+                )
+            })?,
+        }
         let (key_pairs, keys) = KeyPairsOwner::new(KeyPair::generate);
         let generating = key_pairs.run(self.parts.stop_token());
         self.parts.add("key pairs", generating);
