@@ -391,9 +391,13 @@ proptest! {
     ) {
         if let Ok((profiles, _)) = SessionProfiles::parse("profiles", &odd) {
             for profile in profiles.iter() {
-                let header = format!("[{}]", profile.id);
-                let lines = lines(profile);
-                prop_assert_eq!(lines.first(), Some(&header));
+                let header = lines(profile).swap_remove(0);
+                let id = profile.id.as_str();
+                // Other characters are escaped.
+                if id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+                    prop_assert_eq!(&header, &format!("[{id}]"));
+                }
+                prop_assert!(header.starts_with('[') && header.ends_with(']'), "{}", header);
                 prop_assert!(profile.hosts.iter().all(|h| !h.target().contains(['\n', ' ', '|'])));
             }
         }
