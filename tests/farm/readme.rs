@@ -68,9 +68,12 @@ const MAKE_KEY: &str = r"
     ssh-keygen -q -t ed25519 -N '' -f tunnel
     cat tunnel.pub";
 
-/// Hosts of a lab can't download packages, and nobody answers the question of apt.
+/// Hosts of a lab can't download packages, and nobody answers the question of apt. Without manuals and
+/// translations, the desktop is installed faster.
 const NEW_SYSTEM: &str = r#"
-    mmdebstrap --quiet --variant=important --include=openssh-server,curl "$1" "$2"
+    mmdebstrap --quiet --variant=important --include=openssh-server,curl --dpkgopt=force-unsafe-io \
+        --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/help/*' \
+        --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' "$1" "$2"
     cp /etc/resolv.conf "$2/etc"
     echo 'APT::Get::Assume-Yes "true";' >"$2/etc/apt/apt.conf.d/lab"
     chroot "$2" apt-get update

@@ -58,8 +58,17 @@ impl Lab {
 
     /// Starts x2gocleansessions on a server. It removes sessions from the database whose start takes more than ten
     /// seconds, as on a busy machine. So here it gets its next list of sessions only when none is starting.
+    /// It also rests while its SQLite database is empty, since each list costs it a fifth of a second of CPU time.
     pub fn start_session_cleaner(&self, server: HostName) -> anyhow::Result<()> {
-        let argv = ["unshare", "--mount", "sh", "-ec", PATIENT_CLEANER];
+        let argv = [
+            "unshare",
+            "--mount",
+            "sh",
+            "-ec",
+            PATIENT_CLEANER,
+            "cleaner",
+            SESSION_DATABASE,
+        ];
         self.exec(server, "root", &argv).map(drop)
     }
 }
@@ -106,6 +115,8 @@ const PATIENT_CLEANER: &str = r#"
     list=$(x2gopath libexec)/x2golistsessions_sql
     cp "$list" "$list.now"
     printf '%s\n' '#!/bin/sh' \
+        'is_empty() { [ "$(sqlite3 -readonly "$1" "SELECT count(*) FROM sessions" 2>&1)" = 0 ]; }' \
+        "while grep -qx backend=sqlite /etc/x2go/x2gosql/sql && is_empty $1; do sleep 2; done" \
         'while pgrep -x x2gostartagent >/dev/null; do sleep 1; done' \
         'exec "$0.now" "$@"' >"$list.later"
     chmod 755 "$list.later"
