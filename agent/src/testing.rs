@@ -152,7 +152,7 @@ impl Server {
 }
 
 /// Gives threads and processes 5 ms of real time, without advancing the runtime's time.
-async fn wait_real_time() {
+pub(crate) async fn wait_real_time() {
     let moment = || std::thread::sleep(Duration::from_millis(5));
     tokio::task::spawn_blocking(moment).await.unwrap();
 }

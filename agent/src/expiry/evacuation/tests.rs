@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use proto::{AtDeadline, Deadline, Drain, Session, SessionId, SessionState, Username};
@@ -55,6 +56,16 @@ impl Fixture {
         self.manual_clock.advance(HOUR);
         tokio::time::advance(Duration::from_secs(2)).await;
     }
+
+    /// Waits until the agent has the result of the last of these runs. If the time advanced before, that run would
+    /// time out, and block the next one.
+    async fn wait_until_ended(&self, expected: &[&str]) {
+        self.server.wait_until_ran(expected).await;
+        let pid = fs::read_to_string(self.server.path("pid")).unwrap();
+        let process = Path::new("/proc").join(pid.trim());
+        self.server.wait_until(|_| !process.exists()).await;
+        self.server.assert_ran(expected).await;
+    }
 }
 
 /// Returns a running session of alice.
@@ -67,7 +78,8 @@ fn session(id: &str) -> Session {
     }
 }
 
-const PROGRAM: &str = "echo \"$1 $2\" >>\"${0%/*}/ran\"\n[ ! -e \"${0%/*}/fail\" ]\n";
+const PROGRAM: &str =
+    "echo $$ >\"${0%/*}/pid\"\necho \"$1 $2\" >>\"${0%/*}/ran\"\n[ ! -e \"${0%/*}/fail\" ]\n";
 
 #[tokio::test(start_paused = true)]
 async fn running_and_later_sessions_are_suspended_at_the_deadline() {
@@ -147,12 +159,12 @@ async fn failed_operations_are_retried_each_minute_until_the_drain_ends() {
     fixture.drain(AtDeadline::Suspend).await;
     fixture.deadline().await;
     let tries = |n| vec!["alice suspendsession"; n];
-    fixture.server.wait_until_ran(&tries(1)).await;
+    fixture.wait_until_ended(&tries(1)).await;
     tokio::time::advance(Duration::from_secs(59)).await;
     fixture.server.assert_ran(&tries(1)).await;
     for n in 2..4 {
         tokio::time::advance(Duration::from_secs(60)).await;
-        fixture.server.wait_until_ran(&tries(n)).await;
+        fixture.wait_until_ended(&tries(n)).await;
     }
     fixture.server.inventory.set_drain(None).await.unwrap();
     tokio::time::advance(HOUR).await;

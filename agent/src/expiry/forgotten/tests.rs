@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 use super::Forgotten;
 use crate::config::SuspendedLimits;
 use crate::operations::Operations;
-use crate::testing::Server;
+use crate::testing::{Server, wait_real_time};
 
 /// A server whose sessions may be suspended for 14 days. Its setuid program only records its arguments, and fails
 /// for dave. Both clocks advance only when the test advances them.
@@ -63,8 +63,9 @@ impl Fixture {
     async fn wait_until_ran(&self, expected: &[&str]) {
         for _ in 0..3 {
             tokio::time::advance(HOUR).await;
-            for _ in 0..100 {
+            for _ in 0..200 {
                 self.server.inventory.refresh().await;
+                wait_real_time().await;
                 if self.server.ran() == expected {
                     return;
                 }
