@@ -303,14 +303,10 @@ pub(crate) fn start_session<'a>(
         user,
         profile,
     };
-    let start = || -> anyhow::Result<_> {
-        let mut desktop = Desktop::log_in(lab, login)?;
-        desktop.wait_until_seen("XTerm")?;
-        let session = desktop.wait_until_running(user)?;
-        Ok((desktop, session))
-    };
-    // Real sessions sometimes fail to start on a busy machine.
-    start().or_else(|_lost| start()).unwrap()
+    let mut desktop = Desktop::log_in(lab, login).unwrap();
+    desktop.wait_until_seen("XTerm").unwrap();
+    let session = desktop.wait_until_running(user).unwrap();
+    (desktop, session)
 }
 
 /// The environment of the authservice and the agents.

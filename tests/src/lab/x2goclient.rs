@@ -137,6 +137,9 @@ impl<'a> Desktop<'a> {
             if let Err(error) = self.press_resume_when_asked() {
                 return Progress::Failed(format!("{error:#}"));
             }
+            if !self.client.log_lines(&[NOT_CONNECTED]).is_empty() {
+                return Progress::Failed("nxproxy could not connect to the session".to_owned());
+            }
             Progress::retry(self.xdotool(&search))
         });
         seen.with_context(|| self.diagnostics())
@@ -319,6 +322,8 @@ const STARTING: &str = "SshMasterConnection, host";
 const NEW_BUTTON: [&str; 2] = ["480", "355"];
 /// x2goclient logs this command when it runs it on the server.
 const RESUMING: &str = "x2goresume-session";
+/// x2goclient logs this if the session does not accept its connection. It does not try again.
+const NOT_CONNECTED: &str = "Failure negotiating the session";
 /// The client reacts to a click within a second, unless the window was not ready yet.
 const CLICK_LIMIT: Duration = Duration::from_secs(10);
 /// On a busy machine, the client sometimes shows a desktop without its programs. Longer waits do not help then.
