@@ -132,6 +132,10 @@ impl Group<'_> {
     fn replay(&mut self, case: &Case, outcome: &mut Outcome) {
         outcome.begin(&case.name);
         let state = State::of(case, self.cases).unwrap();
+        if !state.down.is_empty() {
+            // Users would wait for a server on which an earlier case has left them a reservation.
+            self.farm = Farm::None;
+        }
         self.prepare(case, &state);
         let mut authids = Vec::new();
         let keys_before = self.servers().map(Servers::keys).unwrap_or_default();
