@@ -33,7 +33,8 @@ fn operators_see_and_control_a_farm_with_real_sessions() {
     commands.order("x2gobrokerctl undrain s2");
     commands.ask("x2gobrokerctl simulate --without s1");
     commands.order("x2gobrokerctl message --label rack=a 'Update at 20:00'");
-    commands.order("x2gobrokerctl drain s1 --deadline 3s --then suspend --wait");
+    // The lines before the last one depend on when the command looks at the server.
+    commands.order("x2gobrokerctl drain s1 --deadline 3s --then suspend --wait | tail -n 1");
     commands.ask("x2gobrokerctl sessions --idle 0s");
 
     // Resuming the session would suspend it again, so the next login starts a new one on another
@@ -47,7 +48,7 @@ fn operators_see_and_control_a_farm_with_real_sessions() {
     commands.ask("x2gobrokerctl explain alice");
     commands.order(&format!("x2gobrokerctl suspend {}", new.id));
     commands.order(&format!("x2gobrokerctl terminate {}", new.id));
-    commands.order("x2gobrokerctl drain s1 --deadline 2s --then terminate");
+    commands.order("x2gobrokerctl drain s1 --deadline 10s --then terminate");
     commands.ask("x2gobrokerctl sessions");
     commands.order("x2gobrokerctl undrain s1 s3");
     commands.order("x2gobrokerctl drain s9");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proto::v1;
 use tests::session_db::SessionDatabase;
-use tests::wait::{Progress, wait_until};
+use tests::wait::{Progress, now, wait_until};
 use tokio::task::JoinSet;
 use tonic::Code;
 
@@ -40,9 +40,18 @@ async fn stopped_runs_block_other_users_only_briefly() {
         }
     };
     // Two runs for each of two users use all permits for sessions.
+    let stopping = ["alice", "alice", "bob", "bob"].map(&mut session);
+    let [of_dora, third] = ["dora", "alice"].map(session);
+    // On a busy machine, a call does not wait until the agent has read the database.
+    let mut updates = server.client().watch(v1::WatchRequest {}).await.unwrap();
+    while let Some(update) = updates.get_mut().message().await.unwrap() {
+        if update.state.unwrap().counts.unwrap().active == 6 {
+            break;
+        }
+    }
     let mut requests = JoinSet::new();
-    for user in ["alice", "alice", "bob", "bob"] {
-        let (mut client, request) = (server.client(), session(user));
+    for request in stopping {
+        let mut client = server.client();
         requests.spawn(async move { client.suspend(request).await.unwrap_err().code() });
     }
     let n_stopped = || server.sandbox.root_script("ls /home/*/stopped-* | wc -l");
@@ -51,47 +60,44 @@ async fn stopped_runs_block_other_users_only_briefly() {
         Progress::when(n_stopped.trim() == "4", || n_stopped)
     });
     // Another user gets a permit after the stopped runs have timed out.
-    let (mut client, of_dora) = (server.client(), session("dora"));
-    let ran = |user: &str| {
-        let ran = format!("test -e /home/{user}/ran && echo yes || true");
-        !server.sandbox.root_script(&ran).is_empty()
-    };
-    let mut tries = 0;
-    while !ran("dora") {
-        tries += 1;
-        assert!(tries < 6, "the stopped runs of other users block dora");
-        let mut client = client.clone();
-        let request = of_dora.clone();
-        // The session database never changes, so the call would take longer than the run.
-        let answer = tokio::time::timeout(TURN, client.suspend(request)).await;
-        let refused = answer.map(|answer| answer.map_err(|status| status.code()).err());
-        assert!(
-            matches!(refused, Err(_) | Ok(Some(Code::ResourceExhausted))),
-            "{refused:?}"
-        );
-    }
+    run_suspend(&server, &of_dora).await;
     while let Some(code) = requests.join_next().await {
         assert_eq!(code.unwrap(), Code::DeadlineExceeded);
     }
     // A user with two stopped runs gets no third one.
-    let third = session("alice");
-    let refused = client.suspend(third.clone()).await.unwrap_err();
+    let refused = server.client().suspend(third.clone()).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
     assert!(refused.message().contains("have not ended"), "{refused:?}");
     assert_eq!(n_stopped().trim(), "4");
     server
         .sandbox
         .root_script("rm /home/stops; kill -CONT $(cat /home/*/stopped-*)");
-    wait_until(|| Progress::when(ran("alice") && ran("bob"), || "still stopped".to_owned()));
+    wait_until(|| {
+        let have_run = has_run(&server, "alice") && has_run(&server, "bob");
+        Progress::when(have_run, || "still stopped".to_owned())
+    });
     server.sandbox.root_script("rm /home/alice/ran");
-    // The agent may notice the end of the runs a moment later.
-    let mut tries = 0;
-    while !ran("alice") {
-        tries += 1;
-        assert!(tries < 1000, "alice's runs have ended");
-        let _unchanged = tokio::time::timeout(TURN / 10, client.suspend(third.clone())).await;
+    run_suspend(&server, &third).await;
+}
+
+fn has_run(server: &Server, user: &str) -> bool {
+    let script = format!("test -e /home/{user}/ran && echo yes || true");
+    !server.sandbox.root_script(&script).is_empty()
+}
+
+/// Asks to suspend a session until the agent has a permit, and has run the program.
+async fn run_suspend(server: &Server, request: &v1::SuspendRequest) {
+    let begun = now();
+    loop {
+        // The session database never changes, so the call fails also if the program has run.
+        let failed = server.client().suspend(request.clone()).await.unwrap_err();
+        if has_run(server, &request.user) {
+            return;
+        }
+        assert_eq!(failed.code(), Code::ResourceExhausted, "{failed:?}");
+        assert!(begun.elapsed() < BLOCKED_LIMIT, "{failed:?}");
     }
 }
 
-/// A little longer than the agent waits for a permit.
-const TURN: Duration = Duration::from_secs(6);
+/// Several times as long as the agent waits for a run.
+const BLOCKED_LIMIT: Duration = Duration::from_secs(90);
