@@ -60,5 +60,5 @@ pub use tls::{
     ChannelLimits, ConnectError, Expect, HandshakeFailure, ListenerLimits, MeshIncoming,
     MeshListener, MeshStream, PeerIdentity, channel_binding_client_config,
     https_certificate_validity, https_client_config, https_server_config, keep_alive, mesh_channel,
-    mesh_connect, mesh_server,
+    mesh_channel_over, mesh_connect, mesh_server,
 };

@@ -12,7 +12,9 @@ mod server_trust;
 mod stream;
 
 pub(crate) use client::connect_until_accepted;
-pub use client::{ChannelLimits, ConnectError, Expect, mesh_channel, mesh_connect, mesh_server};
+pub use client::{
+    ChannelLimits, ConnectError, Expect, mesh_channel, mesh_channel_over, mesh_connect, mesh_server,
+};
 pub use failure::HandshakeFailure;
 pub use https::{
     channel_binding_client_config, https_certificate_validity, https_client_config,

@@ -1,6 +1,7 @@
 //! Connections to other members, with verification of the peer.
 
 use std::fmt;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use runtime::NoConnection;
 use rustls::ClientConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -115,12 +117,31 @@ pub fn mesh_channel(
     identity: IdentityWatch,
     limits: ChannelLimits,
 ) -> Channel {
+    mesh_channel_over(move || open_tcp(address), address, expect, identity, limits)
+}
+
+/// Like [`mesh_channel`], over the connections that `open` returns. Whoever carries their bytes can neither read
+/// nor change the calls.
+pub fn mesh_channel_over<S, F>(
+    open: impl Fn() -> F + Send + 'static,
+    address: SocketAddr,
+    expect: Expect,
+    identity: IdentityWatch,
+    limits: ChannelLimits,
+) -> Channel
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    F: Future<Output = io::Result<S>> + Send + 'static,
+{
     let connect = move |_: Uri| {
         let expect = expect.clone();
         let identity = identity.clone();
+        let opening = open();
         async move {
             let limit = limits.connect_timeout;
-            let connecting = connect_until_accepted(address, &expect, &identity);
+            let connecting = async {
+                until_accepted(connect(opening, address, &expect, &identity).await?).await
+            };
             with_timeout(limit, address, &expect, connecting)
                 .await
                 .map(TokioIo::new)
@@ -154,16 +175,16 @@ pub async fn mesh_connect(
     identity: &IdentityWatch,
     limit: Duration,
 ) -> Result<MeshStream, ConnectError> {
-    let connecting = connect(address, expect, identity);
+    let connecting = connect(open_tcp(address), address, expect, identity);
     with_timeout(limit, address, expect, connecting).await
 }
 
-async fn with_timeout(
+async fn with_timeout<T>(
     limit: Duration,
     address: SocketAddr,
     expect: &Expect,
-    connecting: impl Future<Output = Result<MeshStream, HandshakeFailure>>,
-) -> Result<MeshStream, ConnectError> {
+    connecting: impl Future<Output = Result<T, HandshakeFailure>>,
+) -> Result<T, ConnectError> {
     tokio::time::timeout(limit, connecting)
         .await
         .unwrap_or(Err(HandshakeFailure::TimedOut { after: limit }))
@@ -174,15 +195,21 @@ async fn with_timeout(
         })
 }
 
-/// Connects and waits for the first bytes of the server, which an HTTP/2 server sends immediately
-/// (RFC 9113, 3.4). A server that refuses our certificate sends a TLS alert instead. This way, the
-/// alert is reported as a connection error instead of a failed call.
+/// Connects, and waits until the server has accepted our certificate.
 pub(crate) async fn connect_until_accepted(
     address: SocketAddr,
     expect: &Expect,
     identity: &IdentityWatch,
 ) -> Result<MeshStream, HandshakeFailure> {
-    let mut stream = connect(address, expect, identity).await?;
+    until_accepted(connect(open_tcp(address), address, expect, identity).await?).await
+}
+
+/// Waits for the first bytes of the server, which an HTTP/2 server sends immediately
+/// (RFC 9113, 3.4). A server that refuses our certificate sends a TLS alert instead. This way, the
+/// alert is reported as a connection error instead of a failed call.
+async fn until_accepted<S: AsyncRead + AsyncWrite + Unpin>(
+    mut stream: MeshStream<PeerIdentity, S>,
+) -> Result<MeshStream<PeerIdentity, S>, HandshakeFailure> {
     match stream.has_data().await {
         Ok(true) => Ok(stream),
         Ok(false) => Err(HandshakeFailure::Closed),
@@ -190,13 +217,14 @@ pub(crate) async fn connect_until_accepted(
     }
 }
 
-async fn connect(
+async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+    opening: impl Future<Output = io::Result<S>>,
     address: SocketAddr,
     expect: &Expect,
     identity: &IdentityWatch,
-) -> Result<MeshStream, HandshakeFailure> {
+) -> Result<MeshStream<PeerIdentity, S>, HandshakeFailure> {
     let current = identity.borrow().clone();
-    let tls = connect_tls(address, current.client_config()).await?;
+    let tls = shake_hands(opening, current.client_config()).await?;
     let chain = tls.get_ref().1.peer_certificates();
     let peer = PeerIdentity::of_verified(chain, address, &current)?;
     if !expect.accepts(&peer.subject) {
@@ -212,15 +240,25 @@ pub(super) async fn connect_tls(
     address: SocketAddr,
     config: Arc<ClientConfig>,
 ) -> Result<TlsStream<TcpStream>, HandshakeFailure> {
+    shake_hands(open_tcp(address), config).await
+}
+
+async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
+    opening: impl Future<Output = io::Result<S>>,
+    config: Arc<ClientConfig>,
+) -> Result<TlsStream<S>, HandshakeFailure> {
     let name = member_name().map_err(HandshakeFailure::Tls)?;
-    let tcp = TcpStream::connect(address)
-        .await
-        .map_err(HandshakeFailure::Network)?;
-    tcp.set_nodelay(true).map_err(HandshakeFailure::Network)?;
+    let stream = opening.await.map_err(HandshakeFailure::Network)?;
     TlsConnector::from(config)
-        .connect(name, tcp)
+        .connect(name, stream)
         .await
         .map_err(HandshakeFailure::from_io)
+}
+
+async fn open_tcp(address: SocketAddr) -> io::Result<TcpStream> {
+    let tcp = TcpStream::connect(address).await?;
+    tcp.set_nodelay(true)?;
+    Ok(tcp)
 }
 
 /// The authority of requests. It has no effect on the address, which the channel determines. The

@@ -40,8 +40,8 @@ pub struct PeerIdentity {
 
 /// A TLS connection to a verified member, or to another peer that the listener admits. Reading fails
 /// when the certificate of the peer is revoked, and half a minute after the start if it has none.
-pub struct MeshStream<P = PeerIdentity> {
-    tls: TlsStream<TcpStream>,
+pub struct MeshStream<P = PeerIdentity, S = TcpStream> {
+    tls: TlsStream<S>,
     peer: P,
     end_of_trust: EndOfTrust,
     /// Count the connection towards the limits of the listener while it is open.
@@ -92,9 +92,9 @@ impl fmt::Debug for PeerIdentity {
     }
 }
 
-impl<P> MeshStream<P> {
+impl<P, S: AsyncRead + AsyncWrite + Unpin> MeshStream<P, S> {
     pub(super) fn new(
-        tls: TlsStream<TcpStream>,
+        tls: TlsStream<S>,
         peer: P,
         end_of_trust: EndOfTrust,
         permits: Vec<OwnedSemaphorePermit>,
@@ -140,7 +140,7 @@ impl<P> MeshStream<P> {
     }
 }
 
-impl<P: fmt::Debug> fmt::Debug for MeshStream<P> {
+impl<P: fmt::Debug, S> fmt::Debug for MeshStream<P, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MeshStream")
             .field("peer", &self.peer)
@@ -162,7 +162,7 @@ impl<P: Clone + Send + Sync + 'static> Connected for MeshStream<P> {
     }
 }
 
-impl<P: Unpin> AsyncRead for MeshStream<P> {
+impl<P: Unpin, S: AsyncRead + AsyncWrite + Unpin> AsyncRead for MeshStream<P, S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -176,7 +176,7 @@ impl<P: Unpin> AsyncRead for MeshStream<P> {
     }
 }
 
-impl<P: Unpin> AsyncWrite for MeshStream<P> {
+impl<P: Unpin, S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for MeshStream<P, S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
