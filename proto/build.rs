@@ -9,13 +9,14 @@ use std::{env, fs};
 use protox::Compiler;
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "x2go/broker/v1/agent.proto",
     "x2go/broker/v1/authservice.proto",
     "x2go/broker/v1/ca.proto",
     "x2go/broker/v1/farm.proto",
     "x2go/broker/v1/gossip.proto",
     "x2go/broker/v1/login_proof.proto",
+    "x2go/broker/v1/peer.proto",
     "x2go/broker/v1/problem.proto",
     "x2go/broker/v1/replica.proto",
     "x2go/broker/v1/tunnel.proto",
@@ -41,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Contains the secret of a token.
         .skip_debug([".x2go.broker.v1.JoinRequest"])
         .bytes(".x2go.broker.v1.Frame.payload")
+        .bytes(".x2go.broker.v1.Relayed.data")
         // For `x2gobrokerctl --json`.
         .type_attribute(".x2go.operator.v1", "#[derive(serde::Serialize)]")
         .type_attribute(".x2go.broker.v1.Problem", "#[derive(serde::Serialize)]")

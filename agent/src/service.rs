@@ -11,7 +11,7 @@ pub mod farm_sessions;
 mod operate;
 mod status;
 pub mod tunnel;
-mod watch;
+pub mod watch;
 pub mod xpra;
 
 use std::sync::Arc;
@@ -81,8 +81,9 @@ impl AgentService {
             profile,
             forced,
             proof,
+            limited,
             only_new,
-            ..
+            only_existing,
         } = request.into_inner();
         let node = NodeId::parse(&node)?;
         let user = Username::parse(&user)?;
@@ -94,16 +95,19 @@ impl AgentService {
             forced,
             only_new,
             profile: profile.clone(),
+            is_limited: limited,
         };
         let verdict = if node == self.node {
             let (can_log_in, ()) = tokio::join!(
                 self.accounts.can_log_in(&user),
                 self.inventory.refresh_user(&user)
             );
-            if can_log_in {
-                self.inventory.decide(&request)
-            } else {
+            if !can_log_in {
                 Verdict::Refused(Refusal::NoAccount)
+            } else if only_existing {
+                self.inventory.confirm(&request)
+            } else {
+                self.inventory.decide(&request)
             }
         } else {
             Verdict::Refused(Refusal::WrongNode)
@@ -280,7 +284,8 @@ impl v1::agent_server::Agent for AgentService {
     }
 }
 
-fn verdict_to_wire(verdict: Verdict) -> v1::admit_response::Verdict {
+/// Converts a verdict for the answer to `Admit`.
+pub fn verdict_to_wire(verdict: Verdict) -> v1::admit_response::Verdict {
     use v1::admit_response::Verdict as Wire;
     match verdict {
         Verdict::Resume(records) => Wire::Resume(v1::Resume {
@@ -301,7 +306,7 @@ fn verdict_to_wire(verdict: Verdict) -> v1::admit_response::Verdict {
 fn known_to_all_replicas(why: Refusal) -> Refusal {
     match why {
         // They ask only other servers.
-        Refusal::NoAccount => Refusal::WrongNode,
+        Refusal::NoAccount | Refusal::NoSession => Refusal::WrongNode,
         // They ask again if the other servers refuse, too.
         Refusal::StartFailed => Refusal::Crowded,
         known => known,

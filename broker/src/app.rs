@@ -6,6 +6,7 @@
 
 mod brokers;
 mod builder;
+mod cut_off;
 mod listeners;
 mod mesh;
 mod standalone;
@@ -31,6 +32,8 @@ use crate::auth::sharing::UsedAuthIdServer;
 use crate::config::load::Origin;
 use crate::config::{Config, MeshConfig};
 use crate::farm::agents::SUSPEND_DEADLINE;
+use crate::farm::peers::Peers;
+use crate::farm::peers::service::PeerService;
 use crate::farm::user_sessions::FarmService;
 use crate::farm::view::feed::FeedHandle;
 use crate::farm::view::startup::wait_for_farm;
@@ -40,6 +43,7 @@ use crate::operator_service::{OperatorService, Overview};
 use crate::placement::PlacementKey;
 use crate::process::{Phase, Process};
 use builder::Builder;
+use cut_off::CutOff;
 use listeners::ClientSockets;
 use mesh::mesh_setup;
 use standalone::standalone_mesh;
@@ -53,6 +57,7 @@ struct Replica {
     parts: Parts,
     phase: watch::Sender<Phase>,
     feed: FeedHandle,
+    peers: Peers,
     authenticator: Authenticator,
     /// The settings of all brokers.
     settings: Vec<SettingsWatch>,
@@ -68,7 +73,7 @@ pub async fn run(
     mut process: Process,
     stop: CancellationToken,
 ) -> Result<()> {
-    let (mut replica, client_sockets) = tokio::select! {
+    let (mut replica, client_sockets, cut_off) = tokio::select! {
         biased;
         // Looking up the names of seeds can take long.
         () = stop.cancelled() => return Ok(()),
@@ -76,7 +81,7 @@ pub async fn run(
     };
     replica.parts.start();
     let end = replica
-        .run(&config.mesh, client_sockets, &mut process, &stop)
+        .run(&config.mesh, client_sockets, cut_off, &mut process, &stop)
         .await;
     replica.stop().await;
     end
@@ -88,7 +93,7 @@ impl Replica {
         config: &Config,
         origin: &Origin,
         process: &mut Process,
-    ) -> Result<(Self, ClientSockets)> {
+    ) -> Result<(Self, ClientSockets, CutOff)> {
         let clock = Clock::system();
         let mut parts = Parts::default();
         let is_standalone = config.mesh.is_standalone();
@@ -105,7 +110,7 @@ impl Replica {
             parts: &mut parts,
         };
 
-        let feed = builder.add_farm_view();
+        let (feed, has_peers) = builder.add_farm_view();
         let authenticator = builder.add_authenticator()?;
         let services = builder.add_services(&feed)?;
         let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;
@@ -118,12 +123,21 @@ impl Replica {
         builder.add_load_checker(&main.settings, &feed)?;
         let client_sockets = ClientSockets::open(config, &mut brokers, main, &farm, process)?;
 
+        let peers = brokers.services.peers.clone();
+        let cut_off = CutOff {
+            feed: feed.clone(),
+            peers: peers.clone(),
+            settings: brokers.settings.clone(),
+            board: farm.board.clone(),
+            has_peers,
+        };
         let mut replica = Self {
             mesh,
             client_parts: Parts::default(),
             parts,
             phase,
             feed,
+            peers,
             authenticator,
             settings: brokers.settings,
             profile_files,
@@ -131,7 +145,7 @@ impl Replica {
         };
         let placement_key = brokers.services.key;
         replica.add_mesh_listener(listener, transport, placement_key, farm, brokers.accounts);
-        Ok((replica, client_sockets))
+        Ok((replica, client_sockets, cut_off))
     }
 
     /// Adds the listener for other members and operators.
@@ -161,6 +175,7 @@ impl Replica {
         let server = mesh_server(ChannelLimits::default())
             .add_service(transport.into_server())
             .add_service(used_authids)
+            .add_service(PeerService::server(self.peers.clone(), stop.clone()))
             .add_service(FarmServer::new(farm))
             .add_service(OperatorServer::new(operator));
         self.parts.add("mesh listener", async move {
@@ -181,6 +196,7 @@ impl Replica {
         &mut self,
         config: &MeshConfig,
         client_sockets: ClientSockets,
+        mut cut_off: CutOff,
         process: &mut Process,
         stop: &CancellationToken,
     ) -> Result<()> {
@@ -201,7 +217,10 @@ impl Replica {
             }
         }
         let mut settings_of_brokers = self.settings.clone();
-        let acl_names_are_known = async {
+        let peers = self.peers.clone();
+        let rest_is_known = async {
+            // The others know the sessions on servers whose agents are down.
+            peers.compare_with_all().await;
             for settings in &mut settings_of_brokers {
                 // Ends within seconds, also if the name service hangs.
                 let _closed = settings.wait_for(|latest| latest.knows_names()).await;
@@ -210,9 +229,9 @@ impl Replica {
         tokio::select! {
             biased;
             end = self.wait_for_end(stop) => return end,
-            () = acl_names_are_known => {}
+            () = rest_is_known => {}
         }
-        self.serve(client_sockets)?;
+        self.serve(client_sockets, cut_off.phase())?;
         process.ready();
         info!(
             node = %config.node,
@@ -220,20 +239,24 @@ impl Replica {
             advertise = %self.mesh.advertise,
             "replica started"
         );
-        self.wait_for_end(stop).await
+        let watching = cut_off.watch(self.phase.clone(), self.mesh.round);
+        tokio::select! {
+            biased;
+            end = self.wait_for_end(stop) => end,
+            () = watching => Ok(()),
+        }
     }
 
     /// Opens the sockets for clients, and serves them.
-    fn serve(&mut self, sockets: ClientSockets) -> Result<()> {
+    fn serve(&mut self, sockets: ClientSockets, phase: Phase) -> Result<()> {
         let parts = &mut self.client_parts;
         let stop = parts.stop_token();
         for socket in sockets.http {
             let (socket, tls) = socket.listen()?;
             let server = sockets.http_server.clone();
-            parts.add(
-                "client listener",
-                server.serve(socket, tls, stop.clone(), GRACE),
-            );
+            let phase = self.phase.subscribe();
+            let serving = server.serve_in_phases(socket, tls, phase, stop.clone(), GRACE);
+            parts.add("client listener", serving);
         }
         if let Some(page) = sockets.operator_page
             && let Some(server) = page.serve(stop.clone(), GRACE)
@@ -243,8 +266,8 @@ impl Replica {
         if let Some((socket, ssh)) = sockets.ssh {
             parts.add("SSH front end", ssh.serve(socket, stop, GRACE));
         }
+        self.phase.send_replace(phase);
         parts.start();
-        self.phase.send_replace(Phase::Ready);
         Ok(())
     }
 

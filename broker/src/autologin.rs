@@ -10,5 +10,4 @@ mod pool;
 
 pub use pair::{KeyPair, PairError};
 pub use plan::Plan;
-pub(crate) use pool::KeyPairsOwner;
-pub use pool::{KEY_WAIT, KeyPairs, NoKeyPair};
+pub use pool::{KEY_WAIT, KeyPairs, KeyPairsOwner, NoKeyPair};

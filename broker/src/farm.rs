@@ -1,9 +1,12 @@
 //! The farm as known to this replica, which is one running daemon: its servers, their names, and calls to
-//! their agents.
+//! their agents and to the other replicas.
 
 pub mod agents;
 pub mod history;
 pub mod names;
+pub mod network;
+pub mod peers;
+mod relay;
 pub(crate) mod remembered;
 pub mod user_sessions;
 pub mod view;

@@ -33,6 +33,8 @@ pub enum Phase {
     Starting,
     /// It serves clients.
     Ready,
+    /// It reaches no server, and refuses connections, so that clients use another replica.
+    CutOff,
     /// It accepts no new connections.
     Stopping,
 }

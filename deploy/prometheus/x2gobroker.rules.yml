@@ -58,6 +58,13 @@ groups:
           summary: Users found no X2Go server through {{ $labels.instance }}
           description: x2gobrokerctl events
 
+      - alert: X2GoUsersWaitForTheirServer
+        expr: sum by (instance) (increase(x2gobroker_requests_total{answer="try again"}[5m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Users could not resume their desktops through {{ $labels.instance }}
+          description: x2gobrokerctl events
+
       - alert: X2GoCertificateExpires
         expr: max by (role, node) (x2gobroker_certificate_end_seconds) - time() < 2 * 86400
         for: 1h

@@ -19,6 +19,8 @@ tests:
         values: 0 0 3x8
       - series: x2gobroker_requests_total{task="selectsession", answer="granted", instance="broker2"}
         values: 0+9x10
+      - series: x2gobroker_requests_total{task="selectsession", answer="try again", instance="broker2"}
+        values: 0 0 1x8
       - series: up{job="x2gobroker", instance="broker1"}
         values: 1x10
       - series: up{job="x2gobroker", instance="broker2"}
@@ -51,6 +53,13 @@ tests:
             exp_annotations:
               summary: Prometheus gets no metrics from broker2
               description: systemctl status x2gobroker-daemon
+      - alertname: X2GoUsersWaitForTheirServer
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: broker2 }
+            exp_annotations:
+              summary: Users could not resume their desktops through broker2
+              description: x2gobrokerctl events
       - alertname: X2GoUsersGetNoServer
         eval_time: 4m
         exp_alerts:

@@ -39,7 +39,8 @@ pub use key_grant::{
 pub use labels::{LabelCondition, LabelError, Labels};
 pub use login_proof::{LoginFacts, LoginProof, MAX_SKEW, SecretDigest};
 pub use node::{
-    Counts, Generation, Load, NodeId, NodeIdError, NodeState, Readiness, Version, WireError,
+    Counts, Generation, Load, NodeId, NodeIdError, NodeState, Readiness, Revision, Version,
+    WireError,
 };
 pub use problem::{IGNORED_SETTING, Problem};
 pub use profile::{SessionProfileId, SessionProfileIdError};

@@ -73,6 +73,32 @@ impl fmt::Display for Generation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Version(pub u64);
 
+/// Identifies a state of a server. Later ones are greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Revision(pub Generation, pub Version);
+
+impl NodeState {
+    /// Returns what identifies this state.
+    pub fn revision(&self) -> Revision {
+        Revision(self.generation, self.version)
+    }
+}
+
+impl From<Revision> for v1::Revision {
+    fn from(Revision(generation, version): Revision) -> Self {
+        Self {
+            generation: generation.0,
+            version: version.0,
+        }
+    }
+}
+
+impl From<v1::Revision> for Revision {
+    fn from(wire: v1::Revision) -> Self {
+        Self(Generation(wire.generation), Version(wire.version))
+    }
+}
+
 impl Load {
     /// The frequency of the reference core, the unit of CPU demand.
     pub const REFERENCE_MHZ: f64 = 2400.0;

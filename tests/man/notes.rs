@@ -42,6 +42,25 @@ pub(crate) const BROKER: &[Note] = &[
          four days a longer auth-timeout, and --proof-lifetime of x2gobroker-authservice(8).",
     ),
     (
+        "FAULTS",
+        "On a healthy network, max-sessions-per-user and broker-max-sessions are exact, also for simultaneous logins \
+         at different brokers. Two kinds of sessions are not refused in time, and count only once they have started: \
+         those that users start without a broker, and those that they choose in X2Go Client instead of resuming one \
+         on the same server. x2gobrokerctl doctor reports an exceeded limit.\n\
+         During a fault, the last known sessions keep counting, and their users get no second desktop until \
+         other-server-after has passed. The exceptions:\n\
+         A server counts as dead for a broker that gets no answer from its host, and does not hear its agent through \
+         other members. Its users get another server, and their sessions there don't count for \
+         max-sessions-per-user.\n\
+         A broker does not know a session if it reaches neither the agent nor a broker that knows it. So if the \
+         network splits the farm, each part can give out all places that were free at that moment. Brokers need up \
+         to 15 seconds after a fault to know what the others know. If all brokers restart while an agent is down, \
+         none knows its sessions.\n\
+         The only host of a profile is also selected while its agent is down. Its max_sessions does not apply then.\n\
+         An agent that restarts with a full disk forgets its reservations, and the profiles of the sessions that \
+         have started since the disk became full.",
+    ),
+    (
         "SERVERS WITHOUT X2GOBROKER-AGENTD",
         "Servers with x2gobroker-agentd(8) are always asked through the mesh. agent-query-mode says what happens to \
          the others.\n\

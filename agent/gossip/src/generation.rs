@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use proto::Generation;
 use runtime::Clock;
@@ -40,6 +41,13 @@ pub(crate) fn next_generation(state_dir: &Path, clock: &Clock) -> Result<Generat
     Ok(Generation(next))
 }
 
+/// Returns what is left of `pause` since the last start. Blocks.
+pub(crate) fn rest_of_pause(pause: Duration, state_dir: &Path, clock: &Clock) -> Duration {
+    let text = runtime::files::read_optional(&state_dir.join(FILE)).unwrap_or_default();
+    let last_start = Duration::from_millis(text.trim_end().parse().unwrap_or(0));
+    pause.saturating_sub(clock.since_epoch().saturating_sub(last_start))
+}
+
 const FILE: &str = "gossip-generation";
 
 #[cfg(test)]
@@ -49,7 +57,7 @@ mod tests {
     use proto::Generation;
     use runtime::{Clock, UnixTime};
 
-    use super::{FILE, next_generation};
+    use super::{FILE, next_generation, rest_of_pause};
 
     #[test]
     fn generation_increases_even_if_the_clock_is_set_back() {
@@ -64,6 +72,20 @@ mod tests {
         assert_eq!(next(), Generation(200_000));
         let stored = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
         assert_eq!(stored, "200000\n");
+    }
+
+    #[test]
+    fn only_a_start_soon_after_the_last_one_has_to_wait() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let (clock, manual) = Clock::manual(at(100));
+        let rest = || rest_of_pause(Duration::from_secs(5), dir.path(), &clock).as_secs();
+        assert_eq!(rest(), 0);
+        next_generation(dir.path(), &clock).unwrap();
+        for (now, expected) in [(102, 3), (105, 0), (7, 5)] {
+            manual.set(at(now));
+            assert_eq!(rest(), expected, "at {now}");
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use runtime::process::Parts;
 use tokio::sync::watch;
 
 use crate::cluster::seeds::look_up;
-use crate::generation::next_generation;
+use crate::generation::{next_generation, rest_of_pause};
 use crate::{Cluster, ClusterConfig, Members, MtlsTransport, Settings};
 
 /// The settings of a member.
@@ -67,6 +67,11 @@ impl Mesh {
         let node = setup.node;
         let (reloader, identity) = open_member(&setup.identity, setup.role, Some(&node), &clock)?;
         parts.add("certificate reload", reloader.run(parts.stop_token()));
+        // systemd restarts a program at once, but all members remember each start for some minutes.
+        let pause = setup.settings.interval * ROUNDS_BETWEEN_STARTS;
+        if setup.role == Role::Agent {
+            tokio::time::sleep(rest_of_pause(pause, &setup.state_directory, &clock)).await;
+        }
         let limits = ListenerLimits::default();
         let listener = MeshListener::bind(setup.listen, identity.clone(), limits)
             .await
@@ -129,3 +134,6 @@ async fn reachable_address(bound: SocketAddr, seeds: &[String]) -> anyhow::Resul
     })?;
     Ok(SocketAddr::new(address, bound.port()))
 }
+
+/// An agent that crashes again and again must not fill the lists of members.
+const ROUNDS_BETWEEN_STARTS: u32 = 5;

@@ -1,7 +1,6 @@
 //! The handle of the inventory, which all parts of the agent share.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::logins::Host;
+use super::profiles::Profiles;
 use super::reading::Reading;
 use super::state::admission::{Request, Verdict};
 use super::state::{ActiveSession, Now, Snapshot, State};
@@ -32,11 +32,17 @@ struct Shared {
     published: watch::Sender<Arc<Snapshot>>,
     clock: Clock,
     /// Locked while the drain changes.
-    drain_file: Mutex<PathBuf>,
-    /// Whether the disk was too full for the current drain.
-    is_drain_unsaved: AtomicBool,
-    profiles_file: PathBuf,
+    drain_file: Mutex<DrainFile>,
+    /// The file with the profiles, and what it has. Locked before `state`.
+    profiles_file: Mutex<(PathBuf, Profiles)>,
     polls: SyncSender<PollRequest>,
+}
+
+#[derive(Debug)]
+struct DrainFile {
+    path: PathBuf,
+    /// Whether the disk was too full for the current drain.
+    is_outdated: bool,
 }
 
 /// A request for an immediate poll: the user whose sessions must be current, or None for all users,
@@ -55,19 +61,18 @@ impl Inventory {
     ) -> Self {
         let drain_file = state_directory.join("drain");
         let profiles_file = state_directory.join("profiles");
-        let state = State::new(
-            generation,
-            max_sessions,
-            profiles::load(&profiles_file),
-            drain::load(&drain_file),
-        );
+        let saved = profiles::load(&profiles_file);
+        let drain = drain::load(&drain_file);
+        let state = State::new(generation, max_sessions, saved.clone(), drain, now(&clock));
         Self(Arc::new(Shared {
             published: watch::Sender::new(Arc::new(state.snapshot(now(&clock)))),
             state: Mutex::new(state),
             clock,
-            drain_file: Mutex::new(drain_file),
-            is_drain_unsaved: AtomicBool::new(false),
-            profiles_file,
+            drain_file: Mutex::new(DrainFile {
+                path: drain_file,
+                is_outdated: false,
+            }),
+            profiles_file: Mutex::new((profiles_file, saved)),
             polls,
         }))
     }
@@ -76,7 +81,13 @@ impl Inventory {
     pub async fn run(self, stop: CancellationToken) {
         while stop.run_until_cancelled(sleep(TICK)).await.is_some() {
             self.change(|_, _| {});
-            if self.0.is_drain_unsaved.load(Ordering::Relaxed) {
+            // If it is locked, the drain is being saved.
+            if self
+                .0
+                .drain_file
+                .try_lock()
+                .is_ok_and(|file| file.is_outdated)
+            {
                 let inventory = self.clone();
                 let _saved_or_not =
                     tokio::task::spawn_blocking(move || inventory.save_drain()).await;
@@ -86,14 +97,10 @@ impl Inventory {
 
     /// Tries again to save the current drain. Blocks.
     fn save_drain(&self) {
-        let file = self
-            .0
-            .drain_file
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut file = locked(&self.0.drain_file);
         let drain = self.lock().0.drain.clone();
-        if drain::store(&file, drain.as_ref()).is_ok() {
-            self.0.is_drain_unsaved.store(false, Ordering::Relaxed);
+        if drain::store(&file.path, drain.as_ref()).is_ok() {
+            file.is_outdated = false;
             tracing::info!("the drain is saved now");
         }
     }
@@ -112,12 +119,31 @@ impl Inventory {
 
     /// Like [`Self::admit`], with the sessions of the last poll.
     pub fn decide(&self, request: &Request) -> Verdict {
+        self.decide_with(State::admit, request)
+    }
+
+    /// Like [`Self::decide`], but makes no new reservation.
+    pub fn confirm(&self, request: &Request) -> Verdict {
+        self.decide_with(State::confirm, request)
+    }
+
+    fn decide_with(
+        &self,
+        rule: fn(&mut State, &Request, Now) -> Verdict,
+        request: &Request,
+    ) -> Verdict {
         let (mut state, now) = self.lock();
         let before = state.reservations.get(&request.user).cloned();
-        let verdict = state.admit(request, now);
+        let verdict = rule(&mut state, request, now);
         // Most logins change nothing, and a snapshot has copies of all sessions.
-        if state.reservations.get(&request.user) != before.as_ref() {
+        let after = state.reservations.get(&request.user);
+        if after != before.as_ref() {
+            let must_save = after.is_some_and(|it| it.saved_until.is_some());
             self.publish(&state, now);
+            drop(state);
+            if must_save {
+                self.save_profiles();
+            }
         }
         verdict
     }
@@ -150,12 +176,8 @@ impl Inventory {
         let inventory = self.clone();
         let saving = tokio::task::spawn_blocking(move || {
             // Locked until the state has changed, too, so that the file and the state have the same drain.
-            let file = inventory
-                .0
-                .drain_file
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
-            let is_unsaved = match drain::store(&file, drain.as_ref()) {
+            let mut file = locked(&inventory.0.drain_file);
+            file.is_outdated = match drain::store(&file.path, drain.as_ref()) {
                 Ok(()) => false,
                 Err(error) if runtime::is_disk_full(&error) => {
                     let error = runtime::chain_text(&error);
@@ -167,10 +189,6 @@ impl Inventory {
                 }
                 Err(error) => return Err(error),
             };
-            inventory
-                .0
-                .is_drain_unsaved
-                .store(is_unsaved, Ordering::Relaxed);
             inventory.change(|state, _| {
                 if drain.is_none() {
                     state.starts.forgive();
@@ -246,14 +264,18 @@ impl Inventory {
 
     /// Applies the current content of the session database, and saves the profiles of the sessions.
     /// Blocks.
-    pub(super) fn apply_reading(&self, reading: Reading) {
-        let (before, after) = self.change(|state, now| {
-            let before = state.profiles.clone();
-            state.apply_reading(reading, now);
-            (before, state.profiles.clone())
-        });
-        if after != before {
-            profiles::store(&self.0.profiles_file, &after);
+    pub fn apply_reading(&self, reading: Reading) {
+        self.change(|state, now| state.apply_reading(reading, now));
+        self.save_profiles();
+    }
+
+    /// Saves the profiles if they have changed. Blocks briefly.
+    fn save_profiles(&self) {
+        let (path, saved) = &mut *locked(&self.0.profiles_file);
+        let current = self.lock().0.to_save();
+        if current != *saved {
+            profiles::store(path, &current);
+            *saved = current;
         }
     }
 
@@ -282,7 +304,7 @@ impl Inventory {
 
     /// Locks the state, and removes reservations that have expired.
     fn lock(&self) -> (MutexGuard<'_, State>, Now) {
-        let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = locked(&self.0.state);
         let now = now(&self.0.clock);
         state.expire(now.instant);
         (state, now)
@@ -313,6 +335,10 @@ fn log_failed_starts(last: &Snapshot, next: &Snapshot) {
             tracing::warn!(user = %failed.user, lasted, "an admitted user got no session that lasted");
         }
     }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn now(clock: &Clock) -> Now {

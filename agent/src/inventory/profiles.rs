@@ -1,37 +1,57 @@
-//! The profiles of sessions. The session database does not contain them, so they are
+//! The profiles of sessions and reservations. The session database does not contain them, so they are
 //! saved in a file for the next start of the agent.
+//!
+//! The file has a line `SESSION PROFILE` for each session. The line of a reservation has the word `reserved`, its
+//! end in seconds since 1970, its user and its profile, separated by tabs.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use proto::{SessionId, SessionProfileId};
+use proto::{SessionId, SessionProfileId, Username};
 
-/// The profiles of sessions.
-pub(super) type Profiles = BTreeMap<SessionId, SessionProfileId>;
+/// What counts for the limits of profiles.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Profiles {
+    pub(super) of_sessions: BTreeMap<SessionId, SessionProfileId>,
+    /// Reservations that count for a limit, and when they end, in seconds since 1970.
+    pub(super) reserved: BTreeMap<Username, (SessionProfileId, u64)>,
+}
 
-/// Reads the file, which has a line `SESSION PROFILE` for each session. Skips invalid lines. Blocks.
+/// Reads the file. Skips invalid lines. Blocks.
 pub(super) fn load(path: &Path) -> Profiles {
     let text = runtime::files::read_optional(path).unwrap_or_else(|error| {
         let error = runtime::chain_text(&error);
         tracing::warn!(error, "sessions do not count for the limits of profiles");
         String::new()
     });
-    text.lines()
-        .filter_map(|line| {
-            let (session, profile) = line.split_once(' ')?;
-            let session = SessionId::parse(session).ok()?;
-            Some((session, SessionProfileId::parse(profile).ok()?))
-        })
-        .collect()
+    Profiles {
+        of_sessions: text.lines().filter_map(session).collect(),
+        reserved: text.lines().filter_map(reservation).collect(),
+    }
 }
 
-/// Replaces the file. Blocks.
+fn session(line: &str) -> Option<(SessionId, SessionProfileId)> {
+    let (session, profile) = line.split_once(' ')?;
+    let session = SessionId::parse(session).ok()?;
+    Some((session, SessionProfileId::parse(profile).ok()?))
+}
+
+fn reservation(line: &str) -> Option<(Username, (SessionProfileId, u64))> {
+    let (end, rest) = line.strip_prefix("reserved\t")?.split_once('\t')?;
+    let (user, profile) = rest.split_once('\t')?;
+    let profile = SessionProfileId::parse(profile).ok()?;
+    Some((Username::parse(user).ok()?, (profile, end.parse().ok()?)))
+}
+
+/// Replaces the file. Blocks briefly: it is not synced, since sessions don't survive their host.
 pub(super) fn store(path: &Path, profiles: &Profiles) {
-    let text: String = profiles
-        .iter()
-        .map(|(session, profile)| format!("{session} {profile}\n"))
-        .collect();
+    let sessions = profiles.of_sessions.iter();
+    let sessions = sessions.map(|(session, profile)| format!("{session} {profile}\n"));
+    let reserved = profiles.reserved.iter();
+    let reserved =
+        reserved.map(|(user, (profile, end))| format!("reserved\t{end}\t{user}\t{profile}\n"));
+    let text: String = sessions.chain(reserved).collect();
     let replace = || {
         let new = path.with_extension("new");
         fs::write(&new, text)?;
@@ -45,7 +65,7 @@ pub(super) fn store(path: &Path, profiles: &Profiles) {
 
 #[cfg(test)]
 mod tests {
-    use proto::{SessionId, SessionProfileId};
+    use proto::{SessionId, SessionProfileId, Username};
 
     use super::{Profiles, load, store};
 
@@ -57,17 +77,24 @@ mod tests {
         std::fs::copy(format!("{released}/6c24205c/agent-state/profiles"), &file).unwrap();
         let session = SessionId::parse("bob-53-1798099642_stDMATE_dp24").unwrap();
         let profile = SessionProfileId::parse("s1only").unwrap();
-        assert_eq!(load(&file), Profiles::from([(session, profile)]));
+        let expected = Profiles {
+            of_sessions: [(session, profile)].into(),
+            ..Profiles::default()
+        };
+        assert_eq!(load(&file), expected);
     }
 
     #[test]
     fn profiles_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("profiles");
-        assert_eq!(load(&file), Profiles::new());
+        assert_eq!(load(&file), Profiles::default());
         let session = SessionId::parse("alice-50-1795323502_stDMATE_dp24").unwrap();
         let profile = SessionProfileId::parse("CAD with GPU").unwrap();
-        let profiles = Profiles::from([(session, profile)]);
+        let profiles = Profiles {
+            of_sessions: [(session, profile.clone())].into(),
+            reserved: [(Username::parse("bob").unwrap(), (profile, 1_795_323_562))].into(),
+        };
         store(&file, &profiles);
         assert_eq!(load(&file), profiles);
     }

@@ -35,7 +35,7 @@ pub(super) struct State {
     /// What became of the users who were admitted.
     pub(super) starts: Starts,
     /// The profiles of the sessions, also of those that an earlier agent process admitted.
-    pub(super) profiles: Profiles,
+    pub(super) profiles: BTreeMap<SessionId, SessionProfileId>,
     /// Sessions that this agent ends, because they were suspended for too long.
     pub(super) forgotten: BTreeSet<SessionId>,
     /// See [`Reading::utc_offset`].
@@ -61,6 +61,8 @@ pub(super) struct Reservation {
     awaited_since: Option<Instant>,
     /// The profile of the session. xpra sessions have none.
     profile: Option<SessionProfileId>,
+    /// If it counts for a limit, `until` in seconds since 1970. The next agent process must know such a reservation.
+    pub(super) saved_until: Option<u64>,
 }
 
 /// The current time.
@@ -104,13 +106,30 @@ impl State {
         max_sessions: Option<u32>,
         profiles: Profiles,
         drain: Option<Drain>,
+        now: Now,
     ) -> Self {
-        Self {
+        let mut state = Self {
             generation,
             max_sessions,
-            profiles,
+            profiles: profiles.of_sessions,
             drain,
             ..Self::default()
+        };
+        for (user, (profile, until)) in profiles.reserved {
+            state.restore_reservation(user, profile, until, now);
+        }
+        state
+    }
+
+    /// Returns what the next agent process must know.
+    pub(super) fn to_save(&self) -> Profiles {
+        let reserved = self
+            .reservations
+            .iter()
+            .filter_map(|(user, it)| Some((user.clone(), (it.profile.clone()?, it.saved_until?))));
+        Profiles {
+            of_sessions: self.profiles.clone(),
+            reserved: reserved.collect(),
         }
     }
 
@@ -127,6 +146,10 @@ impl State {
             let mut entry = if let Some(known) = previous.remove(&id) {
                 known.updated(record, now.instant)
             } else if is_first {
+                // It may have started while no agent ran.
+                if !self.profiles.contains_key(&id) && record.summary().is_resumable() {
+                    self.use_reservation(&record);
+                }
                 SessionEntry::preexisting(record, self.database_time(now), now.instant)
             } else {
                 // A shadow session needs no reservation, and may end at any time. The kernel confirms only the user of
@@ -235,7 +258,10 @@ impl State {
     }
 
     pub(super) fn snapshot(&self, now: Now) -> Snapshot {
-        let x2go = self.sessions.values().map(SessionEntry::session);
+        let x2go = self.sessions.iter().map(|(id, entry)| Session {
+            profile: self.profiles.get(id).cloned(),
+            ..entry.session()
+        });
         let xpra = self.xpra.values().map(|(session, _)| session.clone());
         Snapshot {
             state: NodeState {

@@ -51,6 +51,7 @@ mod tests {
             user: Username::parse(user).unwrap(),
             state: SessionState::Running,
             last_used: 0,
+            profile: None,
         };
         // Recorded in the lab while alice watched her own desktop.
         let sessions = [

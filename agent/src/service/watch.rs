@@ -16,15 +16,16 @@ use crate::inventory::Snapshot;
 use crate::keys::KeysState;
 
 /// What the events contain.
-pub(super) struct Sources {
-    pub(super) snapshots: watch::Receiver<Arc<Snapshot>>,
-    pub(super) keys: watch::Receiver<KeysState>,
-    pub(super) problems: watch::Receiver<Arc<[Problem]>>,
-    pub(super) clock: Clock,
+#[derive(Debug)]
+pub struct Sources {
+    pub snapshots: watch::Receiver<Arc<Snapshot>>,
+    pub keys: watch::Receiver<KeysState>,
+    pub problems: watch::Receiver<Arc<[Problem]>>,
+    pub clock: Clock,
 }
 
 /// Sends events until the subscriber leaves, or `stop`.
-pub(super) async fn run(
+pub async fn run(
     sources: Sources,
     to_subscriber: mpsc::Sender<Result<v1::WatchEvent, Status>>,
     stop: CancellationToken,
@@ -84,6 +85,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
                 .is_ok()
         };
         tokio::select! {
+            biased;
             changed = snapshots.changed() => if changed.is_err() {
                 return;
             },

@@ -81,6 +81,7 @@ impl XpraStarter {
             forced: false,
             only_new: true,
             profile: None,
+            is_limited: false,
         };
         if let Verdict::Refused(why) = self.inventory.admit(&request).await {
             return Err(StartError::Refused(why));
@@ -144,6 +145,7 @@ async fn report(inventory: &Inventory, names: &mut BTreeMap<u32, Username>) {
                 user: user.clone(),
                 state: SessionState::Running,
                 last_used: 0,
+                profile: None,
             });
         }
     }

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
-use crate::checks::profile_hosts;
 use crate::checks::programs::ProgramCheck;
+use crate::checks::{profile_hosts, sessions};
 use crate::config::load::Origin;
 use crate::config::{Config, NamedBroker};
 use crate::frontend::https::sites::Site;
@@ -74,7 +74,7 @@ impl BrokerSet {
         let (resolver, client_names) = ClientNamesResolver::new(settings.clone());
         parts.add("client names", resolver.run(parts.stop_token()));
         self.settings.push(settings.clone());
-        self.check_profile_hosts(name, config, settings.clone());
+        self.add_farm_checks(name, config, settings.clone());
         if config.inifile.enabled {
             let path = config.inifile.session_profiles.clone();
             self.profile_files.push(path);
@@ -112,7 +112,7 @@ impl BrokerSet {
         AddedBroker { broker, settings }
     }
 
-    fn check_profile_hosts(&mut self, name: &str, config: &Config, settings: SettingsWatch) {
+    fn add_farm_checks(&mut self, name: &str, config: &Config, settings: SettingsWatch) {
         // Without a farm, all hosts are unknown.
         if config.mesh.is_standalone() {
             return;
@@ -124,6 +124,15 @@ impl BrokerSet {
             .add(format!("programs of profiles {name}"), move || {
                 programs.run()
             });
+        let (of_broker, services) = (settings.clone(), self.services.clone());
+        self.checks.add_cheap(format!("sessions {name}"), move || {
+            let settings = Arc::clone(&of_broker.borrow());
+            sessions::unwanted(
+                &settings,
+                &services.feed.view(),
+                services.clock.since_epoch(),
+            )
+        });
         self.checks
             .add_cheap(format!("servers of profiles {name}"), move || {
                 // Cloned: during a borrow, new settings must wait, and all requests wait for them.

@@ -23,6 +23,8 @@ use crate::checks::{self, Host, clocks};
 use crate::config::Config;
 use crate::config::load::Origin;
 use crate::farm::history::History;
+use crate::farm::network::MeshNetwork;
+use crate::farm::peers::Peers;
 use crate::farm::remembered::RememberedServers;
 use crate::farm::view::feed::{Feed, FeedHandle};
 use crate::frontend::https::BodyReader;
@@ -53,25 +55,29 @@ pub(super) struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    /// Adds the writer of the farm view, which starts with the servers that were known before the restart.
-    pub(super) fn add_farm_view(&mut self) -> FeedHandle {
+    /// Adds the writer of the farm view, which starts with the servers that were known before the restart. Also
+    /// returns whether there were other replicas.
+    pub(super) fn add_farm_view(&mut self) -> (FeedHandle, bool) {
         let config = &self.config.mesh;
         let (mut farm_view, feed) = Feed::new(
             self.mesh.members.clone(),
-            self.mesh.identity.clone(),
+            Arc::new(MeshNetwork::new(self.mesh.identity.clone())),
             config.capacity_bounds,
             History::new(self.clock.clone()),
         );
+        let mut has_peers = false;
         // A host that has left its farm must treat the servers there like hosts without agents.
         if !self.is_standalone {
             let remembered = RememberedServers::load(&config.state_directory, self.clock.clone());
             farm_view.restore(remembered.servers());
-            let keeping = remembered.keep(feed.clone(), self.parts.stop_token());
+            has_peers = remembered.has_peers();
+            let members = self.mesh.members.clone();
+            let keeping = remembered.keep(feed.clone(), members, self.parts.stop_token());
             self.parts.add("remembered servers", keeping);
         }
         let running = farm_view.run(self.parts.stop_token());
         self.parts.add("farm view", running);
-        feed
+        (feed, has_peers)
     }
 
     /// Adds the writer of the audit log, and the follower of logins at other replicas.
@@ -103,7 +109,8 @@ impl Builder<'_> {
         Ok(authenticator)
     }
 
-    /// Prepares the services that requests use, and adds the generator of key pairs.
+    /// Prepares the services that requests use, and adds the generator of key pairs and the comparisons with other
+    /// replicas.
     pub(super) fn add_services(&mut self, feed: &FeedHandle) -> Result<FarmServices> {
         let state_dir = &self.config.mesh.state_directory;
         let legacy_agents = LegacyAgents::new(state_dir.join("old-agents"));
@@ -121,9 +128,19 @@ impl Builder<'_> {
         let (key_pairs, keys) = KeyPairsOwner::new(KeyPair::generate);
         let generating = key_pairs.run(self.parts.stop_token());
         self.parts.add("key pairs", generating);
-        let identity = &self.mesh.identity;
+        let Mesh {
+            node,
+            members,
+            identity,
+            round,
+            ..
+        } = self.mesh;
+        let peers = Peers::new(node.clone(), feed.clone(), members.clone());
+        let comparing = peers.clone().run(*round, self.parts.stop_token());
+        self.parts.add("other replicas", comparing);
         Ok(FarmServices {
             feed: feed.clone(),
+            peers,
             key: PlacementKey::new(identity.borrow().derive_key("x2gobroker placement")),
             warm_up: if self.is_standalone {
                 // There are no agents to wait for.

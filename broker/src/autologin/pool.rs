@@ -18,7 +18,8 @@ use crate::keyed_limiter::KeyedLimiter;
 type Make = dyn Fn() -> Result<KeyPair, PairError> + Send + Sync;
 
 /// Task that creates key pairs.
-pub(crate) struct KeyPairsOwner {
+#[expect(missing_debug_implementations, reason = "it contains a closure")]
+pub struct KeyPairsOwner {
     make: Arc<Make>,
     pool: KeyPairs,
 }
@@ -84,7 +85,7 @@ impl KeyPairs {
 
 impl KeyPairsOwner {
     /// Creates the task and its handle. `make` creates a pair; see [`KeyPair::generate`].
-    pub(crate) fn new(
+    pub fn new(
         make: impl Fn() -> Result<KeyPair, PairError> + Send + Sync + 'static,
     ) -> (Self, KeyPairs) {
         let pool = KeyPairs(Arc::new(Pool {

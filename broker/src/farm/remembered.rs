@@ -3,8 +3,8 @@
 //! Otherwise, a replica that starts while it can't reach any other member would mistake these servers for
 //! hosts without an agent, and send users there without asking.
 //!
-//! The file has a JSON object in each line, the first one with the version of the format. Lines and fields of later
-//! versions are ignored.
+//! The file has a JSON object in each line, the first one with the version of the format, and the day on which another
+//! replica was last seen. Lines and fields of later versions are ignored.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,12 +12,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip::Member;
+use gossip::{Member, Members};
 use pki::Role;
 use proto::{Advert, Generation, HostNames, Labels, NodeId, Readiness};
 use runtime::files::{PRIVATE, read_optional, write_file};
 use runtime::{Clock, chain_text};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -32,6 +33,16 @@ pub(crate) struct RememberedServers {
     clock: Clock,
     /// The lines in the file, by server.
     saved: BTreeMap<NodeId, Line>,
+    head: Head,
+}
+
+/// The first line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Head {
+    version: u32,
+    /// The day on which another replica was last seen, as the number of days since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    peer_seen: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +73,13 @@ impl RememberedServers {
             );
             String::new()
         });
+        let first = text.lines().next().unwrap_or_default();
+        let head = serde_json::from_str::<Head>(first).ok();
         Self {
+            head: Head {
+                version: VERSION,
+                peer_seen: head.and_then(|head| head.peer_seen),
+            },
             saved: parse(&text),
             path,
             clock,
@@ -85,16 +102,33 @@ impl RememberedServers {
             .collect()
     }
 
+    /// Returns whether another replica was seen within the last week.
+    pub(crate) fn has_peers(&self) -> bool {
+        let days = REMEMBERED_FOR.as_secs() / DAY.as_secs();
+        let is_recent = |seen| today(&self.clock).saturating_sub(seen) < days;
+        self.head.peer_seen.is_some_and(is_recent)
+    }
+
     /// Saves the servers that the replica knows, until `stop`.
-    pub(crate) async fn keep(mut self, feed: FeedHandle, stop: CancellationToken) {
+    pub(crate) async fn keep(
+        mut self,
+        feed: FeedHandle,
+        members: watch::Receiver<Arc<Members>>,
+        stop: CancellationToken,
+    ) {
         while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some() {
             let current = self.current(&feed.view());
-            if current == self.saved {
+            let mut head = self.head;
+            // This replica is one of them.
+            if members.borrow().live(Role::Broker).count() > 1 {
+                head.peer_seen = Some(today(&self.clock));
+            }
+            if current == self.saved && head == self.head {
                 continue;
             }
-            let text = to_text(&current);
+            let text = to_text(head, &current);
             // If writing fails, it is not tried again until something changes.
-            self.saved = current;
+            (self.head, self.saved) = (head, current);
             let path = self.path.clone();
             let writing = tokio::task::spawn_blocking(move || write_file(&path, text, PRIVATE));
             if let Ok(Err(error)) = writing.await {
@@ -157,10 +191,10 @@ fn parse(text: &str) -> BTreeMap<NodeId, Line> {
         .collect()
 }
 
-fn to_text(lines: &BTreeMap<NodeId, Line>) -> String {
-    let mut text = "{\"version\":1}\n".to_owned();
+fn to_text(head: Head, lines: &BTreeMap<NodeId, Line>) -> String {
+    // Can't fail: the fields are texts and numbers.
+    let mut text = serde_json::to_string(&head).unwrap_or_default() + "\n";
     for line in lines.values() {
-        // Can't fail: the fields are texts and numbers.
         text += &serde_json::to_string(line).unwrap_or_default();
         text += "\n";
     }
@@ -171,6 +205,8 @@ fn to_text(lines: &BTreeMap<NodeId, Line>) -> String {
 fn today(clock: &Clock) -> u64 {
     clock.since_epoch().as_secs() / DAY.as_secs()
 }
+
+const VERSION: u32 = 1;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -208,13 +244,16 @@ mod tests {
         let reports = vec![("s1", state(1, 1, 0), vec![]), ("s2", leaving, vec![])];
         let view = view_of(&gossip, reports, Instant::now());
         remembered.saved = remembered.current(&view);
-        let text = to_text(&remembered.saved);
+        remembered.head.peer_seen = Some(20_000);
+        let text = to_text(remembered.head, &remembered.saved);
         assert_eq!(parse(&text), remembered.saved);
         std::fs::write(folder.path().join("servers"), text).unwrap();
         let both = &[false, true][..];
         for (days, expected) in [(0, both), (6, both), (1, &[])] {
             manual.advance(DAY * days);
-            let servers = RememberedServers::load(folder.path(), clock.clone()).servers();
+            let loaded = RememberedServers::load(folder.path(), clock.clone());
+            assert_eq!(loaded.has_peers(), !expected.is_empty());
+            let servers = loaded.servers();
             let are_stopped: Vec<bool> = servers.iter().map(|server| server.is_stopped).collect();
             assert_eq!(are_stopped, expected, "after {days} more days");
         }

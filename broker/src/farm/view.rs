@@ -8,11 +8,12 @@
 
 mod event;
 pub mod feed;
-mod links;
+mod follower;
 mod nodes;
 mod profile_servers;
 pub mod startup;
 mod state;
+pub(super) mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
 mod user_index;
@@ -23,7 +24,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Member;
-use proto::{NodeId, NodeState, Problem, Readiness, Session, SessionProfileId, Username};
+use proto::{
+    NodeId, NodeState, Problem, Readiness, Revision, Session, SessionProfileId, SessionState,
+    Username,
+};
 use tokio::time::Instant;
 
 use crate::access::names::is_same_in_any_case;
@@ -31,6 +35,7 @@ use crate::farm::agents::AgentLink;
 use crate::farm::names::{HostIndex, Resolved};
 use crate::placement::Averages;
 use crate::profiles::{ProfileHost, SessionProfile};
+pub use event::Admitted;
 use nodes::Nodes;
 use profile_servers::{Cache, Kind, LookedUp};
 use user_index::UserIndex;
@@ -62,6 +67,8 @@ pub struct NodeView {
     pub silent_since: Option<Instant>,
     /// Why and since when the stream can't be opened.
     pub unreachable: Option<Arc<Unreachable>>,
+    /// Set while another replica reaches it directly, and this one does not.
+    pub broken_link: Option<Arc<BrokenLink>>,
     /// What is wrong, as its agent reports.
     pub problems: Arc<[Problem]>,
     /// The difference between its clock and that of this replica, in milliseconds.
@@ -76,6 +83,18 @@ pub struct NodeView {
     pub profiles: Arc<BTreeMap<SessionProfileId, u32>>,
     /// Its sessions and reservations. If it is down, those that it had before.
     pub users: Arc<HashMap<Username, UserOnServer>>,
+    /// The state that `profiles` and `users` are from.
+    pub revision: Revision,
+    /// Reservations that are newer, and since when each is known. They are in `users`, but not in `profiles`.
+    pub unconfirmed: Arc<Vec<(Admitted, Instant)>>,
+}
+
+/// Shows that the fault is in the link between this replica and a server.
+#[derive(Clone, Debug)]
+pub struct BrokenLink {
+    pub since: Instant,
+    /// When another replica last said that it reaches the server.
+    pub confirmed_at: Instant,
 }
 
 /// Why an agent can't be reached.
@@ -90,6 +109,29 @@ impl NodeView {
     #[must_use]
     pub fn is_suspect(&self) -> bool {
         self.suspect_until.is_some()
+    }
+
+    /// Returns whether its stream is open, and no other replica carries it.
+    #[must_use]
+    pub fn is_reached_directly(&self) -> bool {
+        let is_direct = |link: &Arc<AgentLink>| link.through().is_none();
+        self.followed && self.link.as_ref().is_none_or(is_direct)
+    }
+
+    /// Returns the reservations that its agent has made, but could not report any more.
+    pub fn unreported(&self) -> impl Iterator<Item = &Admitted> {
+        let unconfirmed = self.unconfirmed.iter().filter(|_| !self.followed);
+        unconfirmed.map(|(admitted, _)| admitted)
+    }
+
+    /// Returns whether a drain has suspended this session, and its deadline has passed. The server refuses to resume
+    /// it, so the user needs another one.
+    #[must_use]
+    pub fn has_locked(&self, session: &Session, since_epoch: Duration) -> bool {
+        let Readiness::Draining(drain) = &self.state.readiness else {
+            return false;
+        };
+        drain.is_closed(since_epoch) && session.state == SessionState::Suspended
     }
 
     /// Returns whether gossip hears its agent, directly or through other members.
@@ -225,6 +267,28 @@ impl FarmView {
         self.hosts.look_up(host) == Resolved::Unknown
     }
 
+    /// All users with sessions or reservations.
+    #[must_use]
+    pub fn users(&self) -> BTreeSet<&Username> {
+        self.user_index.users().collect()
+    }
+
+    /// Returns the sessions of a user that can be resumed now.
+    pub fn desktops_of<'a>(
+        &'a self,
+        user: &'a Username,
+        since_epoch: Duration,
+    ) -> impl Iterator<Item = (&'a NodeId, &'a Session)> {
+        let live = self.servers_with(user).filter(|(server, _)| server.live);
+        live.flat_map(move |(server, here)| {
+            let can_resume = move |session: &&Session| {
+                session.is_resumable() && !server.has_locked(session, since_epoch)
+            };
+            let sessions = here.sessions.iter().filter(can_resume);
+            sessions.map(|session| (&server.node, session))
+        })
+    }
+
     /// Users with sessions or reservations whose names differ from this one in case only.
     #[must_use]
     pub fn in_other_case(&self, user: &Username) -> BTreeSet<&Username> {
@@ -282,8 +346,23 @@ impl FarmView {
         self.nodes
             .iter()
             .filter(|node| node.live || was_live(node))
-            .filter_map(|node| node.profiles.get(profile))
-            .fold(0, |sum, count| sum.saturating_add(*count))
+            .flat_map(|node| {
+                let unreported = node.unreported().filter(|one| one.profile == *profile);
+                let reported = node.profiles.get(profile).copied();
+                unreported.map(|_| 1).chain(reported)
+            })
+            .fold(0, u32::saturating_add)
+    }
+
+    /// Returns whether [`Self::n_sessions_of`] includes this reservation, or what has become of it.
+    #[must_use]
+    pub fn counts(&self, admitted: &Admitted) -> bool {
+        self.node(&admitted.node).is_some_and(|server| {
+            let is_same = |other: &Admitted| {
+                other.user == admitted.user && other.revision >= admitted.revision
+            };
+            server.revision >= admitted.revision || server.unreported().any(is_same)
+        })
     }
 
     /// Returns since when a server has its state. For one that has not changed since the start of this replica,

@@ -102,6 +102,7 @@ impl Answers {
         let answer = match (path, *self.phase.borrow()) {
             ("/healthz", _) | ("/readyz", Phase::Ready) => (StatusCode::OK, "ok\n"),
             ("/readyz", Phase::Starting) => (unavailable, "starting: the farm is not known yet\n"),
+            ("/readyz", Phase::CutOff) => (unavailable, "cut off: no X2Go server can be reached\n"),
             ("/readyz", Phase::Stopping) => (unavailable, "stopping\n"),
             _ => (
                 StatusCode::NOT_FOUND,

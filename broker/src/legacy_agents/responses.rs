@@ -220,6 +220,7 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
         followed: true,
         silent_since: None,
         unreachable: None,
+        broken_link: None,
         problems: Arc::default(),
         clock_difference: 0,
         // Any `Some` marks the server as suspect, so that placement avoids it. The time in it does not matter here.
@@ -227,6 +228,8 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
         changed_at: None,
         profiles: Arc::default(),
         users: Arc::default(),
+        revision: proto::Revision::default(),
+        unconfirmed: Arc::default(),
     }
 }
 

@@ -3,10 +3,12 @@
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
 use runtime::socket::{BindError, LocalSocket, pause_after};
+use rustix::net::Shutdown;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -18,6 +20,8 @@ use tracing::{debug, info, warn};
 #[derive(Debug)]
 pub enum Socket {
     Tcp(TcpListener),
+    /// A TCP socket that belongs to systemd.
+    Passed(TcpListener),
     Unix(LocalSocket),
 }
 
@@ -85,13 +89,13 @@ impl Socket {
     /// Uses a TCP socket passed by systemd.
     pub fn from_tcp(listener: std::net::TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
-        Ok(Self::Tcp(TcpListener::from_std(listener)?))
+        Ok(Self::Passed(TcpListener::from_std(listener)?))
     }
 
     /// Returns the TCP address, with the port that the kernel chose if 0 was requested.
     pub fn tcp_address(&self) -> Option<SocketAddr> {
         match self {
-            Self::Tcp(listener) => listener.local_addr().ok(),
+            Self::Tcp(listener) | Self::Passed(listener) => listener.local_addr().ok(),
             Self::Unix(_) => None,
         }
     }
@@ -99,7 +103,7 @@ impl Socket {
     /// Waits for the next connection.
     pub async fn accept(&self) -> Accepted {
         let listener = match self {
-            Self::Tcp(listener) => listener,
+            Self::Tcp(listener) | Self::Passed(listener) => listener,
             Self::Unix(socket) => {
                 let (stream, _) = socket.accept().await;
                 return Accepted {
@@ -123,6 +127,27 @@ impl Socket {
         }
     }
 
+    /// Refuses connections until `end`. Sockets that other programs watch have to stay open, so their connections are
+    /// closed at once instead.
+    pub(crate) async fn refuse_until(self, end: impl Future<Output = ()>) -> io::Result<Self> {
+        let Self::Tcp(listener) = self else {
+            let mut end = std::pin::pin!(end);
+            loop {
+                tokio::select! {
+                    biased;
+                    () = &mut end => return Ok(self),
+                    _closed = self.accept() => {}
+                }
+            }
+        };
+        // Linux stops to listen, but the address stays bound. Binding it again could need privileges.
+        let bound = OwnedFd::from(listener.into_std()?);
+        rustix::net::shutdown(&bound, Shutdown::Read)?;
+        end.await;
+        let socket = TcpSocket::from_std_stream(bound.into());
+        socket.listen(BACKLOG).map(Self::Tcp)
+    }
+
     /// Serves each connection in a task of its own, at most `max` at once, until `stop` is cancelled.
     pub async fn serve<F: Future<Output = ()> + Send + 'static>(
         self,
@@ -144,7 +169,7 @@ impl Socket {
     /// Logs the address or path.
     pub fn announce(&self, protocol: &str) {
         match self {
-            Self::Tcp(_) => {
+            Self::Tcp(_) | Self::Passed(_) => {
                 if let Some(address) = self.tcp_address() {
                     info!(%address, "listening for {protocol}");
                 }
@@ -189,3 +214,41 @@ const LOW_PORT: &str = "ports below 1024 need a capability; \
 /// retry after a second, so it has room for a morning rush or a flood. The kernel may lower the
 /// value to net.core.somaxconn.
 const BACKLOG: u32 = 4096;
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpStream;
+
+    use super::Socket;
+
+    #[tokio::test]
+    async fn own_port_is_closed_and_opened_again() {
+        // A port that the kernel has chosen does not stay bound. No other test uses this address.
+        let free = Socket::bind_tcp(([127, 38, 0, 6], 0).into()).unwrap();
+        let address = free.tcp_address().unwrap();
+        drop(free);
+        let socket = Socket::bind_tcp(address).unwrap();
+        let refused = async {
+            let error = TcpStream::connect(address).await.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+        };
+        let socket = socket.refuse_until(refused).await.unwrap();
+        let _client = TcpStream::connect(address).await.unwrap();
+        socket.accept().await;
+    }
+
+    #[tokio::test]
+    async fn socket_of_systemd_stays_open_and_closes_connections() {
+        let passed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = passed.local_addr().unwrap();
+        let closed = async {
+            let mut client = TcpStream::connect(address).await.unwrap();
+            assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+        };
+        let socket = Socket::from_tcp(passed).unwrap();
+        socket.refuse_until(closed).await.unwrap();
+    }
+}

@@ -55,7 +55,12 @@ impl Overview {
     /// Returns all problems that this replica knows.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut problems = self.board.watch().borrow().to_vec();
-        let of_servers = problems::of_servers(&self.feed.view(), &self.members(), self.now());
+        let of_servers = problems::of_servers(
+            &self.replica,
+            &self.feed.view(),
+            &self.members(),
+            self.now(),
+        );
         problems.extend(of_servers);
         problems.truncate(MAX_PROBLEMS);
         problems

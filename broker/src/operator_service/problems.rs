@@ -10,15 +10,24 @@ use tokio::time::Instant;
 use super::report::{Moment, list};
 use crate::farm::view::{FarmView, NodeView};
 
-/// Returns the problems of all servers.
-pub(super) fn of_servers(view: &FarmView, members: &Members, now: Moment) -> Vec<Problem> {
+/// Returns the problems of all servers. `replica` is this one.
+pub(super) fn of_servers(
+    replica: &NodeId,
+    view: &FarmView,
+    members: &Members,
+    now: Moment,
+) -> Vec<Problem> {
     let mut problems = Vec::new();
     for server in view.nodes() {
         if server.live {
             problems.extend_from_slice(&server.problems);
         }
         let node = &server.node;
-        let found = [seen(view, server, now), duplicate(members, node)].into_iter();
+        let seen = match broken_link(replica, server, now) {
+            Some((problem, since)) => lasting(problem, since, RECONNECT, now),
+            None => seen(view, server, now),
+        };
+        let found = [seen, duplicate(members, node)].into_iter();
         problems.extend(
             found
                 .flatten()
@@ -26,6 +35,26 @@ pub(super) fn of_servers(view: &FarmView, members: &Members, now: Moment) -> Vec
         );
     }
     problems
+}
+
+/// Returns a problem and its start if another replica reaches a server, and only the network keeps this one from it.
+fn broken_link(replica: &NodeId, server: &NodeView, now: Moment) -> Option<(Problem, Instant)> {
+    let broken = server.broken_link.as_ref()?;
+    let is_outdated = now.instant.saturating_duration_since(broken.confirmed_at) >= RECONNECT;
+    let unreachable = server.unreachable.as_ref();
+    let has_other_cause = unreachable.is_some_and(|it| !OF_NETWORK.contains(&it.why.code.as_str()));
+    if is_outdated || has_other_cause {
+        return None;
+    }
+    let port = server.address.port();
+    let text = "broken, although other replicas reach this server";
+    let remedy = format!("check the routes and firewalls between them, for port {port}");
+    let problem = Problem {
+        // Each replica has its own link.
+        key: Some(format!("link from {replica}")),
+        ..Problem::error("link-broken", text).with_remedy(remedy)
+    };
+    Some((problem, broken.since))
 }
 
 /// Returns what this replica sees of a server.
@@ -80,6 +109,16 @@ fn duplicate(members: &Members, server: &NodeId) -> Option<Problem> {
     Some(Problem::error("duplicate-name", text).with_remedy(remedy))
 }
 
+/// The codes of failed connections that a broken link can cause.
+const OF_NETWORK: [&str; 4] = [
+    "host-unreachable",
+    "port-closed",
+    "connection-fails",
+    "agent-fails",
+];
+
+/// Replicas connect to an agent within this time of each other.
+const RECONNECT: Duration = Duration::from_secs(10);
 /// An agent that is restarted is back sooner.
 const RESTART: Duration = Duration::from_secs(30);
 /// A server that an operator updates or reboots is back sooner.
@@ -94,7 +133,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::of_servers;
-    use crate::farm::view::testing::{member, state, view_of};
+    use crate::farm::view::testing::{member, node, state, view_of};
     use crate::operator_service::report::Moment;
 
     #[test]
@@ -131,7 +170,7 @@ mod tests {
                 instant: begun + Duration::from_secs(seconds),
                 unix: 1_000_000,
             };
-            let found = of_servers(&view, &gossip[1], now);
+            let found = of_servers(&node("b1"), &view, &gossip[1], now);
             let place = |problem: &Problem| format!("{} {}", problem.host, problem.code);
             let found: Vec<String> = found.iter().map(place).collect();
             assert_eq!(found, expected, "after {seconds} s");

@@ -23,6 +23,7 @@ mod without_agent;
 use std::time::Duration;
 
 use proto::Username;
+use proto::v1::LoginProof;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
@@ -34,18 +35,35 @@ use super::request::Request;
 use super::scripted::Scripted;
 use super::selected::Selected;
 use super::services::FarmServices;
+use crate::config::Offered;
+use crate::legacy_agents::LegacyServer;
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, SessionProfile};
 use anonymous::select_anonymous;
 use existing_session::{try_servers_with_reservations, try_servers_with_sessions};
 use legacy::{legacy_servers, wait_for_slow_server};
-use limits::{UserLimit, check_limits};
+use limits::Turn;
 use new_session::server_for_new_session;
+use offer::has_second_desktop;
 use place::{any_server_refused, place};
-use selection::{Cause, LOGIN_LIMIT, NoServer, Progress, Selection};
+pub use selection::{Cause, NoServer};
+use selection::{LOGIN_LIMIT, Progress, Selection, UserLimit};
 use shadow::select_shadow;
 use silent_servers::{check_silent_servers, report_second_desktop};
 use without_agent::{hand_out_silent_host, pick_without_agent};
+
+/// A user who has logged in, and wants a session of a profile that they may use.
+#[derive(Clone, Copy, Debug)]
+pub struct Applicant<'a> {
+    pub user: &'a Username,
+    pub profile: &'a SessionProfile,
+    /// Shows agents that the user has logged in.
+    pub proof: Option<&'a LoginProof>,
+    /// Whether this host has the account, so that its name is spelled as on the X2Go servers.
+    pub has_account: bool,
+    /// Whether the client can resume a session on another server than the one in the answer.
+    pub can_choose: bool,
+}
 
 /// Checks whether the user may use the profile, selects a server, runs the operator's scripts, and
 /// installs a key for the login.
@@ -72,12 +90,17 @@ pub(super) async fn select_session(
     // The account of a profile is not the user's, so no agent would admit the user to it.
     let user = if login.is_shared { None } else { who.account() };
     let found = match user {
-        // Boxed: the future is large, and every request would reserve its size.
         Some(user) => {
-            Box::pin(select_server(
-                services, backend, profile, user, login, request,
-            ))
-            .await
+            let applicant = Applicant {
+                user,
+                profile,
+                proof: login.granted.proof.as_ref(),
+                has_account: login.has_account,
+                // Such clients send the login: X2Go Client from 4.1.2.2.
+                can_choose: !request.credentials.login.is_empty(),
+            };
+            // Boxed: the future is large, and every request would reserve its size.
+            Box::pin(select_server(services, backend, applicant)).await
         }
         None => select_anonymous(services, profile).await,
     };
@@ -90,7 +113,7 @@ pub(super) async fn select_session(
                 Cause::WaitingFor(node) => Answer::TryAgain { sshport, node },
                 cause => Answer::NoServer {
                     sshport,
-                    is_limit: cause == Cause::Limit,
+                    is_limit: cause.is_limit(),
                 },
             };
         }
@@ -114,58 +137,19 @@ pub(super) async fn select_session(
     Answer::Selected(selected)
 }
 
-/// Selects a server for a session of `user`, who may use the profile. If the server with the user's session is
-/// not available, tries again with newer views of the farm, for [`WAIT_LIMIT`].
-async fn select_server(
+/// Selects a server. Tries again with newer views of the farm, for ten seconds, while the server with the user's session
+/// is not available, or other logins compete for the last places under a limit.
+pub async fn select_server(
     services: &FarmServices,
     backend: &Backend,
-    profile: &SessionProfile,
-    user: &Username,
-    login: &Login,
-    request: &Request,
+    applicant: Applicant<'_>,
 ) -> Result<Selected, NoServer> {
-    let deadline = Instant::now() + WAIT_LIMIT;
-    let mut is_first = true;
-    loop {
-        let found = try_select(services, backend, profile, user, login, request).await;
-        match &found {
-            Err(NoServer {
-                cause: Cause::WaitingFor(node),
-                ..
-            }) if Instant::now() < deadline => {
-                if std::mem::take(&mut is_first) {
-                    info!(%user, %node, "waiting for the server with the user's session");
-                }
-                sleep(WAIT_PAUSE).await;
-            }
-            _ => return found,
-        }
-    }
-}
-
-/// Selects a server with the current view. The proof in `login` shows agents that the user has logged in.
-///
-/// # Time limits
-/// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only
-///   busy, it has up to [`LOGIN_LIMIT`].
-/// * After [`LOGIN_LIMIT`], no further server with a session of the user is asked, and after the same
-///   time again, no further server at all.
-/// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most
-///   [`LIST_DEADLINE`](crate::legacy_agents::LIST_DEADLINE). If no server accepts the session, the
-///   silent ones are asked again, for at most
-///   [`SLOW_DEADLINE`](crate::legacy_agents::SLOW_DEADLINE).
-/// * Suspending a running session takes at most
-///   [`SUSPEND_DEADLINE`](crate::farm::agents::SUSPEND_DEADLINE) in the mesh, and about 12 s on a
-///   legacy server, but never more than 21 s.
-async fn try_select(
-    services: &FarmServices,
-    backend: &Backend,
-    profile: &SessionProfile,
-    user: &Username,
-    login: &Login,
-    request: &Request,
-) -> Result<Selected, NoServer> {
-    let proof = login.granted.proof.as_ref();
+    let Applicant {
+        user,
+        profile,
+        proof,
+        ..
+    } = applicant;
     let mode = profile.query_mode.unwrap_or(backend.query_mode);
     if profile.is_shadow() {
         // Boxed to keep this future small: few profiles need it.
@@ -185,7 +169,62 @@ async fn try_select(
         return Box::pin(pick_without_agent(services, &view, profile, user)).await;
     }
 
-    let selection = Selection {
+    let has_session = || {
+        let sessions = view.of_user(user).sessions;
+        !view.servers_of(profile).resumable(&sessions).is_empty()
+    };
+    if services.peers.is_behind() && !has_session() {
+        Box::pin(services.peers.catch_up()).await;
+    }
+
+    let deadline = Instant::now() + WAIT_LIMIT;
+    let mut has_waited = false;
+    loop {
+        let none = match try_select(services, backend, applicant, &legacy).await {
+            Err(none) if Instant::now() < deadline => none,
+            found => return found,
+        };
+        match &none.cause {
+            Cause::WaitingFor(node) => {
+                if !std::mem::replace(&mut has_waited, true) {
+                    info!(%user, %node, "waiting for the server with the user's session");
+                }
+                sleep(WAIT_PAUSE).await;
+            }
+            Cause::Contested => sleep(CONTEST_PAUSE).await,
+            Cause::Unavailable | Cause::Limit => return Err(none),
+        }
+    }
+}
+
+/// Selects a server with the current view.
+///
+/// # Time limits
+/// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only
+///   busy, it has up to [`LOGIN_LIMIT`].
+/// * After [`LOGIN_LIMIT`], no further server with a session of the user is asked, and after the same
+///   time again, no further server at all.
+/// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most
+///   [`LIST_DEADLINE`](crate::legacy_agents::LIST_DEADLINE). If no server accepts the session, the
+///   silent ones are asked again, for at most
+///   [`SLOW_DEADLINE`](crate::legacy_agents::SLOW_DEADLINE).
+/// * Suspending a running session takes at most
+///   [`SUSPEND_DEADLINE`](crate::farm::agents::SUSPEND_DEADLINE) in the mesh, and about 12 s on a
+///   legacy server, but never more than 21 s.
+async fn try_select(
+    services: &FarmServices,
+    backend: &Backend,
+    applicant: Applicant<'_>,
+    legacy: &[LegacyServer<'_>],
+) -> Result<Selected, NoServer> {
+    let Applicant {
+        user,
+        profile,
+        proof,
+        ..
+    } = applicant;
+    let view = services.feed.view();
+    let mut selection = Selection {
         services,
         view: &view,
         profile,
@@ -193,39 +232,36 @@ async fn try_select(
         of_user: view.of_user(user),
         offered: backend.clients.offered,
         other_server_after: backend.accounts.other_server_after,
+        max_of_user: backend.accounts.max_sessions.map(|max| UserLimit {
+            max,
+            has_account: applicant.has_account,
+        }),
         proof,
         mesh: &view.servers_of(profile),
-        legacy: &legacy,
+        legacy,
         only_port: None,
         only_new: false,
     };
-    let max_of_user = backend.accounts.max_sessions.map(|max| UserLimit {
-        max,
-        has_account: login.has_account,
-    });
-    let mut selected = select_among(&selection, max_of_user).await?;
-    // Only clients that send the login can resume a session on another server than that of the answer: X2Go
-    // Client from 4.1.2.2.
-    if !selected.resume.is_empty() && !request.credentials.login.is_empty() {
+    if applicant.can_choose && has_second_desktop(&selection) {
+        selection.offered = Offered::All;
+    }
+    let mut selected = select_among(&selection).await?;
+    if !selected.resume.is_empty() && applicant.can_choose {
         // Boxed to keep this future small.
-        selected.new_session =
-            Box::pin(server_for_new_session(&selection, &selected, max_of_user)).await;
+        selected.new_session = Box::pin(server_for_new_session(&selection, &selected)).await;
     }
     Ok(selected)
 }
 
 /// Selects a server on which the user has a session or a reservation, or else the best one.
-async fn select_among(
-    selection: &Selection<'_>,
-    max_of_user: Option<UserLimit>,
-) -> Result<Selected, NoServer> {
+async fn select_among(selection: &Selection<'_>) -> Result<Selected, NoServer> {
     let mut progress = Progress::begin(selection.legacy);
     if let Some(selected) = try_servers_with_sessions(selection, &mut progress).await {
         return Ok(selected);
     }
     // Before the reservations: one on another server would lead to a second desktop, too.
     let lost = Box::pin(check_silent_servers(selection, &progress)).await?;
-    let selected = select_for_new_session(selection, &mut progress, max_of_user).await?;
+    let selected = select_for_new_session(selection, &mut progress).await?;
     report_second_desktop(selection, &lost);
     Ok(selected)
 }
@@ -234,16 +270,17 @@ async fn select_among(
 async fn select_for_new_session<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
-    max_of_user: Option<UserLimit>,
 ) -> Result<Selected, NoServer> {
+    let turn = Box::pin(Turn::take(selection, progress)).await;
+    progress.deadline = Instant::now() + LOGIN_LIMIT;
     let n_unresponsive = progress.unresponsive.len();
-    if let Some(selected) = try_servers_with_reservations(selection, progress).await {
+    if let Some(selected) = try_servers_with_reservations(selection, progress, &turn).await? {
         return Ok(selected);
     }
     if progress.unresponsive.len() > n_unresponsive {
         Box::pin(check_silent_servers(selection, progress)).await?;
     }
-    check_limits(selection, progress, max_of_user).await?;
+    turn.check_new(selection, progress)?;
     progress.deadline = Instant::now() + LOGIN_LIMIT;
     match place(selection, progress).await {
         // Boxed to keep this future small: few logins need it.
@@ -281,7 +318,7 @@ fn report_no_server(
         history.login(user, "", format!("got no server: {why}"));
     }
     let user = user.map(tracing::field::display);
-    if none.cause == Cause::Limit {
+    if none.cause.is_limit() {
         info!(user, profile = %profile.id, why, "a limit allows no other session");
     } else {
         warn!(user, profile = %profile.id, why, "no server for a session");
@@ -293,3 +330,5 @@ fn report_no_server(
 const WAIT_LIMIT: Duration = Duration::from_secs(10);
 /// The pause between two attempts.
 const WAIT_PAUSE: Duration = Duration::from_millis(500);
+/// The same while other logins compete. They take a few milliseconds.
+const CONTEST_PAUSE: Duration = Duration::from_millis(50);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use runtime::Clock;
 
 use crate::autologin::KeyPairs;
+use crate::farm::peers::Peers;
 use crate::farm::view::feed::FeedHandle;
 use crate::legacy_agents::LegacyAgents;
 use crate::placement::PlacementKey;
@@ -15,6 +16,8 @@ use crate::telemetry::metrics::RequestMetrics;
 pub struct FarmServices {
     /// The farm view, and the receiver of new information about servers.
     pub feed: FeedHandle,
+    /// The other replicas.
+    pub peers: Peers,
     /// Determines the candidate servers of each user; the same on all replicas.
     pub key: PlacementKey,
     /// Time after which all agents of the farm have appeared in the view.

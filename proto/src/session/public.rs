@@ -2,7 +2,7 @@
 
 use super::id::SessionId;
 use super::kind::{Parts, SessionKind};
-use crate::Username;
+use crate::{SessionProfileId, Username};
 
 /// Whether a session is running or suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -34,6 +34,8 @@ pub struct Session {
     pub state: SessionState,
     /// When its state last changed, in seconds since 1970-01-01 UTC. 0 if unknown.
     pub last_used: u64,
+    /// The profile that it was started with, if that is known.
+    pub profile: Option<SessionProfileId>,
 }
 
 impl Session {

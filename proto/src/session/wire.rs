@@ -2,7 +2,7 @@
 
 use super::{RecordError, Session, SessionId, SessionRecord, SessionState};
 use crate::node::WireError;
-use crate::{Username, v1};
+use crate::{SessionProfileId, Username, v1};
 
 impl From<SessionState> for v1::SessionState {
     fn from(state: SessionState) -> Self {
@@ -20,6 +20,7 @@ impl From<Session> for v1::Session {
             user: session.user.as_str().to_owned(),
             state: v1::SessionState::from(session.state).into(),
             last_used: session.last_used,
+            profile: session.profile.map(|id| id.to_string()).unwrap_or_default(),
         }
     }
 }
@@ -40,6 +41,7 @@ impl TryFrom<v1::Session> for Session {
                 }
             },
             last_used: wire.last_used,
+            profile: SessionProfileId::parse(&wire.profile).ok(),
         })
     }
 }

@@ -75,6 +75,7 @@ fn session(id: &str) -> Session {
         user: Username::parse("alice").unwrap(),
         state: SessionState::Running,
         last_used: 0,
+        profile: None,
     }
 }
 

@@ -19,6 +19,8 @@ pub struct Request {
     pub only_new: bool,
     /// The profile of the session. xpra sessions have none.
     pub profile: Option<SessionProfileId>,
+    /// Whether the profile has a limit.
+    pub is_limited: bool,
 }
 
 /// Result of an admission request.
@@ -45,6 +47,7 @@ impl State {
                     until: now.instant + RESERVATION_LIFE,
                     awaited_since: None,
                     profile: None,
+                    saved_until: None,
                 };
                 let reservation = self.reservations.entry(request.user.clone()).or_insert(new);
                 // With `only_new`, no start is awaited: the user may rather resume a session.
@@ -57,6 +60,7 @@ impl State {
                     until: now.instant + CHOICE_LIFE,
                     awaited_since: None,
                     profile: request.profile.clone(),
+                    saved_until: None,
                 };
                 self.offered.insert(request.user.clone(), new);
             }
@@ -67,8 +71,48 @@ impl State {
         let may_be_for_xpra = request.only_new && request.profile.is_none();
         if !may_be_for_xpra && let Some(reservation) = self.reservations.get_mut(&request.user) {
             reservation.profile.clone_from(&request.profile);
+            let is_limited = request.is_limited || self.max_sessions.is_some();
+            let until = now.since_epoch + reservation.until.saturating_duration_since(now.instant);
+            let until = reservation.saved_until.unwrap_or(until.as_secs());
+            reservation.saved_until = is_limited.then_some(until);
         }
         verdict
+    }
+
+    /// Like [`Self::admit`], but only for a session or a reservation for this profile that the user already has.
+    pub(in crate::inventory) fn confirm(&mut self, request: &Request, now: Now) -> Verdict {
+        let reservation = self.reservations.get(&request.user);
+        let has_place = reservation.is_some_and(|it| it.profile == request.profile);
+        match self.decide(request, now) {
+            Verdict::Resume(_) => self.admit(request, now),
+            Verdict::Reserve if has_place => Verdict::Reserve,
+            refused
+            @ Verdict::Refused(Refusal::NotReady | Refusal::Leaving | Refusal::Draining) => refused,
+            Verdict::Reserve | Verdict::Refused(_) => Verdict::Refused(Refusal::NoSession),
+        }
+    }
+
+    /// Adds a reservation of an earlier agent process. `until` is in seconds since 1970.
+    pub(super) fn restore_reservation(
+        &mut self,
+        user: Username,
+        profile: SessionProfileId,
+        until: u64,
+        now: Now,
+    ) {
+        let left = Duration::from_secs(until).saturating_sub(now.since_epoch);
+        let lasting = |time| Reservation {
+            until: now.instant + time,
+            awaited_since: None,
+            profile: Some(profile.clone()),
+            saved_until: Some(until),
+        };
+        // One that has expired still tells the profile of a session that has started meanwhile.
+        self.offered.insert(user.clone(), lasting(RESERVATION_LIFE));
+        if !left.is_zero() {
+            self.reservations
+                .insert(user, lasting(left.min(RESERVATION_LIFE)));
+        }
     }
 
     /// Removes the reservation of a user who asks again, because the first attempt has failed. A client that

@@ -50,6 +50,7 @@ fn suspended(name: &str) -> SessionRecord {
 
 fn request(name: &str) -> Request {
     Request {
+        is_limited: false,
         user: user(name),
         forced: false,
         only_new: false,
@@ -65,9 +66,13 @@ struct Fixture {
 
 impl Fixture {
     fn new(max_sessions: Option<u32>, drain: Option<Drain>) -> Self {
+        let now = Now {
+            instant: tokio::time::Instant::now().into_std(),
+            since_epoch: NOW,
+        };
         Self {
-            state: State::new(Generation(7), max_sessions, Profiles::new(), drain),
-            start: tokio::time::Instant::now().into_std(),
+            state: State::new(Generation(7), max_sessions, Profiles::default(), drain, now),
+            start: now.instant,
             passed: Duration::ZERO,
         }
     }

@@ -53,6 +53,7 @@ mod tests {
             user: Username::parse("alice").unwrap(),
             state: SessionState::Suspended,
             last_used: 1_795_323_519,
+            profile: None,
         };
         let node = NodeId::parse("s2").unwrap();
         let sessions = [

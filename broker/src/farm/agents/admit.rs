@@ -19,6 +19,8 @@ pub struct Attempt {
     pub forced: bool,
     /// Ask only for a new session, although the user can resume one: X2Go Client lets the user choose.
     pub only_new: bool,
+    /// Ask for no new reservation, since a limit of the farm may not allow one. Agents of earlier versions ignore this.
+    pub only_existing: bool,
 }
 
 /// An agent's answer to the request to start a session.
@@ -55,9 +57,9 @@ impl AgentLink {
             profile: profile.id.as_str().to_owned(),
             forced: attempt.forced,
             proof: proof.cloned(),
-            // Older agents report the number of sessions only for profiles with a limit.
             limited: profile.max_sessions.is_some(),
             only_new: attempt.only_new,
+            only_existing: attempt.only_existing,
         };
         let call = async {
             let mut client = self.client();
@@ -142,6 +144,7 @@ pub fn text_of(refusal: Refusal) -> &'static str {
         Refusal::WrongNode => "wrong node",
         Refusal::NoAccount => "no account",
         Refusal::StartFailed => "the user's last session did not start",
+        Refusal::NoSession => "the session has ended",
         Refusal::Unspecified => "unknown reason",
     }
 }

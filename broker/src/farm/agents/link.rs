@@ -1,22 +1,27 @@
 //! Connection to one agent.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use pki::{ChannelLimits, Expect, IdentityWatch, Role};
 use proto::v1::agent_client::AgentClient;
 use proto::v1::{WatchEvent, WatchRequest};
 use proto::{NodeId, WireError};
-use tonic::transport::Channel;
+use tokio::sync::Notify;
 use tonic::{Code, Response, Status, Streaming};
 
-/// Client of one agent: an HTTP/2 connection over mutual TLS, opened on first use and again
-/// after a failure. The agent's certificate must name the node.
+use crate::farm::network::{Endpoint, Network, Transport};
+
+/// Client of one agent, with a direct connection or one through another replica.
 #[derive(Clone, Debug)]
 pub struct AgentLink {
     pub(super) node: NodeId,
     pub(super) address: SocketAddr,
-    channel: Channel,
+    transport: Transport,
+    /// The replica that carries the connection.
+    through: Option<NodeId>,
+    /// Shared by all links to this agent.
+    doubts: Arc<Notify>,
 }
 
 /// Why a call to an agent failed.
@@ -38,17 +43,46 @@ pub enum AskError {
 
 impl AgentLink {
     /// Creates the client. Connects only with the first call.
-    pub fn new(node: &NodeId, address: SocketAddr, identity: IdentityWatch) -> Self {
-        let expect = Expect::Node {
-            role: Role::Agent,
-            node: node.clone(),
-        };
-        let channel = pki::mesh_channel(address, expect, identity, ChannelLimits::default());
+    pub fn new(agent: &Endpoint, network: &dyn Network) -> Self {
         Self {
-            node: node.clone(),
-            address,
-            channel,
+            node: agent.node.clone(),
+            address: agent.address,
+            transport: network.to_agent(agent),
+            through: None,
+            doubts: Arc::default(),
         }
+    }
+
+    /// Returns a link to the same agent through another replica.
+    pub(crate) fn detour(&self, replica: &Endpoint, network: &dyn Network) -> Self {
+        let agent = Endpoint {
+            node: self.node.clone(),
+            address: self.address,
+        };
+        Self {
+            transport: network.to_agent_through(&agent, replica),
+            through: Some(replica.node.clone()),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the replica that carries the connection. None if it is direct.
+    pub(crate) fn through(&self) -> Option<&NodeId> {
+        self.through.as_ref()
+    }
+
+    /// Reports a sign that the connection is dead. Its pings would need up to ten seconds to show that.
+    pub(crate) fn doubt(&self) {
+        self.doubts.notify_waiters();
+    }
+
+    /// Waits for the next call of [`Self::doubt`].
+    pub(crate) async fn doubted(&self) {
+        self.doubts.notified().await;
+    }
+
+    pub(crate) fn node(&self) -> &NodeId {
+        &self.node
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -62,8 +96,8 @@ impl AgentLink {
             .await
     }
 
-    pub(super) fn client(&self) -> AgentClient<Channel> {
-        AgentClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    pub(super) fn client(&self) -> AgentClient<Transport> {
+        AgentClient::new(self.transport.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// Waits for the answer to a call, at most `limit`.

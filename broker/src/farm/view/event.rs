@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Member;
-use proto::{NodeId, NodeState, Problem, Session, SessionId, SessionProfileId, Username};
+use proto::{NodeId, NodeState, Problem, Revision, Session, SessionId, SessionProfileId, Username};
+use tokio::sync::oneshot;
+
+use crate::farm::agents::AgentLink;
 
 /// An event, with the server that it is about.
 #[derive(Debug)]
@@ -16,21 +19,51 @@ pub(crate) enum FarmEvent {
     WatchBroke(NodeId),
     /// The watch stream of a server could not be opened, for this reason.
     Unreachable(NodeId, Problem),
+    /// Calls to a server have to use another link.
+    Rerouted(AgentLink),
+    /// Another replica has told what it knows of a server.
+    Hearsay(Box<Hearsay>),
+    /// A user was sent to a server: by another replica, or without asking its agent.
+    Expected(Admitted),
     /// The agent of a server has a version whose messages this replica can't read.
     NotUnderstood(NodeId),
     /// An agent's answer contained the state of its server.
     Answered {
         node: NodeId,
         state: NodeState,
-        /// The user, if the server has admitted a new session.
-        admitted: Option<Username>,
+        /// The new session that the server has admitted.
+        admitted: Option<Admitted>,
     },
     /// A server would get more than its share of new sessions.
     OverShare(NodeId),
     /// A server did not answer a login.
     NoAnswer(NodeId),
+    /// Asks to be told when the earlier events are in the published view.
+    Flush(oneshot::Sender<()>),
     /// An operator says that a server is gone.
     Forget(NodeId),
+}
+
+/// A user for whom a server has reserved a place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Admitted {
+    pub user: Username,
+    pub profile: SessionProfileId,
+    pub node: NodeId,
+    /// A state of the server that includes the reservation.
+    pub revision: Revision,
+}
+
+/// What another replica knows of a server.
+#[derive(Debug)]
+pub(crate) struct Hearsay {
+    pub(crate) node: NodeId,
+    /// Whether that replica has a direct stream to the server.
+    pub(crate) is_reached: bool,
+    /// The last known sessions, if they are newer than those in the view.
+    pub(crate) sessions: Option<WatchUpdate>,
+    /// The age of these sessions.
+    pub(crate) silent_for: Duration,
 }
 
 /// A server that an earlier run of this replica has known.

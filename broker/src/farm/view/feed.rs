@@ -5,6 +5,7 @@
 //! ```text
 //! gossip members ───────▶┐
 //! watch streams ────────▶│ feed ──watch──▶ Arc<FarmView> ──▶ every request
+//! other replicas ───────▶│
 //! logins (FarmEvent) ───▶┘
 //! ```
 
@@ -12,37 +13,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Members;
-use pki::IdentityWatch;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
 use super::FarmView;
-pub(crate) use super::event::{FarmEvent, RememberedServer};
-use super::links::follow;
+pub(crate) use super::event::{FarmEvent, Hearsay, RememberedServer};
+use super::follower::Follower;
 use super::state::FarmState;
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
+use crate::farm::network::{Endpoint, Network};
 use crate::placement::CapacityBounds;
 
 /// Task that keeps the view.
 #[derive(Debug)]
 pub struct Feed {
     members: watch::Receiver<Arc<Members>>,
-    identity: IdentityWatch,
+    network: Arc<dyn Network>,
+    relays: watch::Receiver<Vec<Endpoint>>,
     state: FarmState,
     events: mpsc::Receiver<FarmEvent>,
     /// Cloned for each task that follows a server.
     sender: mpsc::Sender<FarmEvent>,
     published: watch::Sender<Arc<FarmView>>,
+    /// Those who wait for the next published view.
+    waiting: Vec<oneshot::Sender<()>>,
 }
 
 /// Handle for requests to read the view and to report events.
 #[derive(Clone, Debug)]
 pub struct FeedHandle {
     history: History,
+    network: Arc<dyn Network>,
+    relays: watch::Sender<Vec<Endpoint>>,
     view: watch::Receiver<Arc<FarmView>>,
     events: mpsc::Sender<FarmEvent>,
 }
@@ -55,6 +61,27 @@ impl FeedHandle {
     /// Recent logins and changes of servers.
     pub fn history(&self) -> &History {
         &self.history
+    }
+
+    pub(crate) fn network(&self) -> &dyn Network {
+        &*self.network
+    }
+
+    /// Sets the replicas that are asked to carry connections to servers.
+    pub(crate) fn set_relays(&self, replicas: Vec<Endpoint>) {
+        self.relays.send_replace(replicas);
+    }
+
+    /// Like [`Self::report`], but waits if the feed can't keep up.
+    pub(crate) async fn send(&self, event: FarmEvent) {
+        let _feed_ended = self.events.send(event).await;
+    }
+
+    /// Waits until the view has all events that were sent so far.
+    pub(crate) async fn flush(&self) {
+        let (waiting, flushed) = oneshot::channel();
+        self.send(FarmEvent::Flush(waiting)).await;
+        let _feed_ended = flushed.await;
     }
 
     /// Notifies of each change of the view.
@@ -76,7 +103,7 @@ impl Feed {
     /// report. Changes of servers are added to `history`.
     pub fn new(
         members: watch::Receiver<Arc<Members>>,
-        identity: IdentityWatch,
+        network: Arc<dyn Network>,
         bounds: CapacityBounds,
         history: History,
     ) -> (Self, FeedHandle) {
@@ -84,18 +111,23 @@ impl Feed {
         let state = FarmState::new(Instant::now(), bounds, history.clone());
         // Not `FarmView::default()`, which lacks the start time of this replica.
         let (published, view) = watch::channel(Arc::new(state.view().clone()));
+        let (set_relays, relays) = watch::channel(Vec::new());
         let handle = FeedHandle {
             history,
+            network: Arc::clone(&network),
+            relays: set_relays,
             view,
             events: sender.clone(),
         };
         let feed = Self {
             members,
-            identity,
+            network,
+            relays,
             state,
             events,
             sender,
             published,
+            waiting: Vec::new(),
         };
         (feed, handle)
     }
@@ -148,6 +180,9 @@ impl Feed {
             }
             self.published
                 .send_replace(Arc::new(self.state.view().clone()));
+            for waiting in self.waiting.drain(..) {
+                let _given_up = waiting.send(());
+            }
         }
         followers.shutdown().await;
     }
@@ -169,6 +204,9 @@ impl Feed {
                 self.state.unreachable(&node, why, now);
                 return false;
             }
+            FarmEvent::Rerouted(link) => self.state.rerouted(link, now),
+            FarmEvent::Hearsay(hearsay) => return self.state.hearsay(*hearsay, now),
+            FarmEvent::Expected(admitted) => self.state.expected(admitted, now),
             FarmEvent::NotUnderstood(node) => self.state.not_understood(&node, now),
             FarmEvent::Answered {
                 node,
@@ -177,6 +215,7 @@ impl Feed {
             } => self.state.answered(&node, &state, admitted, now),
             FarmEvent::OverShare(node) => self.state.over_share(&node, now),
             FarmEvent::NoAnswer(node) => self.state.no_answer(&node, now),
+            FarmEvent::Flush(waiting) => self.waiting.push(waiting),
             FarmEvent::Forget(node) => self.state.forget(&node),
         }
         true
@@ -188,24 +227,23 @@ impl Feed {
         let now = Instant::now();
         let to_follow = self.state.apply_members(&members, now);
         for (node, address) in to_follow {
-            let link = AgentLink::new(&node, address, self.identity.clone());
-            let is_live = {
-                let (views, node) = (self.published.subscribe(), node.clone());
-                move || views.borrow().node(&node).is_some_and(|server| server.live)
+            let agent = Endpoint { node, address };
+            let link = AgentLink::new(&agent, &*self.network);
+            let follower = Follower {
+                direct: link.clone(),
+                network: Arc::clone(&self.network),
+                relays: self.relays.clone(),
+                views: self.published.subscribe(),
+                events: self.sender.clone(),
             };
             // In a box, because each function that takes the future needs memory for it.
-            let follower = Box::pin(follow(
-                node.clone(),
-                link.clone(),
-                self.sender.clone(),
-                is_live,
-            ));
+            let follower = Box::pin(follower.run());
             let stop_follower = stop.child_token();
             let guard = stop_follower.clone().drop_guard();
             followers.spawn(async move {
                 stop_follower.run_until_cancelled(follower).await;
             });
-            self.state.set_link(&node, link, guard, now);
+            self.state.set_link(&agent.node, link, guard, now);
         }
     }
 }

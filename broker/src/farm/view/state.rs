@@ -12,18 +12,21 @@ use std::time::Duration;
 
 use gossip::{Member, Members};
 use pki::Role;
-use proto::{Counts, Generation, HostNames, NodeId, NodeState, Readiness, Username, Version};
+use proto::{
+    Counts, Generation, HostNames, NodeId, NodeState, Readiness, Revision, Username, Version,
+};
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 use tracing::info;
 
-use super::event::{Changes, RememberedServer};
+use super::event::{Admitted, RememberedServer};
 use super::{FarmView, NodeView};
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
 use crate::placement::CapacityBounds;
 
+mod hearsay;
 mod lost;
 mod reports;
 mod watched;
@@ -121,6 +124,17 @@ impl FarmState {
         }
     }
 
+    /// Replaces the client of a server's agent.
+    pub(super) fn rerouted(&mut self, link: AgentLink, now: Instant) {
+        // The event may come from the follower of a previous address.
+        if let Some(mut next) = self.node(link.node())
+            && next.address == link.address()
+        {
+            next.link = Some(Arc::new(link));
+            self.replace(next, now);
+        }
+    }
+
     /// Applies the member list of gossip. Returns the servers to follow from now on, with their
     /// addresses.
     pub(super) fn apply_members(
@@ -201,12 +215,15 @@ impl FarmState {
             followed: false,
             silent_since: None,
             unreachable: None,
+            broken_link: None,
             problems: Arc::default(),
             clock_difference: 0,
             suspect_until: None,
             changed_at: None,
             profiles: Arc::default(),
             users: Arc::default(),
+            revision: Revision::default(),
+            unconfirmed: Arc::default(),
         };
         self.view.nodes.insert(&member.node, Arc::new(node));
         self.names_changed = true;
@@ -250,29 +267,19 @@ impl FarmState {
         &mut self,
         node: &NodeId,
         reported: &NodeState,
-        admitted: Option<Username>,
+        admitted: Option<Admitted>,
         now: Instant,
     ) {
         let Some(mut next) = self.node(node) else {
             return;
         };
-        let known = (next.state.generation, next.state.version);
-        let is_newer = (reported.generation, reported.version) > known;
         self.report(&mut next, reported, now);
         if next.followed {
             next.silent_since = None;
         }
-        if let Some(user) = admitted {
-            next.placed = Some(self.record(node).place(&user, now));
-            // The stream reports the reservation, too, and later its end. If it has already reported this
-            // state, the reservation may have ended.
-            if is_newer && next.followed {
-                let changes = Changes {
-                    reserved: vec![user],
-                    ..Changes::default()
-                };
-                next.apply(changes, now);
-            }
+        if let Some(admitted) = admitted {
+            next.placed = Some(self.record(node).place(&admitted.user, now));
+            next.expect(admitted, now);
         }
         self.replace(next, now);
     }
@@ -281,8 +288,7 @@ impl FarmState {
     /// change, its generation with each start of the agent. Also ends a suspicion,
     /// except in its first seconds.
     fn report(&mut self, server: &mut NodeView, reported: &NodeState, now: Instant) {
-        let known = (server.state.generation, server.state.version);
-        if (reported.generation, reported.version) >= known {
+        if reported.revision() >= server.state.revision() {
             let load = self.bounded(&server.node, reported.load, now);
             server.state = NodeState {
                 load: load.or(server.state.load),
@@ -344,6 +350,7 @@ impl FarmState {
             next.suspect_until = Some(now + SUSPICION);
             next.silent_since.get_or_insert(now);
             self.record(node).failed_at = Some(now);
+            next.doubt_link();
             self.replace(next, now);
         }
     }
@@ -355,6 +362,7 @@ impl FarmState {
             server.suspect_until.is_some()
                 || (server.followed && server.silent_since.is_some())
                 || server.placed.is_some_and(|placed| placed > 0)
+                || server.is_behind(now)
         };
         let changing: Vec<NodeView> = self
             .view
@@ -375,6 +383,9 @@ impl FarmState {
                 next.silent_since = None;
             }
             next.placed = Some(record.n_placed(now));
+            if next.is_behind(now) {
+                next.doubt_link();
+            }
             self.replace(next, now);
         }
         let elapsed = now.saturating_duration_since(self.averaged_at);
@@ -392,6 +403,12 @@ impl FarmState {
 }
 
 impl NodeView {
+    fn doubt_link(&self) {
+        if let Some(link) = &self.link {
+            link.doubt();
+        }
+    }
+
     /// Returns its host names. None if it is down and gossip no longer lists it: other servers may take
     /// its names then, because servers can be replaced.
     fn names(&self) -> Option<&HostNames> {

@@ -1,8 +1,11 @@
 //! Members, states and sessions for unit tests.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use gossip::{Member, Members};
 use pki::Role;
 use proto::{
@@ -17,7 +20,31 @@ use super::FarmView;
 use super::event::{Changes, WatchUpdate};
 use super::state::{FarmState, RECONNECT_LIMIT};
 use crate::farm::history::History;
+use crate::farm::network::{Endpoint, Network, Transport};
+use crate::net::probe::is_open;
 use crate::placement::CapacityBounds;
+
+/// A network without other members.
+#[derive(Debug)]
+pub(crate) struct OnlyProbes;
+
+impl Network for OnlyProbes {
+    fn to_agent(&self, _: &Endpoint) -> Transport {
+        Transport::new(tower::service_fn(|_| std::future::pending()))
+    }
+
+    fn to_agent_through(&self, agent: &Endpoint, _: &Endpoint) -> Transport {
+        self.to_agent(agent)
+    }
+
+    fn to_replica(&self, replica: &Endpoint) -> Transport {
+        self.to_agent(replica)
+    }
+
+    fn probe(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(is_open(address))
+    }
+}
 
 pub(crate) fn node(name: &str) -> NodeId {
     NodeId::parse(name).unwrap()
@@ -34,6 +61,7 @@ pub(crate) fn session(user_name: &str, id: &str) -> Session {
         user: user(user_name),
         state: SessionState::Running,
         last_used: 0,
+        profile: None,
     }
 }
 

@@ -11,12 +11,13 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use runtime::LogLimit;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::{debug, error, warn};
 
 use super::access;
 use super::respond::failure;
@@ -24,6 +25,7 @@ use super::sites::Sites;
 use crate::net::TrustedProxies;
 use crate::net::connection_limits::{ConnectionLimits, ConnectionPermit};
 use crate::net::socket::{Accepted, Peer, Socket, Stream, end_all};
+use crate::process::Phase;
 
 /// The address of the client, stored as a request extension.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +53,53 @@ impl HttpServer {
         stop: CancellationToken,
         grace: Duration,
     ) {
+        let (_never_changes, phase) = watch::channel(Phase::Ready);
+        self.serve_in_phases(socket, tls, phase, stop, grace).await;
+    }
+
+    /// Like [`Self::serve`], but refuses connections while the replica is cut off. Open ones are closed after their
+    /// running request.
+    pub(crate) async fn serve_in_phases(
+        self,
+        mut socket: Socket,
+        tls: Option<Arc<ServerConfig>>,
+        mut phase: watch::Receiver<Phase>,
+        stop: CancellationToken,
+        grace: Duration,
+    ) {
         let tls = tls.map(TlsAcceptor::from);
         let mut running = JoinSet::new();
+        while !stop.is_cancelled() {
+            let pause = stop.child_token();
+            let pausing = async {
+                wait_for(&mut phase, |now| now == Phase::CutOff, &stop).await;
+                pause.cancel();
+            };
+            tokio::join!(
+                pausing,
+                self.accept(&socket, tls.as_ref(), &pause, &mut running)
+            );
+            if !stop.is_cancelled() {
+                let is_back = wait_for(&mut phase, |now| now != Phase::CutOff, &stop);
+                socket = match socket.refuse_until(is_back).await {
+                    Ok(socket) => socket,
+                    // The end of this task restarts the replica.
+                    Err(error) => return error!(%error, "the port for clients is lost"),
+                };
+            }
+        }
+        drop(socket);
+        end_all(running, grace).await;
+    }
+
+    /// Accepts connections until `stop`, which also ends them.
+    async fn accept(
+        &self,
+        socket: &Socket,
+        tls: Option<&TlsAcceptor>,
+        stop: &CancellationToken,
+        running: &mut JoinSet<()>,
+    ) {
         // Starts a task that serves a connection, unless there are too many.
         let mut start = |Accepted { stream, peer }| {
             // A proxy sends requests of many clients, so it has no limit of its own.
@@ -72,7 +119,7 @@ impl HttpServer {
                 server: self.clone(),
             };
             while running.try_join_next().is_some() {}
-            running.spawn(connection.serve(stream, tls.clone()));
+            running.spawn(connection.serve(stream, tls.cloned()));
         };
         loop {
             let accept = async {
@@ -89,8 +136,6 @@ impl HttpServer {
         while let Ok(accepted) = timeout_at(end, socket.accept()).await {
             start(accepted);
         }
-        drop(socket);
-        end_all(running, grace).await;
     }
 }
 
@@ -249,6 +294,18 @@ impl HttpServer {
                  trusted-proxies in [http]"
             );
         }
+    }
+}
+
+/// Waits for a phase, or for `stop`.
+async fn wait_for(
+    phase: &mut watch::Receiver<Phase>,
+    is_wanted: fn(Phase) -> bool,
+    stop: &CancellationToken,
+) {
+    let waiting = async { phase.wait_for(|now| is_wanted(*now)).await.is_ok() };
+    if stop.run_until_cancelled(waiting).await != Some(true) {
+        stop.cancelled().await;
     }
 }
 

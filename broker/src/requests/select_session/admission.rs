@@ -2,8 +2,6 @@
 
 use std::future::pending;
 
-use proto::{NodeId, Username};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
@@ -11,24 +9,21 @@ use super::selection::Selection;
 use crate::farm::agents::{ADMIT_DEADLINE, Admission, AgentLink, AskError, Attempt};
 use crate::farm::view::NodeView;
 
-/// Returns the agent's answer. `forced` ignores the limit on concurrent logins there. A busy server with a
-/// session of the user may take until `deadline`, longer than others, because the user would get a second
-/// session elsewhere.
+/// Returns the agent's answer. A busy server with a session of the user may take until `deadline`, longer than
+/// others, because the user would get a second session elsewhere.
 pub(super) async fn admission(
     selection: &Selection<'_>,
     link: &AgentLink,
     server: &NodeView,
-    forced: bool,
+    attempt: Attempt,
     deadline: Instant,
 ) -> Result<Admission, AskError> {
     let Selection {
         user,
         profile,
         proof,
-        only_new,
         ..
     } = *selection;
-    let attempt = Attempt { forced, only_new };
     let node = &server.node;
     let is_awaited = server.followed && selection.has_session_on(node);
     let limit = if is_awaited {
@@ -37,8 +32,10 @@ pub(super) async fn admission(
         ADMIT_DEADLINE
     };
     tokio::select! {
+        biased;
         answer = link.admit(user, profile, attempt, proof, limit) => answer,
-        () = host_is_lost(user, link, node), if is_awaited => Err(AskError::TimedOut {
+        // A probe does not take the detour.
+        () = host_is_lost(selection, link), if is_awaited && link.through().is_none() => Err(AskError::TimedOut {
             node: node.clone(),
             limit: ADMIT_DEADLINE,
         }),
@@ -47,9 +44,11 @@ pub(super) async fn admission(
 
 /// Waits until an agent is late, and returns only if its host accepts no connections either. The
 /// kernel of a busy host accepts them. The stream of a host that has just died still seems open.
-async fn host_is_lost(user: &Username, link: &AgentLink, node: &NodeId) {
+async fn host_is_lost(selection: &Selection<'_>, link: &AgentLink) {
+    let (user, node) = (selection.user, link.node());
     sleep(ADMIT_DEADLINE / 2).await;
-    let connected = timeout(ADMIT_DEADLINE / 2, TcpStream::connect(link.address())).await;
+    let probe = selection.services.feed.network().probe(link.address());
+    let connected = timeout(ADMIT_DEADLINE / 2, probe).await;
     if connected.is_ok_and(|connected| connected.is_ok()) {
         info!(%user, %node, "waiting for the busy server with the user's session");
         pending::<()>().await;

@@ -27,7 +27,7 @@ pub(super) async fn select_anonymous(
         ready(&view, profile).collect()
     };
     fastrand::shuffle(&mut hosts);
-    let host = first_reachable_or_any(&view, profile, &hosts)
+    let host = first_reachable_or_any(services.feed.network(), &view, profile, &hosts)
         .await
         .ok_or_else(|| NoServer::because("no host of the profile accepts new sessions"))?;
     info!(profile = %profile.id, host = host.name, "selected a host without asking its agent");

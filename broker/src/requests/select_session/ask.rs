@@ -8,9 +8,9 @@ use super::legacy::accept_legacy;
 use super::offer::offer;
 use super::selection::{Progress, Selection};
 use super::take_over::suspend_if_running;
-use crate::farm::agents::{Admission, AskError, Refusal, Verdict, text_of};
-use crate::farm::view::NodeView;
+use crate::farm::agents::{Admission, AskError, Attempt, Refusal, Verdict, text_of};
 use crate::farm::view::feed::FarmEvent;
+use crate::farm::view::{Admitted, NodeView};
 use crate::profiles::ProfileHost;
 use crate::requests::selected::{NewSession, Selected, SelectedAgent};
 
@@ -23,14 +23,13 @@ pub(super) enum ServerAnswer {
     Failed(&'static str),
 }
 
-/// Asks one server, and publishes the server state from its answer. `forced` ignores the limit on concurrent
-/// logins there.
+/// Asks one server, and publishes the server state from its answer.
 pub(super) async fn ask<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
     host: &'a ProfileHost,
     node: &'a NodeView,
-    forced: bool,
+    attempt: Attempt,
 ) -> ServerAnswer {
     let user = selection.user;
     let legacy = selection
@@ -50,21 +49,34 @@ pub(super) async fn ask<'a>(
     let Some(link) = selection.view.link(&node.node) else {
         return ServerAnswer::Failed("unavailable");
     };
-    let offered = match admission(selection, link, node, forced, progress.deadline).await {
+    let offered = match admission(selection, link, node, attempt, progress.deadline).await {
         Ok(offered) => offered,
         Err(error) => return no_answer(selection, progress, node, &error),
     };
     let Admission { state, verdict } =
-        suspend_if_running(selection, progress, link, node, forced, offered).await;
+        suspend_if_running(selection, progress, link, node, attempt, offered).await;
     let is_admitted = verdict == Verdict::Admitted;
+    let admitted = is_admitted.then(|| Admitted {
+        user: user.clone(),
+        profile: selection.profile.id.clone(),
+        node: node.node.clone(),
+        revision: state.revision(),
+    });
+    if let Some(admitted) = &admitted {
+        selection.services.peers.claims().admit(admitted.clone());
+    }
     selection.services.feed.report(FarmEvent::Answered {
         node: node.node.clone(),
         state: state.clone(),
-        admitted: is_admitted.then(|| user.clone()),
+        admitted,
     });
     let resume = match verdict {
         Verdict::Refused(refusal @ Refusal::WrongNode) => {
             return ServerAnswer::Failed(text_of(refusal));
+        }
+        Verdict::Refused(refusal @ Refusal::NoSession) => {
+            progress.without_session.insert(&node.node);
+            return ServerAnswer::Refused(refusal, state);
         }
         Verdict::Refused(refusal) => {
             selection.services.requests.refused(text_of(refusal));

@@ -6,8 +6,9 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::ask::{ServerAnswer, ask};
-use super::selection::{Progress, Selection};
-use crate::farm::agents::text_of;
+use super::limits::Turn;
+use super::selection::{NoServer, Progress, Selection};
+use crate::farm::agents::{Attempt, text_of};
 use crate::placement::{Prior, Reason, best_first};
 use crate::requests::selected::Selected;
 
@@ -17,17 +18,34 @@ pub(super) async fn try_servers_with_sessions<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
 ) -> Option<Selected> {
-    try_in_order(selection, progress, with_sessions(selection)).await
+    let attempt = Attempt {
+        only_existing: true,
+        ..selection.attempt()
+    };
+    try_in_order(selection, progress, with_sessions(selection), attempt).await
 }
 
-/// Asks the servers on which the user has a reservation, unless they were asked for a session.
+/// Asks the servers on which the user has a reservation, unless they have just failed to resume a session. Fails if a
+/// limit forbids to use it.
 pub(super) async fn try_servers_with_reservations<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
-) -> Option<Selected> {
+    turn: &Turn,
+) -> Result<Option<Selected>, NoServer> {
     let mut servers = with_reservations(selection);
-    servers.retain(|prior| !selection.has_session_on(prior.node));
-    try_in_order(selection, progress, servers).await
+    servers.retain(|prior| {
+        !selection.has_session_on(prior.node) || progress.without_session.contains(prior.node)
+    });
+    if servers.is_empty() {
+        return Ok(None);
+    }
+    turn.check_reserved(selection)?;
+    let attempt = Attempt {
+        // The reservation may be for another profile.
+        only_existing: turn.check_profile(selection).is_err(),
+        ..selection.attempt()
+    };
+    Ok(try_in_order(selection, progress, servers, attempt).await)
 }
 
 /// Asks these servers in order of preference, until one accepts.
@@ -35,6 +53,7 @@ async fn try_in_order<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
     servers: Vec<Prior<'a>>,
+    attempt: Attempt,
 ) -> Option<Selected> {
     for prior in best_first(servers) {
         if Instant::now() >= progress.deadline {
@@ -43,7 +62,13 @@ async fn try_in_order<'a>(
         let Some((host, node)) = selection.live_host_of(prior.node) else {
             continue;
         };
-        match ask(selection, progress, host, node, false).await {
+        match ask(selection, progress, host, node, attempt).await {
+            // Other servers may still have a session, and a new one has to fit into the limits.
+            ServerAnswer::Accepted(selected)
+                if selected.resume.is_empty() && prior.reason != Reason::Reserved =>
+            {
+                progress.without_session.insert(&node.node);
+            }
             ServerAnswer::Accepted(selected) => {
                 let node = &node.node;
                 selection.log(node, format!("on {node}, which {}", prior.reason));

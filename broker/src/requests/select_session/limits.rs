@@ -1,50 +1,111 @@
 //! Limits on the sessions of a user or a profile in the whole farm.
+//!
+//! Sessions and reservations in the view count, and so do the logins at all replicas that are under way and go first.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use proto::{Readiness, SessionState, Username};
+use proto::{NodeId, Username};
 use tokio::time::Instant;
 
-use super::selection::{NoServer, Progress, Selection};
-use super::silent_servers::sessions_without_agent;
-use crate::farm::view::{FarmView, PlacedSession, UserSessions};
+use super::selection::{Cause, NoServer, Progress, Selection, UserLimit};
+use super::silent_servers::add_without_agent;
+use crate::access::names::is_same_in_any_case;
+use crate::farm::peers::claims::{Claim, Competitors};
+use crate::farm::view::{Admitted, FarmView, PlacedSession, UserSessions};
 use crate::profiles::SessionProfile;
 
-/// `max-sessions-per-user`, for one user.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct UserLimit {
-    pub(super) max: u32,
-    /// Whether this host has an account with this name. If only the X2Go servers have one, they may spell it in
-    /// another case than the user.
-    pub(super) has_account: bool,
+/// The place of a login among those that compete for the same limits. It must be kept until the agents have
+/// answered.
+#[derive(Debug, Default)]
+pub(super) struct Turn {
+    claim: Option<Claim>,
+    ahead: Competitors,
+    /// What counts for the limit of the user.
+    of_user: UserSessions,
 }
 
-/// Refuses a new session if the user or the profile has its maximum number of sessions and
-/// reservations on the servers of the farm. Logins within the same few milliseconds can exceed it.
-pub(super) async fn check_limits(
-    selection: &Selection<'_>,
-    progress: &Progress<'_>,
-    max_of_user: Option<UserLimit>,
-) -> Result<(), NoServer> {
-    let Selection {
-        services,
-        view,
-        profile,
-        user,
-        ..
-    } = selection;
-    let mut of_user = selection.of_user.clone();
-    of_user
-        .reservations
-        .retain(|node| !progress.refused.contains(node));
-    let now = services.clock.since_epoch();
-    if let Some(limit) = max_of_user {
-        // Boxed to keep this future small: few farms have this limit.
-        let without_agent = Box::pin(sessions_without_agent(selection)).await;
-        of_user.sessions.extend(without_agent);
-        check_user(view, user, &of_user, limit, now)?;
+impl Turn {
+    /// Announces a login, if a limit applies to it.
+    pub(super) async fn take(selection: &Selection<'_>, progress: &Progress<'_>) -> Self {
+        let Selection { view, profile, .. } = selection;
+        let limit = match (selection.max_of_user, profile.max_sessions) {
+            (None, None) => return Self::default(),
+            (None, Some(max)) => Some((view.n_sessions_of(&profile.id, Instant::now()), max)),
+            // This limit is small, so it is always near.
+            (Some(_), _) => None,
+        };
+        let mut turn = Self::without_claim(selection, progress).await;
+        let peers = &selection.services.peers;
+        let (claim, ahead) = peers.claim(selection.user, &profile.id, limit).await;
+        (turn.claim, turn.ahead) = (Some(claim), ahead);
+        turn
     }
-    check_profile(view, profile)
+
+    /// For a login that reserves nothing, and so competes with no other.
+    pub(super) async fn without_claim(selection: &Selection<'_>, progress: &Progress<'_>) -> Self {
+        let mut turn = Self::default();
+        if selection.max_of_user.is_some() {
+            turn.of_user = selection.of_user.clone();
+            let sessions = &mut turn.of_user.sessions;
+            sessions.retain(|placed| !progress.without_session.contains(&placed.node));
+            // Boxed to keep this future small: few farms have this limit.
+            Box::pin(add_without_agent(selection, &mut turn.of_user)).await;
+        }
+        turn
+    }
+
+    /// Refuses a session in a place that is already reserved for the user. A request that has timed out can leave a
+    /// reservation that never fitted into the limits.
+    pub(super) fn check_reserved(&self, selection: &Selection<'_>) -> Result<(), NoServer> {
+        if let Some(limit) = selection.max_of_user {
+            // Those on silent servers have probably become sessions.
+            let mut sessions = self.of_user.clone();
+            let is_silent =
+                |node: &NodeId| selection.view.node(node).is_some_and(|it| !it.followed);
+            sessions.reservations.retain(is_silent);
+            let now = selection.services.clock.since_epoch();
+            let nobody = Competitors::default();
+            check_user(
+                selection.view,
+                selection.user,
+                &sessions,
+                limit,
+                &nobody,
+                now,
+            )?;
+        }
+        check_profile(selection.view, selection.profile, &self.ahead, 1)
+    }
+
+    /// Refuses a new reservation if the profile has no place left.
+    pub(super) fn check_profile(&self, selection: &Selection<'_>) -> Result<(), NoServer> {
+        check_profile(selection.view, selection.profile, &self.ahead, 0)
+    }
+
+    /// Refuses a new reservation if the user or the profile has no place left.
+    pub(super) fn check_new(
+        &self,
+        selection: &Selection<'_>,
+        progress: &Progress<'_>,
+    ) -> Result<(), NoServer> {
+        if let Some(limit) = selection.max_of_user {
+            let mut of_user = self.of_user.clone();
+            of_user
+                .reservations
+                .retain(|node| !progress.refused.contains(node));
+            let now = selection.services.clock.since_epoch();
+            check_user(
+                selection.view,
+                selection.user,
+                &of_user,
+                limit,
+                &self.ahead,
+                now,
+            )?;
+        }
+        self.check_profile(selection)
+    }
 }
 
 fn check_user(
@@ -52,6 +113,7 @@ fn check_user(
     user: &Username,
     of_user: &UserSessions,
     limit: UserLimit,
+    ahead: &Competitors,
     now: Duration,
 ) -> Result<(), NoServer> {
     let mut n_of_user = n_counting(view, of_user, now);
@@ -60,43 +122,75 @@ fn check_user(
             n_of_user += n_counting(view, &view.of_user(other), now);
         }
     }
+    let is_same = |other: &Username| {
+        other == user || (!limit.has_account && is_same_in_any_case(other.as_str(), user.as_str()))
+    };
+    let n_claims = ahead.claims.iter().filter(|one| is_same(&one.user)).count();
+    let n_under_way = n_claims + n_uncounted(view, ahead, |one| is_same(&one.user));
     let max = limit.max;
-    if n_of_user < max as usize {
-        return Ok(());
-    }
-    let why = format!("{user} has {n_of_user} sessions, and max-sessions-per-user is {max}");
-    Err(NoServer::by_limit(why))
+    let why = || format!("{user} has {n_of_user} sessions, and max-sessions-per-user is {max}");
+    check(n_of_user, n_under_way, max, why)
 }
 
-fn check_profile(view: &FarmView, profile: &SessionProfile) -> Result<(), NoServer> {
+/// `n_own` of the places in the view are the user's.
+fn check_profile(
+    view: &FarmView,
+    profile: &SessionProfile,
+    ahead: &Competitors,
+    n_own: u32,
+) -> Result<(), NoServer> {
+    let Some(max) = profile.max_sessions else {
+        return Ok(());
+    };
     let id = &profile.id;
-    match profile.max_sessions {
-        Some(max) if view.n_sessions_of(id, Instant::now()) >= max => {
-            let why = format!("the profile {id} has its maximum of {max} sessions");
-            Err(NoServer::by_limit(why))
-        }
-        _ => Ok(()),
-    }
+    let n_sessions = view.n_sessions_of(id, Instant::now()).saturating_sub(n_own) as usize;
+    let n_claims = ahead.claims.iter().filter(|one| one.profile == *id).count();
+    let n_under_way = n_claims + n_uncounted(view, ahead, |one| one.profile == *id);
+    let why = || format!("the profile {id} has its maximum of {max} sessions");
+    check(n_sessions, n_under_way, max, why)
+}
+
+/// Logins under way may fail, or already be in the view. So they only delay another one.
+fn check(
+    n_in_view: usize,
+    n_under_way: usize,
+    max: u32,
+    why: impl FnOnce() -> String,
+) -> Result<(), NoServer> {
+    let max = max as usize;
+    let (why, cause) = if n_in_view >= max {
+        (why(), Cause::Limit)
+    } else if n_in_view + n_under_way >= max {
+        let why = format!("{}, with {n_under_way} logins under way", why());
+        (why, Cause::Contested)
+    } else {
+        return Ok(());
+    };
+    Err(NoServer { why, cause })
+}
+
+/// Returns the number of the wanted reservations that the view does not count yet.
+fn n_uncounted(
+    view: &FarmView,
+    ahead: &Competitors,
+    is_wanted: impl Fn(&Admitted) -> bool,
+) -> usize {
+    let wanted = ahead.admitted.iter().filter(|one| is_wanted(one));
+    let uncounted = wanted.filter(|one| !view.counts(one));
+    // A repeated request confirms the same reservation.
+    let distinct: BTreeSet<_> = uncounted.map(|one| (&one.user, &one.node)).collect();
+    distinct.len()
 }
 
 /// Returns how many of these sessions and reservations count for the limit of their user.
 fn n_counting(view: &FarmView, of_user: &UserSessions, now: Duration) -> usize {
-    let n_sessions = of_user
-        .sessions
-        .iter()
-        .filter(|placed| placed.session.is_resumable() && !is_locked(view, placed, now))
-        .count();
-    n_sessions + of_user.reservations.len()
-}
-
-/// Returns whether a session was suspended by a drain whose deadline has passed. Its server refuses to resume
-/// it, so the user needs another one.
-fn is_locked(view: &FarmView, placed: &PlacedSession, now: Duration) -> bool {
-    let readiness = view.node(&placed.node).map(|node| &node.state.readiness);
-    let Some(Readiness::Draining(drain)) = readiness else {
-        return false;
+    let counts = |PlacedSession { node, session }: &&PlacedSession| {
+        let is_locked = view
+            .node(node)
+            .is_some_and(|it| it.has_locked(session, now));
+        session.is_resumable() && !is_locked
     };
-    drain.is_closed(now) && placed.session.state == SessionState::Suspended
+    of_user.sessions.iter().filter(counts).count() + of_user.reservations.len()
 }
 
 #[cfg(test)]
@@ -107,7 +201,7 @@ mod tests {
     use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness, Session, SessionState};
     use tokio::time::Instant;
 
-    use super::{UserLimit, check_profile, check_user};
+    use super::{Competitors, UserLimit, check_profile, check_user};
     use crate::farm::view::FarmView;
     use crate::farm::view::testing::{member, session, state, user, view_after, view_of};
     use crate::profiles::SessionProfiles;
@@ -118,8 +212,15 @@ mod tests {
     fn refusal(view: &FarmView, name: &str, max: u32, has_account: bool) -> String {
         let user = user(name);
         let limit = UserLimit { max, has_account };
-        check_user(view, &user, &view.of_user(&user), limit, NOW)
-            .map_or_else(|none| none.why, |()| String::new())
+        check_user(
+            view,
+            &user,
+            &view.of_user(&user),
+            limit,
+            &Competitors::default(),
+            NOW,
+        )
+        .map_or_else(|none| none.why, |()| String::new())
     }
 
     #[test]
@@ -154,7 +255,10 @@ mod tests {
         let text = "[cad]\nhost=s1,s2\nbroker-max-sessions=0\n[farm]\nhost=s1,s2\n";
         let (profiles, problems) = SessionProfiles::parse("profiles", text).unwrap();
         assert!(problems.is_empty(), "{problems:?}");
-        let check = |id| check_profile(&view, profiles.get(id).unwrap()).map_err(|none| none.why);
+        let check = |id| {
+            check_profile(&view, profiles.get(id).unwrap(), &Competitors::default(), 0)
+                .map_err(|none| none.why)
+        };
         assert_eq!(check("farm"), Ok(()));
         let why = "the profile cad has its maximum of 0 sessions";
         assert_eq!(check("cad"), Err(why.to_owned()));

@@ -4,10 +4,12 @@
 //! new one on the server of the answer, without asking the broker again. So that server must accept
 //! a new session, even if the old one is on a server that is drained or full.
 
+use tokio::time::Instant;
+
 use super::existing_session::try_servers_with_reservations;
-use super::limits::{UserLimit, check_limits};
+use super::limits::Turn;
 use super::place::place;
-use super::selection::{Progress, Selection};
+use super::selection::{LOGIN_LIMIT, NoServer, Progress, Selection};
 use crate::farm::view::UserSessions;
 use crate::requests::selected::{NewSession, Selected};
 
@@ -15,39 +17,17 @@ use crate::requests::selected::{NewSession, Selected};
 pub(super) async fn server_for_new_session(
     selection: &Selection<'_>,
     selected: &Selected,
-    max_of_user: Option<UserLimit>,
 ) -> NewSession {
-    let mut progress = Progress::begin(selection.legacy);
     // The selected server is not asked to reserve a place for a new session, since most users resume.
     if let NewSession::Here = selected.new_session {
-        return match check_limits(selection, &progress, max_of_user).await {
+        let progress = Progress::begin(selection.legacy);
+        let turn = Turn::without_claim(selection, &progress).await;
+        return match turn.check_new(selection, &progress) {
             Ok(()) => NewSession::Here,
             Err(_) => NewSession::Refused,
         };
     }
-    let for_new_session = Selection {
-        only_new: true,
-        of_user: UserSessions {
-            sessions: Vec::new(),
-            ..selection.of_user.clone()
-        },
-        // Clients use one port for both servers.
-        only_port: Some(selected.server.port),
-        ..*selection
-    };
-    // A reservation from a login in the last minute counts for the limits, but is for this session.
-    let reserved = try_servers_with_reservations(&for_new_session, &mut progress).await;
-    let found = match reserved {
-        Some(found) => Some(found),
-        None if check_limits(selection, &progress, max_of_user)
-            .await
-            .is_err() =>
-        {
-            None
-        }
-        None => place(&for_new_session, &mut progress).await.ok(),
-    };
-    match found {
+    match reserve(selection, selected.server.port).await.ok() {
         Some(Selected { server, .. }) if server == selected.server => NewSession::Here,
         Some(Selected {
             server,
@@ -56,4 +36,28 @@ pub(super) async fn server_for_new_session(
         }) => NewSession::On(server, agent),
         _ => NewSession::Refused,
     }
+}
+
+/// Reserves a place on a server with this SSH port. Clients use one port for both servers.
+async fn reserve(selection: &Selection<'_>, port: u16) -> Result<Selected, NoServer> {
+    let for_new_session = Selection {
+        only_new: true,
+        of_user: UserSessions {
+            sessions: Vec::new(),
+            ..selection.of_user.clone()
+        },
+        only_port: Some(port),
+        ..*selection
+    };
+    let mut progress = Progress::begin(selection.legacy);
+    let turn = Turn::take(selection, &progress).await;
+    progress.deadline = Instant::now() + LOGIN_LIMIT;
+    // A reservation from a login in the last minute counts for the limits, but is for this session.
+    if let Some(found) =
+        try_servers_with_reservations(&for_new_session, &mut progress, &turn).await?
+    {
+        return Ok(found);
+    }
+    turn.check_new(selection, &progress)?;
+    place(&for_new_session, &mut progress).await
 }

@@ -35,6 +35,21 @@ pub(super) async fn offer(
     }
 }
 
+/// Returns whether the user has desktops on two servers of the profile, and has started one of them with it. One would
+/// stay hidden unless both are offered.
+pub(super) fn has_second_desktop(selection: &Selection<'_>) -> bool {
+    if selection.of_user.sessions.len() < 2 {
+        return false;
+    }
+    let now = selection.services.clock.since_epoch();
+    let mut desktops: Vec<_> = selection.view.desktops_of(selection.user, now).collect();
+    desktops.retain(|(node, _)| selection.mesh.position(node).is_some());
+    desktops.iter().any(|(node, session)| {
+        session.profile.as_ref() == Some(&selection.profile.id)
+            && desktops.iter().any(|(other, _)| other != node)
+    })
+}
+
 /// Returns the user's sessions on the profile's other servers. Servers that don't answer are
 /// omitted. So are servers with another port, because clients use the first server's port for
 /// all.

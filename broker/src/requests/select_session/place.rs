@@ -6,7 +6,7 @@ use tracing::debug;
 
 use super::ask::{ServerAnswer, ask};
 use super::selection::{NoServer, Progress, Selection};
-use crate::farm::agents::{Refusal, text_of};
+use crate::farm::agents::{Attempt, Refusal, text_of};
 use crate::farm::view::NodeView;
 use crate::farm::view::feed::FarmEvent;
 use crate::placement::{Ask, Placement, Server};
@@ -64,7 +64,11 @@ async fn place_among<'a>(
         if Instant::now() >= progress.deadline {
             return Err(NoServer::because("the servers answer too slowly"));
         }
-        match ask(selection, progress, host, node, forced).await {
+        let attempt = Attempt {
+            forced,
+            ..selection.attempt()
+        };
+        match ask(selection, progress, host, node, attempt).await {
             ServerAnswer::Accepted(selected) => {
                 placement.admitted();
                 for node in placement.over_share().cloned() {

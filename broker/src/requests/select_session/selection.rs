@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::config::Offered;
+use crate::farm::agents::Attempt;
 use crate::farm::names::address_for_client;
 use crate::farm::view::{FarmView, NodeView, ProfileServers, UserSessions};
 use crate::legacy_agents::LegacyServer;
@@ -27,6 +28,7 @@ pub(super) struct Selection<'a> {
     pub(super) offered: Offered,
     /// How long the user waits for a server with a session, see [`super::silent_servers`].
     pub(super) other_server_after: Duration,
+    pub(super) max_of_user: Option<UserLimit>,
     /// Shows agents that the user has logged in.
     pub(super) proof: Option<&'a LoginProof>,
     pub(super) mesh: &'a ProfileServers<'a>,
@@ -38,6 +40,15 @@ pub(super) struct Selection<'a> {
     pub(super) only_new: bool,
 }
 
+/// `max-sessions-per-user`, for one user.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UserLimit {
+    pub(super) max: u32,
+    /// Whether this host has an account with this name. If only the X2Go servers have one, they may spell it in
+    /// another case than the user.
+    pub(super) has_account: bool,
+}
+
 /// What the servers have answered so far.
 pub(super) struct Progress<'a> {
     /// Servers that did not answer.
@@ -46,25 +57,29 @@ pub(super) struct Progress<'a> {
     pub(super) refused: HashSet<&'a NodeId>,
     /// Servers whose refusal is not due to a fault, such as a drain. Waiting for them would not help.
     pub(super) refused_for_good: HashSet<&'a NodeId>,
+    /// Servers whose sessions of the user have ended, although the view still has them.
+    pub(super) without_session: HashSet<&'a NodeId>,
     /// After this time, no other server is asked.
     pub(super) deadline: Instant,
 }
 
 /// No server accepts the session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct NoServer {
+pub struct NoServer {
     /// The reason, for the log. Clients are not told.
-    pub(super) why: String,
-    pub(super) cause: Cause,
+    pub why: String,
+    pub cause: Cause,
 }
 
 /// The kinds of [`NoServer`] that are answered or counted differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub enum Cause {
     /// All servers refuse or are down.
     Unavailable,
     /// The user or the profile has its maximum number of sessions.
     Limit,
+    /// Other logins that are under way may take the last places under a limit.
+    Contested,
     /// This server has a session of the user, and may be back soon.
     WaitingFor(NodeId),
 }
@@ -106,6 +121,15 @@ impl<'a> Selection<'a> {
             .any(|placed| placed.node == *node && placed.session.is_resumable())
     }
 
+    /// Returns the usual way to ask an agent.
+    pub(super) fn attempt(&self) -> Attempt {
+        Attempt {
+            forced: false,
+            only_new: self.only_new,
+            only_existing: false,
+        }
+    }
+
     /// Logs the result with its reasons, and adds it to the history.
     pub(super) fn log(&self, node: &NodeId, why: String) {
         if self.only_new {
@@ -129,8 +153,15 @@ impl<'a> Progress<'a> {
                 .collect(),
             refused: HashSet::new(),
             refused_for_good: HashSet::new(),
+            without_session: HashSet::new(),
             deadline: Instant::now() + LOGIN_LIMIT,
         }
+    }
+}
+
+impl Cause {
+    pub(super) fn is_limit(&self) -> bool {
+        matches!(self, Self::Limit | Self::Contested)
     }
 }
 
@@ -139,13 +170,6 @@ impl NoServer {
         Self {
             why: why.into(),
             cause: Cause::Unavailable,
-        }
-    }
-
-    pub(super) fn by_limit(why: String) -> Self {
-        Self {
-            why,
-            cause: Cause::Limit,
         }
     }
 

@@ -15,8 +15,9 @@ use tracing::warn;
 use super::selection::{NoServer, Progress, Selection};
 use super::without_agent::accepts_ssh;
 use crate::farm::names::address_for_client;
-use crate::farm::view::{NodeView, PlacedSession, UserOnServer};
-use crate::net::probe::is_open;
+use crate::farm::network::Network;
+use crate::farm::view::{NodeView, UserOnServer, UserSessions};
+use crate::profiles::DEFAULT_SSH_PORT;
 
 /// A session that the user does not get back.
 pub(super) struct LostSession {
@@ -66,19 +67,24 @@ fn may_have_desktop(
     // A reservation may have become a session since the agent last reported.
     let is_outdated = !server.followed || progress.unresponsive.contains(node);
     let may_have_started = is_outdated && here.reserved.is_some();
-    may_have_started || here.sessions.iter().any(Session::is_resumable)
+    let has_ended = progress.without_session.contains(node);
+    may_have_started || (!has_ended && here.sessions.iter().any(Session::is_resumable))
 }
 
-/// Returns the user's last known sessions on servers that count as down, but whose hosts are alive.
-pub(super) async fn sessions_without_agent(selection: &Selection<'_>) -> Vec<PlacedSession> {
+/// Adds the user's last known sessions and reservations on servers that count as down, but whose hosts are alive.
+pub(super) async fn add_without_agent(selection: &Selection<'_>, of_user: &mut UserSessions) {
     let servers = selection.view.servers_with(selection.user);
-    let down = servers.filter(|(server, here)| !server.live && !here.sessions.is_empty());
+    let down = servers.filter(|(server, _)| !server.live);
     let checks = down.take(MAX_SERVERS).map(|(server, here)| async move {
         let is_alive = is_host_alive(selection, server).await;
-        is_alive.then_some(here.placed_on(&server.node))
+        is_alive.then_some((&server.node, here))
     });
-    let alive = join_all(checks).await.into_iter().flatten();
-    alive.flatten().collect()
+    for (node, here) in join_all(checks).await.into_iter().flatten() {
+        of_user.sessions.extend(here.placed_on(node));
+        of_user
+            .reservations
+            .extend(here.reserved.map(|_| node.clone()));
+    }
 }
 
 /// Tells operators that the user now has a second desktop, and why.
@@ -104,27 +110,41 @@ async fn is_host_alive(selection: &Selection<'_>, server: &NodeView) -> bool {
     if server.is_heard() {
         return true;
     }
+    let network = selection.services.feed.network();
     let sshd_answers = async {
         let position = selection.mesh.position(&server.node);
         let Some((host, _)) = position.and_then(|position| selection.mesh.at(position)) else {
-            return false;
+            return host_answers(network, (server.address.ip(), DEFAULT_SSH_PORT).into()).await;
         };
-        accepts_ssh(&address_for_client(host, selection.profile.sshport)).await
+        accepts_ssh(
+            network,
+            &address_for_client(host, selection.profile.sshport),
+        )
+        .await
     };
-    let (at_agent, at_sshd) = tokio::join!(host_answers(server.address), sshd_answers);
-    at_agent || at_sshd
-}
-
-/// Returns whether a host accepts or refuses a connection. A dead one does neither.
-async fn host_answers(address: SocketAddr) -> bool {
-    match timeout(PROBE_LIMIT, is_open(address)).await {
-        Ok(Ok(())) => true,
-        Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
-        Err(_elapsed) => false,
+    tokio::select! {
+        biased;
+        true = host_answers(network, server.address) => true,
+        true = sshd_answers => true,
+        else => false,
     }
 }
 
-/// The kernel of a host answers at once, however busy the host is.
-const PROBE_LIMIT: Duration = Duration::from_millis(250);
+/// Returns whether a host accepts or refuses a connection. A dead one does neither. Tries several times, since the
+/// kernel would repeat a lost packet only after a second.
+async fn host_answers(network: &dyn Network, address: SocketAddr) -> bool {
+    for _ in 0..N_PROBES {
+        match timeout(PROBE_LIMIT, network.probe(address)).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => return error.kind() == ErrorKind::ConnectionRefused,
+            Err(_elapsed) => {}
+        }
+    }
+    false
+}
+
+/// The kernel of a host answers at once, however busy the host is. The probe of sshd waits longer, for distant hosts.
+const PROBE_LIMIT: Duration = Duration::from_millis(50);
+const N_PROBES: u32 = 10;
 /// Servers that one login probes. Users have sessions on fewer.
 const MAX_SERVERS: usize = 16;

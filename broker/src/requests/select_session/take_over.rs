@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::admission::admission;
 use super::selection::{LOGIN_LIMIT, Progress, Selection};
 use crate::config::Offered;
-use crate::farm::agents::{Admission, AgentLink, Verdict};
+use crate::farm::agents::{Admission, AgentLink, Attempt, Verdict};
 use crate::farm::view::NodeView;
 
 /// Suspends the session that an agent offers, if it runs, and returns the agent's new answer.
@@ -20,7 +20,7 @@ pub(super) async fn suspend_if_running(
     progress: &mut Progress<'_>,
     link: &AgentLink,
     server: &NodeView,
-    forced: bool,
+    attempt: Attempt,
     offered: Admission,
 ) -> Admission {
     let Verdict::Resume(records) = &offered.verdict else {
@@ -40,7 +40,7 @@ pub(super) async fn suspend_if_running(
     }
     // The user has already waited. The remaining steps get the usual time.
     progress.deadline = Instant::now() + LOGIN_LIMIT;
-    match admission(selection, link, server, forced, progress.deadline).await {
+    match admission(selection, link, server, attempt, progress.deadline).await {
         Ok(now) => now,
         Err(error) => {
             let error = runtime::chain_text(&error);

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use proto::Username;
+use proto::{Revision, Username, Version};
 use tokio::net::lookup_host;
 use tracing::info;
 
 use super::selection::{LOGIN_LIMIT, NoServer, Selection};
 use crate::farm::names::{ServerAddress, address_for_client};
-use crate::farm::view::FarmView;
-use crate::net::probe::is_open;
+use crate::farm::network::Network;
+use crate::farm::view::feed::FarmEvent;
+use crate::farm::view::{Admitted, FarmView};
 use crate::profiles::{ProfileHost, SessionProfile};
 use crate::requests::selected::Selected;
 use crate::requests::services::FarmServices;
@@ -40,16 +41,17 @@ pub(super) async fn hand_out_silent_host(
         user,
         ..
     } = *selection;
+    let network = services.feed.network();
     let is_outside = |host: &ProfileHost| view.never_had_agent(host);
     let host = match &*profile.hosts {
         [only] if is_outside(only) => Some(only),
         [only] => {
             let server = address_for_client(only, profile.sshport);
-            accepts_ssh(&server).await.then_some(only)
+            accepts_ssh(network, &server).await.then_some(only)
         }
         hosts if !selection.legacy.is_empty() && hosts.iter().all(is_outside) => {
             let hosts = preferred_hosts(services, profile, user);
-            first_reachable(view, profile, &hosts).await
+            first_reachable(network, view, profile, &hosts).await
         }
         _ => None,
     };
@@ -57,6 +59,7 @@ pub(super) async fn hand_out_silent_host(
         return Err(none);
     };
     let selected = hand_out_host(profile, Some(host))?;
+    expect_session(selection, host);
     let server = &selected.server;
     info!(%user, profile = %profile.id, %server, why = none.why, "selected a host without its agent");
     let why = format!("on {}, without its agent: {}", server.host, none.why);
@@ -64,13 +67,30 @@ pub(super) async fn hand_out_silent_host(
     Ok(selected)
 }
 
-pub(super) async fn accepts_ssh(server: &ServerAddress) -> bool {
+/// Lets all replicas count a session that no agent has admitted like a reservation, until the agent reports again.
+fn expect_session(selection: &Selection<'_>, host: &ProfileHost) {
+    let Selection { services, view, .. } = selection;
+    let Some(server) = view.hosts().resolve(host).and_then(|node| view.node(node)) else {
+        return;
+    };
+    let Revision(generation, Version(version)) = server.revision;
+    let admitted = Admitted {
+        user: selection.user.clone(),
+        profile: selection.profile.id.clone(),
+        node: server.node.clone(),
+        revision: Revision(generation, Version(version.saturating_add(1))),
+    };
+    services.peers.claims().admit(admitted.clone());
+    services.feed.report(FarmEvent::Expected(admitted));
+}
+
+pub(super) async fn accepts_ssh(network: &dyn Network, server: &ServerAddress) -> bool {
     let any_is_open = async {
         let Ok(addresses) = lookup_host((server.host.as_str(), server.port)).await else {
             return false;
         };
         for address in addresses {
-            if is_open(address).await.is_ok() {
+            if network.probe(address).await.is_ok() {
                 return true;
             }
         }
@@ -84,18 +104,19 @@ pub(super) async fn accepts_ssh(server: &ServerAddress) -> bool {
 /// Returns the first of these hosts that is up. Usually, this is the first of all. If it is down, probably
 /// many are, for example at night, so the others are checked at the same time.
 async fn first_reachable<'p>(
+    network: &dyn Network,
     view: &FarmView,
     profile: &SessionProfile,
     hosts: &[&'p ProfileHost],
 ) -> Option<&'p ProfileHost> {
     let search = async {
         let (first, others) = hosts.split_first()?;
-        if is_up(view, profile, first).await {
+        if is_up(network, view, profile, first).await {
             return Some(*first);
         }
         let checks: Vec<_> = others
             .iter()
-            .map(|host| async move { is_up(view, profile, host).await.then_some(*host) })
+            .map(|host| async move { is_up(network, view, profile, host).await.then_some(*host) })
             .collect();
         let mut checks = stream::iter(checks).buffered(MAX_CHECKS);
         while let Some(checked) = checks.next().await {
@@ -111,19 +132,26 @@ async fn first_reachable<'p>(
 }
 
 /// Returns whether a host accepts connections to its SSH port. One with an agent counts as up.
-async fn is_up(view: &FarmView, profile: &SessionProfile, host: &ProfileHost) -> bool {
-    !view.never_had_agent(host) || accepts_ssh(&address_for_client(host, profile.sshport)).await
+async fn is_up(
+    network: &dyn Network,
+    view: &FarmView,
+    profile: &SessionProfile,
+    host: &ProfileHost,
+) -> bool {
+    !view.never_had_agent(host)
+        || accepts_ssh(network, &address_for_client(host, profile.sshport)).await
 }
 
 /// Like [`first_reachable`], but returns the first host if none is up: a firewall may keep the broker
 /// from connecting.
 pub(super) async fn first_reachable_or_any<'p>(
+    network: &dyn Network,
     view: &FarmView,
     profile: &SessionProfile,
     hosts: &[&'p ProfileHost],
 ) -> Option<&'p ProfileHost> {
     if hosts.len() > 1
-        && let Some(host) = first_reachable(view, profile, hosts).await
+        && let Some(host) = first_reachable(network, view, profile, hosts).await
     {
         return Some(host);
     }
@@ -152,7 +180,7 @@ pub(super) async fn pick_without_agent(
     user: &Username,
 ) -> Result<Selected, NoServer> {
     let hosts = preferred_hosts(services, profile, user);
-    let host = first_reachable_or_any(view, profile, &hosts).await;
+    let host = first_reachable_or_any(services.feed.network(), view, profile, &hosts).await;
     let selected = hand_out_host(profile, host)?;
     let server = &selected.server;
     info!(%user, profile = %profile.id, %server, "no host of the profile has an agent");
@@ -173,6 +201,7 @@ mod tests {
 
     use super::first_reachable_or_any;
     use crate::farm::view::FarmView;
+    use crate::farm::view::testing::OnlyProbes;
     use crate::profiles::{ProfileHost, SessionProfiles};
 
     #[tokio::test]
@@ -184,10 +213,10 @@ mod tests {
         let profile = profiles.get("a").unwrap();
         let hosts: Vec<&ProfileHost> = profile.hosts.iter().collect();
         let view = FarmView::default();
-        let found = first_reachable_or_any(&view, profile, &hosts).await;
+        let found = first_reachable_or_any(&OnlyProbes, &view, profile, &hosts).await;
         assert_eq!(found, Some(hosts[1]));
         drop(ssh);
-        let found = first_reachable_or_any(&view, profile, &hosts).await;
+        let found = first_reachable_or_any(&OnlyProbes, &view, profile, &hosts).await;
         assert_eq!(found, Some(hosts[0]));
     }
 }

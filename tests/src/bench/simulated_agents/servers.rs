@@ -94,6 +94,7 @@ fn session(number: usize, idx: usize) -> anyhow::Result<Session> {
         user: Username::parse(&user)?,
         state,
         last_used: 0,
+        profile: None,
     })
 }
 

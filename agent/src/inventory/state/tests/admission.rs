@@ -156,3 +156,53 @@ fn view_of_a_desktop_uses_no_reservation() {
     fixture.read(&[running("bob")]);
     assert_eq!(fixture.counts(), (1, 0, 1, 0));
 }
+
+fn for_profile(name: &str, profile: &str) -> Request {
+    Request {
+        profile: proto::SessionProfileId::parse(profile).ok(),
+        is_limited: true,
+        ..request(name)
+    }
+}
+
+#[test]
+fn only_a_session_or_a_reservation_for_the_same_profile_is_confirmed() {
+    let mut fixture = Fixture::ready();
+    fixture.read(&[suspended("alice")]);
+    let now = fixture.now();
+    fixture.state.admit(&for_profile("bob", "cad"), now);
+    let mut confirm = |name, profile| fixture.state.confirm(&for_profile(name, profile), now);
+    assert!(matches!(confirm("alice", "cad"), Verdict::Resume(_)));
+    assert_eq!(confirm("bob", "cad"), Verdict::Reserve);
+    for (name, profile) in [("bob", "farm"), ("carol", "cad")] {
+        assert_eq!(confirm(name, profile), Verdict::Refused(Refusal::NoSession));
+    }
+    assert_eq!(fixture.state.reservations.len(), 1);
+}
+
+#[test]
+fn place_under_a_limit_survives_a_restart() {
+    let mut fixture = Fixture::ready();
+    fixture
+        .state
+        .admit(&for_profile("alice", "cad"), fixture.now());
+    let saved = fixture.state.to_save();
+    // The time without an agent, and the sessions that have started meanwhile.
+    for (seconds, sessions, n_counted) in [
+        (5, vec![], 1),
+        (5, vec![running("alice")], 1),
+        (90, vec![], 0),
+        (90, vec![running("alice")], 1),
+    ] {
+        let mut next = Fixture::ready();
+        next.pass(seconds);
+        next.state = State::new(proto::Generation(8), None, saved.clone(), None, next.now());
+        next.read(&sessions);
+        let counts = next.state.snapshot(next.now()).profiles;
+        assert_eq!(
+            counts.values().sum::<u32>(),
+            n_counted,
+            "{seconds} s, {sessions:?}"
+        );
+    }
+}

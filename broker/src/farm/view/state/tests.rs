@@ -15,6 +15,7 @@ use super::{
     FAILURE_KEPT, FarmState, NodeView, PLACED_FOR, RECONNECT_LIMIT, STREAM_CHECKED, SUSPICION,
 };
 use crate::farm::history::History;
+use crate::farm::view::Admitted;
 use crate::farm::view::STILL_COUNTED;
 use crate::farm::view::event::{Changes, RememberedServer, WatchUpdate};
 use crate::farm::view::testing::{empty_farm, member, node, session, snapshot, state, user};
@@ -34,6 +35,15 @@ fn update(version: u64, changes: Changes) -> WatchUpdate {
 
 fn cad() -> SessionProfileId {
     SessionProfileId::parse("cad").unwrap()
+}
+
+fn admitted(name: &str, version: u64) -> Admitted {
+    Admitted {
+        user: user(name),
+        profile: cad(),
+        node: node("s1"),
+        revision: state(1, version, 0).revision(),
+    }
 }
 
 fn host(name: &str) -> ProfileHost {
@@ -403,7 +413,12 @@ fn placements_are_counted_for_a_minute_and_reserved_until_the_server_releases_th
     let is_reserved = |farm: &FarmState| !farm.view().of_user(&user("bob")).reservations.is_empty();
     farm.watched(&node("s1"), snapshot(1, 5, vec![]), now);
     for (version, name) in [(6, "alice"), (7, "bob"), (7, "bob")] {
-        farm.answered(&node("s1"), &state(1, version, 0), Some(user(name)), now);
+        farm.answered(
+            &node("s1"),
+            &state(1, version, 0),
+            Some(admitted(name, version)),
+            now,
+        );
     }
     assert_eq!(s1(&farm).placed, Some(2));
     assert!(is_reserved(&farm));
@@ -414,7 +429,12 @@ fn placements_are_counted_for_a_minute_and_reserved_until_the_server_releases_th
     farm.watched(&node("s1"), update(8, changes), now);
     assert!(!is_reserved(&farm));
     for version in [7, 8] {
-        farm.answered(&node("s1"), &state(1, version, 0), Some(user("bob")), now);
+        farm.answered(
+            &node("s1"),
+            &state(1, version, 0),
+            Some(admitted("bob", version)),
+            now,
+        );
         assert!(!is_reserved(&farm), "a late answer with version {version}");
     }
     farm.tick(now + PLACED_FOR);

@@ -35,8 +35,15 @@ impl FarmState {
         }
         if update.is_snapshot {
             next.users = Arc::default();
+            next.unconfirmed = Arc::default();
+            // A stream that replaces an open one does not show that logins work again.
+            if !next.followed {
+                next.silent_since = None;
+            }
             next.followed = true;
-            next.silent_since = None;
+            if next.is_reached_directly() {
+                next.broken_link = None;
+            }
             next.unreachable = None;
             next.problems = Arc::default();
             // The generation increases with each start of an agent. If a copy of the server has reported a
@@ -46,10 +53,13 @@ impl FarmState {
         let has_changes = update.changes != Changes::default();
         let has_news = update.is_snapshot
             || has_changes
+            || !next.unconfirmed.is_empty()
+            || *next.profiles != update.profiles
             || update.problems.is_some()
             || next.state.counts != update.state.counts
             || next.state.readiness != update.state.readiness;
         self.report(&mut next, &update.state, now);
+        next.confirm(update.state.revision());
         for failed in update.failed_starts {
             self.add_failed_start(node, &failed, now);
         }

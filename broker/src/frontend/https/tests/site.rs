@@ -17,7 +17,9 @@ use crate::auth::testing::Farm;
 use crate::autologin::{KeyPair, KeyPairsOwner};
 use crate::config::load::Origin;
 use crate::farm::history::History;
+use crate::farm::peers::Peers;
 use crate::farm::view::feed::Feed;
+use crate::farm::view::testing::{OnlyProbes, node};
 use crate::frontend::https::{BodyReader, ClientAddress, Frontend, router};
 use crate::legacy_agents::LegacyAgents;
 use crate::live_config::Settings;
@@ -69,12 +71,13 @@ impl Site {
         let key = PlacementKey::new(member.derive_key("test"));
         let (_publisher, identity) = pki::IdentityPublisher::new(member);
         let (_feed, feed) = Feed::new(
-            members,
-            identity.clone(),
+            members.clone(),
+            Arc::new(OnlyProbes),
             CapacityBounds::default(),
             History::new(runtime::Clock::system()),
         );
         let services = FarmServices {
+            peers: Peers::new(node("broker"), feed.clone(), members),
             feed,
             key,
             warm_up: Duration::from_secs(10),

@@ -19,6 +19,7 @@ fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> Shown {
             user: user("alice"),
             state,
             last_used,
+            profile: None,
         },
         server_down: server == "s3",
     };

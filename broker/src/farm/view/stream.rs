@@ -1,72 +1,21 @@
-//! Follows the watch stream of one server, in which its agent reports, and reopens it when it breaks.
+//! Reads the watch stream of one server, in which its agent reports.
 
 use std::time::Duration;
 
-use pki::ConnectError;
 use proto::v1::watch_event::What as WireWhat;
 use proto::v1::{self, WatchEvent};
-use proto::{NodeId, NodeState, Problem, Session, SessionId, SessionProfileId, Username};
+use proto::{NodeId, NodeState, Session, SessionId, SessionProfileId, Username};
 use runtime::{Clock, LogLimit, milliseconds};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Code, Status};
-use tracing::{debug, warn};
+use tracing::warn;
 
 use super::event::{Changes, FailedStart, FarmEvent, WatchUpdate};
-use crate::farm::agents::{AgentLink, AskError};
-
-/// Follows one server. Never returns. `is_live` tells whether there are other signs of its life.
-pub(super) async fn follow(
-    node: NodeId,
-    link: AgentLink,
-    events: mpsc::Sender<FarmEvent>,
-    is_live: impl Fn() -> bool,
-) {
-    let mut backoff = FIRST_BACKOFF;
-    let mut spent_until = Instant::now();
-    loop {
-        // In a box, so that the task needs no memory for the call while it reads the stream.
-        let stream = Box::pin(link.watch()).await;
-        match stream {
-            Ok(mut stream) => {
-                backoff = FIRST_BACKOFF;
-                let end = read(&node, &mut stream, &events, &mut spent_until).await;
-                debug!(%node, end, "watch stream ended");
-            }
-            Err(error) => {
-                debug!(%node, error = runtime::chain_text(&error), "watch stream could not be opened");
-                if let AskError::Failed { status, .. } = &error {
-                    report_version(&node, status, &events).await;
-                }
-                let unreachable = FarmEvent::Unreachable(node.clone(), problem(&error));
-                let _ = events.send(unreachable).await;
-            }
-        }
-        // Sent even if no stream was opened: a late message from the stream to a previous address may have
-        // marked the server as connected.
-        let _ = events.send(FarmEvent::WatchBroke(node.clone())).await;
-        tokio::time::sleep(jittered(backoff)).await;
-        backoff = next_backoff(backoff, is_live());
-    }
-}
-
-fn next_backoff(last: Duration, is_live: bool) -> Duration {
-    let longest = if is_live { LIVE_BACKOFF } else { LAST_BACKOFF };
-    (last * 2).min(longest)
-}
-
-/// Describes why a server can't be followed.
-fn problem(error: &AskError) -> Problem {
-    match ConnectError::find_in(error) {
-        Some(error) => error.problem(),
-        None => Problem::error("agent-fails", runtime::chain_text(error))
-            .with_remedy("see: journalctl -eu x2gobroker-agentd"),
-    }
-}
 
 /// Reads until the stream ends, and returns the reason. So that no server sends too much, each message costs
 /// it some time: until `spent_until`, its time is spent.
-async fn read(
+pub(super) async fn read(
     node: &NodeId,
     stream: &mut tonic::Streaming<WatchEvent>,
     events: &mpsc::Sender<FarmEvent>,
@@ -100,7 +49,11 @@ async fn read(
 }
 
 /// Reports an agent whose version has other messages.
-async fn report_version(node: &NodeId, status: &Status, events: &mpsc::Sender<FarmEvent>) {
+pub(super) async fn report_version(
+    node: &NodeId,
+    status: &Status,
+    events: &mpsc::Sender<FarmEvent>,
+) {
     // The text of prost for a message that it can't decode.
     let is_unreadable = status.message().starts_with("failed to decode Protobuf");
     if is_unreadable || status.code() == Code::Unimplemented {
@@ -138,7 +91,10 @@ fn cost_of(event: &WatchEvent) -> Duration {
 }
 
 /// Converts a message of this server. Skips malformed parts and returns their number.
-fn read_event(node: &NodeId, event: WatchEvent) -> (Option<WatchUpdate>, usize) {
+pub(in crate::farm) fn read_event(
+    node: &NodeId,
+    event: WatchEvent,
+) -> (Option<WatchUpdate>, usize) {
     let (is_snapshot, changes) = match event.what {
         None => (false, v1::Changes::default()),
         Some(WireWhat::Changes(changes)) => (false, changes),
@@ -219,18 +175,6 @@ fn read_all<W, T, E>(
     good
 }
 
-/// Varies the delay by ±25 %, so that not all replicas reconnect to a restarted agent at once.
-fn jittered(backoff: Duration) -> Duration {
-    backoff.mul_f64(0.75 + fastrand::f64() / 2.0)
-}
-
-const FIRST_BACKOFF: Duration = Duration::from_millis(200);
-/// The longest delay for a server that gossip hears. Nothing announces the repair of the link to it, and its users
-/// start sessions through other replicas meanwhile.
-const LIVE_BACKOFF: Duration = Duration::from_secs(1);
-/// The longest delay for a server that is down. It is called at once when gossip hears it again.
-const LAST_BACKOFF: Duration = Duration::from_secs(30);
-
 /// Problems of one server. Agents send fewer.
 const MAX_PROBLEMS: usize = 100;
 
@@ -252,7 +196,7 @@ mod tests {
     use proto::v1;
     use tokio::time::Instant;
 
-    use super::{FIRST_BACKOFF, WatchUpdate, cost_of, next_backoff, read_event, wait_for_turn};
+    use super::{WatchUpdate, cost_of, read_event, wait_for_turn};
     use crate::farm::view::testing::{node, state};
 
     #[test]
@@ -261,7 +205,7 @@ mod tests {
             id: "alice-50".to_owned(),
             user: "alice".to_owned(),
             state: v1::SessionState::Running.into(),
-            last_used: 0,
+            ..v1::Session::default()
         };
         let malformed = [
             v1::Session {
@@ -316,14 +260,6 @@ mod tests {
             wait_for_turn(&mut spent_until, cost_of(&snapshot(10_000))).await;
         }
         assert!(start.elapsed() > Duration::from_secs(10));
-    }
-
-    #[test]
-    fn only_servers_without_a_sign_of_life_are_called_rarely() {
-        let after_many =
-            |is_live| (0..20).fold(FIRST_BACKOFF, |last, _| next_backoff(last, is_live));
-        assert_eq!(after_many(true), Duration::from_secs(1));
-        assert_eq!(after_many(false), Duration::from_secs(30));
     }
 
     #[test]

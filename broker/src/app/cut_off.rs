@@ -1,0 +1,130 @@
+//! Decides whether a replica steps aside, so that clients use their next address.
+
+use std::time::Duration;
+
+use proto::Problem;
+use runtime::Board;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::farm::peers::{Peers, Standing};
+use crate::farm::view::feed::FeedHandle;
+use crate::farm::view::{FarmView, NodeView};
+use crate::live_config::SettingsWatch;
+use crate::process::Phase;
+
+/// What the decision needs.
+pub(super) struct CutOff {
+    pub(super) feed: FeedHandle,
+    pub(super) peers: Peers,
+    /// The settings of all brokers.
+    pub(super) settings: Vec<SettingsWatch>,
+    pub(super) board: Board,
+    /// Whether the farm has other replicas. Gossip forgets them after some minutes.
+    pub(super) has_peers: bool,
+}
+
+impl CutOff {
+    /// Returns the phase in which the replica has to be now.
+    pub(super) fn phase(&mut self) -> Phase {
+        let standing = self.peers.standing();
+        self.has_peers |= standing.is_some();
+        let others = standing.or(self.has_peers.then_some(Standing::Silent));
+        let view = self.feed.view();
+        if is_cut_off(&view, others, || self.has_hosts_outside(&view)) {
+            Phase::CutOff
+        } else {
+            Phase::Ready
+        }
+    }
+
+    /// Keeps the phase current. Never returns.
+    pub(super) async fn watch(mut self, phase: watch::Sender<Phase>, round: Duration) {
+        let mut ready_at = Instant::now();
+        loop {
+            let next = self.phase();
+            if next == Phase::Ready {
+                ready_at = Instant::now();
+            }
+            if next == Phase::Ready || ready_at.elapsed() >= PATIENCE {
+                phase.send_if_modified(|last| std::mem::replace(last, next) != next);
+            }
+            let is_cut_off = *phase.borrow() == Phase::CutOff;
+            let problems = Vec::from_iter(is_cut_off.then(problem));
+            self.board.report("cut off", problems);
+            sleep(round).await;
+        }
+    }
+
+    /// Returns whether a profile has hosts without an agent of the mesh.
+    fn has_hosts_outside(&self, view: &FarmView) -> bool {
+        self.settings.iter().any(|settings| {
+            let profiles = settings.borrow().profiles().cloned();
+            let mut profiles = profiles.iter().flat_map(|all| all.iter());
+            profiles.any(|profile| !view.unknown_hosts(profile).is_empty())
+        })
+    }
+}
+
+/// `others` is the best standing of the other replicas; None if there are none.
+fn is_cut_off(
+    view: &FarmView,
+    others: Option<Standing>,
+    has_hosts_outside: impl FnOnce() -> bool,
+) -> bool {
+    if view.nodes().next().is_none() || view.nodes().any(|server| server.is_reached_directly()) {
+        return false;
+    }
+    match others {
+        Some(Standing::WithServers) => true,
+        // The others may be down. So this replica stays if its network works, or if it may still be of use.
+        Some(Standing::Silent) => {
+            !view.nodes().any(|server| host_answers(server)) && !has_hosts_outside()
+        }
+        Some(Standing::WithoutServers | Standing::Older) | None => false,
+    }
+}
+
+fn host_answers(server: &NodeView) -> bool {
+    let unreachable = server.unreachable.as_ref();
+    unreachable.is_some_and(|it| it.why.code == "port-closed")
+}
+
+fn problem() -> Problem {
+    let text =
+        "this replica reaches no X2Go server, so it refuses clients, and they use another one";
+    Problem::error("replica-cut-off", text).with_remedy("check its network and its firewall")
+}
+
+/// Longer than the replicas need to reconnect to an agent that was restarted.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use gossip::Members;
+    use tokio::time::Instant;
+
+    use super::{Standing, is_cut_off};
+    use crate::farm::view::FarmView;
+    use crate::farm::view::testing::{member, view_after};
+
+    #[test]
+    fn replica_without_servers_steps_aside_only_if_another_may_do_better() {
+        let view = |is_live| {
+            let gossip = [true, is_live].map(|live| Members::from_iter([member("s1", live)]));
+            view_after(&gossip, vec![("s1", vec![])], Instant::now())
+        };
+        for (others, has_hosts_outside, expected) in [
+            (Some(Standing::WithServers), true, true),
+            (Some(Standing::Silent), false, true),
+            (Some(Standing::Silent), true, false),
+            (Some(Standing::WithoutServers), false, false),
+            (Some(Standing::Older), false, false),
+            (None, false, false),
+        ] {
+            let decide = |view| is_cut_off(&view, others, || has_hosts_outside);
+            assert_eq!(decide(view(false)), expected, "{others:?}");
+            assert!(!decide(view(true)) && !decide(FarmView::default()));
+        }
+    }
+}

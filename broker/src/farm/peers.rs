@@ -1,0 +1,299 @@
+//! The other replicas. No login depends on them, but they make up for what this one does not know:
+//!
+//! * In each round of gossip, this replica compares notes with each of them. So it learns of sessions on servers
+//!   that it does not hear.
+//! * Near a limit, a login asks them for the logins that compete with it.
+//! * They carry connections to servers that this replica can't reach.
+
+pub(crate) mod claims;
+mod compare;
+mod notes;
+pub mod service;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use gossip::Members;
+use pki::Role;
+use proto::v1::peer_client::PeerClient;
+use proto::{NodeId, SessionProfileId, Username};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error};
+
+use super::network::{Endpoint, Transport};
+use super::view::feed::{FarmEvent, FeedHandle};
+use claims::{Claim, Claims, Competitors};
+pub use compare::Standing;
+use compare::compare;
+use notes::{read_admitted, read_claim};
+
+/// Handle of the other replicas. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Peers {
+    /// The name of this replica.
+    own: NodeId,
+    feed: FeedHandle,
+    members: watch::Receiver<Arc<Members>>,
+    claims: Claims,
+    known: Arc<Mutex<Vec<Peer>>>,
+}
+
+#[derive(Clone, Debug)]
+struct Peer {
+    endpoint: Endpoint,
+    client: PeerClient<Transport>,
+    /// Whether gossip hears it.
+    is_heard: bool,
+    /// None until the first comparison has ended.
+    standing: Option<Standing>,
+    /// When the last successful comparison began.
+    compared_at: Option<Instant>,
+    /// Since when all comparisons have failed.
+    silent_since: Option<Instant>,
+    is_comparing: bool,
+}
+
+impl Peers {
+    pub fn new(own: NodeId, feed: FeedHandle, members: watch::Receiver<Arc<Members>>) -> Self {
+        Self {
+            own,
+            feed,
+            members,
+            claims: Claims::default(),
+            known: Arc::default(),
+        }
+    }
+
+    /// The logins of this replica.
+    pub(crate) fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
+    /// Returns the best standing of any other replica. None if gossip lists none.
+    pub fn standing(&self) -> Option<Standing> {
+        let known = self.known();
+        let standings = known.iter().map(|peer| peer.standing);
+        standings
+            .map(|standing| standing.unwrap_or(Standing::Silent))
+            .max()
+    }
+
+    /// Compares notes with each replica once in each `round`, until `stop`.
+    pub async fn run(self, round: Duration, stop: CancellationToken) {
+        let mut comparisons = JoinSet::new();
+        loop {
+            self.update_known();
+            for peer in self.known().iter_mut().filter(|peer| !peer.is_comparing) {
+                peer.is_comparing = true;
+                let (peers, peer) = (self.clone(), peer.clone());
+                comparisons.spawn(async move {
+                    let endpoint = peer.endpoint.clone();
+                    peers.compare_with(peer).await;
+                    peers.change(&endpoint, |peer| peer.is_comparing = false);
+                });
+            }
+            if stop.run_until_cancelled(sleep(round)).await.is_none() {
+                return;
+            }
+            while let Some(ended) = comparisons.try_join_next() {
+                if let Err(panic) = ended {
+                    // The end of this task restarts the replica.
+                    return error!(error = %panic, "a comparison with another replica panicked");
+                }
+            }
+        }
+    }
+
+    /// Compares notes with all replicas now.
+    pub async fn compare_with_all(&self) {
+        self.update_known();
+        let asked = self.active().into_iter();
+        join_all(asked.map(|peer| self.compare_with(peer))).await;
+        self.feed.flush().await;
+    }
+
+    /// Returns whether the view may lack sessions that another replica has placed.
+    pub(crate) fn is_behind(&self) -> bool {
+        !self.behind().is_empty()
+    }
+
+    /// Returns the replicas without a recent comparison, unless the streams of all servers make up for that.
+    fn behind(&self) -> Vec<Peer> {
+        let is_behind = |peer: &&Peer| {
+            let is_fresh = peer.compared_at.is_some_and(|at| at.elapsed() < FRESH_FOR);
+            let streams_tell = || {
+                peer.silent_since
+                    .is_some_and(|at| at.elapsed() >= STREAMS_CHECKED)
+                    && self.feed.view().nodes().all(|server| server.followed)
+            };
+            !is_fresh && peer.standing != Some(Standing::Older) && !streams_tell()
+        };
+        self.known().iter().filter(is_behind).cloned().collect()
+    }
+
+    /// Gives these replicas a moment to answer: the network may have just been repaired, or this replica resumed.
+    pub(crate) async fn catch_up(&self) {
+        let asked = self.behind().into_iter().map(|peer| {
+            // The old connection may be dead, or wait before it repeats a packet.
+            let client = self.client(&peer.endpoint);
+            timeout(SILENT_DEADLINE, self.compare_with(Peer { client, ..peer }))
+        });
+        join_all(asked).await;
+        self.feed.flush().await;
+    }
+
+    async fn compare_with(&self, peer: Peer) {
+        let begun = Instant::now();
+        let replica = &peer.endpoint.node;
+        let standing = compare(&self.feed, replica, peer.client.clone(), peer.compared_at).await;
+        self.change(&peer.endpoint, |known| {
+            if known.compared_at > Some(begun) {
+                return;
+            }
+            known.standing = Some(standing);
+            if standing == Standing::Silent {
+                known.silent_since.get_or_insert(begun);
+                // A new connection notices a repair sooner.
+                known.client = self.client(&peer.endpoint);
+            } else {
+                known.silent_since = None;
+                known.compared_at = Some(begun);
+                known.client = peer.client;
+            }
+        });
+        let known = self.known();
+        let relays = known
+            .iter()
+            .filter(|one| one.standing == Some(Standing::WithServers));
+        self.feed
+            .set_relays(relays.map(|one| one.endpoint.clone()).collect());
+    }
+
+    fn change(&self, endpoint: &Endpoint, change: impl FnOnce(&mut Peer)) {
+        if let Some(peer) = self.known().iter_mut().find(|it| it.endpoint == *endpoint) {
+            change(peer);
+        }
+    }
+
+    /// Applies the replicas that gossip lists.
+    fn update_known(&self) {
+        let members = Arc::clone(&self.members.borrow());
+        let others = members
+            .iter()
+            .filter(|member| member.role == Role::Broker && member.node != self.own);
+        let mut known = self.known();
+        let updated = others.take(MAX_PEERS).map(|member| {
+            let endpoint = Endpoint {
+                node: member.node.clone(),
+                address: member.address,
+            };
+            let same = known.iter().find(|peer| peer.endpoint == endpoint).cloned();
+            Peer {
+                is_heard: member.live,
+                ..same.unwrap_or_else(|| self.new_peer(endpoint))
+            }
+        });
+        *known = updated.collect();
+    }
+
+    fn new_peer(&self, endpoint: Endpoint) -> Peer {
+        Peer {
+            client: self.client(&endpoint),
+            endpoint,
+            is_heard: false,
+            standing: None,
+            compared_at: None,
+            silent_since: None,
+            is_comparing: false,
+        }
+    }
+
+    fn client(&self, replica: &Endpoint) -> PeerClient<Transport> {
+        let transport = self.feed.network().to_replica(replica);
+        PeerClient::new(transport).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    /// Returns the replicas that may be serving clients.
+    fn active(&self) -> Vec<Peer> {
+        let known = self.known();
+        let is_active = |peer: &&Peer| peer.is_heard || peer.standing > Some(Standing::Silent);
+        known.iter().filter(is_active).cloned().collect()
+    }
+
+    /// Announces a login that needs a place under a limit, and returns those that go first. `limit` has the number of
+    /// sessions in the view and their maximum; with None, the limit counts as near.
+    pub(crate) async fn claim(
+        &self,
+        user: &Username,
+        profile: &SessionProfileId,
+        limit: Option<(u32, u32)>,
+    ) -> (Claim, Competitors) {
+        let peers = self.active();
+        let n_replicas = u32::try_from(peers.len() + 1).unwrap_or(u32::MAX);
+        let allowance = limit.map_or(0, |(n, max)| claims::allowance(n, max, n_replicas));
+        let (claim, mut competitors) = self.claims.enter(user, profile, allowance);
+        if claim.must_ask() {
+            let asked = peers.into_iter().map(|peer| self.compete(peer, &claim));
+            for theirs in join_all(asked).await {
+                competitors.claims.extend(theirs.claims);
+                competitors.admitted.extend(theirs.admitted);
+            }
+        }
+        (claim, competitors)
+    }
+
+    /// Returns the logins at a replica that go before this one. None if it does not answer.
+    async fn compete(&self, mut peer: Peer, claim: &Claim) -> Competitors {
+        let replica = &peer.endpoint.node;
+        let limit = match peer.standing {
+            Some(Standing::Silent) => SILENT_DEADLINE,
+            _ => COMPETE_DEADLINE,
+        };
+        let own = claim.wish();
+        let answer = match timeout(limit, peer.client.compete(proto::v1::Claim::from(own))).await {
+            Ok(Ok(answer)) => answer.into_inner(),
+            failed => {
+                debug!(%replica, ?failed, "a limit is checked without another replica");
+                return Competitors::default();
+            }
+        };
+        let claims = answer.claims.iter().filter_map(read_claim);
+        let admitted = answer.admitted.into_iter().filter_map(read_admitted);
+        let competitors = Competitors {
+            claims: claims
+                .filter(|other| (other.ticket, replica) < (own.ticket, &self.own))
+                .collect(),
+            admitted: admitted.collect(),
+        };
+        let view = self.feed.view();
+        for admitted in &competitors.admitted {
+            if !view.counts(admitted) {
+                self.feed.report(FarmEvent::Expected(admitted.clone()));
+            }
+        }
+        competitors
+    }
+
+    fn known(&self) -> MutexGuard<'_, Vec<Peer>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A busy replica must not be left out, or the limit could be exceeded.
+const COMPETE_DEADLINE: Duration = Duration::from_secs(2);
+/// For a replica that did not answer the last comparison.
+const SILENT_DEADLINE: Duration = Duration::from_millis(250);
+
+/// Two rounds of gossip. No user starts a desktop and logs in again within this time.
+const FRESH_FOR: Duration = Duration::from_secs(2);
+/// If a stream was cut together with the link to a replica, its pings have shown that after this time.
+const STREAMS_CHECKED: Duration = Duration::from_secs(15);
+
+/// Far more replicas than a farm has.
+const MAX_PEERS: usize = 64;
+/// An answer has the sessions of a few large servers, and the admissions of a minute.
+const MAX_ANSWER_BYTES: usize = 16 * 1024 * 1024;

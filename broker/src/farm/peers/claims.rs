@@ -1,0 +1,243 @@
+//! The logins of this replica that take a place under a limit, and are not yet in the views of all replicas.
+//!
+//! A login enters its claim here, and only then looks at the claims of this and the other replicas. So of two
+//! simultaneous logins, at least one sees the other. Tickets decide which one goes first, as in Lamport's bakery
+//! algorithm: a replica that is asked gives later logins a higher ticket than that of the caller.
+//!
+//! Far from the limit of a profile, each replica has an [`allowance`] of logins that ask no other replica.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use proto::{SessionProfileId, Username};
+use tokio::time::Instant;
+
+use crate::access::names::is_same_in_any_case;
+use crate::farm::view::Admitted;
+
+/// Handle of the claims and recent admissions. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Claims(Arc<Mutex<Table>>);
+
+#[derive(Debug, Default)]
+struct Table {
+    /// By their numbers.
+    open: BTreeMap<u64, Wish>,
+    last_number: u64,
+    last_ticket: u64,
+    /// The latest last.
+    admitted: VecDeque<(Admitted, Instant)>,
+    /// When another replica last asked. It may then use up the allowance of this one.
+    asked_at: Option<Instant>,
+}
+
+/// What a login claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Wish {
+    pub(crate) ticket: u64,
+    pub(crate) user: Username,
+    pub(crate) profile: SessionProfileId,
+}
+
+/// The claim of a login. It ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    claims: Claims,
+    number: u64,
+    wish: Wish,
+}
+
+/// Logins of the same user or profile.
+#[derive(Debug, Default)]
+pub(crate) struct Competitors {
+    /// Those that have no answer yet.
+    pub(crate) claims: Vec<Wish>,
+    /// Those that agents have admitted lately.
+    pub(crate) admitted: Vec<Admitted>,
+}
+
+/// Returns how many logins a replica may have under way without asking the others, if its view has `n` of `max`
+/// sessions. All allowances together are at most a quarter of the limit, and fit below it.
+pub(super) fn allowance(n: u32, max: u32, n_replicas: u32) -> u32 {
+    let of_all = max / 4;
+    if n.saturating_add(of_all) > max {
+        return 0;
+    }
+    of_all / n_replicas
+}
+
+impl Claims {
+    /// Enters the claim of a login. Also returns the logins at this replica that go first.
+    pub(super) fn enter(
+        &self,
+        user: &Username,
+        profile: &SessionProfileId,
+        allowance: u32,
+    ) -> (Claim, Competitors) {
+        let mut table = self.table();
+        let mut wish = Wish {
+            ticket: WITHOUT_ASKING,
+            user: user.clone(),
+            profile: profile.clone(),
+        };
+        if !table.has_room(profile, allowance) {
+            table.last_ticket = table.last_ticket.saturating_add(1);
+            wish.ticket = table.last_ticket;
+        }
+        let competitors = table.competitors(&wish);
+        table.last_number += 1;
+        let number = table.last_number;
+        table.open.insert(number, wish.clone());
+        let claim = Claim {
+            claims: self.clone(),
+            number,
+            wish,
+        };
+        (claim, competitors)
+    }
+
+    /// Returns the logins that compete with one at another replica.
+    pub(super) fn answer(&self, wish: &Wish) -> Competitors {
+        let mut table = self.table();
+        table.last_ticket = table.last_ticket.max(wish.ticket);
+        table.asked_at = Some(Instant::now());
+        table.competitors(wish)
+    }
+
+    /// Adds a reservation that an agent has made. The claim of its login must end only afterwards.
+    pub(crate) fn admit(&self, admitted: Admitted) {
+        let now = Instant::now();
+        let mut table = self.table();
+        while let Some((_, at)) = table.admitted.front()
+            && (now >= *at + KEPT_FOR || table.admitted.len() >= MAX_ADMITTED)
+        {
+            table.admitted.pop_front();
+        }
+        table.admitted.push_back((admitted, now));
+    }
+
+    /// Returns the admissions of the last time.
+    pub(super) fn admitted_within(&self, time: Duration) -> Vec<Admitted> {
+        self.table().admitted_within(time).cloned().collect()
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Table {
+    /// Returns whether another login of this profile fits into the allowance.
+    fn has_room(&self, profile: &SessionProfileId, allowance: u32) -> bool {
+        if allowance == 0 || self.asked_at.is_some_and(|at| at.elapsed() < UNDER_WAY) {
+            return false;
+        }
+        let open = self.open.values().map(|wish| &wish.profile);
+        let admitted = self.admitted_within(UNDER_WAY).map(|one| &one.profile);
+        let under_way = open.chain(admitted).filter(|other| *other == profile);
+        under_way.count() < allowance as usize
+    }
+
+    fn competitors(&self, wish: &Wish) -> Competitors {
+        let competes = |user: &Username, profile: &SessionProfileId| {
+            *profile == wish.profile || is_same_in_any_case(user.as_str(), wish.user.as_str())
+        };
+        let claims = self.open.values();
+        let admitted = self.admitted_within(KEPT_FOR);
+        Competitors {
+            claims: claims
+                .filter(|other| competes(&other.user, &other.profile))
+                .cloned()
+                .collect(),
+            admitted: admitted
+                .filter(|other| competes(&other.user, &other.profile))
+                .cloned()
+                .collect(),
+        }
+    }
+
+    /// The latest first.
+    fn admitted_within(&self, time: Duration) -> impl Iterator<Item = &Admitted> {
+        let (now, time) = (Instant::now(), time.min(KEPT_FOR));
+        let latest_first = self.admitted.iter().rev();
+        let recent = latest_first.take_while(move |(_, at)| now < *at + time);
+        recent.map(|(admitted, _)| admitted)
+    }
+}
+
+impl Claim {
+    pub(super) fn wish(&self) -> &Wish {
+        &self.wish
+    }
+
+    /// Returns whether the login has to ask the other replicas.
+    pub(super) fn must_ask(&self) -> bool {
+        self.wish.ticket != WITHOUT_ASKING
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.claims.table().open.remove(&self.number);
+    }
+}
+
+/// The ticket of a login within the allowance. It looks at no other replica, so it goes first.
+const WITHOUT_ASKING: u64 = 0;
+
+/// On a healthy network, a login is in all views after this time.
+const UNDER_WAY: Duration = Duration::from_secs(5);
+
+/// As long as agents keep a reservation.
+const KEPT_FOR: Duration = Duration::from_secs(60);
+
+/// More new sessions than a replica places in a minute.
+const MAX_ADMITTED: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use proto::SessionProfileId;
+    use tokio::time::advance;
+
+    use super::{Claims, UNDER_WAY, Wish, allowance};
+    use crate::farm::view::testing::user;
+
+    fn cad() -> SessionProfileId {
+        SessionProfileId::parse("cad").unwrap()
+    }
+
+    #[test]
+    fn allowances_of_all_replicas_fit_below_the_limit() {
+        for (max, n_replicas) in (0..100).flat_map(|max| (1..6).map(move |n| (max, n))) {
+            for n in 0..=max {
+                assert!(n + n_replicas * allowance(n, max, n_replicas) <= max);
+            }
+        }
+        assert_eq!([90, 91].map(|n| allowance(n, 120, 3)), [10, 0]);
+    }
+
+    #[test]
+    fn only_logins_beyond_the_allowance_ask_other_replicas() {
+        let claims = Claims::default();
+        let all = ["a", "b", "c"].map(|name| claims.enter(&user(name), &cad(), 2));
+        let must_ask = all.each_ref().map(|(claim, _)| claim.must_ask());
+        assert_eq!(must_ask, [false, false, true]);
+        assert_eq!(all[2].1.claims.len(), 2);
+        drop(all);
+        assert!(!claims.enter(&user("d"), &cad(), 2).0.must_ask());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn logins_go_after_one_that_has_asked() {
+        let claims = Claims::default();
+        claims.answer(&Wish {
+            ticket: 7,
+            user: user("a"),
+            profile: cad(),
+        });
+        assert_eq!(claims.enter(&user("b"), &cad(), 9).0.wish().ticket, 8);
+        advance(UNDER_WAY).await;
+        assert!(!claims.enter(&user("b"), &cad(), 9).0.must_ask());
+    }
+}

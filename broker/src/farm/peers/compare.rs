@@ -1,0 +1,83 @@
+//! One comparison of notes with another replica.
+
+use std::time::Duration;
+
+use proto::NodeId;
+use proto::v1::peer_client::PeerClient;
+use proto::v1::{CompareRequest, KnownServer};
+use runtime::milliseconds;
+use tokio::time::{Instant, timeout};
+use tonic::Code;
+use tracing::debug;
+
+use super::notes::{read_admitted, read_notes};
+use crate::farm::network::Transport;
+use crate::farm::view::FarmView;
+use crate::farm::view::feed::{FarmEvent, FeedHandle};
+
+/// The result of the last comparison with a replica. The greatest one stands for all replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    Silent,
+    /// It has a version that does not compare notes.
+    Older,
+    WithoutServers,
+    WithServers,
+}
+
+/// Adds to the view what a replica knows of the servers that this one does not hear, and whom it has placed since
+/// the comparison that began at `last`.
+pub(super) async fn compare(
+    feed: &FeedHandle,
+    replica: &NodeId,
+    mut client: PeerClient<Transport>,
+    last: Option<Instant>,
+) -> Standing {
+    let request = CompareRequest {
+        servers: not_reached(&feed.view()),
+        // The request may be under way until the deadline.
+        admitted_within: last.map_or(u64::MAX, |last| milliseconds(last.elapsed() + DEADLINE)),
+    };
+    let answer = match timeout(DEADLINE, client.compare(request)).await {
+        Ok(Ok(answer)) => answer.into_inner(),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => return Standing::Older,
+        failed => {
+            debug!(%replica, ?failed, "another replica does not answer");
+            return Standing::Silent;
+        }
+    };
+    for notes in answer.servers.into_iter().take(MAX_SERVERS) {
+        if let Some(hearsay) = read_notes(notes) {
+            feed.send(FarmEvent::Hearsay(Box::new(hearsay))).await;
+        }
+    }
+    let view = feed.view();
+    for admitted in answer.admitted.into_iter().filter_map(read_admitted) {
+        if !view.counts(&admitted) {
+            feed.send(FarmEvent::Expected(admitted)).await;
+        }
+    }
+    if answer.has_servers {
+        Standing::WithServers
+    } else {
+        Standing::WithoutServers
+    }
+}
+
+/// Returns the servers without a direct stream. If there are many, each call returns others.
+fn not_reached(view: &FarmView) -> Vec<KnownServer> {
+    let servers = view.nodes().filter(|server| !server.is_reached_directly());
+    let mut servers: Vec<_> = servers.collect();
+    fastrand::shuffle(&mut servers);
+    let known = servers.iter().take(MAX_SERVERS).map(|server| KnownServer {
+        node: server.node.to_string(),
+        revision: Some(server.revision.into()),
+    });
+    known.collect()
+}
+
+/// Enough for a handshake, and for repeating a lost packet.
+const DEADLINE: Duration = Duration::from_secs(2);
+
+/// Servers in one request.
+pub(super) const MAX_SERVERS: usize = 1000;

@@ -1,0 +1,109 @@
+//! The messages between replicas. Malformed entries are skipped.
+
+use std::time::Duration;
+
+use proto::v1::watch_event::What;
+use proto::{NodeId, NodeState, Revision, SessionProfileId, Username, v1};
+use runtime::milliseconds;
+
+use super::claims::Wish;
+use crate::farm::view::feed::Hearsay;
+use crate::farm::view::stream::read_event;
+use crate::farm::view::{Admitted, FarmView, NodeView};
+
+/// Returns what the view has of these servers. Once the answer is large, sessions are left for the next call.
+pub(super) fn notes_of(view: &FarmView, wanted: &[v1::KnownServer]) -> Vec<v1::ServerNotes> {
+    let mut n_users = 0;
+    let notes = wanted.iter().filter_map(|known| {
+        let server = view.node(&NodeId::parse(&known.node).ok()?)?;
+        let is_newer = server.revision > known.revision.unwrap_or_default().into();
+        let sessions = (is_newer && n_users < MAX_USERS).then(|| {
+            n_users += server.users.len();
+            snapshot_of(server)
+        });
+        let silent_for = server.silent_since.map(|since| since.elapsed());
+        let is_reached = server.is_reached_directly();
+        (is_reached || sessions.is_some()).then(|| v1::ServerNotes {
+            node: known.node.clone(),
+            is_reached,
+            sessions,
+            silent_for: silent_for.map_or(0, milliseconds),
+        })
+    });
+    notes.collect()
+}
+
+fn snapshot_of(server: &NodeView) -> v1::WatchEvent {
+    let Revision(generation, version) = server.revision;
+    let state = NodeState {
+        generation,
+        version,
+        ..server.state.clone()
+    };
+    let sessions = server.users.values().flat_map(|here| &here.sessions);
+    let reserved = server.users.iter().filter(|(_, it)| it.reserved.is_some());
+    let profiles = server.profiles.iter().map(|(id, n)| v1::ProfileCount {
+        profile: id.to_string(),
+        sessions: *n,
+    });
+    v1::WatchEvent {
+        state: Some(state.into()),
+        what: Some(What::Snapshot(v1::Snapshot {
+            sessions: sessions.cloned().map(Into::into).collect(),
+            reserved_users: reserved.map(|(user, _)| user.to_string()).collect(),
+        })),
+        profiles: profiles.collect(),
+        ..v1::WatchEvent::default()
+    }
+}
+
+pub(super) fn read_notes(notes: v1::ServerNotes) -> Option<Hearsay> {
+    let node = NodeId::parse(&notes.node).ok()?;
+    Some(Hearsay {
+        is_reached: notes.is_reached,
+        sessions: notes.sessions.and_then(|event| read_event(&node, event).0),
+        silent_for: Duration::from_millis(notes.silent_for),
+        node,
+    })
+}
+
+impl From<Admitted> for v1::AdmittedUser {
+    fn from(admitted: Admitted) -> Self {
+        Self {
+            user: admitted.user.to_string(),
+            profile: admitted.profile.to_string(),
+            node: admitted.node.to_string(),
+            revision: Some(admitted.revision.into()),
+        }
+    }
+}
+
+pub(super) fn read_admitted(wire: v1::AdmittedUser) -> Option<Admitted> {
+    Some(Admitted {
+        user: Username::parse(&wire.user).ok()?,
+        profile: SessionProfileId::parse(&wire.profile).ok()?,
+        node: NodeId::parse(&wire.node).ok()?,
+        revision: wire.revision?.into(),
+    })
+}
+
+impl From<&Wish> for v1::Claim {
+    fn from(wish: &Wish) -> Self {
+        Self {
+            ticket: wish.ticket,
+            user: wish.user.to_string(),
+            profile: wish.profile.to_string(),
+        }
+    }
+}
+
+pub(super) fn read_claim(wire: &v1::Claim) -> Option<Wish> {
+    Some(Wish {
+        ticket: wire.ticket,
+        user: Username::parse(&wire.user).ok()?,
+        profile: SessionProfileId::parse(&wire.profile).ok()?,
+    })
+}
+
+/// Users whose sessions are in one answer: about half a megabyte.
+const MAX_USERS: usize = 5_000;

@@ -1,0 +1,109 @@
+//! Answers the other replicas.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use pki::Role;
+use proto::NodeId;
+use proto::v1::peer_server::{Peer, PeerServer};
+use proto::v1::{Claim, CompareRequest, CompareResponse, CompeteResponse, Relayed};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::Peers;
+use super::compare::MAX_SERVERS;
+use super::notes::{notes_of, read_claim};
+use crate::farm::{authorise, relay};
+
+/// The gRPC service for other replicas.
+#[derive(Debug)]
+pub struct PeerService {
+    peers: Peers,
+    detours: Arc<Semaphore>,
+    stop: CancellationToken,
+}
+
+impl PeerService {
+    /// Returns the service. The connections that it carries end with `stop`.
+    pub fn server(peers: Peers, stop: CancellationToken) -> PeerServer<Self> {
+        PeerServer::new(Self {
+            peers,
+            detours: Arc::new(Semaphore::new(MAX_DETOURS)),
+            stop,
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    async fn compare(
+        &self,
+        request: Request<CompareRequest>,
+    ) -> Result<Response<CompareResponse>, Status> {
+        authorise(&request, &[Role::Broker])?;
+        let mut request = request.into_inner();
+        request.servers.truncate(MAX_SERVERS);
+        let view = self.peers.feed.view();
+        let time = Duration::from_millis(request.admitted_within);
+        let admitted = self.peers.claims.admitted_within(time);
+        let has_servers = view.nodes().any(|server| server.is_reached_directly());
+        Ok(Response::new(CompareResponse {
+            has_servers,
+            servers: notes_of(&view, &request.servers),
+            admitted: admitted.into_iter().map(Into::into).collect(),
+        }))
+    }
+
+    async fn compete(&self, request: Request<Claim>) -> Result<Response<CompeteResponse>, Status> {
+        authorise(&request, &[Role::Broker])?;
+        let wish = read_claim(request.get_ref())
+            .ok_or_else(|| Status::invalid_argument("the user or the profile is malformed"))?;
+        let competitors = self.peers.claims.answer(&wish);
+        Ok(Response::new(CompeteResponse {
+            claims: competitors.claims.iter().map(Into::into).collect(),
+            admitted: competitors.admitted.into_iter().map(Into::into).collect(),
+        }))
+    }
+
+    type RelayStream = BoxStream<'static, Result<Relayed, Status>>;
+
+    async fn relay(
+        &self,
+        request: Request<Streaming<Relayed>>,
+    ) -> Result<Response<Self::RelayStream>, Status> {
+        authorise(&request, &[Role::Broker])?;
+        let permit = Arc::clone(&self.detours)
+            .try_acquire_owned()
+            .map_err(|_full| {
+                Status::resource_exhausted("this replica carries too many connections")
+            })?;
+        let mut from_caller = request.into_inner();
+        let first = timeout(FIRST_MESSAGE_LIMIT, from_caller.message()).await;
+        let first =
+            first.map_err(|_elapsed| Status::deadline_exceeded("no server was named"))??;
+        // The caller names no address, so it reaches only agents of the farm.
+        let view = self.peers.feed.view();
+        let agent = first
+            .and_then(|first| view.node(&NodeId::parse(&first.node).ok()?))
+            .filter(|server| server.is_reached_directly())
+            .ok_or_else(|| Status::unavailable("this replica does not reach that server"))?;
+        let stop = self.stop.clone();
+        let stopped = async move {
+            stop.cancelled().await;
+            drop(permit);
+        };
+        let carried = relay::carry(from_caller, agent.address, stopped).await;
+        carried
+            .map(Response::new)
+            .map_err(|error| Status::unavailable(error.to_string()))
+    }
+}
+
+/// Enough for some racks. A replica that reaches no server at all refuses clients instead.
+const MAX_DETOURS: usize = 512;
+
+/// Callers send it at once.
+const FIRST_MESSAGE_LIMIT: Duration = Duration::from_secs(5);

@@ -1,0 +1,233 @@
+//! Keeps the watch stream of one server open: directly if that is possible, and otherwise through another replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select_ok;
+use pki::ConnectError;
+use proto::Problem;
+use proto::v1::WatchEvent;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Streaming;
+use tracing::{debug, info};
+
+use super::FarmView;
+use super::event::FarmEvent;
+use super::stream::{read, report_version};
+use crate::farm::agents::{AgentLink, AskError};
+use crate::farm::network::{Endpoint, Network};
+
+/// Follows one server.
+pub(super) struct Follower {
+    pub(super) direct: AgentLink,
+    pub(super) network: Arc<dyn Network>,
+    /// The replicas that may carry a connection.
+    pub(super) relays: watch::Receiver<Vec<Endpoint>>,
+    pub(super) views: watch::Receiver<Arc<FarmView>>,
+    pub(super) events: mpsc::Sender<FarmEvent>,
+}
+
+/// An open stream, and the link that it uses.
+type Opened = (AgentLink, Streaming<WatchEvent>);
+
+impl Follower {
+    /// Never returns.
+    pub(super) async fn run(self) {
+        let node = self.direct.node();
+        let mut backoff = FIRST_BACKOFF;
+        let mut spent_until = Instant::now();
+        let mut head_start = FIRST_HEAD_START;
+        loop {
+            // Calls are in boxes, so that the task needs no memory for them while it reads the stream.
+            match Box::pin(self.open(head_start)).await {
+                Ok(opened) => {
+                    backoff = FIRST_BACKOFF;
+                    let end = self.read_until_broken(opened, &mut spent_until).await;
+                    debug!(%node, end, "watch stream ended");
+                }
+                Err(error) => Box::pin(self.report_unreachable(error)).await,
+            }
+            head_start = HEAD_START;
+            // Sent even if no stream was opened: a late message from the stream to a previous address may have
+            // marked the server as connected.
+            self.send(FarmEvent::WatchBroke(node.clone())).await;
+            sleep(jittered(backoff)).await;
+            backoff = next_backoff(backoff, self.is_live());
+        }
+    }
+
+    /// Opens the stream. Tries detours if the direct link fails, is doubted, or has used up its head start. The error
+    /// is that of the direct link.
+    async fn open(&self, head_start: Duration) -> Result<Opened, AskError> {
+        let detour = async {
+            let _or_elapsed = timeout(head_start, self.direct.doubted()).await;
+            loop {
+                if let Some(opened) = self.open_detour().await {
+                    return opened;
+                }
+                sleep(LIVE_BACKOFF).await;
+            }
+        };
+        let error = tokio::select! {
+            biased;
+            direct = open_with(self.direct.clone()) => match direct {
+                Ok(opened) => return Ok(opened),
+                Err(error) => error,
+            },
+            opened = detour => return Ok(opened),
+        };
+        let detour = timeout(DETOUR_LIMIT, self.open_detour()).await;
+        detour.ok().flatten().ok_or(error)
+    }
+
+    /// Asks several replicas at once, and takes the first that reaches the agent.
+    async fn open_detour(&self) -> Option<Opened> {
+        // Gossip would hear a server that another replica reaches.
+        if !self.is_live() {
+            return None;
+        }
+        let mut relays = self.relays.borrow().clone();
+        if relays.is_empty() {
+            return None;
+        }
+        fastrand::shuffle(&mut relays);
+        let links = relays.iter().take(MAX_RELAYS);
+        let links = links.map(|replica| self.direct.detour(replica, &*self.network));
+        let attempts: Vec<_> = links.map(|link| Box::pin(open_with(link))).collect();
+        let (opened, _slower) = select_ok(attempts).await.ok()?;
+        Some(opened)
+    }
+
+    /// Reads the stream, and changes to a better one if there is one. Returns why the last one has ended.
+    async fn read_until_broken(&self, mut opened: Opened, spent_until: &mut Instant) -> String {
+        let node = self.direct.node();
+        let mut was_detour = false;
+        let end = loop {
+            let (link, stream) = &mut opened;
+            let is_detour = link.through().is_some();
+            if is_detour || was_detour {
+                self.reroute(link).await;
+            }
+            was_detour = is_detour;
+            opened = tokio::select! {
+                biased;
+                end = read(node, stream, &self.events, spent_until) => break end,
+                direct = self.reopen_directly(), if is_detour => direct,
+                other = self.reopen_after_doubt() => other,
+            };
+        };
+        if was_detour {
+            self.send(FarmEvent::Rerouted(self.direct.clone())).await;
+        }
+        end
+    }
+
+    async fn reopen_directly(&self) -> Opened {
+        loop {
+            sleep(REOPEN_PAUSE).await;
+            if let Ok(opened) = Box::pin(open_with(self.direct.clone())).await {
+                return opened;
+            }
+        }
+    }
+
+    async fn reopen_after_doubt(&self) -> Opened {
+        loop {
+            sleep(REOPEN_PAUSE).await;
+            self.direct.doubted().await;
+            if let Ok(opened) = Box::pin(self.open(HEAD_START)).await {
+                return opened;
+            }
+        }
+    }
+
+    /// Lets logins use this link.
+    async fn reroute(&self, link: &AgentLink) {
+        let node = link.node();
+        if let Some(replica) = link.through() {
+            info!(%node, %replica, "no direct connection to a server; another replica carries it");
+        } else {
+            info!(%node, "the connection to a server is direct again");
+        }
+        self.send(FarmEvent::Rerouted(link.clone())).await;
+    }
+
+    async fn report_unreachable(&self, error: AskError) {
+        let node = self.direct.node();
+        debug!(%node, error = runtime::chain_text(&error), "watch stream could not be opened");
+        if let AskError::Failed { status, .. } = &error {
+            report_version(node, status, &self.events).await;
+        }
+        self.send(FarmEvent::Unreachable(node.clone(), problem(&error)))
+            .await;
+    }
+
+    /// Returns whether there are signs of the server's life.
+    fn is_live(&self) -> bool {
+        let view = self.views.borrow();
+        view.node(self.direct.node())
+            .is_some_and(|server| server.live)
+    }
+
+    async fn send(&self, event: FarmEvent) {
+        let _feed_ended = self.events.send(event).await;
+    }
+}
+
+async fn open_with(link: AgentLink) -> Result<Opened, AskError> {
+    let stream = link.watch().await?;
+    Ok((link, stream))
+}
+
+fn next_backoff(last: Duration, is_live: bool) -> Duration {
+    let longest = if is_live { LIVE_BACKOFF } else { LAST_BACKOFF };
+    (last * 2).min(longest)
+}
+
+/// Varies the delay by ±25 %, so that not all replicas reconnect to a restarted agent at once.
+fn jittered(backoff: Duration) -> Duration {
+    backoff.mul_f64(0.75 + fastrand::f64() / 2.0)
+}
+
+/// Describes why a server can't be followed.
+fn problem(error: &AskError) -> Problem {
+    match ConnectError::find_in(error) {
+        Some(error) => error.problem(),
+        None => Problem::error("agent-fails", runtime::chain_text(error))
+            .with_remedy("see: journalctl -eu x2gobroker-agentd"),
+    }
+}
+
+const FIRST_BACKOFF: Duration = Duration::from_millis(200);
+/// The longest delay for a server that gossip hears. Nothing announces the repair of the link to it, and its users
+/// start sessions through other replicas meanwhile.
+const LIVE_BACKOFF: Duration = Duration::from_secs(1);
+/// The longest delay for a server that is down. It is called at once when gossip hears it again.
+const LAST_BACKOFF: Duration = Duration::from_secs(30);
+
+/// The time for the direct link until detours are tried, too.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// The same for the first attempt. A replica that starts connects to all servers at once, which takes seconds.
+const FIRST_HEAD_START: Duration = Duration::from_secs(5);
+/// The time for detours after the direct link has failed. It is tried again only afterwards.
+const DETOUR_LIMIT: Duration = Duration::from_secs(2);
+/// The pause before an open stream is replaced, since each new one begins with all sessions.
+const REOPEN_PAUSE: Duration = Duration::from_secs(1);
+/// Replicas that are asked for a detour at once.
+const MAX_RELAYS: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{FIRST_BACKOFF, next_backoff};
+
+    #[test]
+    fn only_servers_without_a_sign_of_life_are_called_rarely() {
+        let after_many =
+            |is_live| (0..20).fold(FIRST_BACKOFF, |last, _| next_backoff(last, is_live));
+        assert_eq!(after_many(true), Duration::from_secs(1));
+        assert_eq!(after_many(false), Duration::from_secs(30));
+    }
+}

@@ -1,0 +1,111 @@
+//! What is known of a server from other sources than its stream: from its answers to logins, and from other
+//! replicas. It counts until the stream has caught up.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::Revision;
+use tokio::time::Instant;
+
+use super::{FarmState, NodeView};
+use crate::farm::view::BrokenLink;
+use crate::farm::view::event::{Admitted, Changes, Hearsay, WatchUpdate};
+
+impl FarmState {
+    /// Applies a reservation that is not from an answer to this replica.
+    pub(in crate::farm::view) fn expected(&mut self, admitted: Admitted, now: Instant) {
+        if let Some(mut next) = self.node(&admitted.node) {
+            next.expect(admitted, now);
+            self.replace(next, now);
+        }
+    }
+
+    /// Applies what another replica knows of a server. Returns whether the sessions have changed.
+    pub(in crate::farm::view) fn hearsay(&mut self, hearsay: Hearsay, now: Instant) -> bool {
+        let Some(mut next) = self.node(&hearsay.node) else {
+            return false;
+        };
+        if hearsay.is_reached && !next.is_reached_directly() {
+            next.broken_link = Some(Arc::new(BrokenLink {
+                since: next.broken_link.as_ref().map_or(now, |known| known.since),
+                confirmed_at: now,
+            }));
+        }
+        let is_newer =
+            |sessions: &WatchUpdate| !next.followed && sessions.state.revision() > next.revision;
+        let sessions = hearsay.sessions.filter(is_newer);
+        let has_news = sessions.is_some();
+        if let Some(sessions) = sessions {
+            // A replica that has just started does not know since when the server is silent.
+            if next.revision == Revision::default() {
+                next.silent_since = now.checked_sub(hearsay.silent_for);
+                if !next.live {
+                    next.changed_at = next.silent_since;
+                }
+            }
+            next.replace_sessions(sessions, now);
+        }
+        self.replace(next, now);
+        has_news
+    }
+}
+
+impl NodeView {
+    /// Adds a reservation, unless the stream has reported it: then it may already have ended.
+    pub(super) fn expect(&mut self, admitted: Admitted, now: Instant) {
+        if !self.lacks(&admitted) {
+            return;
+        }
+        self.reserve(&admitted, now);
+        let unconfirmed = Arc::make_mut(&mut self.unconfirmed);
+        unconfirmed.retain(|(other, _)| other.user != admitted.user);
+        if unconfirmed.len() < MAX_UNCONFIRMED {
+            unconfirmed.push((admitted, now));
+        }
+    }
+
+    fn lacks(&self, admitted: &Admitted) -> bool {
+        let covers = |(known, _): &(Admitted, Instant)| {
+            known.user == admitted.user && known.revision >= admitted.revision
+        };
+        admitted.revision > self.revision && !self.unconfirmed.iter().any(covers)
+    }
+
+    fn reserve(&mut self, admitted: &Admitted, now: Instant) {
+        let changes = Changes {
+            reserved: vec![admitted.user.clone()],
+            ..Changes::default()
+        };
+        self.apply(changes, now);
+    }
+
+    /// Notes that the sessions and reservations are those of this state.
+    pub(super) fn confirm(&mut self, revision: Revision) {
+        self.revision = revision;
+        if !self.unconfirmed.is_empty() {
+            Arc::make_mut(&mut self.unconfirmed).retain(|(one, _)| one.revision > revision);
+        }
+    }
+
+    fn replace_sessions(&mut self, snapshot: WatchUpdate, now: Instant) {
+        self.confirm(snapshot.state.revision());
+        self.profiles = Arc::new(snapshot.profiles);
+        self.users = Arc::default();
+        self.apply(snapshot.changes, now);
+        for (admitted, _) in Arc::clone(&self.unconfirmed).iter() {
+            self.reserve(admitted, now);
+        }
+    }
+
+    /// Returns whether the stream seems open, but has failed to report a reservation.
+    pub(super) fn is_behind(&self, now: Instant) -> bool {
+        let is_late = |(_, since): &(Admitted, Instant)| now >= *since + REPORT_LIMIT;
+        self.followed && self.unconfirmed.iter().any(is_late)
+    }
+}
+
+/// Agents report a reservation while they answer the login.
+const REPORT_LIMIT: Duration = Duration::from_secs(1);
+
+/// More users than a server admits in a minute.
+const MAX_UNCONFIRMED: usize = 1000;
