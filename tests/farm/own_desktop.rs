@@ -1,5 +1,7 @@
 //! X2Go Client while the agent of the server with its session is dead, and when the host is.
 
+use std::path::Path;
+
 use tests::lab::{ClientRelease, Desktop, Login};
 use tests::wait::{Progress, wait_until};
 
@@ -23,6 +25,11 @@ fn user_gets_the_same_desktop_while_its_host_lives_and_another_one_afterwards() 
         let desktop = Desktop::log_in_with_texts(&site.lab, Login::new("alice", "Farm")).unwrap();
         let message = format!("desktop-is-on-{server}.");
         desktop.wait_for_text(&message).unwrap();
+        if let Some(folder) = std::env::var_os("X2GOBROKER_PAGES") {
+            desktop
+                .save_picture(&Path::new(&folder).join("try-again.png"))
+                .unwrap();
+        }
     }
 
     site.start_agent(server);

@@ -33,6 +33,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) global: &'a str,
     /// Lines of the section `[http]`.
     pub(crate) http: &'a str,
+    /// Further lines of `agentd.toml`. `NODE` stands for the name of the server.
+    pub(crate) agent: &'a str,
     /// The session profiles. `EACH_SERVER` stands for the names of all servers.
     pub(crate) profiles: &'a str,
     /// The CA of the certificates for HTTPS, whose address `http` sets.
@@ -55,6 +57,7 @@ impl Default for Setup<'_> {
             open: false,
             global: "",
             http: "",
+            agent: "",
             profiles: PROFILES,
             web: None,
             ssh: false,
@@ -204,6 +207,12 @@ impl Site {
         &self.agents[&server]
     }
 
+    /// Returns the agent of a server, or the replica of a broker host.
+    pub(crate) fn program(&mut self, host: HostName) -> &mut Process {
+        let agent = self.agents.get_mut(&host);
+        agent.or(self.replicas.get_mut(&host)).unwrap()
+    }
+
     /// Kills the agent of a server.
     pub(crate) fn kill_agent(&mut self, server: HostName) {
         self.agents.get_mut(&server).unwrap().kill().unwrap();
@@ -218,7 +227,7 @@ impl Site {
     }
 
     /// Starts the authservice of a broker host.
-    fn start_authservice(&mut self, broker: HostName) {
+    pub(crate) fn start_authservice(&mut self, broker: HostName) {
         let program = program("x2gobroker-authservice");
         let argv = [&LOG[..], &[&program]].concat();
         let service = self.lab.start(broker, "root", "authservice", &argv);

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::PathBuf;
 
+use tests::http::HttpClient;
+use tests::plain::select_session;
 use tests::process::{command, run};
-use tests::site::Site;
+use tests::site::{PROFILES_FILE, Site};
 use tests::wait::{Progress, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm, is_placed};
@@ -56,4 +58,22 @@ fn programs_start_and_drain_with_a_full_disk_and_report_it() {
     disks[0].make_room();
     let file = site.path("s1-state/drain");
     wait_until(|| Progress::when(file.exists(), || "the drain is not saved".to_owned()));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn broker_without_a_farm_starts_with_a_full_disk() {
+    let site = Site::create();
+    let disk = FullDisk::mount(site.path("state"));
+    let profiles = site.write(PROFILES_FILE, "[farm]\nhost=s1 (127.0.0.1:22001)\n");
+    let text = format!(
+        "[global]\ndefault-auth-mech = none\n[broker_inifile]\nenable = true\nsession-profiles = {}\n\
+         [mesh]\nlisten = 127.0.0.1:0\nstate-directory = {}\n",
+        profiles.display(),
+        disk.0.display()
+    );
+    let config = site.write("x2gobroker.conf", &text);
+    let replica = site.start_replica("daemon", &mut site.daemon(&config));
+    let answer = select_session(&mut HttpClient::new(replica.http), "alice", "pw", "farm").unwrap();
+    assert!(is_placed(&answer), "{}", answer.text);
 }

@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use tests::http::HttpClient;
 use tests::plain::PlainAnswer;
 use tests::process::run;
 use tests::session_db::SessionDatabase;
@@ -160,4 +161,54 @@ fn session_without_an_agent_counts_for_the_limit_of_its_user() {
         assert!(!is_placed(&answer), "{profile}: {}", answer.text);
     }
     assert!(is_on_s2(&farm.select("bob", "farm")));
+}
+
+#[test]
+fn user_with_a_second_desktop_is_offered_both_and_named_by_doctor() {
+    let (mut farm, s1) = up(Plan {
+        global: "other-server-after = 0",
+        // Clients use one port for all sessions that they are offered.
+        profiles: Some(
+            "[DEFAULT]\nhost=s1 (127.0.0.2:22002),s2 (127.0.0.1:22002)\n[farm]\n[second]\n",
+        ),
+        ..TWO_SERVERS
+    });
+    lose_agent(&mut farm);
+    wait_until(|| {
+        let answer = farm.select("alice", "farm");
+        Progress::when(is_on_s2(&answer), || answer.text.clone())
+    });
+    let s2 = SessionDatabase::open(&farm.site.session_database("s2"), "s2").unwrap();
+    let second = s2.run("alice", 51).unwrap();
+    s2.suspend(&second).unwrap();
+    farm.start_agent("s1");
+    let expect = |n_offered: usize, is_reported: bool| {
+        wait_until(|| {
+            let answer = farm.select("alice", "farm");
+            Progress::when(answer.session_info.len() == n_offered, || answer.text)
+        });
+        let line = "s2: users have a second desktop here: alice (the first is on s1)";
+        wait_until(|| {
+            let problems = farm.doctor();
+            Progress::when(problems.contains(line) == is_reported, || problems)
+        });
+    };
+    expect(2, true);
+    s2.delete(&second).unwrap();
+    expect(1, false);
+    drop(s1);
+}
+
+#[test]
+fn new_replica_learns_from_another_one_of_a_session_whose_agent_is_dead() {
+    let plan = Plan {
+        global: "other-server-after = never",
+        ..TWO_SERVERS
+    };
+    let (mut farm, _s1) = up(plan);
+    lose_agent(&mut farm);
+    let other = farm.start_replica("broker2", plan.global);
+    let mut client = HttpClient::new(other.http);
+    let answer = tests::plain::select_session(&mut client, "alice", "pw", "farm").unwrap();
+    assert!(is_told_to_wait(&answer), "{}", answer.text);
 }

@@ -1,11 +1,16 @@
 //! Each limit on sessions, with requests below, at and above its value.
 
-use tests::plain::PlainAnswer;
+use std::sync::Barrier;
+use std::thread;
+
+use tests::http::HttpClient;
+use tests::plain::{PlainAnswer, select_session};
 use tests::process::run;
 use tests::session_db::SessionDatabase;
+use tests::site::PROFILES_FILE;
 use tests::wait::{Progress, wait_until};
 
-use crate::small_farm::{Plan, SmallFarm, is_placed};
+use crate::small_farm::{PROFILES, Plan, SmallFarm, is_placed};
 
 /// The first user already has a reservation when the farm is up.
 const USERS: [&str; 4] = ["probe", "alice", "bob", "carol"];
@@ -120,4 +125,68 @@ fn user_can_start_exactly_max_sessions_per_user_sessions() {
         assert!(answer.session_field(2).is_some(), "{}", answer.text);
         assert_eq!(is_placed(&answer), may_start_another, "{}", answer.text);
     }
+}
+
+#[test]
+fn simultaneous_logins_at_three_replicas_take_exactly_the_free_places() {
+    let profiles = "[farm]\nhost=s1 (127.0.0.1:22001),s2 (127.0.0.1:22002)\n\
+                    [cad]\nhost=s1 (127.0.0.1:22001),s2 (127.0.0.1:22002)\nbroker-max-sessions=5\n";
+    let farm = SmallFarm::up(Plan {
+        servers: &["s1", "s2"],
+        profiles: Some(profiles),
+        ..Plan::ONE_SERVER
+    });
+    let others = ["broker2", "broker3"].map(|node| farm.start_replica(node, ""));
+    let addresses = [farm.http, others[0].http, others[1].http];
+    let together = Barrier::new(20);
+    let log_in = |number: usize| {
+        let mut client = HttpClient::new(addresses[number % 3]);
+        together.wait();
+        select_session(&mut client, &format!("user{number}"), "pw", "cad").unwrap()
+    };
+    let n_placed = thread::scope(|scope| {
+        let logins: Vec<_> = (0..20).map(|n| scope.spawn(move || log_in(n))).collect();
+        let answers = logins.into_iter().map(|login| login.join().unwrap());
+        answers.filter(is_placed).count()
+    });
+    assert_eq!(n_placed, 5);
+}
+
+#[test]
+fn reservation_of_another_profile_is_no_way_around_a_limit() {
+    let profiles = "[farm]\nhost=s1 (127.0.0.1:22001)\n\
+                    [cad]\nhost=s1 (127.0.0.1:22001)\nbroker-max-sessions=1\n";
+    let farm = SmallFarm::up(Plan {
+        profiles: Some(profiles),
+        ..Plan::ONE_SERVER
+    });
+    assert!(is_placed(&farm.select("alice", "cad")));
+    assert!(is_placed(&farm.select("bob", "farm")));
+    assert!(!is_placed(&farm.select("bob", "cad")));
+}
+
+#[test]
+fn doctor_reports_more_sessions_than_a_limit_allows() {
+    let farm = SmallFarm::up(Plan {
+        global: "max-sessions-per-user = 1",
+        ..Plan::ONE_SERVER
+    });
+    let s1 = database(&farm, "s1");
+    for display in [50, 51] {
+        suspended(&farm, &s1, "alice", display);
+    }
+    assert!(is_placed(&farm.select("bob", "first")));
+    suspended(&farm, &s1, "bob", 52);
+    let lowered = PROFILES.replace("[first]\n", "[first]\nbroker-max-sessions=0\n");
+    farm.site.write(PROFILES_FILE, &lowered);
+    wait_until(|| {
+        let problems = farm.doctor();
+        let expected = [
+            "max-sessions-per-user: the limit of 1 is exceeded by alice",
+            "[first] broker-max-sessions: the limit of 0 is exceeded by 1",
+        ];
+        Progress::when(expected.iter().all(|line| problems.contains(line)), || {
+            problems.clone()
+        })
+    });
 }

@@ -9,7 +9,7 @@ use tests::plain::{PlainAnswer, list_sessions, select_session};
 pub(crate) use tests::process::field;
 use tests::process::{Process, command, run};
 use tests::session_db::SessionDatabase;
-use tests::site::{BROKER, PROFILES_FILE, Site};
+use tests::site::{BROKER, PROFILES_FILE, Replica, Site};
 use tests::wait::{Progress, now, wait_until};
 
 /// The running processes and their files.
@@ -128,6 +128,21 @@ impl SmallFarm {
         self.daemon
             .wait_for_log(&["member joined", &format!("node={node} ")])
             .unwrap();
+    }
+
+    /// Starts another replica with these lines of `[global]`, and returns when it serves clients.
+    pub(crate) fn start_replica(&self, node: &str, global: &str) -> Replica {
+        let text = self.site.replica(node, &[self.seed]);
+        let text = text.replace("[global]\n", &format!("[global]\n{global}\n"));
+        let config = self.site.write(&format!("{node}.conf"), &text);
+        self.site
+            .start_replica(node, &mut self.site.daemon(&config))
+    }
+
+    /// Returns the output of `x2gobrokerctl doctor`.
+    pub(crate) fn doctor(&self) -> String {
+        let output = self.site.ctl(&[self.seed]).arg("doctor").output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// Wraps a command so that it sees accounts for alice, bob and carol, which agents need to

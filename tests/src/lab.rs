@@ -43,7 +43,7 @@ pub use accounts::{
 };
 pub use caller::{Call, Caller};
 pub use client_release::ClientRelease;
-pub use host::{CLIENT_HOST, DATABASE_HOST, HostName};
+pub use host::{CLIENT_HOST, DATABASE_HOST, Entrance, HostName};
 pub use pyhoca::Pyhoca;
 pub use systemd::Booted;
 pub use web_ca::{WebCa, WebCertificate};
@@ -160,7 +160,7 @@ impl Lab {
     pub fn shell_command(&self, host: HostName) -> anyhow::Result<String> {
         Ok(format!(
             "nsenter {} bash",
-            self.host(host)?.nsenter_options().join(" ")
+            self.entrance(host)?.nsenter_options().join(" ")
         ))
     }
 
@@ -189,7 +189,12 @@ impl Lab {
 
     /// Creates a command that runs in a host as `user`, with this user's environment.
     pub fn command(&self, host: HostName, user: &str, argv: &[&str]) -> anyhow::Result<Command> {
-        self.host(host)?.command(user, argv)
+        self.entrance(host)?.command(user, argv)
+    }
+
+    /// Returns the way into a host.
+    pub fn entrance(&self, host: HostName) -> anyhow::Result<Entrance> {
+        Ok(self.host(host)?.entrance())
     }
 
     /// Runs a program in a host and returns its standard output. The error contains all output.

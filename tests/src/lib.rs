@@ -17,6 +17,7 @@
 pub mod bench;
 pub mod binaries;
 pub mod demo;
+pub mod faults;
 pub mod http;
 pub mod lab;
 pub mod plain;

@@ -3,11 +3,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
 use rusqlite::{Connection, params};
 
+use crate::process::command;
 use crate::session_process::SessionProcess;
 
 /// A SQLite session database with x2goserver's schema, and the processes of its sessions. Each step
@@ -49,8 +51,19 @@ impl SessionDatabase {
 
     /// Like [`Self::run`], for a session of another kind. This is the part after `_st` in its ID.
     pub fn run_kind(&self, kind: &str, user: &str, display: u16) -> anyhow::Result<String> {
+        self.run_with(command("bash"), kind, user, display)
+    }
+
+    /// Like [`Self::run_kind`], with a command that runs bash on the server.
+    pub fn run_with(
+        &self,
+        bash: Command,
+        kind: &str,
+        user: &str,
+        display: u16,
+    ) -> anyhow::Result<String> {
         let id = format!("{user}-{display}-{}_st{kind}_dp24", unix_seconds());
-        let process = SessionProcess::start(&id, display.into())?;
+        let process = SessionProcess::start_with(bash, &id, display.into())?;
         let cookie = format!("{:032x}", 0xc00c_1e00_u64 + u64::from(display));
         let port = 30_000 + 3 * display;
         let inserted = self.connection.execute(

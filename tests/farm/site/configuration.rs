@@ -103,10 +103,12 @@ pub(super) fn configure_agent(lab: &Lab, server: HostName, setup: Setup<'_>) {
          advertise = \"{}:7464\"\n\
          seeds = [{}]\n\
          state_directory = \"{STATE}\"\n\
-         require_login_proof = {}\n",
+         require_login_proof = {}\n\
+         {}\n",
         Lab::address(server),
         seeds.join(", "),
         !setup.open,
+        setup.agent.replace("NODE", &server.to_string()),
     );
     lab.write(server, SERVICE, AGENT_CONFIG, &text).unwrap();
 }

@@ -38,6 +38,10 @@ pub(crate) struct Host {
     first: Process,
 }
 
+/// Runs commands on a host, also while its lab is in use elsewhere. It has the ID of the first process.
+#[derive(Clone, Copy, Debug)]
+pub struct Entrance(u32);
+
 impl HostName {
     /// Returns the name of a broker host, counted from 1.
     pub const fn broker(number: u8) -> Self {
@@ -60,7 +64,7 @@ impl HostName {
     }
 
     /// Returns the last part of the host's address.
-    pub(crate) fn number(self) -> u8 {
+    pub fn number(self) -> u8 {
         match self.0 {
             Kind::Broker(number) => 10 + number,
             Kind::Client => 20,
@@ -134,30 +138,8 @@ impl Host {
         self.services.push(service);
     }
 
-    /// Returns the options with which nsenter(1) enters all namespaces of the host.
-    pub(crate) fn nsenter_options(&self) -> Vec<String> {
-        let pid = self.first.pid().to_string();
-        let options = [
-            "--target", &pid, "--mount", "--uts", "--ipc", "--net", "--pid",
-        ];
-        options.map(str::to_owned).to_vec()
-    }
-
-    pub(crate) fn command(&self, user: &str, argv: &[&str]) -> anyhow::Result<Command> {
-        let account = accounts::find(user)?;
-        let (id, home) = (account.id.to_string(), account.home.as_str());
-        let mut enter = command("nsenter");
-        enter.args(self.nsenter_options());
-        enter.args(["setpriv", "--reuid", &id, "--regid", &id, "--init-groups"]);
-        enter.args(["env", "-C", home]).args(argv).env_clear();
-        enter.envs([
-            ("PATH", PATH),
-            ("LANG", "C.UTF-8"),
-            ("TERM", "dumb"),
-            ("HOME", home),
-        ]);
-        enter.envs([("USER", user), ("LOGNAME", user)]);
-        Ok(enter)
+    pub(crate) fn entrance(&self) -> Entrance {
+        Entrance(self.first.pid())
     }
 
     pub(crate) fn write(&self, user: &str, path: &str, text: &str) -> anyhow::Result<()> {
@@ -178,6 +160,35 @@ impl Host {
             .join(self.first.pid().to_string())
             .join("root");
         root.join(path.trim_start_matches('/'))
+    }
+}
+
+impl Entrance {
+    /// Returns the options with which nsenter(1) enters all namespaces of the host.
+    pub(crate) fn nsenter_options(self) -> Vec<String> {
+        let pid = self.0.to_string();
+        let options = [
+            "--target", &pid, "--mount", "--uts", "--ipc", "--net", "--pid",
+        ];
+        options.map(str::to_owned).to_vec()
+    }
+
+    /// Creates a command that runs as `user`, with this user's environment.
+    pub fn command(self, user: &str, argv: &[&str]) -> anyhow::Result<Command> {
+        let account = accounts::find(user)?;
+        let (id, home) = (account.id.to_string(), account.home.as_str());
+        let mut enter = command("nsenter");
+        enter.args(self.nsenter_options());
+        enter.args(["setpriv", "--reuid", &id, "--regid", &id, "--init-groups"]);
+        enter.args(["env", "-C", home]).args(argv).env_clear();
+        enter.envs([
+            ("PATH", PATH),
+            ("LANG", "C.UTF-8"),
+            ("TERM", "dumb"),
+            ("HOME", home),
+        ]);
+        enter.envs([("USER", user), ("LOGNAME", user)]);
+        Ok(enter)
     }
 }
 

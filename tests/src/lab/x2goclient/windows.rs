@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use std::path::Path;
+
 use anyhow::{Context as _, bail, ensure};
 
 use super::{CLICK_LIMIT, Desktop};
+use crate::lab::CLIENT_HOST;
 use crate::wait::{LIMIT, Progress, now, wait_for};
 
 impl Desktop<'_> {
@@ -20,6 +23,14 @@ impl Desktop<'_> {
             Err(error) => Progress::Failed(format!("{error:#}")),
         });
         title.with_context(|| self.diagnostics())
+    }
+
+    /// Saves a picture of the middle of the screen as PNG.
+    pub fn save_picture(&self, file: &Path) -> anyhow::Result<()> {
+        let grab = "from PIL import ImageGrab; ImageGrab.grab((100, 200, 900, 420)).save('/tmp/screen.png', optimize=True)";
+        self.screen.run(&["python3", "-c", grab])?;
+        std::fs::copy(self.lab.outside_path(CLIENT_HOST, "/tmp/screen.png")?, file)?;
+        Ok(())
     }
 
     /// Waits until a text that contains `part` is on the screen, and returns all texts. The screen

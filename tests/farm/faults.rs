@@ -1,0 +1,83 @@
+//! Random faults against the real programs, while users log in with passwords.
+//!
+//! Sessions are rows in a session database, each with a process of its user: thirty real desktops would need a larger
+//! machine. `X2GOBROKER_SEED` and `X2GOBROKER_SECONDS` select another run.
+
+mod operator;
+mod users;
+
+use std::thread;
+
+use tests::faults::{Schedule, Shape, check, setting};
+use tests::lab::{HostName, Lab, SERVICE, farm_user, password};
+
+use crate::mesh::STATE;
+use crate::site::{Setup, Site};
+use operator::Operator;
+use users::Users;
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn promises_hold_under_random_faults() {
+    let seconds = setting("X2GOBROKER_SECONDS", 120);
+    let shape = Shape {
+        brokers: 3,
+        servers: 5,
+        users: 30,
+        seconds,
+        longest_fault: (seconds / 6).clamp(5, 60),
+    };
+    let schedule = Schedule::new(setting("X2GOBROKER_SEED", 1), shape);
+    let max_of_user = schedule.max_of_user.iter();
+    let global: Vec<String> = max_of_user
+        .map(|max| format!("max-sessions-per-user = {max}"))
+        .collect();
+    let agent = format!(
+        "max_sessions = {}\nsession_database = \"{}/NODE-sessions\"",
+        schedule.max_of_server,
+        Lab::SHARED
+    );
+    let setup = Setup {
+        brokers: shape.brokers,
+        servers: shape.servers,
+        global: &global.concat(),
+        agent: &agent,
+        profiles: &shape.profiles(schedule.first_limit, |server| server.to_string()),
+        log: "info",
+        ..Setup::default()
+    };
+    let lab = setup.hosts();
+    for host in shape.members() {
+        prepare(&lab, host, shape);
+    }
+    let mut users = Users::new(&lab, &schedule);
+    let mut site = Site::start(lab, setup);
+    users.begin();
+
+    thread::scope(|scope| {
+        for user in 0..shape.users {
+            let users = &users;
+            scope.spawn(move || users.act_as(user));
+        }
+        Operator::new(&mut site, &users).apply(&schedule);
+    });
+    let history = users.into_history();
+    let summary = check(&schedule, &history).unwrap_or_else(|failure| panic!("{failure}"));
+    println!("seed {}: {summary}", schedule.seed);
+    assert!(summary.reaches(99), "{summary}");
+}
+
+/// Gives a host a small disk for its state, and a broker the passwords of the users.
+fn prepare(lab: &Lab, host: HostName, shape: Shape) {
+    let mut script =
+        format!("mount -t tmpfs -o size=1m,mode=700 state {STATE}; chown {SERVICE} {STATE}\n");
+    if host.is_broker() {
+        let names = (1..=shape.users).map(|number| farm_user(number.into()));
+        let lines: Vec<String> = names
+            .map(|name| format!("{name}:{}", password(&name)))
+            .collect();
+        // A cheap hash leaves the CPU to the programs under test.
+        script += &format!("echo '{}' | chpasswd -c MD5", lines.join("\n"));
+    }
+    lab.exec(host, "root", &["sh", "-ec", &script]).unwrap();
+}

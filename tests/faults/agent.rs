@@ -1,0 +1,169 @@
+//! An agent: the product's inventory and watch streams, behind the calls that a login makes.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use agent::inventory::{self, Inventory, SessionDatabase};
+use agent::keys::KeysState;
+use agent::service::{verdict_to_wire, watch as stream};
+use proto::v1::agent_server::{Agent, AgentServer};
+use proto::{Generation, Load, Problem, SessionProfileId, Username, v1};
+use runtime::{Clock, milliseconds};
+use tests::lab::HostName;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::{Request, Response, Status};
+use tower::util::BoxCloneSyncService;
+
+use crate::network::{Program, node};
+
+type Answer<T> = Result<Response<T>, Status>;
+
+struct Service {
+    inventory: Inventory,
+    keys: watch::Sender<KeysState>,
+    problems: watch::Sender<Arc<[Problem]>>,
+    clock: Clock,
+    tasks: TaskTracker,
+    end: CancellationToken,
+}
+
+/// Starts an agent with the files in `state`. The caller tells the inventory of the sessions.
+pub(crate) fn start(
+    host: HostName,
+    state: &Path,
+    max_sessions: u32,
+    clock: &Clock,
+    tasks: &TaskTracker,
+) -> (Program, Inventory) {
+    let generation = Generation(milliseconds(clock.since_epoch()));
+    let database = SessionDatabase::new(state.join("unused"), node(host));
+    let (inventory, _poller) = Inventory::build(
+        generation,
+        database,
+        state,
+        Some(max_sessions),
+        clock.clone(),
+    );
+    inventory.set_load(Load {
+        cores: 8,
+        mhz: 2400,
+        memory_total_mb: 32_000,
+        ..Load::default()
+    });
+    let end = CancellationToken::new();
+    tasks.spawn(inventory.clone().run(end.clone()));
+    let service = Service {
+        inventory: inventory.clone(),
+        keys: watch::Sender::default(),
+        problems: watch::Sender::default(),
+        clock: clock.clone(),
+        tasks: tasks.clone(),
+        end: end.clone(),
+    };
+    let service = BoxCloneSyncService::new(AgentServer::new(service));
+    (Program { service, end }, inventory)
+}
+
+#[tonic::async_trait]
+impl Agent for Service {
+    type WatchStream = ReceiverStream<Result<v1::WatchEvent, Status>>;
+
+    async fn watch(&self, _: Request<v1::WatchRequest>) -> Answer<Self::WatchStream> {
+        let sources = stream::Sources {
+            snapshots: self.inventory.snapshots(),
+            keys: self.keys.subscribe(),
+            problems: self.problems.subscribe(),
+            clock: self.clock.clone(),
+        };
+        let (sender, events) = mpsc::channel(16);
+        self.tasks
+            .spawn(stream::run(sources, sender, self.end.clone()));
+        Ok(Response::new(ReceiverStream::new(events)))
+    }
+
+    async fn admit(&self, request: Request<v1::AdmitRequest>) -> Answer<v1::AdmitResponse> {
+        let request = request.into_inner();
+        let decide = if request.only_existing {
+            Inventory::confirm
+        } else {
+            Inventory::decide
+        };
+        let verdict = decide(
+            &self.inventory,
+            &inventory::Request {
+                user: Username::parse(&request.user).unwrap(),
+                forced: request.forced,
+                only_new: request.only_new,
+                profile: SessionProfileId::parse(&request.profile).ok(),
+                is_limited: request.limited,
+            },
+        );
+        Ok(Response::new(v1::AdmitResponse {
+            state: Some(self.inventory.state().into()),
+            verdict: Some(verdict_to_wire(verdict)),
+        }))
+    }
+
+    async fn list_sessions(
+        &self,
+        request: Request<v1::ListSessionsRequest>,
+    ) -> Answer<v1::ListSessionsResponse> {
+        let user = Username::parse(&request.get_ref().user).unwrap();
+        let records = self.inventory.resumable(&user).await;
+        Ok(Response::new(v1::ListSessionsResponse {
+            state: Some(self.inventory.state().into()),
+            sessions: records.into_iter().map(Into::into).collect(),
+        }))
+    }
+
+    async fn set_drain(&self, _: Request<v1::SetDrainRequest>) -> Answer<v1::SetDrainResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn suspend(&self, _: Request<v1::SuspendRequest>) -> Answer<v1::SuspendResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn terminate(&self, _: Request<v1::TerminateRequest>) -> Answer<v1::TerminateResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn add_key(&self, _: Request<v1::AddKeyRequest>) -> Answer<v1::AddKeyResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn list_desktops(
+        &self,
+        _: Request<v1::ListDesktopsRequest>,
+    ) -> Answer<v1::ListDesktopsResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn show_message(
+        &self,
+        _: Request<v1::ShowMessageRequest>,
+    ) -> Answer<v1::ShowMessageResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn list_xpra_sessions(
+        &self,
+        _: Request<v1::ListXpraSessionsRequest>,
+    ) -> Answer<v1::ListXpraSessionsResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn missing_programs(
+        &self,
+        _: Request<v1::MissingProgramsRequest>,
+    ) -> Answer<v1::MissingProgramsResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn status(&self, _: Request<v1::StatusRequest>) -> Answer<v1::StatusResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+}

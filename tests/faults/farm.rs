@@ -1,0 +1,261 @@
+//! Runs a schedule: starts and ends the programs, and lets the users log in.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use std::{fs, thread};
+
+use agent::inventory::{Inventory, Reading};
+use broker::profiles::SessionProfiles;
+use futures_util::future::join_all;
+use proto::{Drain, SessionRecord, Username};
+use runtime::{Clock, UnixTime};
+use tempfile::TempDir;
+use tests::faults::{Fault, Habits, History, Login, Profile, Schedule, Session, Step};
+use tests::lab::{HostName, Lab};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::task::TaskTracker;
+
+use crate::network::Wires;
+use crate::replica::{Replica, SETTINGS};
+use crate::turns::Turns;
+
+struct Farm<'a> {
+    schedule: &'a Schedule,
+    wires: Arc<Wires>,
+    /// The state directories of the agents.
+    folder: TempDir,
+    clock: Clock,
+    start: Instant,
+    inventories: RefCell<BTreeMap<HostName, Inventory>>,
+    replicas: RefCell<BTreeMap<HostName, Replica>>,
+    profiles: RefCell<Arc<SessionProfiles>>,
+    history: RefCell<History>,
+}
+
+pub(crate) async fn run(schedule: &Schedule) -> History {
+    let (clock, manual) = Clock::manual(UnixTime::since_unix_epoch(EPOCH));
+    let begun = Instant::now();
+    let keep_time = async {
+        loop {
+            sleep(Duration::from_millis(500)).await;
+            manual.set(UnixTime::since_unix_epoch(EPOCH + begun.elapsed()));
+        }
+    };
+    // A folder in memory is several times as fast.
+    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+    // The product varies its pauses with this generator. Temporary files use it, too, so they come first.
+    LazyLock::force(&SETTINGS);
+    fastrand::seed(schedule.seed);
+    let farm = Farm {
+        schedule,
+        wires: Arc::new(Wires {
+            hosts: schedule.shape.members(),
+            conditions: watch::Sender::default(),
+            programs: std::sync::Mutex::default(),
+            tasks: TaskTracker::new(),
+            turns: Turns::default(),
+        }),
+        folder: folder.unwrap(),
+        clock,
+        start: begun + START,
+        inventories: RefCell::default(),
+        replicas: RefCell::default(),
+        profiles: RefCell::default(),
+        history: RefCell::default(),
+    };
+    farm.set_limit(schedule.first_limit);
+    farm.update_programs();
+    let wires = Arc::clone(&farm.wires);
+    farm.wires
+        .tasks
+        .spawn(async move { wires.turns.run().await });
+    let users = join_all((0..schedule.shape.users).map(|user| farm.act_as(user)));
+    tokio::select! {
+        biased;
+        () = keep_time => {}
+        _ = async { tokio::join!(biased; farm.apply_steps(), users) } => {}
+    }
+    // The services and the network refer to each other.
+    farm.wires.programs.lock().unwrap().clear();
+    farm.history.into_inner()
+}
+
+impl Farm<'_> {
+    fn now(&self) -> Duration {
+        self.start.elapsed()
+    }
+
+    async fn apply_steps(&self) {
+        for (at, step) in &self.schedule.steps {
+            sleep_until(self.start + *at).await;
+            match step {
+                Step::Begin(fault) => self.begin(fault).await,
+                Step::End(fault) => self.history.borrow_mut().end(self.now(), fault),
+                Step::Drain(server) => self.drain(*server),
+                Step::Limit(limit) => self.set_limit(*limit),
+            }
+            self.update_programs();
+        }
+    }
+
+    async fn begin(&self, fault: &Fault) {
+        if let Fault::Stop(host) = fault {
+            let inventory = self.inventories.borrow().get(host).cloned();
+            inventory.inspect(Inventory::leave);
+            // The last message of the agent is on its way.
+            sleep(Duration::from_millis(5)).await;
+        }
+        self.history.borrow_mut().begin(self.now(), fault);
+    }
+
+    /// Lets exactly those programs run that no fault has ended.
+    fn update_programs(&self) {
+        let conditions = self.history.borrow().current();
+        let mut programs = self.wires.programs.lock().unwrap();
+        for &host in &self.wires.hosts {
+            if !conditions.runs(host) {
+                programs.remove(&host).inspect(|it| it.end.cancel());
+                self.inventories.borrow_mut().remove(&host);
+                self.replicas.borrow_mut().remove(&host);
+            } else if programs.contains_key(&host) {
+            } else if host.is_server() {
+                let state = self.folder.path().join(host.to_string());
+                programs.insert(host, self.start_agent(host, &state));
+            } else {
+                let (program, replica) = Replica::start(host, &self.wires, &self.clock);
+                programs.insert(host, program);
+                self.replicas.borrow_mut().insert(host, replica);
+            }
+        }
+        self.wires.conditions.send_replace(conditions);
+    }
+
+    fn start_agent(&self, host: HostName, state: &Path) -> crate::network::Program {
+        fs::create_dir_all(state).unwrap();
+        let max = self.schedule.max_of_server;
+        let (program, inventory) =
+            crate::agent::start(host, state, max, &self.clock, &self.wires.tasks);
+        self.inventories.borrow_mut().insert(host, inventory);
+        self.read_sessions(host);
+        program
+    }
+
+    /// Does the work of the poller of an agent.
+    fn read_sessions(&self, server: HostName) {
+        let history = self.history.borrow();
+        let sessions = history.sessions.iter().zip(50..);
+        let here = sessions.filter(|(it, _)| it.server == server && it.ended == Duration::MAX);
+        let reading = Reading {
+            sessions: here.map(|(it, display)| record(it, display)).collect(),
+            ..Reading::default()
+        };
+        if let Some(inventory) = self.inventories.borrow().get(&server) {
+            inventory.apply_reading(reading);
+        }
+    }
+
+    fn drain(&self, drained: Option<HostName>) {
+        for (&server, inventory) in self.inventories.borrow().iter() {
+            let now = self.now();
+            let is_drained = drained == Some(server);
+            if is_drained != self.history.borrow().was_drained(server, now, now) {
+                let setting = inventory.set_drain(is_drained.then(Drain::default));
+                // It writes its file in another thread. No task must run meanwhile, or their order would vary.
+                let runtime = Handle::current();
+                thread::scope(|scope| drop(scope.spawn(|| runtime.block_on(setting).unwrap())));
+                self.history
+                    .borrow_mut()
+                    .set_drained(now, server, is_drained);
+            }
+        }
+    }
+
+    fn set_limit(&self, limit: u32) {
+        let host = |server| format!("{server} ({})", Lab::address(server));
+        let text = self.schedule.shape.profiles(limit, host);
+        let (profiles, _) = SessionProfiles::parse("profiles", &text).unwrap();
+        self.profiles.replace(Arc::new(profiles));
+        self.history.borrow_mut().set_limit(self.now(), limit);
+    }
+
+    async fn act_as(&self, user: u16) {
+        let mut habits = Habits::new(self.schedule, user);
+        let mut next = Duration::ZERO;
+        while next.as_secs() < self.schedule.shape.seconds {
+            sleep_until(self.start + next).await;
+            let profile = habits.profile();
+            let clients = habits.clients().into_iter();
+            let logins = join_all(clients.map(|brokers| self.log_in(user, profile, brokers))).await;
+            sleep(habits.start_time()).await;
+            let changed = habits.act_on(&logins, &mut self.history.borrow_mut(), self.now());
+            for idx in changed {
+                let server = self.history.borrow().sessions[idx].server;
+                self.read_sessions(server);
+            }
+            next = habits.next_login(self.now());
+        }
+    }
+
+    /// Tries the brokers in this order until one answers.
+    async fn log_in(&self, user: u16, profile: Profile, brokers: Vec<HostName>) -> Option<Login> {
+        let name = Username::parse(&format!("user{user}")).unwrap();
+        for broker in brokers {
+            let replica = self.replicas.borrow().get(&broker).cloned();
+            let Some(replica) = replica.filter(|it| it.ready.is_cancelled()) else {
+                continue;
+            };
+            let begun = self.now();
+            let answering = async {
+                while self.wires.conditions.borrow().has(&Fault::Stall(broker)) {
+                    if self.now() > begun + PATIENCE {
+                        return None;
+                    }
+                    sleep(Duration::from_millis(100)).await;
+                }
+                let profiles = Arc::clone(&self.profiles.borrow());
+                let wanted = profiles.get(profile.id()).unwrap();
+                let has_limit = self.schedule.max_of_user.is_some();
+                Some(
+                    replica
+                        .select(&name, wanted, has_limit, &self.wires.hosts)
+                        .await,
+                )
+            };
+            if let Some(Some(answer)) = replica.end.run_until_cancelled(answering).await {
+                let login = Login {
+                    user,
+                    profile,
+                    broker,
+                    begun,
+                    ended: self.now(),
+                    answer,
+                };
+                self.history.borrow_mut().logins.push(login);
+                return Some(login);
+            }
+        }
+        None
+    }
+}
+
+/// Returns the row of a suspended session.
+fn record(session: &Session, display: u32) -> SessionRecord {
+    let (user, server) = (session.login.user, session.server);
+    let started = (EPOCH + session.begun).as_secs();
+    let time = "2026-12-01T12:00:00";
+    let line = format!(
+        "1|user{user}-{display}-{started}_stDMATE_dp24|{display}|{server}|S|{time}|c00c1e|10.77.0.20|1|2|{time}|user{user}|0|3"
+    );
+    SessionRecord::parse(&line).unwrap()
+}
+
+const EPOCH: Duration = Duration::from_secs(1_796_126_400);
+/// The time from the start of the programs to the first login.
+const START: Duration = Duration::from_secs(5);
+/// How long a client waits for a stalled broker.
+const PATIENCE: Duration = Duration::from_secs(30);

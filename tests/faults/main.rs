@@ -1,0 +1,83 @@
+//! A deterministic simulation of a farm under faults.
+//!
+//! It runs the product's own farm view, comparisons between replicas, `selectsession`, inventory and watch streams on
+//! one thread with a simulated clock. Only the network, gossip and the session databases are models.
+//!
+//! `X2GOBROKER_SEED` is the first seed, and `X2GOBROKER_SEEDS` their number.
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test fails by panicking"
+)]
+
+mod agent;
+mod farm;
+mod network;
+mod replica;
+mod turns;
+
+use std::thread;
+
+use tests::faults::{History, Schedule, Shape, Summary, check, setting};
+use tests::wait::now;
+
+const SHAPE: Shape = Shape {
+    brokers: 3,
+    servers: 3,
+    users: 9,
+    seconds: 60,
+    longest_fault: 30,
+};
+
+fn simulate(schedule: &Schedule) -> History {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.event_interval(u32::MAX);
+    let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+    runtime.block_on(farm::run(schedule))
+}
+
+#[test]
+fn promises_hold_under_random_faults() {
+    let first = setting("X2GOBROKER_SEED", 0);
+    let n_seeds = setting("X2GOBROKER_SEEDS", 100);
+    let n_threads = thread::available_parallelism().unwrap().get();
+    let begun = now();
+    let run_share = |idx| {
+        let seeds = (first..first + n_seeds).skip(idx).step_by(n_threads);
+        let schedules = seeds.map(|seed| Schedule::new(seed, SHAPE));
+        let results = schedules.map(|schedule| check(&schedule, &simulate(&schedule)));
+        results.collect::<Vec<_>>()
+    };
+    let results: Vec<_> = thread::scope(|scope| {
+        let start = |idx| scope.spawn(move || run_share(idx));
+        let threads: Vec<_> = (0..n_threads).map(start).collect();
+        let shares = threads.into_iter().map(|thread| thread.join().unwrap());
+        shares.flatten().collect()
+    });
+    let mut summary = Summary::default();
+    let mut failures = Vec::new();
+    for result in results {
+        match result {
+            Ok(of_seed) => summary.add(of_seed),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    println!("{n_seeds} seeds in {:.1?}: {summary}", begun.elapsed());
+    failures.sort_by_key(String::len);
+    let shortest = failures[..failures.len().min(5)].join("\n");
+    assert!(
+        failures.is_empty(),
+        "{} seeds failed:\n{shortest}",
+        failures.len()
+    );
+    assert!(n_seeds < 100 || summary.reaches(99), "{summary}");
+}
+
+#[test]
+fn seed_determines_the_whole_run() {
+    for seed in 0..setting("X2GOBROKER_SEEDS", 100) / 10 {
+        let schedule = Schedule::new(seed, SHAPE);
+        let [first, second] = [(); 2].map(|()| simulate(&schedule).logins);
+        assert!(!first.is_empty() && first == second, "seed {seed}");
+    }
+}

@@ -1,0 +1,189 @@
+//! What really happened in a run. All times are since its start.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use super::conditions::{Conditions, Fault};
+use super::schedule::Profile;
+use crate::lab::HostName;
+
+/// The record of a run.
+#[derive(Debug, Default)]
+pub struct History {
+    /// In the order of their answers.
+    pub logins: Vec<Login>,
+    /// In the order of their starts.
+    pub sessions: Vec<Session>,
+    /// The faults from each time on.
+    conditions: Vec<(Duration, Conditions)>,
+    /// Servers with the time from which, and until which, they may be drained.
+    drains: Vec<(HostName, Duration, Duration)>,
+    /// The limit of the limited profile from each time on.
+    limits: Vec<(Duration, u32)>,
+    /// The changes above, as text.
+    changes: Vec<(Duration, String)>,
+}
+
+/// A request for a session that a broker has answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Login {
+    /// The number of the user.
+    pub user: u16,
+    /// The profile that the user chose.
+    pub profile: Profile,
+    /// The broker that answered.
+    pub broker: HostName,
+    /// When the request was sent to this broker.
+    pub begun: Duration,
+    /// When the answer arrived.
+    pub ended: Duration,
+    /// The answer.
+    pub answer: Answer,
+}
+
+/// What a broker answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// Start a session on this server.
+    New(HostName),
+    /// Resume a session on the first server. The second one has reserved a place, in case the user wants a new one.
+    Resume(HostName, Option<HostName>),
+    /// The server with the user's desktop is not available.
+    TryAgain,
+    /// No server takes the session, or a limit is reached.
+    NoServer,
+    /// The password could not be checked, or no broker answered.
+    Failed,
+}
+
+/// A session that has started.
+#[derive(Clone, Copy, Debug)]
+pub struct Session {
+    /// The login that led to it.
+    pub login: Login,
+    /// Its server.
+    pub server: HostName,
+    /// When it was in the session database.
+    pub begun: Duration,
+    /// When it ended, or [`Duration::MAX`].
+    pub ended: Duration,
+}
+
+impl History {
+    /// Returns the faults now.
+    pub fn current(&self) -> Conditions {
+        self.at(Duration::MAX).clone()
+    }
+
+    /// Adds a fault. A power cut ends sessions.
+    pub fn begin(&mut self, now: Duration, fault: &Fault) {
+        for session in &mut self.sessions {
+            if *fault == Fault::PowerCut(session.server) {
+                session.ended = session.ended.min(now);
+            }
+        }
+        let mut next = self.current();
+        next.0.push(fault.clone());
+        self.conditions.push((now, next));
+        self.changes.push((now, format!("begin: {fault}")));
+    }
+
+    /// Ends a fault.
+    pub fn end(&mut self, now: Duration, fault: &Fault) {
+        let mut next = self.current();
+        if let Some(idx) = next.0.iter().position(|other| other == fault) {
+            next.0.remove(idx);
+        }
+        self.conditions.push((now, next));
+        self.changes.push((now, format!("end: {fault}")));
+    }
+
+    /// Notes that a server may be drained from now on, or that it no longer is.
+    pub fn set_drained(&mut self, now: Duration, server: HostName, is_drained: bool) {
+        if is_drained {
+            self.drains.push((server, now, Duration::MAX));
+        } else {
+            for (_, _, until) in self.drains.iter_mut().filter(|drain| drain.0 == server) {
+                *until = now.min(*until);
+            }
+        }
+        self.changes
+            .push((now, format!("{server} drained: {is_drained}")));
+    }
+
+    /// Notes a new limit of the limited profile.
+    pub fn set_limit(&mut self, now: Duration, limit: u32) {
+        self.limits.push((now, limit));
+        self.changes.push((now, format!("limit: {limit}")));
+    }
+
+    /// Returns whether a server may have been drained at some time in this span.
+    pub fn was_drained(&self, server: HostName, from: Duration, to: Duration) -> bool {
+        let meets = |drain: &(_, _, _)| drain.0 == server && drain.1 <= to && drain.2 >= from;
+        self.drains.iter().any(meets)
+    }
+
+    /// Returns all limits in this span.
+    pub(super) fn limits(&self, from: Duration, to: Duration) -> impl Iterator<Item = u32> {
+        during(&self.limits, from, to).copied()
+    }
+
+    /// Returns whether something was true in this whole span.
+    pub(super) fn always(
+        &self,
+        from: Duration,
+        to: Duration,
+        holds: impl Fn(&Conditions) -> bool,
+    ) -> bool {
+        holds(self.at(from)) && during(&self.conditions, from, to).all(holds)
+    }
+
+    fn at(&self, time: Duration) -> &Conditions {
+        static CALM: Conditions = Conditions(Vec::new());
+        during(&self.conditions, time, time).next().unwrap_or(&CALM)
+    }
+
+    /// Returns the changes of the farm in a span, with these logins and their sessions.
+    pub(super) fn excerpt(&self, from: Duration, to: Duration, logins: &[Login]) -> String {
+        let changes = self
+            .changes
+            .iter()
+            .filter(|(at, _)| (from..=to).contains(at));
+        let mut lines: Vec<_> = changes.cloned().collect();
+        let active = self.at(from).0.iter();
+        lines.extend(active.map(|fault| (from, format!("active: {fault}"))));
+        for login in logins {
+            let Login { user, broker, .. } = login;
+            let profile = login.profile.id();
+            lines.push((
+                login.begun,
+                format!("user {user} asks {broker} for {profile}"),
+            ));
+            let answer = match login.answer {
+                Answer::New(server) => format!("new session on {server}"),
+                Answer::Resume(server, _) => format!("resume on {server}"),
+                other => format!("{other:?}"),
+            };
+            lines.push((
+                login.ended,
+                format!("user {user} gets from {broker}: {answer}"),
+            ));
+            for session in self.sessions.iter().filter(|it| it.login == *login) {
+                let text = format!("user {user} has a session on {}", session.server);
+                lines.push((session.begun, text));
+            }
+        }
+        lines.sort_by_key(|(at, _)| *at);
+        lines.iter().fold(String::new(), |mut text, (at, line)| {
+            let _infallible = writeln!(text, "{:9.3}  {line}", at.as_secs_f64());
+            text
+        })
+    }
+}
+
+/// Returns the values in a span, from a list of changes.
+fn during<T>(changes: &[(Duration, T)], from: Duration, to: Duration) -> impl Iterator<Item = &T> {
+    let first = changes.partition_point(|(at, _)| *at <= from);
+    let later = changes.iter().skip(first.saturating_sub(1));
+    later.take_while(move |(at, _)| *at <= to).map(|(_, it)| it)
+}

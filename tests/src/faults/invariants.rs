@@ -1,0 +1,303 @@
+//! Compares a history with the promises of the broker.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::conditions::{Conditions, Fault};
+use super::history::{Answer, History, Login, Session};
+use super::knowledge::{may_look_dead, must_know};
+use super::schedule::{Profile, Schedule};
+use crate::lab::HostName;
+
+/// The numbers of a run in which all invariants held.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// All logins.
+    pub n_logins: usize,
+    /// Logins whose user's server could be reached, or for whom a server had room.
+    pub n_possible: usize,
+    /// Those of them that succeeded.
+    pub n_succeeded: usize,
+    /// Second desktops whose first one was on a host that looked dead, or that the broker could not know.
+    pub n_second_desktops: usize,
+}
+
+/// A broken promise, and the earlier logins that show it.
+type Violation = (&'static str, Vec<Login>);
+
+/// Checks each login. The error names the seed and the broken promise, and has the relevant part of the history.
+pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> {
+    let mut summary = Summary::default();
+    for login in &history.logins {
+        let case = Case {
+            schedule,
+            history,
+            login,
+        };
+        case.check().map_err(|violation| case.report(violation))?;
+        let is_possible = case.is_possible();
+        let is_new = matches!(login.answer, Answer::New(_));
+        let has_succeeded = is_new || matches!(login.answer, Answer::Resume(..));
+        summary.n_logins += 1;
+        summary.n_possible += usize::from(is_possible);
+        summary.n_succeeded += usize::from(is_possible && has_succeeded);
+        summary.n_second_desktops += usize::from(is_new && case.own_desktops().next().is_some());
+    }
+    Ok(summary)
+}
+
+/// One login in its history.
+struct Case<'a> {
+    schedule: &'a Schedule,
+    history: &'a History,
+    login: &'a Login,
+}
+
+impl Case<'_> {
+    fn check(&self) -> Result<(), Violation> {
+        match self.login.answer {
+            Answer::New(server) => {
+                self.check_own_desktop()?;
+                self.check_limits(server)
+            }
+            Answer::NoServer if self.is_calm(RESERVATION) && self.has_room(0) => {
+                Err(("a user was refused although there was room", Vec::new()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_own_desktop(&self) -> Result<(), Violation> {
+        let mut desktops = self.own_desktops();
+        match desktops.find(|first| self.must_count(first) && !self.may_look_dead(first)) {
+            Some(first) => Err(("a user got a second desktop", vec![first.login])),
+            None => Ok(()),
+        }
+    }
+
+    fn check_limits(&self, server: HostName) -> Result<(), Violation> {
+        let (
+            Self {
+                schedule, history, ..
+            },
+            login,
+        ) = (self, self.login);
+        // A double click that leads to the same server starts one session.
+        let is_same = |it: &Session| it.login.user == login.user && it.server == server;
+        let others = history
+            .sessions
+            .iter()
+            .filter(|it| it.login.ended <= login.ended && it.ended > login.ended && !is_same(it));
+        let within = |max: u32, promise, counts: &dyn Fn(&Session) -> bool| {
+            let counted: Vec<Login> = others
+                .clone()
+                .filter(|it| counts(it))
+                .map(|it| it.login)
+                .collect();
+            if counted.len() < max as usize {
+                Ok(())
+            } else {
+                Err((promise, counted))
+            }
+        };
+        within(schedule.max_of_server, "max_sessions was exceeded", &|it| {
+            it.server == server
+                && self.was_saved(it)
+                && self.was_admitted(&it.login)
+                && self.was_admitted(login)
+        })?;
+        if login.profile == Profile::Limited {
+            let max = self.limits().max().unwrap_or(u32::MAX);
+            within(max, "broker-max-sessions was exceeded", &|it| {
+                it.login.profile == Profile::Limited && self.was_saved(it) && self.must_count(it)
+            })?;
+        }
+        let max = schedule.max_of_user.unwrap_or(u32::MAX);
+        within(max, "max-sessions-per-user was exceeded", &|it| {
+            it.login.user == login.user && self.must_count(it) && !self.may_look_dead(it)
+        })
+    }
+
+    /// Returns the sessions that the user could resume during the whole login.
+    fn own_desktops(&self) -> impl Iterator<Item = &Session> {
+        let login = self.login;
+        self.history.sessions.iter().filter(move |it| {
+            it.login.user == login.user
+                && login.profile.has(it.server)
+                && it.begun <= login.begun
+                && it.ended > login.ended
+        })
+    }
+
+    /// Without faults, even simultaneous logins count.
+    fn must_count(&self, session: &Session) -> bool {
+        self.is_calm(RECOVERY) || must_know(self.history, self.schedule.shape, self.login, session)
+    }
+
+    fn may_look_dead(&self, session: &Session) -> bool {
+        may_look_dead(
+            self.history,
+            self.schedule.shape,
+            self.login,
+            session.server,
+        )
+    }
+
+    /// The only host of a profile is also handed out while its agent is silent.
+    fn was_admitted(&self, login: &Login) -> bool {
+        let answers = |it: &Conditions| it.can_call(login.broker, HostName::server(1));
+        let from = login.begun.saturating_sub(RECOVERY);
+        login.profile != Profile::First || self.history.always(from, login.ended, answers)
+    }
+
+    /// Returns whether the agent had the space to note a session for its next start.
+    fn was_saved(&self, session: &Session) -> bool {
+        let had_space = |it: &Conditions| !it.has(&Fault::FullDisk(session.server));
+        let end = session.begun + RECOVERY;
+        self.history.always(session.login.begun, end, had_space)
+    }
+
+    /// Returns whether there was no fault during the login, and for this time before it.
+    fn is_calm(&self, before: Duration) -> bool {
+        self.always(before, |it| it.0.is_empty())
+    }
+
+    fn always(&self, before: Duration, holds: impl Fn(&Conditions) -> bool) -> bool {
+        let from = self.login.begun.saturating_sub(before);
+        self.history.always(from, self.login.ended, holds)
+    }
+
+    /// Returns the limits that the broker may have had in force. A stalled one reads its files later.
+    fn limits(&self) -> impl Iterator<Item = u32> {
+        let has_worked = self.always(RECOVERY, |it| it.works(self.login.broker));
+        let lag = if has_worked {
+            RECOVERY
+        } else {
+            RESERVATION + RECOVERY
+        };
+        let from = self.login.begun.saturating_sub(lag);
+        self.history.limits(from, self.login.ended)
+    }
+
+    /// Returns whether a login should succeed, even if few do not.
+    fn is_possible(&self) -> bool {
+        let broker = self.login.broker;
+        let checks_passwords = self.always(Duration::ZERO, |it| {
+            !it.has(&Fault::KillAuthservice(broker)) && !it.has(&Fault::StallAuthservice(broker))
+        });
+        let mut desktops = self.own_desktops().peekable();
+        if desktops.peek().is_none() {
+            // Requests that timed out leave reservations.
+            return checks_passwords && self.has_room(2);
+        }
+        checks_passwords && desktops.any(|desktop| self.is_reachable(desktop.server))
+    }
+
+    /// Returns whether any replica that the broker reaches, or the broker itself, reaches the agent.
+    fn is_reachable(&self, server: HostName) -> bool {
+        self.always(Duration::ZERO, |it| {
+            let reaches = |other: &HostName| {
+                it.works(*other)
+                    && it.connects(self.login.broker, *other)
+                    && it.connects(*other, server)
+            };
+            it.works(server) && self.schedule.shape.brokers().iter().any(reaches)
+        })
+    }
+
+    /// Returns whether all limits certainly left a place for this login, and `margin` more.
+    fn has_room(&self, margin: usize) -> bool {
+        let Self {
+            schedule,
+            history,
+            login,
+        } = *self;
+        let taken = self.places();
+        let fits = |max: u32, margin, counts: &dyn Fn(&(Login, HostName)) -> bool| {
+            taken.iter().filter(|it| counts(it)).count() + margin < max as usize
+        };
+        let takes_it = |server: HostName| {
+            login.profile.has(server)
+                && self.is_reachable(server)
+                && !history.was_drained(server, login.begun.saturating_sub(NOTICE), login.ended)
+                && fits(schedule.max_of_server, margin, &|it| it.1 == server)
+        };
+        let limit = self.limits().min().unwrap_or(0);
+        let max_of_user = schedule.max_of_user.unwrap_or(u32::MAX);
+        schedule.shape.servers().into_iter().any(takes_it)
+            && fits(max_of_user, 0, &|it| it.0.user == login.user)
+            && (login.profile != Profile::Limited
+                || fits(limit, margin, &|it| it.0.profile == Profile::Limited))
+    }
+
+    /// Returns the places that other logins may have held at some time during this one.
+    fn places(&self) -> Vec<(Login, HostName)> {
+        let Self { history, login, .. } = *self;
+        let others = history.logins.iter();
+        let others = others.filter(|it| *it != login && it.begun <= login.ended);
+        let held = others.filter_map(|other| {
+            let (server, session) = match other.answer {
+                Answer::New(server) => (
+                    server,
+                    history.sessions.iter().find(|it| it.login == *other),
+                ),
+                Answer::Resume(_, server) => (server?, None),
+                _ => return None,
+            };
+            let until = session.map_or(other.ended + RESERVATION, |it| it.ended);
+            (until.saturating_add(NOTICE) >= login.begun).then_some((*other, server))
+        });
+        held.collect()
+    }
+
+    fn report(&self, (promise, mut logins): Violation) -> String {
+        logins.push(*self.login);
+        let first = logins.iter().map(|it| it.begun).min().unwrap_or_default();
+        let excerpt =
+            self.history
+                .excerpt(first.saturating_sub(RECOVERY), self.login.ended, &logins);
+        let Schedule {
+            seed,
+            max_of_server,
+            max_of_user,
+            ..
+        } = self.schedule;
+        let limits: Vec<u32> = self.limits().collect();
+        format!(
+            "seed {seed}: {promise}\nlimits: {max_of_server} of a server, {limits:?} of the profile, \
+             {max_of_user:?} of a user\n{excerpt}"
+        )
+    }
+}
+
+impl Summary {
+    /// Adds the numbers of another run.
+    pub fn add(&mut self, other: Self) {
+        self.n_logins += other.n_logins;
+        self.n_possible += other.n_possible;
+        self.n_succeeded += other.n_succeeded;
+        self.n_second_desktops += other.n_second_desktops;
+    }
+
+    /// Returns whether there were possible logins, and at least this many percent of them succeeded.
+    pub fn reaches(&self, percent: usize) -> bool {
+        self.n_possible > 0 && self.n_succeeded * 100 >= self.n_possible * percent
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} logins; {} of {} possible ones succeeded; {} second desktops within the exceptions",
+            self.n_logins, self.n_succeeded, self.n_possible, self.n_second_desktops
+        )
+    }
+}
+
+/// The time after a fault until the farm has healed.
+const RECOVERY: Duration = Duration::from_secs(20);
+/// Longer than a reservation lasts.
+const RESERVATION: Duration = Duration::from_secs(65);
+/// The time until all replicas know of a change, on a busy machine.
+const NOTICE: Duration = Duration::from_secs(3);

@@ -1,0 +1,84 @@
+//! What a replica must know, given the faults. These are the exceptions that x2gobroker.conf(5) states.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::conditions::Conditions;
+use super::history::{History, Login, Session};
+use super::schedule::Shape;
+use crate::lab::HostName;
+
+/// Returns whether the broker of a login had a way to learn of a session: from the agent, or from another replica.
+pub(super) fn must_know(history: &History, shape: Shape, login: &Login, session: &Session) -> bool {
+    let placer = session.login.broker;
+    let admitted = session.login.ended;
+    // The replicas that know it, and since when.
+    let mut knowing = BTreeMap::from([(placer, admitted)]);
+    let mut last = session.login.begun;
+    let mut now = admitted.min(login.begun);
+    loop {
+        knowing.retain(|broker, _| history.always(last, now, |it| it.runs(*broker)));
+        let is_last = now >= login.begun;
+        for broker in shape.brokers() {
+            // A replica that has just started or resumed catches up before it answers a login.
+            let is_asked = is_last && broker == login.broker;
+            let is_settled = history.always(now.saturating_sub(START), now, |it| it.works(broker));
+            let until = if is_asked { login.ended } else { now };
+            let learns_from = |source: HostName, since: Duration| {
+                let is_news = source == placer && since == admitted && now < admitted + NEWS;
+                let lag = if is_news { COMPARISON } else { RECONNECTION };
+                let can_call = |it: &Conditions| it.can_call(broker, source);
+                now >= since + lag && history.always(now.saturating_sub(lag), until, can_call)
+            };
+            let from_agent = || {
+                let from = now.saturating_sub(RECONNECTION);
+                let follows =
+                    |it: &Conditions| it.works(broker) && it.can_call(broker, session.server);
+                now >= session.begun + COMPARISON && history.always(from, now, follows)
+            };
+            let from_replica = || {
+                let mut others = knowing.iter().filter(|(other, _)| **other != broker);
+                (is_settled || is_asked) && others.any(|(other, since)| learns_from(*other, *since))
+            };
+            if !knowing.contains_key(&broker) && (from_agent() || from_replica()) {
+                knowing.insert(broker, now);
+            }
+        }
+        if is_last {
+            return admitted <= login.begun && knowing.contains_key(&login.broker);
+        }
+        (last, now) = (now, login.begun.min(now + STEP));
+    }
+}
+
+/// Returns whether a server may look dead to the broker of a login: its host does not answer, and gossip does not
+/// hear its agent.
+pub(super) fn may_look_dead(
+    history: &History,
+    shape: Shape,
+    login: &Login,
+    server: HostName,
+) -> bool {
+    let broker = login.broker;
+    let answers = |it: &Conditions| it.connects_to_sshd(broker, server);
+    let is_heard = |it: &Conditions| {
+        let heard = it.heard_by(broker, &shape.members(), Conditions::can_call);
+        it.works(broker) && heard.contains(&server)
+    };
+    !history.always(login.begun, login.ended, answers)
+        && !history.always(
+            login.begun.saturating_sub(RECONNECTION),
+            login.ended,
+            is_heard,
+        )
+}
+
+/// A round of comparisons, on a busy machine.
+const COMPARISON: Duration = Duration::from_secs(3);
+/// The time to notice that a connection is dead, and to open a new one.
+const RECONNECTION: Duration = Duration::from_secs(15);
+/// The time that a replica needs to start.
+const START: Duration = Duration::from_secs(12);
+/// How long a replica tells others of a user whom it has placed, less the time until they ask.
+const NEWS: Duration = Duration::from_secs(55);
+const STEP: Duration = Duration::from_secs(1);

@@ -1,0 +1,187 @@
+//! The settings of a farm, and what happens to it, from a seed.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::conditions::{Fault, Packets};
+use crate::lab::HostName;
+
+/// The size of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    /// The number of brokers.
+    pub brokers: u8,
+    /// The number of X2Go servers.
+    pub servers: u8,
+    /// The number of users.
+    pub users: u16,
+    /// How long users log in.
+    pub seconds: u64,
+    /// The longest fault, in seconds.
+    pub longest_fault: u64,
+}
+
+/// A run.
+#[derive(Clone, Debug)]
+pub struct Schedule {
+    /// The seed that it was made from.
+    pub seed: u64,
+    /// Its size.
+    pub shape: Shape,
+    /// `max-sessions-per-user`.
+    pub max_of_user: Option<u32>,
+    /// `max_sessions` of each server.
+    pub max_of_server: u32,
+    /// `broker-max-sessions` of [`Profile::Limited`] at the start.
+    pub first_limit: u32,
+    /// Sorted by their times.
+    pub steps: Vec<(Duration, Step)>,
+}
+
+/// A change of the farm.
+#[derive(Clone, Debug)]
+pub enum Step {
+    /// A fault begins.
+    Begin(Fault),
+    /// A fault ends.
+    End(Fault),
+    /// This server is to be drained from now on, and no other one.
+    Drain(Option<HostName>),
+    /// [`Profile::Limited`] gets this limit.
+    Limit(u32),
+}
+
+/// The session profiles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Profile {
+    /// All servers.
+    Farm,
+    /// All servers, with `broker-max-sessions`.
+    Limited,
+    /// Only the first server.
+    First,
+}
+
+impl Profile {
+    /// Returns its section name.
+    pub fn id(self) -> &'static str {
+        match self {
+            Self::Farm => "farm",
+            Self::Limited => "limited",
+            Self::First => "first",
+        }
+    }
+
+    /// Returns whether it lists this server.
+    pub fn has(self, server: HostName) -> bool {
+        self != Self::First || server == HostName::server(1)
+    }
+}
+
+impl Shape {
+    /// Returns the broker hosts.
+    pub fn brokers(self) -> Vec<HostName> {
+        (1..=self.brokers).map(HostName::broker).collect()
+    }
+
+    /// Returns the X2Go servers.
+    pub fn servers(self) -> Vec<HostName> {
+        (1..=self.servers).map(HostName::server).collect()
+    }
+
+    /// Returns the brokers and the servers.
+    pub fn members(self) -> Vec<HostName> {
+        [self.brokers(), self.servers()].concat()
+    }
+
+    /// Returns the file with the session profiles. `host` returns the entry of a server.
+    pub fn profiles(self, limit: u32, host: fn(HostName) -> String) -> String {
+        let all: Vec<String> = self.servers().into_iter().map(host).collect();
+        let (all, first) = (all.join(","), host(HostName::server(1)));
+        format!(
+            "[DEFAULT]\ncommand=TERMINAL\nuser=BROKER_USER\n[farm]\nhost={all}\n\
+             [limited]\nhost={all}\nbroker-max-sessions={limit}\n[first]\nhost={first}\n"
+        )
+    }
+}
+
+impl Schedule {
+    /// Plans a run. It begins without faults; then they come alone or in pairs.
+    pub fn new(seed: u64, shape: Shape) -> Self {
+        let rng = &mut Rng::with_seed(seed);
+        let users = u32::from(shape.users);
+        let limit = |rng: &mut Rng| rng.u32(1..=users / 3);
+        let end = Duration::from_secs(shape.seconds);
+        let mut steps = Vec::new();
+        let mut at = CALM_START;
+        while at < end {
+            let pick = |rng: &mut Rng, hosts: Vec<HostName>| rng.choice(hosts).unwrap_or(FIRST);
+            let victims = [shape.brokers(), shape.servers()].map(|hosts| pick(rng, hosts));
+            let mut last_end = at;
+            // Both faults of a pair concern the same broker and server, or they would rarely meet.
+            for _ in 0..rng.u8(1..=2) {
+                let fault = random_fault(rng, shape, victims);
+                let longest = if rng.bool() { 4 } else { shape.longest_fault };
+                let begin = at + Duration::from_millis(rng.u64(0..3000));
+                let end = begin + Duration::from_millis(rng.u64(1000..longest * 1000));
+                steps.extend([(begin, Step::Begin(fault.clone())), (end, Step::End(fault))]);
+                last_end = last_end.max(end);
+            }
+            match rng.u8(0..6) {
+                0 => steps.push((at, Step::Drain(Some(pick(rng, shape.servers()))))),
+                1 | 2 => steps.push((at, Step::Drain(None))),
+                3 => steps.push((at, Step::Limit(limit(rng)))),
+                _ => {}
+            }
+            at = last_end + Duration::from_millis(rng.u64(500..8000));
+        }
+        steps.retain(|(at, _)| *at < end);
+        steps.sort_by_key(|(at, _)| *at);
+        let share = users.div_ceil(shape.servers.into());
+        Self {
+            seed,
+            shape,
+            max_of_user: (rng.u8(0..3) == 0).then_some(1),
+            max_of_server: rng.u32(share * 2 / 3..=share * 2),
+            first_limit: limit(rng),
+            steps,
+        }
+    }
+}
+
+fn random_fault(rng: &mut Rng, shape: Shape, [broker, server]: [HostName; 2]) -> Fault {
+    let host = if rng.u8(0..3) == 0 { broker } else { server };
+    let cut = |host: HostName, mut others: Vec<HostName>, packets| {
+        others.retain(|other| *other != host);
+        Fault::Cut(vec![host], others, packets)
+    };
+    match rng.u8(0..24) {
+        0 | 1 => cut(server, vec![broker], Packets::All),
+        2 => cut(server, vec![broker], Packets::OneWay),
+        3 => cut(broker, vec![server], Packets::OneWay),
+        4 => cut(server, vec![broker], Packets::OfMesh),
+        5 => cut(server, shape.members(), Packets::OfMesh),
+        6 | 7 => cut(host, shape.brokers(), Packets::All),
+        8 | 9 => cut(host, shape.servers(), Packets::All),
+        10 => cut(host, shape.members(), Packets::All),
+        11 => {
+            let is_first_half = |host: &HostName| host.number() % 2 == 1;
+            let (one, other) = shape.members().into_iter().partition(is_first_half);
+            Fault::Cut(one, other, Packets::All)
+        }
+        12 => Fault::Loss(host),
+        13..=15 => Fault::Kill(host),
+        16 | 17 => Fault::Stop(host),
+        18 | 19 => Fault::Stall(host),
+        20 => Fault::PowerCut(host),
+        21 => Fault::FullDisk(host),
+        22 => Fault::KillAuthservice(broker),
+        _ => Fault::StallAuthservice(broker),
+    }
+}
+
+const FIRST: HostName = HostName::server(1);
+
+/// The time before the first fault, in which the limits must be exact.
+const CALM_START: Duration = Duration::from_secs(8);
