@@ -112,6 +112,7 @@ impl AgentService {
         } else {
             Verdict::Refused(Refusal::WrongNode)
         };
+        self.inventory.wait_until_saved(&user).await;
         let state = self.inventory.state();
         tracing::info!(
             %user,

@@ -101,6 +101,8 @@ impl Agent for Service {
                 is_limited: request.limited,
             },
         );
+        // The poller does this before the agent answers.
+        self.inventory.save_profiles();
         Ok(Response::new(v1::AdmitResponse {
             state: Some(self.inventory.state().into()),
             verdict: Some(verdict_to_wire(verdict)),

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::logins::Host;
-use super::profiles::Profiles;
 use super::reading::Reading;
 use super::state::admission::{Request, Verdict};
 use super::state::{ActiveSession, Now, Snapshot, State};
@@ -33,8 +32,7 @@ struct Shared {
     clock: Clock,
     /// Locked while the drain changes.
     drain_file: Mutex<DrainFile>,
-    /// The file with the profiles, and what it has. Locked before `state`.
-    profiles_file: Mutex<(PathBuf, Profiles)>,
+    profiles_file: PathBuf,
     polls: SyncSender<PollRequest>,
 }
 
@@ -63,7 +61,7 @@ impl Inventory {
         let profiles_file = state_directory.join("profiles");
         let saved = profiles::load(&profiles_file);
         let drain = drain::load(&drain_file);
-        let state = State::new(generation, max_sessions, saved.clone(), drain, now(&clock));
+        let state = State::new(generation, max_sessions, saved, drain, now(&clock));
         Self(Arc::new(Shared {
             published: watch::Sender::new(Arc::new(state.snapshot(now(&clock)))),
             state: Mutex::new(state),
@@ -72,7 +70,7 @@ impl Inventory {
                 path: drain_file,
                 is_outdated: false,
             }),
-            profiles_file: Mutex::new((profiles_file, saved)),
+            profiles_file,
             polls,
         }))
     }
@@ -136,16 +134,17 @@ impl Inventory {
         let before = state.reservations.get(&request.user).cloned();
         let verdict = rule(&mut state, request, now);
         // Most logins change nothing, and a snapshot has copies of all sessions.
-        let after = state.reservations.get(&request.user);
-        if after != before.as_ref() {
-            let must_save = after.is_some_and(|it| it.saved_until.is_some());
+        if state.reservations.get(&request.user) != before.as_ref() {
             self.publish(&state, now);
-            drop(state);
-            if must_save {
-                self.save_profiles();
-            }
         }
         verdict
+    }
+
+    /// Waits briefly until a new reservation of the user is saved, if it counts for a limit.
+    pub async fn wait_until_saved(&self, user: &Username) {
+        if self.lock().0.has_unsaved {
+            let _or_late = timeout(SAVE_LIMIT, self.refresh_user(user)).await;
+        }
     }
 
     /// Returns the user's sessions that can be resumed, the preferred one first. Polls the
@@ -269,13 +268,11 @@ impl Inventory {
         self.save_profiles();
     }
 
-    /// Saves the profiles if they have changed. Blocks briefly.
-    fn save_profiles(&self) {
-        let (path, saved) = &mut *locked(&self.0.profiles_file);
-        let current = self.lock().0.to_save();
-        if current != *saved {
-            profiles::store(path, &current);
-            *saved = current;
+    /// Saves the profiles of sessions and reservations if they have changed. Blocks. Only the poller calls it.
+    pub fn save_profiles(&self) {
+        let unsaved = self.lock().0.take_unsaved();
+        if let Some(unsaved) = unsaved {
+            profiles::store(&self.0.profiles_file, &unsaved);
         }
     }
 
@@ -351,5 +348,7 @@ fn now(clock: &Clock) -> Now {
 /// Maximum time that a login waits for current data. A poll with a check of all sessions takes some
 /// 20 ms, and several times as long on a busy server.
 const POLL_LIMIT: Duration = Duration::from_millis(200);
+/// Saving takes less than a millisecond. A slow disk must not delay logins.
+const SAVE_LIMIT: Duration = Duration::from_millis(20);
 /// Maximum delay of changes that come with time.
 const TICK: Duration = Duration::from_secs(1);

@@ -91,6 +91,7 @@ impl Poller {
     /// stands for all users.
     fn poll(&mut self, users: &[Option<Username>]) {
         let now = tokio::time::Instant::now().into_std();
+        self.inventory.save_profiles();
         if now >= self.next_host {
             self.next_host = now + HOST_INTERVAL;
             self.inventory.set_host(&Host::read());

@@ -36,6 +36,8 @@ pub(super) struct State {
     pub(super) starts: Starts,
     /// The profiles of the sessions, also of those that an earlier agent process admitted.
     pub(super) profiles: BTreeMap<SessionId, SessionProfileId>,
+    /// Whether the profiles, or the reservations that count for a limit, have changed since they were saved.
+    pub(super) has_unsaved: bool,
     /// Sessions that this agent ends, because they were suspended for too long.
     pub(super) forgotten: BTreeSet<SessionId>,
     /// See [`Reading::utc_offset`].
@@ -62,7 +64,7 @@ pub(super) struct Reservation {
     /// The profile of the session. xpra sessions have none.
     profile: Option<SessionProfileId>,
     /// If it counts for a limit, `until` in seconds since 1970. The next agent process must know such a reservation.
-    pub(super) saved_until: Option<u64>,
+    saved_until: Option<u64>,
 }
 
 /// The current time.
@@ -116,21 +118,24 @@ impl State {
             ..Self::default()
         };
         for (user, (profile, until)) in profiles.reserved {
-            state.restore_reservation(user, profile, until, now);
+            state.restore_reservation(user, &profile, until, now);
         }
         state
     }
 
-    /// Returns what the next agent process must know.
-    pub(super) fn to_save(&self) -> Profiles {
+    /// Returns what the next agent process must know, if that has changed since the last call.
+    pub(super) fn take_unsaved(&mut self) -> Option<Profiles> {
+        if !mem::take(&mut self.has_unsaved) {
+            return None;
+        }
         let reserved = self
             .reservations
             .iter()
             .filter_map(|(user, it)| Some((user.clone(), (it.profile.clone()?, it.saved_until?))));
-        Profiles {
+        Some(Profiles {
             of_sessions: self.profiles.clone(),
             reserved: reserved.collect(),
-        }
+        })
     }
 
     /// Applies the current content of the session database.
@@ -168,7 +173,9 @@ impl State {
         for id in previous.keys() {
             self.starts.end(id, self.drain.is_some(), now.instant);
         }
+        let n_profiles = self.profiles.len();
         self.profiles.retain(|id, _| self.sessions.contains_key(id));
+        self.has_unsaved |= self.profiles.len() != n_profiles;
         self.forgotten.retain(|id| self.sessions.contains_key(id));
     }
 
@@ -178,6 +185,7 @@ impl State {
         let reservation = self.reservations.remove(&new.user).or(offered);
         if let Some(profile) = reservation.and_then(|reservation| reservation.profile) {
             self.profiles.insert(new.id.clone(), profile);
+            self.has_unsaved = true;
         }
     }
 

@@ -70,11 +70,14 @@ impl State {
         // nothing: it has no profile, and the user may also be starting an X2Go session.
         let may_be_for_xpra = request.only_new && request.profile.is_none();
         if !may_be_for_xpra && let Some(reservation) = self.reservations.get_mut(&request.user) {
+            let before = reservation.clone();
             reservation.profile.clone_from(&request.profile);
             let is_limited = request.is_limited || self.max_sessions.is_some();
             let until = now.since_epoch + reservation.until.saturating_duration_since(now.instant);
             let until = reservation.saved_until.unwrap_or(until.as_secs());
             reservation.saved_until = is_limited.then_some(until);
+            let is_saved = is_limited || before.saved_until.is_some();
+            self.has_unsaved |= is_saved && *reservation != before;
         }
         verdict
     }
@@ -96,7 +99,7 @@ impl State {
     pub(super) fn restore_reservation(
         &mut self,
         user: Username,
-        profile: SessionProfileId,
+        profile: &SessionProfileId,
         until: u64,
         now: Now,
     ) {

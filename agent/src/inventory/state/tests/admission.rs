@@ -186,7 +186,7 @@ fn place_under_a_limit_survives_a_restart() {
     fixture
         .state
         .admit(&for_profile("alice", "cad"), fixture.now());
-    let saved = fixture.state.to_save();
+    let saved = fixture.state.take_unsaved().unwrap();
     // The time without an agent, and the sessions that have started meanwhile.
     for (seconds, sessions, n_counted) in [
         (5, vec![], 1),
