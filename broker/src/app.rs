@@ -23,6 +23,7 @@ use proto::v1::farm_server::FarmServer;
 use runtime::Clock;
 use runtime::process::Parts;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
@@ -110,7 +111,7 @@ impl Replica {
             parts: &mut parts,
         };
 
-        let (feed, has_peers) = builder.add_farm_view();
+        let (feed, has_peers_for) = builder.add_farm_view();
         let authenticator = builder.add_authenticator()?;
         let services = builder.add_services(&feed)?;
         let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;
@@ -129,7 +130,7 @@ impl Replica {
             peers: peers.clone(),
             settings: brokers.settings.clone(),
             board: farm.board.clone(),
-            has_peers,
+            has_peers_until: Instant::now() + has_peers_for,
         };
         let mut replica = Self {
             mesh,

@@ -56,8 +56,8 @@ pub(super) struct Builder<'a> {
 
 impl Builder<'_> {
     /// Adds the writer of the farm view, which starts with the servers that were known before the restart. Also
-    /// returns whether there were other replicas.
-    pub(super) fn add_farm_view(&mut self) -> (FeedHandle, bool) {
+    /// returns for how long the other replicas of that time are remembered.
+    pub(super) fn add_farm_view(&mut self) -> (FeedHandle, Duration) {
         let config = &self.config.mesh;
         let (mut farm_view, feed) = Feed::new(
             self.mesh.members.clone(),
@@ -65,19 +65,19 @@ impl Builder<'_> {
             config.capacity_bounds,
             History::new(self.clock.clone()),
         );
-        let mut has_peers = false;
+        let mut has_peers_for = Duration::ZERO;
         // A host that has left its farm must treat the servers there like hosts without agents.
         if !self.is_standalone {
             let remembered = RememberedServers::load(&config.state_directory, self.clock.clone());
             farm_view.restore(remembered.servers());
-            has_peers = remembered.has_peers();
+            has_peers_for = remembered.peers_remembered_for();
             let members = self.mesh.members.clone();
             let keeping = remembered.keep(feed.clone(), members, self.parts.stop_token());
             self.parts.add("remembered servers", keeping);
         }
         let running = farm_view.run(self.parts.stop_token());
         self.parts.add("farm view", running);
-        (feed, has_peers)
+        (feed, has_peers_for)
     }
 
     /// Adds the writer of the audit log, and the follower of logins at other replicas.

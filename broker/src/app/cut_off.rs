@@ -1,13 +1,15 @@
 //! Decides whether a replica steps aside, so that clients use their next address.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::Problem;
+use proto::{Problem, Readiness};
 use runtime::Board;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::farm::peers::{Peers, Standing};
+use crate::farm::remembered::REMEMBERED_FOR;
 use crate::farm::view::feed::FeedHandle;
 use crate::farm::view::{FarmView, NodeView};
 use crate::live_config::SettingsWatch;
@@ -20,16 +22,19 @@ pub(super) struct CutOff {
     /// The settings of all brokers.
     pub(super) settings: Vec<SettingsWatch>,
     pub(super) board: Board,
-    /// Whether the farm has other replicas. Gossip forgets them after some minutes.
-    pub(super) has_peers: bool,
+    /// Until when the farm counts as having other replicas. Gossip forgets them after some minutes.
+    pub(super) has_peers_until: Instant,
 }
 
 impl CutOff {
     /// Returns the phase in which the replica has to be now.
     pub(super) fn phase(&mut self) -> Phase {
         let standing = self.peers.standing();
-        self.has_peers |= standing.is_some();
-        let others = standing.or(self.has_peers.then_some(Standing::Silent));
+        let now = Instant::now();
+        if standing.is_some() {
+            self.has_peers_until = now + REMEMBERED_FOR;
+        }
+        let others = standing.or((now < self.has_peers_until).then_some(Standing::Silent));
         let view = self.feed.view();
         if is_cut_off(&view, others, || self.has_hosts_outside(&view)) {
             Phase::CutOff
@@ -79,7 +84,10 @@ fn is_cut_off(
         Some(Standing::WithServers) => true,
         // The others may be down. So this replica stays if its network works, or if it may still be of use.
         Some(Standing::Silent) => {
-            !view.nodes().any(|server| host_answers(server)) && !has_hosts_outside()
+            let has_stopped = |server: &Arc<NodeView>| server.state.readiness == Readiness::Leaving;
+            !view.nodes().all(has_stopped)
+                && !view.nodes().any(|server| host_answers(server))
+                && !has_hosts_outside()
         }
         Some(Standing::WithoutServers | Standing::Older) | None => false,
     }
@@ -87,7 +95,9 @@ fn is_cut_off(
 
 fn host_answers(server: &NodeView) -> bool {
     let unreachable = server.unreachable.as_ref();
-    unreachable.is_some_and(|it| it.why.code == "port-closed")
+    // A call that times out has either of these codes.
+    unreachable
+        .is_some_and(|it| !["host-unreachable", "agent-fails"].contains(&it.why.code.as_str()))
 }
 
 fn problem() -> Problem {

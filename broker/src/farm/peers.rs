@@ -28,7 +28,7 @@ use super::network::{Endpoint, Transport};
 use super::view::feed::{FarmEvent, FeedHandle};
 use claims::{Claim, Claims, Competitors};
 pub use compare::Standing;
-use compare::compare;
+use compare::{MAX_NEWS, compare};
 use notes::{read_admitted, read_claim};
 
 /// Handle of the other replicas. Cheap to clone.
@@ -128,7 +128,11 @@ impl Peers {
             let streams_tell = || {
                 peer.silent_since
                     .is_some_and(|at| at.elapsed() >= STREAMS_CHECKED)
-                    && self.feed.view().nodes().all(|server| server.followed)
+                    && self
+                        .feed
+                        .view()
+                        .counted(Instant::now())
+                        .all(|server| server.followed)
             };
             !is_fresh && peer.standing != Some(Standing::Older) && !streams_tell()
         };
@@ -262,7 +266,7 @@ impl Peers {
             }
         };
         let claims = answer.claims.iter().filter_map(read_claim);
-        let admitted = answer.admitted.into_iter().filter_map(read_admitted);
+        let admitted = answer.admitted.iter().filter_map(read_admitted);
         let competitors = Competitors {
             claims: claims
                 .filter(|other| (other.ticket, replica) < (own.ticket, &self.own))
@@ -270,10 +274,9 @@ impl Peers {
             admitted: admitted.collect(),
         };
         let view = self.feed.view();
-        for admitted in &competitors.admitted {
-            if !view.counts(admitted) {
-                self.feed.report(FarmEvent::Expected(admitted.clone()));
-            }
+        let news = competitors.admitted.iter().filter(|it| !view.counts(it));
+        for admitted in news.take(MAX_NEWS) {
+            self.feed.report(FarmEvent::Expected(admitted.clone()));
         }
         competitors
     }

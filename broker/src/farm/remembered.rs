@@ -102,11 +102,15 @@ impl RememberedServers {
             .collect()
     }
 
-    /// Returns whether another replica was seen within the last week.
-    pub(crate) fn has_peers(&self) -> bool {
-        let days = REMEMBERED_FOR.as_secs() / DAY.as_secs();
-        let is_recent = |seen| today(&self.clock).saturating_sub(seen) < days;
-        self.head.peer_seen.is_some_and(is_recent)
+    /// Returns what is left of a week since another replica was last seen.
+    pub(crate) fn peers_remembered_for(&self) -> Duration {
+        let seen = Duration::from_secs(
+            self.head
+                .peer_seen
+                .unwrap_or(0)
+                .saturating_mul(DAY.as_secs()),
+        );
+        REMEMBERED_FOR.saturating_sub(self.clock.since_epoch().saturating_sub(seen))
     }
 
     /// Saves the servers that the replica knows, until `stop`.
@@ -211,7 +215,7 @@ const VERSION: u32 = 1;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// As long as the view shows servers that are down. Later, the host may have got another task.
-const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(crate) const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A new server must not be forgotten if the replica is killed. Most checks write nothing.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
@@ -252,7 +256,7 @@ mod tests {
         for (days, expected) in [(0, both), (6, both), (1, &[])] {
             manual.advance(DAY * days);
             let loaded = RememberedServers::load(folder.path(), clock.clone());
-            assert_eq!(loaded.has_peers(), !expected.is_empty());
+            assert_eq!(loaded.peers_remembered_for().is_zero(), expected.is_empty());
             let servers = loaded.servers();
             let are_stopped: Vec<bool> = servers.iter().map(|server| server.is_stopped).collect();
             assert_eq!(are_stopped, expected, "after {days} more days");

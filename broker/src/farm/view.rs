@@ -338,14 +338,19 @@ impl FarmView {
         server.silent_since.into_iter().chain(refuses_since).min()
     }
 
-    /// The number of sessions and reservations of a profile. The last known ones of a server that is down count for
-    /// 15 minutes.
-    #[must_use]
-    pub fn n_sessions_of(&self, profile: &SessionProfileId, now: Instant) -> u32 {
-        let was_live = |node: &NodeView| node.changed_at.is_some_and(|at| now < at + STILL_COUNTED);
+    /// Returns the servers that are live, or went down in the last 15 minutes.
+    pub fn counted(&self, now: Instant) -> impl Iterator<Item = &Arc<NodeView>> {
+        let was_live =
+            move |node: &NodeView| node.changed_at.is_some_and(|at| now < at + STILL_COUNTED);
         self.nodes
             .iter()
-            .filter(|node| node.live || was_live(node))
+            .filter(move |node| node.live || was_live(node))
+    }
+
+    /// The number of sessions and reservations of a profile on the [counted](Self::counted) servers.
+    #[must_use]
+    pub fn n_sessions_of(&self, profile: &SessionProfileId, now: Instant) -> u32 {
+        self.counted(now)
             .flat_map(|node| {
                 let unreported = node.unreported().filter(|one| one.profile == *profile);
                 let reported = node.profiles.get(profile).copied();

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use runtime::socket::{BindError, LocalSocket, pause_after};
 use rustix::net::Shutdown;
+use rustix::net::sockopt::set_socket_reuseaddr;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -142,9 +143,12 @@ impl Socket {
         };
         // Linux stops to listen, but the address stays bound. Binding it again could need privileges.
         let bound = OwnedFd::from(listener.into_std()?);
+        // Otherwise any user could listen at this address meanwhile.
+        set_socket_reuseaddr(&bound, false)?;
         rustix::net::shutdown(&bound, Shutdown::Read)?;
         end.await;
         let socket = TcpSocket::from_std_stream(bound.into());
+        socket.set_reuseaddr(true)?;
         socket.listen(BACKLOG).map(Self::Tcp)
     }
 
@@ -225,7 +229,7 @@ mod tests {
     use super::Socket;
 
     #[tokio::test]
-    async fn own_port_is_closed_and_opened_again() {
+    async fn own_port_is_closed_kept_from_others_and_opened_again() {
         // A port that the kernel has chosen does not stay bound. No other test uses this address.
         let free = Socket::bind_tcp(([127, 38, 0, 6], 0).into()).unwrap();
         let address = free.tcp_address().unwrap();
@@ -234,6 +238,7 @@ mod tests {
         let refused = async {
             let error = TcpStream::connect(address).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+            Socket::bind_tcp(address).unwrap_err();
         };
         let socket = socket.refuse_until(refused).await.unwrap();
         let _client = TcpStream::connect(address).await.unwrap();

@@ -100,7 +100,8 @@ impl Claims {
     /// Returns the logins that compete with one at another replica.
     pub(super) fn answer(&self, wish: &Wish) -> Competitors {
         let mut table = self.table();
-        table.last_ticket = table.last_ticket.max(wish.ticket);
+        let highest = table.last_ticket.saturating_add(MAX_TICKET_STEP);
+        table.last_ticket = wish.ticket.clamp(table.last_ticket, highest);
         table.asked_at = Some(Instant::now());
         table.competitors(wish)
     }
@@ -186,6 +187,9 @@ impl Drop for Claim {
 /// The ticket of a login within the allowance. It looks at no other replica, so it goes first.
 const WITHOUT_ASKING: u64 = 0;
 
+/// More logins than a replica misses. One wrong ticket must not use up all others.
+const MAX_TICKET_STEP: u64 = 1 << 32;
+
 /// On a healthy network, a login is in all views after this time.
 const UNDER_WAY: Duration = Duration::from_secs(5);
 
@@ -226,6 +230,18 @@ mod tests {
         assert_eq!(all[2].1.claims.len(), 2);
         drop(all);
         assert!(!claims.enter(&user("d"), &cad(), 2).0.must_ask());
+    }
+
+    #[test]
+    fn tickets_still_differ_after_the_highest_one() {
+        let claims = Claims::default();
+        claims.answer(&Wish {
+            ticket: u64::MAX,
+            user: user("a"),
+            profile: cad(),
+        });
+        let [first, second] = ["b", "c"].map(|name| claims.enter(&user(name), &cad(), 0).0);
+        assert!(first.wish().ticket < second.wish().ticket);
     }
 
     #[tokio::test(start_paused = true)]

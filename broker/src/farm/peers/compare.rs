@@ -52,10 +52,9 @@ pub(super) async fn compare(
         }
     }
     let view = feed.view();
-    for admitted in answer.admitted.into_iter().filter_map(read_admitted) {
-        if !view.counts(&admitted) {
-            feed.send(FarmEvent::Expected(admitted)).await;
-        }
+    let admitted = answer.admitted.iter().filter_map(read_admitted);
+    for admitted in admitted.filter(|it| !view.counts(it)).take(MAX_NEWS) {
+        feed.send(FarmEvent::Expected(admitted)).await;
     }
     if answer.has_servers {
         Standing::WithServers
@@ -81,3 +80,6 @@ const DEADLINE: Duration = Duration::from_secs(2);
 
 /// Servers in one request.
 pub(super) const MAX_SERVERS: usize = 1000;
+
+/// Admissions in one answer that the view lacks. Each delays the reports of agents.
+pub(super) const MAX_NEWS: usize = 500;

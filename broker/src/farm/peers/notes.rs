@@ -78,7 +78,7 @@ impl From<Admitted> for v1::AdmittedUser {
     }
 }
 
-pub(super) fn read_admitted(wire: v1::AdmittedUser) -> Option<Admitted> {
+pub(super) fn read_admitted(wire: &v1::AdmittedUser) -> Option<Admitted> {
     Some(Admitted {
         user: Username::parse(&wire.user).ok()?,
         profile: SessionProfileId::parse(&wire.profile).ok()?,

@@ -13,6 +13,8 @@ pub struct UserOnServer {
     pub sessions: Vec<Session>,
     /// When this replica learned of the reservation for the user, if there is one.
     pub reserved: Option<Instant>,
+    /// Whether this replica expects the reservation, and no stream has reported it.
+    pub is_expected: bool,
 }
 
 /// Users with their servers, in parts by the hash of the user. Snapshots share the parts, so that a

@@ -53,15 +53,13 @@ impl FarmState {
 impl NodeView {
     /// Adds a reservation, unless the stream has reported it: then it may already have ended.
     pub(super) fn expect(&mut self, admitted: Admitted, now: Instant) {
-        if !self.lacks(&admitted) {
+        if !self.lacks(&admitted) || self.unconfirmed.len() >= MAX_UNCONFIRMED {
             return;
         }
         self.reserve(&admitted, now);
         let unconfirmed = Arc::make_mut(&mut self.unconfirmed);
         unconfirmed.retain(|(other, _)| other.user != admitted.user);
-        if unconfirmed.len() < MAX_UNCONFIRMED {
-            unconfirmed.push((admitted, now));
-        }
+        unconfirmed.push((admitted, now));
     }
 
     fn lacks(&self, admitted: &Admitted) -> bool {
@@ -72,23 +70,34 @@ impl NodeView {
     }
 
     fn reserve(&mut self, admitted: &Admitted, now: Instant) {
+        let here = Arc::make_mut(&mut self.users)
+            .entry(admitted.user.clone())
+            .or_default();
+        if here.reserved.is_none() {
+            (here.reserved, here.is_expected) = (Some(now), true);
+        }
+    }
+
+    /// Ends the expectations up to a state, before its changes are applied. These have the reservations that exist.
+    pub(super) fn confirm(&mut self, revision: Revision, now: Instant) {
+        self.revision = revision;
+        if self.unconfirmed.is_empty() {
+            return;
+        }
+        let ended = Arc::make_mut(&mut self.unconfirmed)
+            .extract_if(.., |(one, _)| one.revision <= revision);
+        let users = ended.map(|(admitted, _)| admitted.user);
         let changes = Changes {
-            reserved: vec![admitted.user.clone()],
+            released: users
+                .filter(|user| self.users.get(user).is_some_and(|it| it.is_expected))
+                .collect(),
             ..Changes::default()
         };
         self.apply(changes, now);
     }
 
-    /// Notes that the sessions and reservations are those of this state.
-    pub(super) fn confirm(&mut self, revision: Revision) {
-        self.revision = revision;
-        if !self.unconfirmed.is_empty() {
-            Arc::make_mut(&mut self.unconfirmed).retain(|(one, _)| one.revision > revision);
-        }
-    }
-
     fn replace_sessions(&mut self, snapshot: WatchUpdate, now: Instant) {
-        self.confirm(snapshot.state.revision());
+        self.confirm(snapshot.state.revision(), now);
         self.profiles = Arc::new(snapshot.profiles);
         self.users = Arc::default();
         self.apply(snapshot.changes, now);

@@ -442,6 +442,22 @@ fn placements_are_counted_for_a_minute_and_reserved_until_the_server_releases_th
 }
 
 #[test]
+fn expected_reservation_ends_if_the_server_does_not_report_it() {
+    let (mut farm, now) = farm();
+    farm.watched(&node("s1"), snapshot(1, 5, vec![]), now);
+    for name in ["alice", "bob"] {
+        farm.expected(admitted(name, 6), now);
+    }
+    assert_eq!(s1(&farm).users.len(), 2);
+    let changes = Changes {
+        reserved: vec![user("bob")],
+        ..Changes::default()
+    };
+    farm.watched(&node("s1"), update(6, changes), now);
+    assert_eq!(Vec::from_iter(s1(&farm).users.keys()), [&user("bob")]);
+}
+
+#[test]
 fn hosts_of_remembered_servers_are_not_outside_the_mesh() {
     let now = Instant::now();
     let mut farm = empty_farm(now);

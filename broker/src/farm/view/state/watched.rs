@@ -59,7 +59,7 @@ impl FarmState {
             || next.state.counts != update.state.counts
             || next.state.readiness != update.state.readiness;
         self.report(&mut next, &update.state, now);
-        next.confirm(update.state.revision());
+        next.confirm(update.state.revision(), now);
         for failed in update.failed_starts {
             self.add_failed_start(node, &failed, now);
         }
@@ -208,7 +208,9 @@ impl NodeView {
                 .push(session);
         }
         for user in changes.reserved.into_iter().take(n_free_for_reservations) {
-            users.entry(user).or_default().reserved.get_or_insert(now);
+            let of_user = users.entry(user).or_default();
+            of_user.reserved.get_or_insert(now);
+            of_user.is_expected = false;
         }
         n_new.saturating_sub(n_free)
     }
