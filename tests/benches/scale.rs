@@ -27,6 +27,8 @@ use tests::wait::now;
 
 const SIZES: [usize; 4] = [100, 500, 1000, 5000];
 const N_SESSIONS: usize = 10_000;
+/// Smaller farms have fewer sessions.
+const MAX_OF_SERVER: usize = 100;
 const N_REPLICAS: usize = 3;
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -73,7 +75,7 @@ fn measure(
 ) -> anyhow::Result<Duration> {
     headline(format!("{n_servers} servers, {n_replicas} replica(s)"));
     let site = Site::create();
-    let mut servers = Server::many(n_servers, N_SESSIONS / n_servers)?;
+    let mut servers = Server::many(n_servers, MAX_OF_SERVER.min(N_SESSIONS / n_servers))?;
     for server in &mut servers {
         server.load = Some(LOAD);
     }

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use std::{fs, thread};
@@ -20,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
-use crate::network::Wires;
+use crate::network::{Program, Wires};
 use crate::replica::{Replica, SETTINGS};
 use crate::turns::Turns;
 
@@ -122,20 +121,20 @@ impl Farm<'_> {
                 programs.remove(&host).inspect(|it| it.end.cancel());
                 self.inventories.borrow_mut().remove(&host);
                 self.replicas.borrow_mut().remove(&host);
-            } else if programs.contains_key(&host) {
-            } else if host.is_server() {
-                let state = self.folder.path().join(host.to_string());
-                programs.insert(host, self.start_agent(host, &state));
             } else {
-                let (program, replica) = Replica::start(host, &self.wires, &self.clock);
-                programs.insert(host, program);
-                self.replicas.borrow_mut().insert(host, replica);
+                programs.entry(host).or_insert_with(|| self.start(host));
             }
         }
         self.wires.conditions.send_replace(conditions);
     }
 
-    fn start_agent(&self, host: HostName, state: &Path) -> crate::network::Program {
+    fn start(&self, host: HostName) -> Program {
+        if host.is_broker() {
+            let (program, replica) = Replica::start(host, &self.wires, &self.clock);
+            self.replicas.borrow_mut().insert(host, replica);
+            return program;
+        }
+        let state = &self.folder.path().join(host.to_string());
         fs::create_dir_all(state).unwrap();
         let max = self.schedule.max_of_server;
         let (program, inventory) =

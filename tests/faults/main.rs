@@ -3,7 +3,8 @@
 //! It runs the product's own farm view, comparisons between replicas, `selectsession`, inventory and watch streams on
 //! one thread with a simulated clock. Only the network, gossip and the session databases are models.
 //!
-//! `X2GOBROKER_SEED` is the first seed, and `X2GOBROKER_SEEDS` their number.
+//! `X2GOBROKER_SEED` is the first seed, and `X2GOBROKER_SEEDS` their number. With only one, the whole history is
+//! printed.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -45,7 +46,13 @@ fn promises_hold_under_random_faults() {
     let run_share = |idx| {
         let seeds = (first..first + n_seeds).skip(idx).step_by(n_threads);
         let schedules = seeds.map(|seed| Schedule::new(seed, SHAPE));
-        let results = schedules.map(|schedule| check(&schedule, &simulate(&schedule)));
+        let results = schedules.map(|schedule| {
+            let history = simulate(&schedule);
+            if n_seeds == 1 {
+                println!("{}", history.text());
+            }
+            check(&schedule, &history)
+        });
         results.collect::<Vec<_>>()
     };
     let results: Vec<_> = thread::scope(|scope| {

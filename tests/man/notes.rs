@@ -57,6 +57,8 @@ pub(crate) const BROKER: &[Note] = &[
          to 15 seconds after a fault to know what the others know. If all brokers restart while an agent is down, \
          none knows its sessions.\n\
          The only host of a profile is also selected while its agent is down. Its max_sessions does not apply then.\n\
+         A session counts for the profile of the user's last request to its agent, even if a fault has delayed that \
+         request.\n\
          An agent that restarts with a full disk forgets its reservations, and the profiles of the sessions that \
          have started since the disk became full.",
     ),

@@ -52,7 +52,7 @@ impl<'a> Operator<'a> {
         let mut next = self.conditions.clone();
         next.0.push(fault.clone());
         self.users.record().history.begin(self.users.now(), fault);
-        self.change(next);
+        self.change(&next);
         self.users.end_lost_sessions();
     }
 
@@ -60,13 +60,13 @@ impl<'a> Operator<'a> {
         let mut next = self.conditions.clone();
         let idx = next.0.iter().position(|other| other == fault);
         next.0.remove(idx.unwrap());
-        self.change(next);
+        self.change(&next);
         self.users.record().history.end(self.users.now(), fault);
     }
 
-    fn change(&mut self, now: Conditions) {
+    fn change(&mut self, now: &Conditions) {
         let before = std::mem::replace(&mut self.conditions, now.clone());
-        firewall::change(&self.site.lab, &before, &now);
+        firewall::change(&self.site.lab, &before, now);
         let lab = &self.site.lab;
         for host in [lab.brokers(), lab.servers()].concat() {
             let is_full = now.has(&Fault::FullDisk(host));
@@ -75,9 +75,9 @@ impl<'a> Operator<'a> {
                 let empty = format!("rm {STATE}/filler");
                 self.site.script(host, if is_full { &fill } else { &empty });
             }
-            self.change_program(host, &before, &now);
+            self.change_program(host, &before, now);
             if host.is_broker() {
-                self.change_authservice(host, &before, &now);
+                self.change_authservice(host, &before, now);
             }
         }
     }
@@ -86,7 +86,7 @@ impl<'a> Operator<'a> {
         let program = self.site.program(host);
         match (before.runs(host), now.runs(host)) {
             (true, false) if now.has(&Fault::Stop(host)) && before.works(host) => {
-                program.terminate().unwrap()
+                program.terminate().unwrap();
             }
             (true, false) => program.kill().unwrap(),
             (false, true) => {

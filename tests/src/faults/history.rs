@@ -143,6 +143,11 @@ impl History {
         during(&self.conditions, time, time).next().unwrap_or(&CALM)
     }
 
+    /// Returns everything that happened.
+    pub fn text(&self) -> String {
+        self.excerpt(Duration::ZERO, Duration::MAX, &self.logins)
+    }
+
     /// Returns the changes of the farm in a span, with these logins and their sessions.
     pub(super) fn excerpt(&self, from: Duration, to: Duration, logins: &[Login]) -> String {
         let changes = self
@@ -161,7 +166,8 @@ impl History {
             ));
             let answer = match login.answer {
                 Answer::New(server) => format!("new session on {server}"),
-                Answer::Resume(server, _) => format!("resume on {server}"),
+                Answer::Resume(server, None) => format!("resume on {server}"),
+                Answer::Resume(server, Some(new)) => format!("resume on {server}, or new on {new}"),
                 other => format!("{other:?}"),
             };
             lines.push((
@@ -171,6 +177,8 @@ impl History {
             for session in self.sessions.iter().filter(|it| it.login == *login) {
                 let text = format!("user {user} has a session on {}", session.server);
                 lines.push((session.begun, text));
+                let text = format!("user {user} has logged out of {}", session.server);
+                lines.extend((session.ended < to).then_some((session.ended, text)));
             }
         }
         lines.sort_by_key(|(at, _)| *at);

@@ -109,7 +109,10 @@ impl Case<'_> {
         if login.profile == Profile::Limited {
             let max = self.limits().max().unwrap_or(u32::MAX);
             within(max, "broker-max-sessions was exceeded", &|it| {
-                it.login.profile == Profile::Limited && self.was_saved(it) && self.must_count(it)
+                it.login.profile == Profile::Limited
+                    && self.was_saved(it)
+                    && !self.may_be_overtaken(it)
+                    && self.must_count(it)
             })?;
         }
         let max = schedule.max_of_user.unwrap_or(u32::MAX);
@@ -148,6 +151,18 @@ impl Case<'_> {
         let answers = |it: &Conditions| it.can_call(login.broker, HostName::server(1));
         let from = login.begun.saturating_sub(RECOVERY);
         login.profile != Profile::First || self.history.always(from, login.ended, answers)
+    }
+
+    /// Returns whether an earlier request of the user for another profile may have reached the agent late.
+    fn may_be_overtaken(&self, session: &Session) -> bool {
+        let own = session.login;
+        self.history.logins.iter().any(|other| {
+            let arrives = |it: &Conditions| it.can_call(other.broker, session.server);
+            other.user == own.user
+                && other.profile != own.profile
+                && (other.begun..other.ended + RECOVERY).contains(&own.begun)
+                && !self.history.always(other.begun, other.ended, arrives)
+        })
     }
 
     /// Returns whether the agent had the space to note a session for its next start.

@@ -68,6 +68,8 @@ impl Habits {
             let (Answer::New(server) | Answer::Resume(server, _)) = login.answer else {
                 continue;
             };
+            let has_power =
+                history.always(login.begun, now, |it| !it.has(&Fault::PowerCut(server)));
             let is_here = |it: &&mut Session| {
                 it.login.user == login.user && it.server == server && it.ended == Duration::MAX
             };
@@ -81,16 +83,14 @@ impl Habits {
                     session.ended = now;
                     changed.push(idx);
                 }
-                (Answer::New(_), None) => {
-                    if history.always(login.begun, now, |it| !it.has(&Fault::PowerCut(server))) {
-                        changed.push(history.sessions.len());
-                        history.sessions.push(Session {
-                            login: *login,
-                            server,
-                            begun: now,
-                            ended: Duration::MAX,
-                        });
-                    }
+                (Answer::New(_), None) if has_power => {
+                    changed.push(history.sessions.len());
+                    history.sessions.push(Session {
+                        login: *login,
+                        server,
+                        begun: now,
+                        ended: Duration::MAX,
+                    });
                 }
                 _ => {}
             }
