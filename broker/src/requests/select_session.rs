@@ -169,11 +169,7 @@ pub async fn select_server(
         return Box::pin(pick_without_agent(services, &view, profile, user)).await;
     }
 
-    let has_session = || {
-        let sessions = view.of_user(user).sessions;
-        !view.servers_of(profile).resumable(&sessions).is_empty()
-    };
-    if services.peers.is_behind() && !has_session() {
+    if services.peers.is_behind() {
         Box::pin(services.peers.catch_up()).await;
     }
 

@@ -18,11 +18,18 @@ pub(super) async fn try_servers_with_sessions<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
 ) -> Option<Selected> {
+    let mut servers = with_sessions(selection);
+    // Any of them may have become a session that its server could not report.
+    if selection.of_user.reservations.len() > 1 {
+        let reserved = with_reservations(selection).into_iter();
+        servers.extend(reserved.filter(|prior| !selection.has_session_on(prior.node)));
+    }
     let attempt = Attempt {
         only_existing: true,
         ..selection.attempt()
     };
-    try_in_order(selection, progress, with_sessions(selection), attempt).await
+    let has_session = |selected: &Selected| !selected.resume.is_empty();
+    try_in_order(selection, progress, servers, attempt, has_session).await
 }
 
 /// Asks the servers on which the user has a reservation, unless they have just failed to resume a session. Fails if a
@@ -45,15 +52,16 @@ pub(super) async fn try_servers_with_reservations<'a>(
         only_existing: turn.check_profile(selection).is_err(),
         ..selection.attempt()
     };
-    Ok(try_in_order(selection, progress, servers, attempt).await)
+    Ok(try_in_order(selection, progress, servers, attempt, |_| true).await)
 }
 
-/// Asks these servers in order of preference, until one accepts.
+/// Asks these servers in order of preference, until one accepts with an answer that `is_wanted`.
 async fn try_in_order<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
     servers: Vec<Prior<'a>>,
     attempt: Attempt,
+    is_wanted: fn(&Selected) -> bool,
 ) -> Option<Selected> {
     for prior in best_first(servers) {
         if Instant::now() >= progress.deadline {
@@ -63,10 +71,7 @@ async fn try_in_order<'a>(
             continue;
         };
         match ask(selection, progress, host, node, attempt).await {
-            // Other servers may still have a session, and a new one has to fit into the limits.
-            ServerAnswer::Accepted(selected)
-                if selected.resume.is_empty() && prior.reason != Reason::Reserved =>
-            {
+            ServerAnswer::Accepted(selected) if !is_wanted(&selected) => {
                 progress.without_session.insert(&node.node);
             }
             ServerAnswer::Accepted(selected) => {

@@ -114,7 +114,7 @@ async fn is_host_alive(selection: &Selection<'_>, server: &NodeView) -> bool {
     let sshd_answers = async {
         let position = selection.mesh.position(&server.node);
         let Some((host, _)) = position.and_then(|position| selection.mesh.at(position)) else {
-            return host_answers(network, (server.address.ip(), DEFAULT_SSH_PORT).into()).await;
+            return false;
         };
         accepts_ssh(
             network,
@@ -125,6 +125,7 @@ async fn is_host_alive(selection: &Selection<'_>, server: &NodeView) -> bool {
     tokio::select! {
         biased;
         true = host_answers(network, server.address) => true,
+        true = host_answers(network, (server.address.ip(), DEFAULT_SSH_PORT).into()) => true,
         true = sshd_answers => true,
         else => false,
     }
@@ -143,7 +144,8 @@ async fn host_answers(network: &dyn Network, address: SocketAddr) -> bool {
     false
 }
 
-/// The kernel of a host answers at once, however busy the host is. The probe of sshd waits longer, for distant hosts.
+/// The kernel of a host answers at once, however busy the host is. The probe of the address in the profile waits longer,
+/// for distant hosts.
 const PROBE_LIMIT: Duration = Duration::from_millis(50);
 const N_PROBES: u32 = 10;
 /// Servers that one login probes. Users have sessions on fewer.
