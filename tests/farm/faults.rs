@@ -64,7 +64,7 @@ fn promises_hold_under_random_faults() {
     let history = users.into_history();
     let summary = check(&schedule, &history).unwrap_or_else(|failure| panic!("{failure}"));
     println!("seed {}: {summary}", schedule.seed);
-    assert!(summary.reaches(99), "{summary}");
+    assert!(summary.reaches(990), "{summary}");
 }
 
 /// Gives a host a small disk for its state, and a broker the passwords of the users.
@@ -78,6 +78,9 @@ fn prepare(lab: &Lab, host: HostName, shape: Shape) {
             .collect();
         // A cheap hash leaves the CPU to the programs under test.
         script += &format!("echo '{}' | chpasswd -c MD5", lines.join("\n"));
+    } else {
+        // It polls another database, which takes as much CPU time as the programs under test.
+        script += "pkill -x x2gocleansessio || true";
     }
     lab.exec(host, "root", &["sh", "-ec", &script]).unwrap();
 }

@@ -71,13 +71,18 @@ fn promises_hold_under_random_faults() {
     }
     println!("{n_seeds} seeds in {:.1?}: {summary}", begun.elapsed());
     failures.sort_by_key(String::len);
-    let shortest = failures[..failures.len().min(5)].join("\n");
+    // The shortest histories, and the first lines of the others.
+    for failure in failures.iter_mut().skip(5) {
+        failure.truncate(failure.find('\n').unwrap());
+    }
+    let shortest = failures.join("\n");
     assert!(
         failures.is_empty(),
         "{} seeds failed:\n{shortest}",
         failures.len()
     );
-    assert!(n_seeds < 100 || summary.reaches(99), "{summary}");
+    // More than is promised, since simulated hosts are never busy. Without detours, it would be 994.
+    assert!(n_seeds < 100 || summary.reaches(998), "{summary}");
 }
 
 #[test]

@@ -50,13 +50,15 @@ pub(crate) const BROKER: &[Note] = &[
          During a fault, the last known sessions keep counting, and their users get no second desktop until \
          other-server-after has passed. The exceptions:\n\
          A server counts as dead for a broker that gets no answer from its host, and does not hear its agent through \
-         other members. Its users get another server, and their sessions there don't count for \
+         other members. That is usually so if it is cut off from all brokers. \
+         Its users get another server, and their sessions there don't count for \
          max-sessions-per-user.\n\
          A broker does not know a session if it reaches neither the agent nor a broker that knows it. So if the \
          network splits the farm, each part can give out all places that were free at that moment. Brokers need up \
          to 15 seconds after a fault to know what the others know. If all brokers restart while an agent is down, \
          none knows its sessions.\n\
-         The only host of a profile is also selected while its agent is down. Its max_sessions does not apply then.\n\
+         The only host of a profile is also selected while its agent is down. Its max_sessions does not apply then, \
+         and other brokers may not know such a session until the agent is back.\n\
          A session counts for the profile of the user's last request to its agent, even if a fault has delayed that \
          request.\n\
          An agent that restarts with a full disk forgets its reservations, and the profiles of the sessions that \

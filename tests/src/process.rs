@@ -125,7 +125,12 @@ impl Process {
         if self.exit_status.is_some() {
             return Ok(());
         }
-        send_signal(self.target, name).with_context(|| format!("signalling {}", self.name))
+        send_signal(self.target, name).with_context(|| format!("signalling {}", self.name))?;
+        if name == "KILL" && self.target != self.child.id() {
+            // nsenter stops when its child stops, and would then never notice its end.
+            send_signal(self.child.id(), "CONT")?;
+        }
+        Ok(())
     }
 
     /// Sends SIGKILL and waits until the process has exited.

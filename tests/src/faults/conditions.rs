@@ -80,6 +80,7 @@ impl Conditions {
     }
 
     /// Returns the members that a host hears through gossip, which others pass on. `links` says which are usable.
+    /// Servers gossip only with those in their cell, and most servers of a small farm are alone in theirs.
     pub fn heard_by(
         &self,
         host: HostName,
@@ -90,7 +91,12 @@ impl Conditions {
         let mut n_asked = 0;
         while let Some(&asked) = heard.get(n_asked) {
             for &other in members {
-                if !heard.contains(&other) && self.works(other) && links(self, asked, other) {
+                let is_pair = asked.is_broker() || other.is_broker();
+                if is_pair
+                    && !heard.contains(&other)
+                    && self.works(other)
+                    && links(self, asked, other)
+                {
                     heard.push(other);
                 }
             }

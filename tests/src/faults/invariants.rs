@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::conditions::{Conditions, Fault};
 use super::history::{Answer, History, Login, Session};
-use super::knowledge::{may_look_dead, must_know};
+use super::knowledge::{may_look_dead, must_know, was_admitted};
 use super::schedule::{Profile, Schedule};
 use crate::lab::HostName;
 
@@ -103,8 +103,8 @@ impl Case<'_> {
         within(schedule.max_of_server, "max_sessions was exceeded", &|it| {
             it.server == server
                 && self.was_saved(it)
-                && self.was_admitted(&it.login)
-                && self.was_admitted(login)
+                && was_admitted(history, &it.login)
+                && was_admitted(history, login)
         })?;
         if login.profile == Profile::Limited {
             let max = self.limits().max().unwrap_or(u32::MAX);
@@ -144,13 +144,6 @@ impl Case<'_> {
             self.login,
             session.server,
         )
-    }
-
-    /// The only host of a profile is also handed out while its agent is silent.
-    fn was_admitted(&self, login: &Login) -> bool {
-        let answers = |it: &Conditions| it.can_call(login.broker, HostName::server(1));
-        let from = login.begun.saturating_sub(RECOVERY);
-        login.profile != Profile::First || self.history.always(from, login.ended, answers)
     }
 
     /// Returns whether an earlier request of the user for another profile may have reached the agent late.
@@ -294,9 +287,9 @@ impl Summary {
         self.n_second_desktops += other.n_second_desktops;
     }
 
-    /// Returns whether there were possible logins, and at least this many percent of them succeeded.
-    pub fn reaches(&self, percent: usize) -> bool {
-        self.n_possible > 0 && self.n_succeeded * 100 >= self.n_possible * percent
+    /// Returns whether there were possible logins, and at least this many of a thousand succeeded.
+    pub fn reaches(&self, permille: usize) -> bool {
+        self.n_possible > 0 && self.n_succeeded * 1000 >= self.n_possible * permille
     }
 }
 

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use super::conditions::Conditions;
 use super::history::{History, Login, Session};
-use super::schedule::Shape;
+use super::schedule::{Profile, Shape};
 use crate::lab::HostName;
 
 /// Returns whether the broker of a login had a way to learn of a session: from the agent, or from another replica.
 pub(super) fn must_know(history: &History, shape: Shape, login: &Login, session: &Session) -> bool {
     let placer = session.login.broker;
     let admitted = session.login.ended;
+    let is_passed_on = was_admitted(history, &session.login);
     // The replicas that know it, and since when.
     let mut knowing = BTreeMap::from([(placer, admitted)]);
     let mut last = session.login.begun;
@@ -38,7 +39,9 @@ pub(super) fn must_know(history: &History, shape: Shape, login: &Login, session:
             };
             let from_replica = || {
                 let mut others = knowing.iter().filter(|(other, _)| **other != broker);
-                (is_settled || is_asked) && others.any(|(other, since)| learns_from(*other, *since))
+                is_passed_on
+                    && (is_settled || is_asked)
+                    && others.any(|(other, since)| learns_from(*other, *since))
             };
             if !knowing.contains_key(&broker) && (from_agent() || from_replica()) {
                 knowing.insert(broker, now);
@@ -49,6 +52,13 @@ pub(super) fn must_know(history: &History, shape: Shape, login: &Login, session:
         }
         (last, now) = (now, login.begun.min(now + STEP));
     }
+}
+
+/// Returns whether an agent has certainly decided on a login. The only host of a profile is also handed out without.
+pub(super) fn was_admitted(history: &History, login: &Login) -> bool {
+    let answers = |it: &Conditions| it.can_call(login.broker, HostName::server(1));
+    let from = login.begun.saturating_sub(RECONNECTION);
+    login.profile != Profile::First || history.always(from, login.ended, answers)
 }
 
 /// Returns whether a server may look dead to the broker of a login: its host does not answer, and gossip does not
