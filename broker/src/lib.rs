@@ -16,8 +16,8 @@
 //! Servers that have only the agent of x2gobroker 0.0.4.3 are queried over SSH
 //! ([`legacy_agents`]).
 //!
-//! Modules import only modules that stand before them in `tests/layers.rs`. The broker has no
-//! database, no session files, and no way to act on a server except through its agent.
+//! Modules import only modules that stand before them in `tests/layers/modules.rs`. The broker has
+//! no database, no session files, and no way to act on a server except through its agent.
 
 pub mod access;
 pub mod app;

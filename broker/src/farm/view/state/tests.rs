@@ -1,5 +1,8 @@
 //! Tests of the view after sequences of events.
 
+mod bounds;
+mod reservations;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +18,6 @@ use super::{
     FAILURE_KEPT, FarmState, NodeView, PLACED_FOR, RECONNECT_LIMIT, STREAM_CHECKED, SUSPICION,
 };
 use crate::farm::history::History;
-use crate::farm::view::Admitted;
 use crate::farm::view::STILL_COUNTED;
 use crate::farm::view::event::{Changes, RememberedServer, WatchUpdate};
 use crate::farm::view::testing::{empty_farm, member, node, session, snapshot, state, user};
@@ -35,15 +37,6 @@ fn update(version: u64, changes: Changes) -> WatchUpdate {
 
 fn cad() -> SessionProfileId {
     SessionProfileId::parse("cad").unwrap()
-}
-
-fn admitted(name: &str, version: u64) -> Admitted {
-    Admitted {
-        user: user(name),
-        profile: cad(),
-        node: node("s1"),
-        revision: state(1, version, 0).revision(),
-    }
 }
 
 fn host(name: &str) -> ProfileHost {
@@ -408,56 +401,6 @@ fn restarted_idle_server_gets_sessions_again() {
 }
 
 #[test]
-fn placements_are_counted_for_a_minute_and_reserved_until_the_server_releases_them() {
-    let (mut farm, now) = farm();
-    let is_reserved = |farm: &FarmState| !farm.view().of_user(&user("bob")).reservations.is_empty();
-    farm.watched(&node("s1"), snapshot(1, 5, vec![]), now);
-    for (version, name) in [(6, "alice"), (7, "bob"), (7, "bob")] {
-        farm.answered(
-            &node("s1"),
-            &state(1, version, 0),
-            Some(admitted(name, version)),
-            now,
-        );
-    }
-    assert_eq!(s1(&farm).placed, Some(2));
-    assert!(is_reserved(&farm));
-    let changes = Changes {
-        released: vec![user("bob")],
-        ..Changes::default()
-    };
-    farm.watched(&node("s1"), update(8, changes), now);
-    assert!(!is_reserved(&farm));
-    for version in [7, 8] {
-        farm.answered(
-            &node("s1"),
-            &state(1, version, 0),
-            Some(admitted("bob", version)),
-            now,
-        );
-        assert!(!is_reserved(&farm), "a late answer with version {version}");
-    }
-    farm.tick(now + PLACED_FOR);
-    assert_eq!(s1(&farm).placed, Some(0));
-}
-
-#[test]
-fn expected_reservation_ends_if_the_server_does_not_report_it() {
-    let (mut farm, now) = farm();
-    farm.watched(&node("s1"), snapshot(1, 5, vec![]), now);
-    for name in ["alice", "bob"] {
-        farm.expected(admitted(name, 6), now);
-    }
-    assert_eq!(s1(&farm).users.len(), 2);
-    let changes = Changes {
-        reserved: vec![user("bob")],
-        ..Changes::default()
-    };
-    farm.watched(&node("s1"), update(6, changes), now);
-    assert_eq!(Vec::from_iter(s1(&farm).users.keys()), [&user("bob")]);
-}
-
-#[test]
 fn hosts_of_remembered_servers_are_not_outside_the_mesh() {
     let now = Instant::now();
     let mut farm = empty_farm(now);
@@ -488,61 +431,4 @@ fn hosts_of_remembered_servers_are_not_outside_the_mesh() {
     assert!(farm.view().node(&node("s1")).is_none());
     farm.apply_members(&Members::from_iter([member("s1", true)]), now);
     assert!(!is_outside(&farm, "s1"));
-}
-
-#[test]
-fn reported_capacity_is_bounded() {
-    let bounds = CapacityBounds {
-        cores: 3,
-        ..CapacityBounds::default()
-    };
-    let now = Instant::now();
-    let mut farm = FarmState::new(now, bounds, History::new(Clock::system()));
-    let cores = |farm: &FarmState| s1(farm).state.load.map(|load| load.cores);
-    gossip(&mut farm, true, now);
-    farm.watched(&node("s1"), snapshot(1, 2, vec![]), now);
-    assert_eq!(cores(&farm), Some(3));
-    farm.answered(&node("s1"), &state(1, 3, 0), None, now);
-    assert_eq!(cores(&farm), Some(3));
-}
-
-#[test]
-fn server_can_not_fill_the_history() {
-    let now = Instant::now();
-    let history = History::new(Clock::system());
-    let mut farm = FarmState::new(now, CapacityBounds::default(), history.clone());
-    gossip(&mut farm, true, now);
-    for version in 1..200 {
-        let mut update = update(version, Changes::default());
-        if version % 2 == 0 {
-            update.state.readiness = Readiness::Leaving;
-        }
-        farm.watched(&node("s1"), update, now);
-    }
-    let n_events = history.find(&EventsRequest::default()).len();
-    assert!((2..50).contains(&n_events), "{n_events}");
-}
-
-#[test]
-fn server_can_not_fill_the_history_with_ended_sessions() {
-    let now = Instant::now();
-    let history = History::new(Clock::system());
-    let mut farm = FarmState::new(now, CapacityBounds::default(), history.clone());
-    gossip(&mut farm, true, now);
-    let sessions: Vec<_> = (0..1000)
-        .map(|n| session("alice", &format!("alice-{n}")))
-        .collect();
-    let ids: Vec<SessionId> = sessions.iter().map(|session| session.id.clone()).collect();
-    farm.watched(&node("s1"), snapshot(1, 1, sessions), now);
-    let changes = Changes {
-        removed: ids.clone(),
-        forgotten: ids,
-        ..Changes::default()
-    };
-    farm.watched(&node("s1"), update(2, changes), now);
-    let of_alice = EventsRequest {
-        user: "alice".to_owned(),
-        ..EventsRequest::default()
-    };
-    assert_eq!(history.find(&of_alice).len(), 200);
 }

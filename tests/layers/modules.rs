@@ -1,0 +1,321 @@
+//! The order of the modules in each crate, and the checks that imports follow it.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::{OURS, imports, root, rust_files};
+
+/// Modules of a crate, lowest first. A module may import only those before it. A submodule that is
+/// not listed has the place of its parent.
+const MODULE_ORDER: &[(&str, &[&str])] = &[
+    (
+        "broker/src",
+        &[
+            "ini",
+            "keyed_limiter",
+            "telemetry",
+            "process",
+            "access",
+            "net",
+            "scripts",
+            "profiles",
+            "placement",
+            "farm",
+            "operator_service",
+            "config",
+            "live_config",
+            "auth",
+            "autologin",
+            "legacy_agents",
+            "requests",
+            "frontend",
+            "checks",
+            "app",
+            "cli",
+        ],
+    ),
+    (
+        "broker/gateway/src",
+        &[
+            "text",
+            "codec",
+            "packet",
+            "hello",
+            "challenge",
+            "recorded",
+            "origin",
+            "stream",
+            "refusal",
+            "prompt",
+            "users",
+            "connections",
+            "metrics",
+            "patience",
+            "local",
+            "farm",
+            "this_host",
+            "shared_failures",
+            "session",
+            "login",
+            "choice",
+            "relay",
+            "client",
+            "browser",
+            "websocket",
+            "web_server",
+            "web",
+            "listen",
+            "operators",
+            "cli",
+        ],
+    ),
+    (
+        "broker/ctl/src",
+        &[
+            "when", "agent", "output", "farm", "members", "report", "server", "desktops", "doctor",
+            "drain", "events", "message", "operate", "simulate",
+        ],
+    ),
+    (
+        "broker/tools/src",
+        &[
+            "account",
+            "keygen",
+            "loadchecker",
+            "pubkeyauthorizer",
+            "testagent",
+            "testauth",
+        ],
+    ),
+    (
+        "agent/src",
+        &[
+            "inventory",
+            "shim_client",
+            "host",
+            "host/local_socket",
+            "host/sockets",
+            "host/programs",
+            "host/load",
+            "keys",
+            "keys/sshd_settings",
+            "config",
+            "access",
+            "access/accounts",
+            "access/listed_names",
+            "access/authorise",
+            "access/login_proof",
+            "operations",
+            "expiry",
+            "expiry/evacuation",
+            "expiry/forgotten",
+            "service/xpra",
+            "service/tunnel",
+            "service",
+            "service/farm_sessions",
+            "check",
+            "app",
+            "cli",
+            "cli/authorized_keys",
+            "cli/list_sessions",
+            "cli/move_sessions",
+            "cli/agentd",
+        ],
+    ),
+    (
+        "agent/gossip/src",
+        &[
+            "advert",
+            "cell",
+            "config",
+            "generation",
+            "member",
+            "frame",
+            "filter",
+            "transport",
+            "mtls",
+            "cluster",
+            "reach",
+            "mesh",
+        ],
+    ),
+    (
+        "agent/shim/src",
+        &[
+            "error",
+            "answer",
+            "caller",
+            "request",
+            "target",
+            "authorized_keys",
+            "installation",
+            "location",
+            "xpra",
+            "sys",
+            "process_state",
+            "privileges",
+            "accounts",
+            "keys",
+            "exec",
+            "hung",
+            "connect",
+            "login",
+        ],
+    ),
+    (
+        "pki/src",
+        &[
+            "name",
+            "store",
+            "certificate",
+            "revocation",
+            "join_token",
+            "renewal_schedule",
+            "tls_config",
+            "identity",
+            "signature",
+            "tls",
+            "ca",
+            "join",
+            "renewal",
+            "cli",
+        ],
+    ),
+    (
+        "pki/runtime/src",
+        &[
+            "clock",
+            "digest",
+            "error_chain",
+            "random",
+            "text",
+            "log_limit",
+            "lookup_schedule",
+            "files",
+            "owner",
+            "disk",
+            "displays",
+            "units",
+            "socket",
+            "program",
+            "process",
+            "board",
+            "checks",
+        ],
+    ),
+    (
+        "proto/src",
+        &[
+            "v1",
+            "spelling",
+            "reason",
+            "duration",
+            "secret",
+            "labels",
+            "user",
+            "profile",
+            "public_key",
+            "problem",
+            "drain",
+            "node",
+            "advert",
+            "key_grant",
+            "login_proof",
+            "logins",
+            "session",
+            "desktop",
+            "authservice",
+            "tunnel",
+            "codec",
+            "released",
+        ],
+    ),
+];
+
+/// Returns the modules of this crate that a source text imports. Comments and the unit tests at
+/// the end of a file do not count.
+fn imported_modules(text: &str) -> BTreeSet<&str> {
+    text.lines()
+        .take_while(|line| !line.starts_with("mod tests {"))
+        .filter(|line| !line.trim_start().starts_with("//"))
+        .flat_map(|line| line.split("crate::").skip(1))
+        .filter_map(|rest| {
+            rest.split(|c: char| !c.is_ascii_lowercase() && !c.is_ascii_digit() && c != '_')
+                .next()
+        })
+        .filter(|module| !module.is_empty())
+        .collect()
+}
+
+#[test]
+fn modules_import_only_lower_modules() {
+    let mut problems = Vec::new();
+    for (folder, order) in MODULE_ORDER {
+        let level = |name: &str| order.iter().position(|module| *module == name);
+        for file in rust_files(&root().join(folder)) {
+            let relative = file.strip_prefix(root().join(folder)).unwrap();
+            let path = relative.to_str().unwrap();
+            let module = path.split('/').next().unwrap().trim_end_matches(".rs");
+            if path.ends_with("golden.rs") || ["lib", "main", "bin"].contains(&module) {
+                continue;
+            }
+            let Some(own) = level(module) else {
+                problems.push(format!(
+                    "{folder}/{path}: the module has no place in the order"
+                ));
+                continue;
+            };
+            let text = fs::read_to_string(&file).unwrap();
+            for import in imported_modules(&text) {
+                if import != module && level(import).is_none_or(|level| level >= own) {
+                    problems.push(format!("{folder}/{path} must not import crate::{import}"));
+                }
+            }
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+/// Follows each path to the file that defines the item, so it also sees imports between submodules, and
+/// through the exports of the crate.
+#[test]
+fn files_use_only_items_of_lower_modules() {
+    let mut problems = Vec::new();
+    for (folder, order) in MODULE_ORDER {
+        let source = root().join(folder);
+        let level = |file: &Path| {
+            let module = file.strip_prefix(&source).unwrap().with_extension("");
+            let mut parents = module.ancestors();
+            parents.find_map(|name| order.iter().position(|listed| name == Path::new(listed)))
+        };
+        for (from, imported) in crate_roots(&source).flat_map(|file| imports::of_crate(&file)) {
+            for (to, items) in imported {
+                // The root of the crate has no place in the order.
+                if level(&from).is_some_and(|own| level(&to) > Some(own)) {
+                    let (from, to) = (from.display(), to.display());
+                    problems.push(format!("{from} must not use {items:?} of {to}"));
+                }
+            }
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+fn crate_roots(source: &Path) -> impl Iterator<Item = PathBuf> {
+    let files = ["lib.rs", "main.rs"].map(|name| source.join(name));
+    files.into_iter().filter(|file| file.exists())
+}
+
+#[test]
+fn files_do_not_import_each_other_in_circles() {
+    let mut circles = Vec::new();
+    for (krate, _) in OURS.iter().filter(|(krate, _)| !krate.starts_with("tests")) {
+        let source = root().join(krate).join("src");
+        for file in crate_roots(&source) {
+            let lines = imports::circles(&file);
+            circles.extend(lines.iter().map(|line| format!("{krate}/src: {line}")));
+        }
+    }
+    assert!(circles.is_empty(), "{}", circles.join("\n"));
+}
