@@ -219,11 +219,7 @@ impl Farm<'_> {
                 let profiles = Arc::clone(&self.profiles.borrow());
                 let wanted = profiles.get(profile.id()).unwrap();
                 let has_limit = self.schedule.max_of_user.is_some();
-                Some(
-                    replica
-                        .select(&name, wanted, has_limit, &self.wires.hosts)
-                        .await,
-                )
+                Some(replica.select(&name, wanted, has_limit, &self.wires).await)
             };
             if let Some(Some(answer)) = replica.end.run_until_cancelled(answering).await {
                 let login = Login {
@@ -244,7 +240,8 @@ impl Farm<'_> {
 
 /// Returns the row of a suspended session.
 fn record(session: &Session, display: u32) -> SessionRecord {
-    let (user, server) = (session.login.user, session.server);
+    let user = session.login.user;
+    let server = session.server;
     let started = (EPOCH + session.begun).as_secs();
     let time = "2026-12-01T12:00:00";
     let line = format!(

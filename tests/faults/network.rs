@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -72,11 +72,9 @@ pub(crate) fn address(host: HostName) -> SocketAddr {
 }
 
 impl Wires {
-    fn host_at(&self, address: SocketAddr) -> HostName {
+    pub(crate) fn host_at(&self, address: IpAddr) -> HostName {
         let mut hosts = self.hosts.iter().copied();
-        hosts
-            .find(|host| Lab::address(*host) == address.ip())
-            .unwrap()
+        hosts.find(|host| Lab::address(*host) == address).unwrap()
     }
 
     fn program(&self, host: HostName) -> Option<Program> {
@@ -86,7 +84,7 @@ impl Wires {
 
 impl Socket {
     fn transport(&self, hops: &[&Endpoint]) -> Transport {
-        let hops = hops.iter().map(|hop| self.wires.host_at(hop.address));
+        let hops = hops.iter().map(|hop| self.wires.host_at(hop.address.ip()));
         let route = Route {
             wires: Arc::clone(&self.wires),
             hops: [self.host].into_iter().chain(hops).collect(),
@@ -120,7 +118,8 @@ impl Network for Socket {
     fn probe(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             sleep(latency()).await;
-            let (from, to) = (self.host, self.wires.host_at(address));
+            let from = self.host;
+            let to = self.wires.host_at(address.ip());
             let conditions = self.wires.conditions.borrow().clone();
             let is_sshd = address.port() == 22;
             let passes =

@@ -22,7 +22,7 @@ use pki::Role;
 use proto::{Advert, Generation, HostNames, Username};
 use runtime::Clock;
 use tests::faults::{Answer, Conditions};
-use tests::lab::{HostName, Lab};
+use tests::lab::HostName;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -103,7 +103,7 @@ impl Replica {
         user: &Username,
         profile: &SessionProfile,
         has_user_limit: bool,
-        servers: &[HostName],
+        wires: &Wires,
     ) -> Answer {
         let backend = SETTINGS[usize::from(has_user_limit)].backend("inifile");
         let applicant = Applicant {
@@ -113,12 +113,7 @@ impl Replica {
             has_account: true,
             can_choose: true,
         };
-        let host_at = |address: &str| {
-            let mut servers = servers.iter().copied();
-            servers
-                .find(|it| Lab::address(*it).to_string() == address)
-                .unwrap()
-        };
+        let host_at = |address: &str| wires.host_at(address.parse().unwrap());
         match select_server(&self.services, backend.unwrap(), applicant).await {
             Ok(Selected {
                 server,

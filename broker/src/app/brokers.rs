@@ -124,7 +124,8 @@ impl BrokerSet {
             .add(format!("programs of profiles {name}"), move || {
                 programs.run()
             });
-        let (of_broker, services) = (settings.clone(), self.services.clone());
+        let of_broker = settings.clone();
+        let services = self.services.clone();
         self.checks.add_cheap(format!("sessions {name}"), move || {
             let settings = Arc::clone(&of_broker.borrow());
             sessions::unwanted(

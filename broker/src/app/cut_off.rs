@@ -77,7 +77,7 @@ fn is_cut_off(
     others: Option<Standing>,
     has_hosts_outside: impl FnOnce() -> bool,
 ) -> bool {
-    if view.nodes().next().is_none() || view.nodes().any(|server| server.is_reached_directly()) {
+    if view.nodes().next().is_none() || view.reaches_any() {
         return false;
     }
     match others {

@@ -59,7 +59,8 @@ impl MeshNetwork {
     }
 
     fn channel(&self, role: Role, member: &Endpoint) -> Channel {
-        let (identity, limits) = (self.identity.clone(), ChannelLimits::default());
+        let identity = self.identity.clone();
+        let limits = ChannelLimits::default();
         mesh_channel(member.address, expect(role, member), identity, limits)
     }
 
@@ -79,7 +80,8 @@ impl Network for MeshNetwork {
     }
 
     fn to_agent_through(&self, agent: &Endpoint, replica: &Endpoint) -> Transport {
-        let (relay, node) = (self.relay(replica), agent.node.clone());
+        let relay = self.relay(replica);
+        let node = agent.node.clone();
         transport(mesh_channel_over(
             move || relay::open(relay.clone(), node.clone()),
             agent.address,

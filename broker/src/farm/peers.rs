@@ -89,7 +89,8 @@ impl Peers {
             self.update_known();
             for peer in self.known().iter_mut().filter(|peer| !peer.is_comparing) {
                 peer.is_comparing = true;
-                let (peers, peer) = (self.clone(), peer.clone());
+                let peers = self.clone();
+                let peer = peer.clone();
                 comparisons.spawn(async move {
                     let endpoint = peer.endpoint.clone();
                     peers.compare_with(peer).await;
@@ -116,11 +117,6 @@ impl Peers {
         self.feed.flush().await;
     }
 
-    /// Returns whether the view may lack sessions that another replica has placed.
-    pub(crate) fn is_behind(&self) -> bool {
-        !self.behind().is_empty()
-    }
-
     /// Returns the replicas without a recent comparison, unless the streams of all servers make up for that.
     fn behind(&self) -> Vec<Peer> {
         let is_behind = |peer: &&Peer| {
@@ -139,9 +135,14 @@ impl Peers {
         self.known().iter().filter(is_behind).cloned().collect()
     }
 
-    /// Gives these replicas a moment to answer: the network may have just been repaired, or this replica resumed.
+    /// If the view may lack sessions that other replicas have placed, gives them a moment to answer: the network may
+    /// have just been repaired, or this replica resumed.
     pub(crate) async fn catch_up(&self) {
-        let asked = self.behind().into_iter().map(|peer| {
+        let behind = self.behind();
+        if behind.is_empty() {
+            return;
+        }
+        let asked = behind.into_iter().map(|peer| {
             // The old connection may be dead, or wait before it repeats a packet.
             let client = self.client(&peer.endpoint);
             timeout(SILENT_DEADLINE, self.compare_with(Peer { client, ..peer }))

@@ -132,7 +132,8 @@ impl RememberedServers {
             }
             let text = to_text(head, &current);
             // If writing fails, it is not tried again until something changes.
-            (self.head, self.saved) = (head, current);
+            self.head = head;
+            self.saved = current;
             let path = self.path.clone();
             let writing = tokio::task::spawn_blocking(move || write_file(&path, text, PRIVATE));
             if let Ok(Err(error)) = writing.await {

@@ -267,6 +267,12 @@ impl FarmView {
         self.hosts.look_up(host) == Resolved::Unknown
     }
 
+    /// Returns whether this replica has a direct stream to any server.
+    #[must_use]
+    pub fn reaches_any(&self) -> bool {
+        self.nodes().any(|server| server.is_reached_directly())
+    }
+
     /// All users with sessions or reservations.
     #[must_use]
     pub fn users(&self) -> BTreeSet<&Username> {
@@ -363,10 +369,8 @@ impl FarmView {
     #[must_use]
     pub fn counts(&self, admitted: &Admitted) -> bool {
         self.node(&admitted.node).is_some_and(|server| {
-            let is_same = |other: &Admitted| {
-                other.user == admitted.user && other.revision >= admitted.revision
-            };
-            server.revision >= admitted.revision || server.unreported().any(is_same)
+            server.revision >= admitted.revision
+                || server.unreported().any(|it| it.covers(admitted))
         })
     }
 

@@ -169,9 +169,7 @@ pub async fn select_server(
         return Box::pin(pick_without_agent(services, &view, profile, user)).await;
     }
 
-    if services.peers.is_behind() {
-        Box::pin(services.peers.catch_up()).await;
-    }
+    services.peers.catch_up().await;
 
     let deadline = Instant::now() + WAIT_LIMIT;
     let mut has_waited = false;

@@ -160,7 +160,8 @@ impl Table {
 
     /// The latest first.
     fn admitted_within(&self, time: Duration) -> impl Iterator<Item = &Admitted> {
-        let (now, time) = (Instant::now(), time.min(KEPT_FOR));
+        let now = Instant::now();
+        let time = time.min(KEPT_FOR);
         let latest_first = self.admitted.iter().rev();
         let recent = latest_first.take_while(move |(_, at)| now < *at + time);
         recent.map(|(admitted, _)| admitted)

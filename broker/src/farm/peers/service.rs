@@ -49,9 +49,8 @@ impl Peer for PeerService {
         let view = self.peers.feed.view();
         let time = Duration::from_millis(request.admitted_within);
         let admitted = self.peers.claims.admitted_within(time);
-        let has_servers = view.nodes().any(|server| server.is_reached_directly());
         Ok(Response::new(CompareResponse {
-            has_servers,
+            has_servers: view.reaches_any(),
             servers: notes_of(&view, &request.servers),
             admitted: admitted.into_iter().map(Into::into).collect(),
         }))

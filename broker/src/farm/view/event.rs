@@ -54,6 +54,13 @@ pub struct Admitted {
     pub revision: Revision,
 }
 
+impl Admitted {
+    /// Returns whether this is the same reservation, or a later one of its user on that server.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.user == other.user && self.revision >= other.revision
+    }
+}
+
 /// What another replica knows of a server.
 #[derive(Debug)]
 pub(crate) struct Hearsay {

@@ -45,7 +45,8 @@ pub(super) async fn admission(
 /// Waits until an agent is late, and returns only if its host accepts no connections either. The
 /// kernel of a busy host accepts them. The stream of a host that has just died still seems open.
 async fn host_is_lost(selection: &Selection<'_>, link: &AgentLink) {
-    let (user, node) = (selection.user, link.node());
+    let user = selection.user;
+    let node = link.node();
     sleep(ADMIT_DEADLINE / 2).await;
     let probe = selection.services.feed.network().probe(link.address());
     let connected = timeout(ADMIT_DEADLINE / 2, probe).await;

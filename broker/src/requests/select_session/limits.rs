@@ -38,7 +38,8 @@ impl Turn {
         let mut turn = Self::without_claim(selection, progress).await;
         let peers = &selection.services.peers;
         let (claim, ahead) = peers.claim(selection.user, &profile.id, limit).await;
-        (turn.claim, turn.ahead) = (Some(claim), ahead);
+        turn.claim = Some(claim);
+        turn.ahead = ahead;
         turn
     }
 
@@ -58,23 +59,9 @@ impl Turn {
     /// Refuses a session in a place that is already reserved for the user. A request that has timed out can leave a
     /// reservation that never fitted into the limits.
     pub(super) fn check_reserved(&self, selection: &Selection<'_>) -> Result<(), NoServer> {
-        if let Some(limit) = selection.max_of_user {
-            // Those on silent servers have probably become sessions.
-            let mut sessions = self.of_user.clone();
-            let is_silent =
-                |node: &NodeId| selection.view.node(node).is_some_and(|it| !it.followed);
-            sessions.reservations.retain(is_silent);
-            let now = selection.services.clock.since_epoch();
-            let nobody = Competitors::default();
-            check_user(
-                selection.view,
-                selection.user,
-                &sessions,
-                limit,
-                &nobody,
-                now,
-            )?;
-        }
+        // Those on silent servers have probably become sessions.
+        let is_silent = |node: &NodeId| selection.view.node(node).is_some_and(|it| !it.followed);
+        self.check_user(selection, is_silent, &Competitors::default())?;
         check_profile(selection.view, selection.profile, &self.ahead, 1)
     }
 
@@ -89,22 +76,28 @@ impl Turn {
         selection: &Selection<'_>,
         progress: &Progress<'_>,
     ) -> Result<(), NoServer> {
-        if let Some(limit) = selection.max_of_user {
-            let mut of_user = self.of_user.clone();
-            of_user
-                .reservations
-                .retain(|node| !progress.refused.contains(node));
-            let now = selection.services.clock.since_epoch();
-            check_user(
-                selection.view,
-                selection.user,
-                &of_user,
-                limit,
-                &self.ahead,
-                now,
-            )?;
-        }
+        self.check_user(
+            selection,
+            |node| !progress.refused.contains(node),
+            &self.ahead,
+        )?;
         self.check_profile(selection)
+    }
+
+    /// Checks the limit of the user, with the reservations on the servers that `counts` selects.
+    fn check_user(
+        &self,
+        selection: &Selection<'_>,
+        counts: impl Fn(&NodeId) -> bool,
+        ahead: &Competitors,
+    ) -> Result<(), NoServer> {
+        let Some(limit) = selection.max_of_user else {
+            return Ok(());
+        };
+        let mut of_user = self.of_user.clone();
+        of_user.reservations.retain(counts);
+        let now = selection.services.clock.since_epoch();
+        check_user(selection.view, selection.user, &of_user, limit, ahead, now)
     }
 }
 

@@ -63,10 +63,8 @@ impl NodeView {
     }
 
     fn lacks(&self, admitted: &Admitted) -> bool {
-        let covers = |(known, _): &(Admitted, Instant)| {
-            known.user == admitted.user && known.revision >= admitted.revision
-        };
-        admitted.revision > self.revision && !self.unconfirmed.iter().any(covers)
+        let mut unconfirmed = self.unconfirmed.iter();
+        admitted.revision > self.revision && !unconfirmed.any(|(known, _)| known.covers(admitted))
     }
 
     fn reserve(&mut self, admitted: &Admitted, now: Instant) {
@@ -74,7 +72,8 @@ impl NodeView {
             .entry(admitted.user.clone())
             .or_default();
         if here.reserved.is_none() {
-            (here.reserved, here.is_expected) = (Some(now), true);
+            here.reserved = Some(now);
+            here.is_expected = true;
         }
     }
 
