@@ -18,8 +18,10 @@ pub struct Summary {
     pub n_possible: usize,
     /// Those of them that succeeded.
     pub n_succeeded: usize,
-    /// Second desktops whose first one was on a host that looked dead, or that the broker could not know.
-    pub n_second_desktops: usize,
+    /// Second desktops whose first one was on a host that may have looked dead.
+    pub n_looked_dead: usize,
+    /// Second desktops whose first one was on a host with signs of life, but unknown to the broker.
+    pub n_unknown: usize,
 }
 
 /// A broken promise, and the earlier logins that show it.
@@ -41,7 +43,13 @@ pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> 
         summary.n_logins += 1;
         summary.n_possible += usize::from(is_possible);
         summary.n_succeeded += usize::from(is_possible && has_succeeded);
-        summary.n_second_desktops += usize::from(is_new && case.own_desktops().next().is_some());
+        if is_new && case.own_desktops().next().is_some() {
+            if case.own_desktops().all(|first| case.may_look_dead(first)) {
+                summary.n_looked_dead += 1;
+            } else {
+                summary.n_unknown += 1;
+            }
+        }
     }
     Ok(summary)
 }
@@ -284,7 +292,8 @@ impl Summary {
         self.n_logins += other.n_logins;
         self.n_possible += other.n_possible;
         self.n_succeeded += other.n_succeeded;
-        self.n_second_desktops += other.n_second_desktops;
+        self.n_looked_dead += other.n_looked_dead;
+        self.n_unknown += other.n_unknown;
     }
 
     /// Returns whether there were possible logins, and at least this many of a thousand succeeded.
@@ -297,8 +306,8 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} logins; {} of {} possible ones succeeded; {} second desktops within the exceptions",
-            self.n_logins, self.n_succeeded, self.n_possible, self.n_second_desktops
+            "{} logins; {} of {} possible ones succeeded; second desktops: {} with a silent host, {} with an unknown session",
+            self.n_logins, self.n_succeeded, self.n_possible, self.n_looked_dead, self.n_unknown
         )
     }
 }
