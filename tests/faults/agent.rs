@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent::inventory::{self, Inventory, SessionDatabase};
 use agent::keys::KeysState;
@@ -9,6 +10,7 @@ use agent::service::{verdict_to_wire, watch as stream};
 use proto::v1::agent_server::{Agent, AgentServer};
 use proto::{Generation, Load, Problem, SessionProfileId, Username, v1};
 use runtime::{Clock, milliseconds};
+use tests::faults::Schedule;
 use tests::lab::HostName;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,6 +27,7 @@ struct Service {
     inventory: Inventory,
     keys: watch::Sender<KeysState>,
     problems: watch::Sender<Arc<[Problem]>>,
+    is_slow: bool,
     clock: Clock,
     tasks: TaskTracker,
     end: CancellationToken,
@@ -34,7 +37,7 @@ struct Service {
 pub(crate) fn start(
     host: HostName,
     state: &Path,
-    max_sessions: u32,
+    schedule: &Schedule,
     clock: &Clock,
     tasks: &TaskTracker,
 ) -> (Program, Inventory) {
@@ -44,7 +47,7 @@ pub(crate) fn start(
         generation,
         database,
         state,
-        Some(max_sessions),
+        Some(schedule.max_of_server),
         clock.clone(),
     );
     inventory.set_load(Load {
@@ -59,12 +62,21 @@ pub(crate) fn start(
         inventory: inventory.clone(),
         keys: watch::Sender::default(),
         problems: watch::Sender::default(),
+        is_slow: schedule.has_slow_agents,
         clock: clock.clone(),
         tasks: tasks.clone(),
         end: end.clone(),
     };
     let service = BoxCloneSyncService::new(AgentServer::new(service));
     (Program { service, end }, inventory)
+}
+
+impl Service {
+    async fn be_busy(&self) {
+        if self.is_slow && fastrand::u8(0..10) == 0 {
+            tokio::time::sleep(Duration::from_millis(fastrand::u64(100..600))).await;
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -86,6 +98,7 @@ impl Agent for Service {
 
     async fn admit(&self, request: Request<v1::AdmitRequest>) -> Answer<v1::AdmitResponse> {
         let request = request.into_inner();
+        self.be_busy().await;
         let decide = if request.only_existing {
             Inventory::confirm
         } else {
@@ -103,6 +116,7 @@ impl Agent for Service {
         );
         // The poller does this before the agent answers.
         self.inventory.save_profiles();
+        self.be_busy().await;
         Ok(Response::new(v1::AdmitResponse {
             state: Some(self.inventory.state().into()),
             verdict: Some(verdict_to_wire(verdict)),

@@ -136,9 +136,8 @@ impl Farm<'_> {
         }
         let state = &self.folder.path().join(host.to_string());
         fs::create_dir_all(state).unwrap();
-        let max = self.schedule.max_of_server;
         let (program, inventory) =
-            crate::agent::start(host, state, max, &self.clock, &self.wires.tasks);
+            crate::agent::start(host, state, self.schedule, &self.clock, &self.wires.tasks);
         self.inventories.borrow_mut().insert(host, inventory);
         self.read_sessions(host);
         program

@@ -85,6 +85,24 @@ fn promises_hold_under_random_faults() {
     assert!(n_seeds < 100 || summary.reaches(998), "{summary}");
 }
 
+/// A request that times out leaves a reservation, which another login of the user must not take for the valid one.
+#[test]
+fn limits_hold_with_slow_agents() {
+    let first = setting("X2GOBROKER_SEED", 0);
+    for seed in first..first + setting("X2GOBROKER_SEEDS", 100) / 2 {
+        let schedule = Schedule {
+            max_of_user: Some(1),
+            max_of_server: 100,
+            first_limit: 100,
+            has_slow_agents: true,
+            steps: Vec::new(),
+            ..Schedule::new(seed, SHAPE)
+        };
+        let summary = check(&schedule, &simulate(&schedule)).unwrap_or_else(|why| panic!("{why}"));
+        assert!(summary.reaches(950), "seed {seed}: {summary}");
+    }
+}
+
 #[test]
 fn seed_determines_the_whole_run() {
     for seed in 0..setting("X2GOBROKER_SEEDS", 100) / 10 {

@@ -57,8 +57,6 @@ pub(crate) const BROKER: &[Note] = &[
          network splits the farm, each part can give out all places that were free at that moment. Brokers need up \
          to 15 seconds after a fault to know what the others know. If all brokers restart while an agent is down, \
          none knows its sessions.\n\
-         If an agent takes longer than 250 ms to answer, two simultaneous logins of one user can get different \
-         servers, and so exceed max-sessions-per-user.\n\
          The only host of a profile is also selected while its agent is down. Its max_sessions does not apply then, \
          and other brokers may not know such a session until the agent is back.\n\
          A session counts for the profile of the user's last request to its agent, even if a fault has delayed that \

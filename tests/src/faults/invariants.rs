@@ -48,6 +48,9 @@ pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> 
                 summary.n_looked_dead += 1;
             } else {
                 summary.n_unknown += 1;
+                // Rare enough to be read.
+                let firsts = case.own_desktops().map(|first| first.login).collect();
+                println!("{}", case.report(("an unknown session", firsts)));
             }
         }
     }
@@ -68,6 +71,7 @@ impl Case<'_> {
                 self.check_own_desktop()?;
                 self.check_limits(server)
             }
+            Answer::NoServer if self.schedule.has_slow_agents => Ok(()),
             Answer::NoServer if self.is_calm(RESERVATION) && self.has_room(0) => {
                 Err(("a user was refused although there was room", Vec::new()))
             }

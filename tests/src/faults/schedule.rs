@@ -35,6 +35,8 @@ pub struct Schedule {
     pub max_of_server: u32,
     /// `broker-max-sessions` of [`Profile::Limited`] at the start.
     pub first_limit: u32,
+    /// Whether simulated agents sometimes answer too late, as on a busy host.
+    pub has_slow_agents: bool,
     /// Sorted by their times.
     pub steps: Vec<(Duration, Step)>,
 }
@@ -145,6 +147,7 @@ impl Schedule {
             max_of_user: (rng.u8(0..3) == 0).then_some(1),
             max_of_server: rng.u32(share * 2 / 3..=share * 2),
             first_limit: limit(rng),
+            has_slow_agents: false,
             steps,
         }
     }

@@ -52,7 +52,8 @@ impl State {
                 let reservation = self.reservations.entry(request.user.clone()).or_insert(new);
                 // With `only_new`, no start is awaited: the user may rather resume a session.
                 if !request.only_new {
-                    reservation.awaited_since.get_or_insert(now.instant);
+                    // Each answer can lead to a start, so the time of an attempt counts from the last one.
+                    reservation.awaited_since = Some(now.instant);
                 }
             }
             Verdict::Resume(_) => {

@@ -49,7 +49,7 @@ pub(crate) struct Claim {
 }
 
 /// Logins of the same user or profile.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Competitors {
     /// Those that have no answer yet.
     pub(crate) claims: Vec<Wish>,

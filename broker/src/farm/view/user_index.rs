@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use proto::{NodeId, Session, Username};
+use proto::{NodeId, Revision, Session, Username};
 use tokio::time::Instant;
 
 /// What a user has on one server.
@@ -13,6 +13,8 @@ pub struct UserOnServer {
     pub sessions: Vec<Session>,
     /// When this replica learned of the reservation for the user, if there is one.
     pub reserved: Option<Instant>,
+    /// A state of the server from before the reservation.
+    pub reserved_after: Revision,
     /// Whether this replica expects the reservation, and no stream has reported it.
     pub is_expected: bool,
 }

@@ -23,6 +23,15 @@ pub(super) enum ServerAnswer {
     Failed(&'static str),
 }
 
+/// Which answers a login will give to its client.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// Only a session to resume.
+    Session,
+    /// Also a place for a new one.
+    Place,
+}
+
 /// Asks one server, and publishes the server state from its answer.
 pub(super) async fn ask<'a>(
     selection: &Selection<'a>,
@@ -30,6 +39,7 @@ pub(super) async fn ask<'a>(
     host: &'a ProfileHost,
     node: &'a NodeView,
     attempt: Attempt,
+    wanted: Wanted,
 ) -> ServerAnswer {
     let user = selection.user;
     let legacy = selection
@@ -62,7 +72,9 @@ pub(super) async fn ask<'a>(
         node: node.node.clone(),
         revision: state.revision(),
     });
-    if let Some(admitted) = &admitted {
+    if let Some(admitted) = &admitted
+        && wanted == Wanted::Place
+    {
         selection.services.peers.claims().admit(admitted.clone());
     }
     selection.services.feed.report(FarmEvent::Answered {

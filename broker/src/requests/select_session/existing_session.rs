@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::ask::{ServerAnswer, ask};
+use super::ask::{ServerAnswer, Wanted, ask};
 use super::limits::Turn;
 use super::selection::{NoServer, Progress, Selection};
 use crate::farm::agents::{Attempt, text_of};
@@ -28,8 +28,7 @@ pub(super) async fn try_servers_with_sessions<'a>(
         only_existing: true,
         ..selection.attempt()
     };
-    let has_session = |selected: &Selected| !selected.resume.is_empty();
-    try_in_order(selection, progress, servers, attempt, has_session).await
+    try_in_order(selection, progress, servers, attempt, Wanted::Session).await
 }
 
 /// Asks the servers on which the user has a reservation, unless they have just failed to resume a session. Fails if a
@@ -43,6 +42,10 @@ pub(super) async fn try_servers_with_reservations<'a>(
     servers.retain(|prior| {
         !selection.has_session_on(prior.node) || progress.without_session.contains(prior.node)
     });
+    let was_answered = |prior: &Prior<'_>| turn.was_answered(selection, prior.node);
+    if servers.iter().any(was_answered) {
+        servers.retain(was_answered);
+    }
     if servers.is_empty() {
         return Ok(None);
     }
@@ -52,16 +55,16 @@ pub(super) async fn try_servers_with_reservations<'a>(
         only_existing: turn.check_profile(selection).is_err(),
         ..selection.attempt()
     };
-    Ok(try_in_order(selection, progress, servers, attempt, |_| true).await)
+    Ok(try_in_order(selection, progress, servers, attempt, Wanted::Place).await)
 }
 
-/// Asks these servers in order of preference, until one accepts with an answer that `is_wanted`.
+/// Asks these servers in order of preference, until one accepts with a wanted answer.
 async fn try_in_order<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
     servers: Vec<Prior<'a>>,
     attempt: Attempt,
-    is_wanted: fn(&Selected) -> bool,
+    wanted: Wanted,
 ) -> Option<Selected> {
     for prior in best_first(servers) {
         if Instant::now() >= progress.deadline {
@@ -70,8 +73,10 @@ async fn try_in_order<'a>(
         let Some((host, node)) = selection.live_host_of(prior.node) else {
             continue;
         };
-        match ask(selection, progress, host, node, attempt).await {
-            ServerAnswer::Accepted(selected) if !is_wanted(&selected) => {
+        match ask(selection, progress, host, node, attempt, wanted).await {
+            ServerAnswer::Accepted(selected)
+                if wanted == Wanted::Session && selected.resume.is_empty() =>
+            {
                 progress.without_session.insert(&node.node);
             }
             ServerAnswer::Accepted(selected) => {

@@ -56,12 +56,28 @@ impl Turn {
         turn
     }
 
+    /// Returns whether a login has been told of the user's reservation on this server. Other reservations are from
+    /// requests that timed out, and their logins have moved on.
+    pub(super) fn was_answered(&self, selection: &Selection<'_>, node: &NodeId) -> bool {
+        let Selection { view, user, .. } = *selection;
+        let here = view.node(node).and_then(|server| server.users.get(user));
+        let is_recent = |one: &Admitted| here.is_some_and(|it| one.revision > it.reserved_after);
+        let mut admitted = self.ahead.admitted.iter();
+        admitted.any(|one| one.user == *user && one.node == *node && is_recent(one))
+    }
+
     /// Refuses a session in a place that is already reserved for the user. A request that has timed out can leave a
     /// reservation that never fitted into the limits.
     pub(super) fn check_reserved(&self, selection: &Selection<'_>) -> Result<(), NoServer> {
         // Those on silent servers have probably become sessions.
         let is_silent = |node: &NodeId| selection.view.node(node).is_some_and(|it| !it.followed);
-        self.check_user(selection, is_silent, &Competitors::default())?;
+        // Logins that only confirm a known reservation take no other place.
+        let mut ahead = self.ahead.clone();
+        let reservations = &self.of_user.reservations;
+        ahead
+            .admitted
+            .retain(|one| !reservations.contains(&one.node));
+        self.check_user(selection, is_silent, &ahead)?;
         check_profile(selection.view, selection.profile, &self.ahead, 1)
     }
 

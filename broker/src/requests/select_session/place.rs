@@ -4,7 +4,7 @@ use proto::Readiness;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::ask::{ServerAnswer, ask};
+use super::ask::{ServerAnswer, Wanted, ask};
 use super::selection::{NoServer, Progress, Selection};
 use crate::farm::agents::{Attempt, Refusal, text_of};
 use crate::farm::view::NodeView;
@@ -68,7 +68,7 @@ async fn place_among<'a>(
             forced,
             ..selection.attempt()
         };
-        match ask(selection, progress, host, node, attempt).await {
+        match ask(selection, progress, host, node, attempt, Wanted::Place).await {
             ServerAnswer::Accepted(selected) => {
                 placement.admitted();
                 for node in placement.over_share().cloned() {

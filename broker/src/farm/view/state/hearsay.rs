@@ -73,6 +73,7 @@ impl NodeView {
             .or_default();
         if here.reserved.is_none() {
             here.reserved = Some(now);
+            here.reserved_after = self.revision;
             here.is_expected = true;
         }
     }

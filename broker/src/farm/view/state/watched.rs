@@ -1,15 +1,15 @@
 //! Updates from the watch stream of a server, in which its agent reports.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use proto::{Generation, NodeId, Problem, Readiness, SessionId};
+use proto::{Generation, NodeId, Problem, Readiness, Revision, SessionId, Username};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{FarmState, NodeView, SUSPICION};
-use crate::farm::view::Unreachable;
 use crate::farm::view::event::{Changes, FailedStart, WatchUpdate};
+use crate::farm::view::{Unreachable, UserOnServer};
 
 impl FarmState {
     /// Applies an update from a server's watch stream. Returns whether more than its load has changed. The
@@ -33,6 +33,7 @@ impl FarmState {
             next.live = true;
             self.record(node).is_joining = true;
         }
+        let earlier = (next.revision, Arc::clone(&next.users));
         if update.is_snapshot {
             next.users = Arc::default();
             next.unconfirmed = Arc::default();
@@ -78,6 +79,7 @@ impl FarmState {
         if has_changes {
             self.report_forgotten(&next, &update.changes.forgotten, now);
             let n_more = next.apply(update.changes, now);
+            next.date_reservations(earlier.0, &earlier.1);
             if n_more > 0 && self.record(node).claim_log_line(now) {
                 warn!(%node, n_more, "the server reports too many sessions and reservations; some are ignored");
             }
@@ -171,6 +173,15 @@ impl FarmState {
 }
 
 impl NodeView {
+    /// Notes for each reservation the last state without it. `users` are those of the previous `revision`.
+    fn date_reservations(&mut self, revision: Revision, users: &HashMap<Username, UserOnServer>) {
+        let all = Arc::make_mut(&mut self.users).iter_mut();
+        for (user, here) in all.filter(|(_, here)| here.reserved.is_some()) {
+            let known = users.get(user).filter(|it| it.reserved.is_some());
+            here.reserved_after = known.map_or(revision, |it| it.reserved_after);
+        }
+    }
+
     /// Applies changes of the sessions and reservations. Returns how many are ignored, because the server has too
     /// many.
     pub(super) fn apply(&mut self, changes: Changes, now: Instant) -> usize {
