@@ -1,5 +1,6 @@
 //! The CA of a farm, which issues certificates to members, for `x2gobroker-ca`.
 
+mod absent;
 mod address;
 mod authority;
 mod issue;
@@ -26,6 +27,7 @@ use authority::{Authority, ISSUED};
 use issued::REVOKED;
 use trusted::write_ca;
 
+pub use absent::absent_member;
 pub use address::own_address;
 pub(crate) use address::{own_name, with_port};
 pub use authority::IssueRequest;

@@ -44,9 +44,9 @@ mod store;
 mod tls;
 mod tls_config;
 
-pub use ca::{IssueRequest, Issued, init_ca, issue, own_address};
+pub use ca::{IssueRequest, Issued, absent_member, init_ca, issue, own_address};
 pub use certificate::FactsError;
-pub use certificate::create::MEMBER_DNS_NAME;
+pub use certificate::create::{MEMBER_DNS_NAME, requested_key};
 pub use identity::{
     Identity, IdentityPublisher, IdentityWatch, Reloader, certificate_problem, load_identity,
     open_member,

@@ -41,7 +41,7 @@ mod this_host;
 mod users;
 mod web;
 mod web_server;
-mod websocket;
+pub mod websocket;
 
 use std::fs::File;
 use std::panic::resume_unwind;

@@ -13,7 +13,8 @@ use ring::digest::{Context as Digest, SHA1_FOR_LEGACY_USE_ONLY};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The server's side of a WebSocket.
-pub(crate) struct WebSocket<S> {
+#[derive(Debug)]
+pub struct WebSocket<S> {
     stream: S,
     /// The part of the next frame's head that has arrived.
     head: Vec<u8>,
@@ -50,7 +51,8 @@ pub(crate) fn accept(headers: &HeaderMap) -> Option<String> {
 }
 
 impl<S> WebSocket<S> {
-    pub(crate) fn new(stream: S) -> Self {
+    /// Begins after the HTTP handshake.
+    pub fn new(stream: S) -> Self {
         Self {
             stream,
             head: Vec::new(),

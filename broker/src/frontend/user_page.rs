@@ -21,6 +21,7 @@ use http::{HeaderMap, StatusCode, header};
 
 use crate::frontend::browser::{MAX_FORM_BYTES, STYLE, protect};
 use crate::frontend::https::{ClientAddress, failure};
+pub use login::credentials_in;
 use state::PageState;
 pub use state::UserPage;
 

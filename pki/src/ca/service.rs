@@ -20,16 +20,14 @@ use tokio_stream::wrappers::WatchStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
+use super::absent::{MEMBERS_ONLY, absent_member};
 use super::address::own_name;
 use super::authority::{Authority, DEFAULT_LEAF_VALIDITY, ISSUED, IssueRequest};
 use super::issued::IssuedLeaf;
 use super::tokens;
-use crate::certificate::CertificateFacts;
 use crate::certificate::create::{BACK_DATING, requested_key, serial_of};
 use crate::identity::IdentityWatch;
 use crate::name::{NodeName, Role, Subject};
-use crate::renewal_schedule::RENEWABLE_FOR;
-use crate::signature::RENEWAL;
 use crate::tls::{HandshakeFailure, PeerIdentity};
 
 /// The peer of a connection to the CA service.
@@ -187,7 +185,10 @@ impl CaService {
         let key = parse_key(&request.csr)?;
         let member = match &caller.member {
             Some(member) => member.clone(),
-            None => self.absent_member(caller.address, request)?,
+            None => {
+                let identity = self.identity.borrow().clone();
+                absent_member(&identity, self.clock.now(), caller.address, request)?
+            }
         };
         // Locks the list. Only now, so that callers without a certificate don't delay others.
         let mut authority = self.open()?;
@@ -208,34 +209,6 @@ impl CaService {
             "the caller has {MAX_LEAVES} valid certificates already"
         );
         self.certify(&mut authority, node, &requests, caller.address.ip())
-    }
-
-    /// Returns the member whose certificate has expired while its host was off. The certificate is in the
-    /// request, and is verified here, since TLS does not accept it.
-    fn absent_member(
-        &self,
-        address: SocketAddr,
-        request: &RenewRequest,
-    ) -> anyhow::Result<PeerIdentity> {
-        ensure!(!request.expired.is_empty(), MEMBERS_ONLY);
-        let facts = CertificateFacts::read(&request.expired)?;
-        let now = self.clock.now();
-        ensure!(
-            now <= after(facts.not_after, RENEWABLE_FOR),
-            "the certificate of the caller has expired more than 90 days ago; let the host join again \
-             with a new token"
-        );
-        let identity = self.identity.borrow().clone();
-        let valid_at = now.min(facts.not_after);
-        let leaf = identity.trusted_leaf(&request.expired, valid_at)?;
-        leaf.verify(RENEWAL, &request.csr, &request.signature)?;
-        Ok(PeerIdentity {
-            subject: leaf.subject().clone(),
-            serial: facts.serial,
-            not_before: facts.not_before,
-            not_after: facts.not_after,
-            address,
-        })
     }
 
     /// Issues a certificate for each requested role and key.
@@ -393,7 +366,6 @@ fn parse_key(request: &[u8]) -> anyhow::Result<PublicKey> {
     requested_key(request).context("a certificate request is not usable")
 }
 
-const MEMBERS_ONLY: &str = "only members can call this; join the farm with x2gobroker-join";
 /// A broker host needs two certificates.
 const MAX_REQUESTS: usize = 4;
 /// Valid certificates of a member. Usually there are two; each failed renewal can add one. Without a

@@ -91,7 +91,7 @@ pub(crate) fn signing_request(key: &KeyPair) -> Result<Vec<u8>, Error> {
 /// Returns the key of a certificate signing request, after checking that the sender has its private
 /// part. Only accepts keys of the type that [`new_key`] creates, since members also sign messages
 /// with them.
-pub(crate) fn requested_key(request: &[u8]) -> Result<PublicKey, Error> {
+pub fn requested_key(request: &[u8]) -> Result<PublicKey, Error> {
     let request = CertificateSigningRequestParams::from_der(&request.into())?;
     if request.public_key.algorithm() == &PKCS_ECDSA_P256_SHA256 {
         Ok(request.public_key)

@@ -10,11 +10,11 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use libfuzzer_sys::arbitrary::{self, Arbitrary};
 use libfuzzer_sys::fuzz_target;
-use shim::Request;
 use shim::authorized_keys::{add, remove};
 use shim::location::Location;
-use shim::request::{KeyFile, KeyLine, Task};
+use shim::request::{KeyFile, KeyLine, Message, SessionId, Task};
 use shim::target::Account;
+use shim::{Request, xpra};
 
 #[derive(Arbitrary, Debug)]
 enum Input<'a> {
@@ -27,10 +27,21 @@ enum Input<'a> {
         file: &'a str,
         content: &'a [u8],
     },
-    Session(&'a str),
+    /// A task for sessions, by its position in [`SESSION_TASKS`], and its operands.
+    Session(u8, Vec<&'a [u8]>),
     /// The command line that an SSH client sends.
     Command(&'a [u8]),
 }
+
+const SESSION_TASKS: [&str; 7] = [
+    "suspendsession",
+    "terminatesession",
+    "killsession",
+    "showmessage",
+    "connectxpra",
+    "startxpra",
+    "startxpralogin",
+];
 
 fuzz_target!(|input: Input<'_>| match input {
     Input::Words(words) => check(&words, b""),
@@ -43,7 +54,11 @@ fuzz_target!(|input: Input<'_>| match input {
         let task: &[u8] = if add { b"addauthkey" } else { b"delauthkey" };
         check(&[b"alice", task, line.as_bytes(), file.as_bytes()], content);
     }
-    Input::Session(id) => check(&[b"alice", b"suspendsession", id.as_bytes()], b""),
+    Input::Session(idx, operands) => {
+        let task = SESSION_TASKS.iter().cycle().nth(idx.into());
+        let task = task.expect("there are tasks").as_bytes();
+        check(&[&[b"alice", task], &operands[..]].concat(), b"");
+    }
     Input::Command(text) => {
         if let Ok(request) = Request::read(&[], Some(OsStr::from_bytes(text))) {
             assert!(!text.iter().any(u8::is_ascii_control), "{text:?}");
@@ -90,18 +105,63 @@ fn check_request(request: &Request, content: &[u8]) {
         "{user:?}"
     );
     match task {
-        Task::SuspendSession(id) | Task::TerminateSession(id) => {
-            let kept = |c: &char| c.is_ascii_alphanumeric() || "._-@".contains(*c);
-            let user: String = user.chars().filter(kept).collect();
-            assert!(id.as_str().starts_with(&format!("{user}-")), "{id:?}");
-            assert!(!id.as_str().starts_with('-'), "{id:?}");
-            assert!(!id.as_str().contains(is_special), "{id:?}");
+        Task::SuspendSession(id) | Task::TerminateSession(id) | Task::KillSession(id) => {
+            check_session(user, id);
+        }
+        Task::ShowMessage(id, text) => {
+            check_session(user, id);
+            check_message(text);
+        }
+        Task::StartXpra(display, commands) | Task::StartXpraLogin(display, commands) => {
+            commands.iter().for_each(check_message);
+            // A command must not become another option of xpra.
+            let fixed = xpra::start_arguments(&alice(), *display, &[]);
+            let all = xpra::start_arguments(&alice(), *display, commands);
+            let added = all.strip_prefix(&fixed[..]).expect("they come first");
+            assert_eq!(added.len(), commands.len());
+            assert!(added.iter().all(|word| word.starts_with("--start=")));
+        }
+        Task::ConnectXpra(display) | Task::TerminateXpra(display) => {
+            for socket in xpra::sockets(&alice(), "s1", *display) {
+                assert_eq!(xpra::display_at(&socket), Some(*display));
+            }
         }
         Task::AddKey(line, file) | Task::RemoveKey(line, file) => {
             check_key_line(line, content);
             check_key_file(file);
         }
-        _ => {}
+        // These have no operands.
+        Task::ListSessions
+        | Task::ListDesktops
+        | Task::FindBusyServers
+        | Task::GetServers
+        | Task::ListXpra
+        | Task::Unknown => {}
+    }
+}
+
+fn check_session(user: &str, id: &SessionId) {
+    let kept = |c: &char| c.is_ascii_alphanumeric() || "._-@".contains(*c);
+    let user: String = user.chars().filter(kept).collect();
+    assert!(id.as_str().starts_with(&format!("{user}-")), "{id:?}");
+    assert!(!id.as_str().starts_with('-'), "{id:?}");
+    assert!(!id.as_str().contains(is_special), "{id:?}");
+}
+
+fn check_message(message: &Message) {
+    let text = message.as_str();
+    assert!(
+        text.len() <= 500 && !text.contains(char::is_control),
+        "{text:?}"
+    );
+}
+
+fn alice() -> Account {
+    Account {
+        name: "alice".to_owned(),
+        user: 2001,
+        group: 2001,
+        home: "/home/alice".into(),
     }
 }
 
@@ -150,13 +210,7 @@ fn check_key_line(line: &KeyLine, content: &[u8]) {
 }
 
 fn check_key_file(file: &KeyFile) {
-    let account = Account {
-        name: "alice".to_owned(),
-        user: 2001,
-        group: 2001,
-        home: "/home/alice".into(),
-    };
-    if let Some(location) = Location::of(file, &account) {
+    if let Some(location) = Location::of(file, &alice()) {
         let parts = location.folders().iter().map(String::as_str);
         for part in parts.chain([location.name()]) {
             assert!(!part.is_empty() && part != "." && part != "..", "{file:?}");

@@ -88,7 +88,7 @@ impl UserPage {
         client: IpAddr,
         terms: Terms,
     ) -> Option<User> {
-        let credentials = read_cookie(cookie_value(headers, COOKIE)?)?;
+        let credentials = credentials_in(headers)?;
         let settings = Arc::clone(&self.settings.borrow());
         let (config, logins) = settings_of_page(&settings)?;
         let granted = self
@@ -134,6 +134,11 @@ fn new_cookie(user: &BrokerUser, authid: &Secret, is_encrypted: bool) -> String 
         "{COOKIE}={user}.{}; HttpOnly; SameSite=Lax{secure}",
         authid.expose()
     )
+}
+
+/// Returns the user and the AUTHID in the cookies of a request.
+pub fn credentials_in(headers: &HeaderMap) -> Option<Credentials> {
+    read_cookie(cookie_value(headers, COOKIE)?)
 }
 
 fn read_cookie(value: &str) -> Option<Credentials> {
