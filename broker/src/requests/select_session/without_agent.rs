@@ -59,7 +59,7 @@ pub(super) async fn hand_out_silent_host(
         return Err(none);
     };
     let selected = hand_out_host(profile, Some(host))?;
-    expect_session(selection, host);
+    expect_session(selection, host).await;
     let server = &selected.server;
     info!(%user, profile = %profile.id, %server, why = none.why, "selected a host without its agent");
     let why = format!("on {}, without its agent: {}", server.host, none.why);
@@ -68,8 +68,11 @@ pub(super) async fn hand_out_silent_host(
 }
 
 /// Lets all replicas count a session that no agent has admitted like a reservation, until the agent reports again.
-fn expect_session(selection: &Selection<'_>, host: &ProfileHost) {
-    let Selection { services, view, .. } = selection;
+async fn expect_session(selection: &Selection<'_>, host: &ProfileHost) {
+    let services = selection.services;
+    // A replica that knows a later report of the agent would take the reservation for one that has ended.
+    services.peers.compare_with_all().await;
+    let view = services.feed.view();
     let Some(server) = view.hosts().resolve(host).and_then(|node| view.node(node)) else {
         return;
     };

@@ -57,9 +57,10 @@ fn server_on_which_sessions_end_at_once_is_tried_again_by_one_user_at_a_time() {
 #[test]
 fn user_who_asks_again_without_a_session_is_sent_elsewhere() {
     let mut fixture = Fixture::ready();
-    for expected in [Verdict::Reserve, Verdict::Reserve] {
-        assert_eq!(fixture.admit("alice"), expected);
-        fixture.pass(3);
+    // Each of these answers can still lead to a session.
+    for seconds in [3, 3, 5] {
+        assert_eq!(fixture.admit("alice"), Verdict::Reserve);
+        fixture.pass(seconds);
     }
     let refused = Verdict::Refused(Refusal::StartFailed);
     assert_eq!(fixture.admit("alice"), refused);
