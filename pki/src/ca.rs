@@ -19,9 +19,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use runtime::{Clock, files};
+use runtime::{Clock, after, files};
 
 use crate::name::{FarmName, NodeName, Role};
+use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::store::{self, ISSUING_CERTIFICATE};
 use authority::{Authority, ISSUED};
 use issued::REVOKED;
@@ -41,13 +42,29 @@ pub(crate) use tokens::{TokenRequest, create_token, roles_of_host};
 /// Returns the last valid certificate of each member and role.
 pub(crate) fn members(dir: &Path, clock: &Clock) -> Result<Vec<IssuedLeaf>> {
     let authority = Authority::open(dir, clock.now())?;
+    Ok(last_of_members(authority.usable()))
+}
+
+/// Returns the expired certificates that their hosts can still exchange for new ones.
+pub(crate) fn absent_members(dir: &Path, clock: &Clock) -> Result<Vec<IssuedLeaf>> {
+    let authority = Authority::open(dir, clock.now())?;
+    let now = authority.now;
+    let leaves = authority.leaves.iter();
+    let mut last = last_of_members(leaves.filter(|leaf| !leaf.is_host_revocation()));
+    last.retain(|leaf| {
+        let is_in_time = leaf.not_after < now && now <= after(leaf.not_after, RENEWABLE_FOR);
+        is_in_time && !leaf.is_revoked && !leaf.is_by_hand
+    });
+    Ok(last)
+}
+
+fn last_of_members<'a>(leaves: impl Iterator<Item = &'a IssuedLeaf>) -> Vec<IssuedLeaf> {
     // Oldest first, so the last certificate of a member replaces its earlier ones.
-    let last: BTreeMap<_, _> = authority
-        .usable()
+    let last: BTreeMap<_, _> = leaves
         .filter(|leaf| leaf.role != Role::Ca)
         .map(|leaf| ((leaf.role, leaf.node.clone()), leaf.clone()))
         .collect();
-    Ok(last.into_values().collect())
+    last.into_values().collect()
 }
 
 /// Creates the root and the issuing CA of `farm` in `dir`. Creates `dir` if it is missing.

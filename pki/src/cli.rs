@@ -13,8 +13,8 @@ use clap::{Args, Parser, Subcommand};
 use runtime::{Clock, DAY, OwnerGroups, become_owner, process};
 
 use crate::ca::{
-    IssueRequest, ServeOptions, TokenRequest, create_token, init_ca, issue, members, own_address,
-    revoke, rotate, serve, with_port,
+    IssueRequest, ServeOptions, TokenRequest, absent_members, create_token, init_ca, issue,
+    members, own_address, revoke, rotate, serve, with_port,
 };
 use crate::join_token::parse_address;
 use crate::name::{FarmName, NodeName, Role};
@@ -52,6 +52,8 @@ enum Command {
         certificate_life: Duration,
     },
     /// Issues the certificate of a member, and writes it with its key and the trusted roots.
+    ///
+    /// The CA service does not renew it, unless its host runs x2gobroker-join with a token.
     Issue {
         /// Role of the member: agent, broker, operator, gateway, or auth for x2gobroker-authservice.
         #[arg(long, value_parser = Role::parse_of_member)]
@@ -87,7 +89,7 @@ enum Command {
     /// All members get the new ones with their next certificates. The old ones sign until then, so this
     /// interrupts nothing. The CA service does the same a year before they expire.
     Rotate,
-    /// Lists the members with a valid certificate.
+    /// Lists the members with a valid certificate, then those whose expired one can still be renewed.
     Members,
     /// Shows the contents of certificates.
     #[command(hide = true)]
@@ -120,8 +122,8 @@ struct TokenArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct TokenHosts {
-    /// The only host that can use the token, as printed by `hostname` on that host. Replaces its
-    /// earlier certificate.
+    /// The only host that can use the token, as printed by `hostname` on that host. If it gets a new
+    /// certificate, its earlier ones are revoked.
     #[arg(long, value_parser = NodeName::parse)]
     node: Option<NodeName>,
     // Not read: the group requires one of both, so it is set if `node` is not.
@@ -205,7 +207,9 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             report::rotate(begin, &dir)
         }
         Command::Show { path } => show::show(&path.unwrap_or(dir), clock.now())?,
-        Command::Members => report::members(&members(&dir, clock)?),
+        Command::Members => {
+            report::members(&members(&dir, clock)?) + &report::absent(&absent_members(&dir, clock)?)
+        }
     })
 }
 

@@ -205,7 +205,7 @@ impl Member {
         let mut stored = identity.revocations().clone();
         let mut ca = self.connect(identity).await?;
         let mut lists = ca
-            .watch_revocations(WatchRevocationsRequest {})
+            .watch_revocations(WatchRevocationsRequest::default())
             .await
             .map_err(call_error)?
             .into_inner();

@@ -173,6 +173,7 @@ impl Authority {
             not_after: last_end,
             address,
             is_revoked: false,
+            is_by_hand: address.is_none() && subject.role != Role::Ca,
             others: Vec::new(),
         };
         // The CA service uses only its last leaf. Its restarts must not fill the list.

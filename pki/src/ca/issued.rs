@@ -1,5 +1,5 @@
 //! The list of issued leaves: a line for each, with serial number, role, node and end. The address of
-//! the host, the word `revoked` and words of later versions can follow.
+//! the host, the words `revoked` and `by-hand`, and words of later versions can follow.
 //!
 //! The list of a CA that was restored from a backup lacks the newest leaves. So the revocation of a host adds
 //! a line of its own, which revokes all leaves that the host has got before.
@@ -25,6 +25,8 @@ pub(crate) struct IssuedLeaf {
     /// The address from which the host called the CA service.
     pub(crate) address: Option<IpAddr>,
     pub(crate) is_revoked: bool,
+    /// Whether `x2gobroker-ca issue` created it, and its host has not joined with a token since.
+    pub(super) is_by_hand: bool,
     /// Words of later versions.
     pub(super) others: Vec<String>,
 }
@@ -40,6 +42,7 @@ impl IssuedLeaf {
             not_after: time,
             address: None,
             is_revoked: true,
+            is_by_hand: false,
             others: Vec::new(),
         }
     }
@@ -60,6 +63,7 @@ impl Entry for IssuedLeaf {
             not_after: parse_rfc3339(words.next()?)?,
             address: None,
             is_revoked: false,
+            is_by_hand: false,
             others: Vec::new(),
         };
         for word in words {
@@ -68,6 +72,8 @@ impl Entry for IssuedLeaf {
             } else if REVOKED.starts_with(word) {
                 // A part of the word is enough, since the end of the file can be lost.
                 leaf.is_revoked = true;
+            } else if word == BY_HAND {
+                leaf.is_by_hand = true;
             } else {
                 leaf.others.push(word.to_owned());
             }
@@ -87,12 +93,17 @@ impl fmt::Display for IssuedLeaf {
         if let Some(address) = self.address {
             write!(f, " {address}")?;
         }
+        if self.is_by_hand {
+            write!(f, " {BY_HAND}")?;
+        }
         if self.is_revoked {
             write!(f, " {REVOKED}")?;
         }
         self.others.iter().try_for_each(|word| write!(f, " {word}"))
     }
 }
+
+const BY_HAND: &str = "by-hand";
 
 pub(super) const REVOKED: &str = "revoked";
 /// Stands for the serial numbers of all leaves that the revocation of a host applies to.

@@ -144,18 +144,17 @@ impl CaService {
         Authority::open(&self.dir, self.clock.now())
     }
 
-    #[expect(
-        clippy::trivially_copy_pass_by_ref,
-        reason = "the type of all handlers"
-    )]
     fn revocation_list(
         &self,
         caller: &Caller,
-        _: &WatchRevocationsRequest,
+        request: &WatchRevocationsRequest,
     ) -> anyhow::Result<RevocationList> {
         let member = caller.member()?;
         let mut authority = self.open()?;
         check_member(&mut authority, member)?;
+        if !request.secret.is_empty() && !is_renewable(&authority, member) {
+            adopt(&mut authority, member, &request.secret)?;
+        }
         Ok(RevocationList {
             serials: authority.revoked_serials(),
         })
@@ -174,6 +173,7 @@ impl CaService {
         let requests = parse_requests(&request.requests)?;
         let mut authority = self.open()?;
         tokens::redeem(&authority, &request.secret, &node, &requests)?;
+        revoke_replaced(&mut authority, &node, &requests);
         self.certify(&mut authority, &node, &requests, caller.address.ip())
     }
 
@@ -196,6 +196,11 @@ impl CaService {
             Some(_) => check_member(&mut authority, &member)?,
             None => check_last(&authority, &member, &key)?,
         }
+        ensure!(
+            is_renewable(&authority, &member),
+            "the certificate of the caller was issued by hand, and ends when it was meant to; issue \
+             another one, or run x2gobroker-join with a new token"
+        );
         let Subject { role, node, .. } = &member.subject;
         let requests = [(*role, key)];
         let n_valid = authority
@@ -280,6 +285,49 @@ fn check_member(authority: &mut Authority, member: &PeerIdentity) -> anyhow::Res
     Ok(())
 }
 
+/// Returns whether the host of a member has joined with a token, or may have.
+fn is_renewable(authority: &Authority, member: &PeerIdentity) -> bool {
+    // Released versions marked neither certificates that were issued by hand, nor hosts that joined with one. These
+    // had the default validity.
+    let has_default_validity = member.not_after >= after(member.not_before, DEFAULT_LEAF_VALIDITY);
+    let mut known = authority
+        .leaves
+        .iter()
+        .filter(|leaf| leaf.serial == member.serial);
+    known.any(|leaf| !leaf.is_by_hand && (leaf.address.is_some() || has_default_validity))
+}
+
+/// Lets a host that joins with a token keep a certificate that was issued by hand, and renew it.
+fn adopt(authority: &mut Authority, member: &PeerIdentity, secret: &[u8]) -> anyhow::Result<()> {
+    ensure!(
+        tokens::admits(authority, secret, &member.subject)?,
+        tokens::UNUSABLE
+    );
+    for leaf in authority
+        .leaves
+        .iter_mut()
+        .filter(|leaf| leaf.serial == member.serial)
+    {
+        leaf.is_by_hand = false;
+        leaf.address = Some(member.address.ip().to_canonical());
+    }
+    Ok(authority.save()?)
+}
+
+/// Revokes the valid certificates that a joining host has had in these roles, unless it repeats its request.
+fn revoke_replaced(authority: &mut Authority, node: &NodeName, requests: &[(Role, PublicKey)]) {
+    for (role, key) in requests {
+        let serial = serial_of(key);
+        if authority.leaves.iter().any(|leaf| leaf.serial == serial) {
+            continue;
+        }
+        for leaf in &mut authority.leaves {
+            leaf.is_revoked |=
+                leaf.role == *role && leaf.node == *node && authority.now <= leaf.not_after;
+        }
+    }
+}
+
 /// Returns whether the host of a member was revoked after it got this certificate.
 fn is_host_revoked(authority: &Authority, member: &PeerIdentity) -> bool {
     let of_host = |leaf: &&IssuedLeaf| leaf.node == member.subject.node;
@@ -302,8 +350,11 @@ fn add_missing(
         role: member.subject.role,
         node: member.subject.node.clone(),
         not_after: member.not_after,
-        address: None,
+        // It may have been issued by hand. That of an operator is renewed only if it has the usual validity.
+        address: Some(member.address.ip().to_canonical())
+            .filter(|_| member.subject.role != Role::Operator),
         is_revoked,
+        is_by_hand: false,
         others: Vec::new(),
     });
     authority.save()?;

@@ -18,7 +18,7 @@ use super::authority::Authority;
 use super::lines::{Entry, List, write_lines};
 use crate::certificate::create::serial_of;
 use crate::join_token::{JoinToken, SECRET_BYTES, root_hash};
-use crate::name::{NodeName, Role};
+use crate::name::{NodeName, Role, Subject};
 use crate::store::{self, ROOT_CERTIFICATE};
 
 /// The contents of a new token.
@@ -116,6 +116,22 @@ pub(super) fn redeem(
     token.used_by.insert(0, request);
     write(&authority.dir, &tokens)?;
     Ok(())
+}
+
+/// Returns whether a member could join with this token.
+pub(super) fn admits(
+    authority: &Authority,
+    secret: &[u8],
+    member: &Subject,
+) -> Result<bool, FileError> {
+    let digest = digest(secret);
+    Ok(read(&authority.dir)?.entries.iter().any(|token| {
+        token.digest == digest
+            && authority.now <= token.end
+            && token.uses > 0
+            && roles_of_host(token.role).contains(&member.role)
+            && token.node.as_ref().is_none_or(|node| *node == member.node)
+    }))
 }
 
 fn digest_of_request(node: &NodeName, requests: &[(Role, PublicKey)]) -> String {

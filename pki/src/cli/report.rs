@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use runtime::rfc3339;
+use runtime::{after, rfc3339};
 use rustls_pki_types::UnixTime;
 
 use crate::ca::{Issued, IssuedLeaf, TokenRequest};
 use crate::join_token::JoinToken;
 use crate::name::{FarmName, NodeName, Role, Subject};
+use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::store::{DEFAULT_CA_DIR, DEFAULT_NODE_DIR};
 
 pub(super) fn init(farm: &FarmName, dir: &Path) -> String {
@@ -98,6 +99,19 @@ pub(super) fn members(members: &[IssuedLeaf]) -> String {
         .map(|leaf| {
             let end = rfc3339(leaf.not_after);
             format!("{} {}, valid until {end}\n", leaf.role, leaf.node)
+        })
+        .collect()
+}
+
+pub(super) fn absent(members: &[IssuedLeaf]) -> String {
+    members
+        .iter()
+        .map(|leaf| {
+            let end = rfc3339(after(leaf.not_after, RENEWABLE_FOR));
+            format!(
+                "{} {}, expired, can return until {end}\n",
+                leaf.role, leaf.node
+            )
         })
         .collect()
 }

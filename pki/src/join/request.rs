@@ -79,7 +79,7 @@ pub(super) async fn is_accepted(
     for address in resolve(&token.address).await? {
         let connecting = connect_until_accepted(address, &service, &identity);
         match tokio::time::timeout(CONNECT_LIMIT, connecting).await {
-            Ok(Ok(stream)) => return is_member(stream).await,
+            Ok(Ok(stream)) => return is_member(stream, token).await,
             // The next address may work.
             Err(_) | Ok(Err(HandshakeFailure::Network(_))) => {}
             Ok(Err(_refused)) => break,
@@ -92,10 +92,12 @@ pub(super) async fn is_accepted(
 }
 
 /// Asks over a connection of a member. The service learns a revocation some moments before TLS does.
-async fn is_member(stream: MeshStream) -> anyhow::Result<bool> {
+async fn is_member(stream: MeshStream, token: &JoinToken) -> anyhow::Result<bool> {
     let channel = one_connection(stream).await.with_context(no_answer)?;
     let mut ca = CertificateAuthorityClient::new(channel);
-    let list = ca.watch_revocations(WatchRevocationsRequest {});
+    let list = ca.watch_revocations(WatchRevocationsRequest {
+        secret: token.secret.to_vec(),
+    });
     match tokio::time::timeout(CALL_LIMIT, list).await {
         Ok(Ok(_list)) => Ok(true),
         Ok(Err(status)) if status.code() == Code::FailedPrecondition => Ok(false),

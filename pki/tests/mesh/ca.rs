@@ -118,7 +118,8 @@ fn issue_writes_files_and_instructions_and_logs_the_leaf() {
     assert_eq!(
         fs::read_to_string(test.path("ca/issued.log")).unwrap(),
         format!(
-            "{} agent web1.example.org 2027-02-20T07:30:00Z\n{} broker b1 2026-11-29T07:30:00Z\n",
+            "{} agent web1.example.org 2027-02-20T07:30:00Z by-hand\n\
+             {} broker b1 2026-11-29T07:30:00Z by-hand\n",
             web1.serial(),
             b1.serial()
         )

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::v1::{IssuedCertificate, RenewRequest};
+use proto::v1::{
+    CertificateRequest, IssuedCertificate, JoinRequest, RenewRequest, WatchRevocationsRequest,
+};
 use rcgen::KeyPair;
 use runtime::{Clock, DAY, LogLimit};
 use rustls_pki_types::UnixTime;
@@ -12,15 +14,34 @@ use tempfile::TempDir;
 use tokio::sync::Semaphore;
 
 use super::{CaService, Caller, MAX_LEAVES};
-use crate::ca::{IssueRequest, Issued, init_ca, issue, members, revoke, write_member};
+use crate::ca::{
+    IssueRequest, Issued, TokenRequest, absent_members, create_token, init_ca, issue, members,
+    revoke, write_member,
+};
 use crate::certificate::create::{new_key, signing_request};
 use crate::identity::{IdentityPublisher, load_identity, load_renewable_identity};
 use crate::name::{FarmName, NodeName, Role};
 use crate::signature::RENEWAL;
 use crate::tls::PeerIdentity;
 
-/// A CA service with the member s1.
+/// A CA service with the member s1, as released versions list it.
 fn service() -> (TempDir, CaService, Issued) {
+    let (here, service, s1) = service_by_hand();
+    forget_marks(&service);
+    (here, service, s1)
+}
+
+fn forget_marks(service: &CaService) {
+    let log = service.dir.join("issued.log");
+    fs::write(
+        &log,
+        fs::read_to_string(&log).unwrap().replace(" by-hand", ""),
+    )
+    .unwrap();
+}
+
+/// A CA service with the member s1, whose certificate was issued by hand.
+fn service_by_hand() -> (TempDir, CaService, Issued) {
     let here = tempfile::tempdir().unwrap();
     let dir = here.path().join("ca");
     let clock = Clock::system();
@@ -45,6 +66,15 @@ fn service() -> (TempDir, CaService, Issued) {
 
 /// Renews over an open connection of the member with the certificate `serial`.
 fn renew(service: &CaService, member: &Issued, serial: &str) -> anyhow::Result<()> {
+    let request = RenewRequest {
+        csr: signing_request(&new_key().unwrap()).unwrap(),
+        ..RenewRequest::default()
+    };
+    let issued = service.issue_next(&caller(service, member, serial), &request);
+    issued.map(|issued| assert_eq!(issued.certificates.len(), 1))
+}
+
+fn caller(service: &CaService, member: &Issued, serial: &str) -> Caller {
     let address = SocketAddr::from(([192, 0, 2, 1], 1));
     let now = service.clock.since_epoch();
     let yesterday = UnixTime::since_unix_epoch(now - DAY);
@@ -56,12 +86,7 @@ fn renew(service: &CaService, member: &Issued, serial: &str) -> anyhow::Result<(
         address,
     };
     let member = Some(member);
-    let request = RenewRequest {
-        csr: signing_request(&new_key().unwrap()).unwrap(),
-        ..RenewRequest::default()
-    };
-    let issued = service.issue_next(&Caller { member, address }, &request);
-    issued.map(|issued| assert_eq!(issued.certificates.len(), 1))
+    Caller { member, address }
 }
 
 /// The request of a host whose certificate in `dir` has expired, with this new key.
@@ -251,4 +276,93 @@ fn member_can_not_fill_the_log() {
     let refused = renew(&service, &s1, &s1.serial).unwrap_err();
     let reason = format!("the caller has {MAX_LEAVES} valid certificates already");
     assert_eq!(refused.to_string(), reason);
+}
+
+/// Returns the secret of a new token for an agent.
+fn token(service: &CaService, node: &str) -> Vec<u8> {
+    let request = TokenRequest {
+        role: Role::Agent,
+        node: NodeName::parse(node).ok(),
+        uses: 1,
+        validity: DAY,
+        address: "192.0.2.9:7467".to_owned(),
+    };
+    let token = create_token(&service.dir, &request, &service.clock);
+    token.unwrap().secret.to_vec()
+}
+
+#[test]
+fn certificate_that_was_issued_by_hand_is_renewed_only_after_a_join() {
+    let (_here, service, s1) = service_by_hand();
+    let join = |secret| {
+        let request = WatchRevocationsRequest { secret };
+        service.revocation_list(&caller(&service, &s1, &s1.serial), &request)
+    };
+    join(Vec::new()).unwrap();
+    join(vec![0; 16]).unwrap_err();
+    join(token(&service, "s2")).unwrap_err();
+    let refused = renew(&service, &s1, &s1.serial).unwrap_err();
+    assert!(refused.to_string().contains("by hand"), "{refused}");
+    join(token(&service, "")).unwrap();
+    renew(&service, &s1, &s1.serial).unwrap();
+}
+
+#[test]
+fn certificate_for_a_day_does_not_return() {
+    let (here, mut service, _) = service_by_hand();
+    let mut request = IssueRequest::new(Role::Operator, NodeName::parse("guest").unwrap());
+    request.validity = DAY;
+    let guest = issue(
+        &service.dir,
+        &request,
+        &here.path().join("guest"),
+        &service.clock,
+    )
+    .unwrap();
+    let (clock, hand) = Clock::manual(service.clock.now());
+    service.clock = clock;
+    hand.advance(DAY * 5);
+    let request = request_of_absent(&service, &guest.directory, &new_key().unwrap());
+    assert!(
+        renew_absent(&service, &request)
+            .unwrap_err()
+            .contains("by hand")
+    );
+    assert_eq!(absent_members(&service.dir, &service.clock).unwrap(), []);
+    forget_marks(&service);
+    assert!(
+        renew_absent(&service, &request)
+            .unwrap_err()
+            .contains("by hand")
+    );
+}
+
+#[test]
+fn host_that_joins_again_loses_its_earlier_certificates() {
+    let (_here, service, s1) = service();
+    let request = JoinRequest {
+        secret: token(&service, "s1"),
+        node: "s1".to_owned(),
+        requests: vec![CertificateRequest {
+            role: "agent".to_owned(),
+            csr: signing_request(&new_key().unwrap()).unwrap(),
+        }],
+    };
+    // The second request is a repetition, and must not revoke the result of the first.
+    for _ in 0..2 {
+        service
+            .issue_first(&caller(&service, &s1, ""), &request)
+            .unwrap();
+    }
+    let refused = renew(&service, &s1, &s1.serial).unwrap_err();
+    assert!(refused.to_string().contains("was revoked"), "{refused}");
+    let list = fs::read_to_string(service.dir.join("service/revoked")).unwrap();
+    assert_eq!(list.trim_end(), s1.serial);
+    assert_eq!(members(&service.dir, &service.clock).unwrap().len(), 1);
+
+    let (later, hand) = Clock::manual(service.clock.now());
+    hand.advance(DAY * 2);
+    assert_eq!(absent_members(&service.dir, &later).unwrap().len(), 1);
+    hand.advance(DAY * 90);
+    assert_eq!(absent_members(&service.dir, &later).unwrap(), []);
 }
