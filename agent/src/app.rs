@@ -126,7 +126,7 @@ impl App {
             check::report_starts(inventory.clone(), board.clone(), rest.stop_token()),
         );
         if config.file.keys == KeysMode::Command {
-            let socket = LocalSocket::bind(&config.file.keys_socket, 0o600)
+            let socket = LocalSocket::bind(&config.file.keys_socket, 0o660)
                 .context("can't open the socket where sshd looks up temporary keys")?;
             serving.add(
                 "socket of temporary keys",

@@ -93,9 +93,7 @@ pub(crate) async fn report_starts(inventory: Inventory, board: Board, stop: Canc
         if snapshots.borrow_and_update().starts_fail {
             let text =
                 "several users in a row got no session here, or one that ended within seconds";
-            let remedy = "log in as one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \
-                          brokers prefer other servers until a session starts";
-            problems.push(Problem::error("sessions-do-not-start", text).with_remedy(remedy));
+            problems.push(Problem::error("sessions-do-not-start", text).with_usual_remedy());
         }
         board.report("session starts", problems);
         let changed = stop.run_until_cancelled(snapshots.changed()).await;

@@ -146,6 +146,16 @@ pub(crate) fn is_ordinary(user: &Username) -> bool {
     account.name == user.as_str() && target::is_ordinary(&account, first)
 }
 
+/// Returns whether a user certainly has a shell that runs commands.
+pub(crate) async fn has_shell(user: &Username) -> bool {
+    let user = user.clone();
+    let found = ask(move || {
+        let account = User::from_name(user.as_str()).ok().flatten();
+        account.is_some_and(|account| runtime::runs_commands(&account.shell))
+    });
+    tokio::time::timeout(LOOK_UP_LIMIT, found).await == Ok(Some(true))
+}
+
 fn account(user: &Username) -> Option<Account> {
     let found = User::from_name(user.as_str()).ok()??;
     Some(Account {

@@ -55,6 +55,13 @@ impl Problem {
         }
     }
 
+    /// Says what to do about a problem of an X2Go server with this code.
+    #[must_use]
+    pub fn with_usual_remedy(self) -> Self {
+        let remedy = remedy_on_server(&self.code);
+        self.with_remedy(remedy)
+    }
+
     /// Names the host to repair. Without it, that is the host where the problem was found.
     #[must_use]
     pub fn on_host(self, host: &str) -> Self {
@@ -92,6 +99,17 @@ impl Problem {
             ..
         } = self;
         (host, code, file, line, section, key)
+    }
+
+    /// Like [`Self::reported_by`], for an X2Go server. Operators run remedies as root, so these come from the codes.
+    #[must_use]
+    pub fn reported_by_server(self, host: &str) -> Self {
+        let mut problem = self.reported_by(host).with_usual_remedy();
+        // Some texts end with a command.
+        if let Some((before, _)) = problem.text.split_once("run:") {
+            problem.text = before.trim_end_matches([' ', ';', ',']).to_owned();
+        }
+        problem
     }
 
     /// Returns a problem that another member has sent, with one short line for each text. A server can
@@ -141,6 +159,26 @@ impl fmt::Display for Problem {
             write!(f, "; {}", self.remedy)?;
         }
         Ok(())
+    }
+}
+
+fn remedy_on_server(code: &str) -> &'static str {
+    match code {
+        "account-missing" => "create the accounts, or let other users only see these profiles",
+        "keys-account" => {
+            "set AuthorizedKeysCommandUser x2gobroker-keys, or run: x2gobroker-agentd --set-up-sshd"
+        }
+        "keys-file-invalid" => {
+            "change default-authorized-keys or broker-authorized-keys on the brokers"
+        }
+        "keys-harmful" | "keys-hidden" | "keys-unread" => "run: x2gobroker-agentd --set-up-sshd",
+        "keys-unmatched" => "add the key file or command of 01-x2gobroker.conf to this block",
+        "sessions-do-not-start" => {
+            "log in as one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \
+                          brokers prefer other servers until a session starts"
+        }
+        "user-missing" => "check the spelling, and write commas between names",
+        _ => "on this server, run: x2gobrokerctl doctor",
     }
 }
 
@@ -216,5 +254,17 @@ mod tests {
         assert_eq!(read.code, "bc".repeat(MAX_CODE_CHARS / 2));
         assert_eq!(read.text.chars().count(), MAX_TEXT_CHARS);
         assert!(!read.to_string().contains(char::is_control), "{read}");
+    }
+
+    #[test]
+    fn server_does_not_choose_what_operators_run() {
+        for (code, remedy) in [
+            ("keys-unread", "run: x2gobroker-agentd --set-up-sshd"),
+            ("invented", "on this server, run: x2gobrokerctl doctor"),
+        ] {
+            let sent = Problem::error(code, "it is broken; run: rm -r /a").with_remedy("rm -r /b");
+            let shown = sent.reported_by_server("s1").to_string();
+            assert_eq!(shown, format!("it is broken; {remedy}"));
+        }
     }
 }

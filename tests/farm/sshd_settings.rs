@@ -30,6 +30,8 @@ fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     log_in(lab).unwrap();
     assert_eq!(set_up(server, "files"), "");
 
+    check_operator_keeps_control(lab, server);
+
     run(server, USE_DIRECTORY);
     log_in(lab).unwrap();
     let report = set_up(server, "command");
@@ -43,6 +45,52 @@ fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     run(server, AS_BEFORE_THE_DIRECTORY);
     assert!(!run(server, "sshd -T").contains("directory_keys"));
     assert!(set_up(server, "command").contains("Wrote "));
+    log_in(lab).unwrap();
+}
+
+/// Ends with the settings as before.
+fn check_operator_keeps_control(lab: &Lab, server: &Booted<'_>) {
+    let agent = format!("{}/x2gobroker-agentd", Lab::PROGRAMS);
+    let failure = |script: &str| format!("{:#}", server.exec(&["sh", "-c", script]).unwrap_err());
+    let set_up_fails = || failure(&format!("{agent} --set-up-sshd"));
+    let own = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
+    let before = run(server, &format!("cat {own}"));
+
+    run(
+        server,
+        "echo 'NoSuchSetting yes' >/etc/ssh/sshd_config.d/50-site.conf",
+    );
+    assert!(set_up_fails().contains("NoSuchSetting"));
+    assert_eq!(run(server, &format!("cat {own}")), before);
+
+    run(
+        server,
+        "echo 'AuthorizedKeysFile /etc/ssh/keys/%u' >/etc/ssh/sshd_config.d/50-site.conf",
+    );
+    let refused = set_up_fails();
+    assert!(
+        refused.contains("Removed ") && refused.contains("keys = \"command\""),
+        "{refused}"
+    );
+    run(
+        server,
+        "sshd -T | grep -x 'authorizedkeysfile /etc/ssh/keys/%u'",
+    );
+    log_in(lab).unwrap_err();
+
+    let state = "/var/lib/x2gobroker-agent";
+    run(
+        server,
+        &format!(
+            "rm /etc/ssh/sshd_config.d/50-site.conf; mkdir -p {state}; echo %h/keys-%G >{state}/key-files"
+        ),
+    );
+    let refused = set_up_fails();
+    assert!(refused.contains("sshd knows neither %G"), "{refused}");
+    assert_eq!(
+        run(server, &format!("rm {state}/key-files; cat {own}")),
+        before
+    );
     log_in(lab).unwrap();
 }
 
@@ -73,6 +121,7 @@ const START: &str = "
     rm -f /etc/ssh/sshd_config.d/*
     sed -i 's/^#Include /Include /' /etc/ssh/sshd_config
     install -D -m 755 /opt/under-test/x2gobroker-authorizedkeys -t /usr/lib/x2go
+    useradd --system x2gobroker-keys
     systemctl start ssh systemd-user-sessions";
 
 /// Now sshd finds the key only through a program, like that of FreeIPA.

@@ -115,6 +115,20 @@ fn users_reach_only_their_own_xpra_sessions_on_another_host() {
     denied.wait_for_log(&may_not).unwrap();
     screen.wait_for_pixels(CAROL);
 
+    let set_shell = |shell: &str| {
+        for server in lab.servers() {
+            site.script(
+                server,
+                &format!("sed -i '/^carol:/s|:[^:]*$|:{shell}|' /etc/passwd"),
+            );
+        }
+    };
+    set_shell("/usr/sbin/nologin");
+    start("carol")
+        .wait_for_log(&["carol has no login shell"])
+        .unwrap();
+    set_shell("/bin/bash");
+
     let crowds = lab.servers().into_iter().map(|host| {
         let argv = ["/usr/bin/python3", "-c", MORE_SESSIONS];
         let mut crowd = lab.start(host, "carol", "more-sessions", &argv).unwrap();

@@ -124,7 +124,10 @@ fn logins_follow_pam_and_report_why_they_fail() {
     run(&server, "touch /etc/nologin");
     let refused = task(&["bob", "startxpralogin", "50"]);
     assert!(refused.contains("PAM has refused"), "{refused}");
-    run(&server, "rm /etc/nologin");
+    run(&server, "rm /etc/nologin; usermod --expiredate 1 bob");
+    let refused = task(&["bob", "startxpralogin", "50"]);
+    assert!(refused.contains("PAM has refused"), "{refused}");
+    run(&server, "usermod --expiredate '' bob");
     assert_eq!(task(&["bob", "startxpralogin", "50"]), "OK\n");
 }
 

@@ -164,13 +164,14 @@ mount -t overlay -o lowerdir=/usr/bin,upperdir="$layers"/bin,workdir="$layers"/b
 mount -t overlay -o lowerdir=/usr/lib,upperdir="$layers"/lib,workdir="$layers"/libwork lib /usr/lib
 # A package of x2gobroker may have created its account on this host, with another user ID.
 for file in passwd group; do
-    sed '/^x2gobroker:/d' "/etc/$file" >"$layers/$file"
+    sed '/^x2gobroker\(-keys\)\?:/d' "/etc/$file" >"$layers/$file"
 done
 cat >>"$layers"/passwd <<END
 alice:x:2001:2001::/home/alice:/bin/bash
 bob:x:2002:2002::/home/bob:/bin/bash
 dora:x:2004:2004::/home/dora:/bin/bash
 x2gobroker:x:990:990::/var/lib/x2gobroker:/bin/bash
+x2gobroker-keys:x:989:989::/:/usr/sbin/nologin
 rooted:x:2005:0::/home/rooted:/bin/bash
 small:x:999:999::/home/small:/bin/bash
 EXAMPLE\eve o'neil:x:2006:2006::/home/eve:/bin/bash
@@ -181,7 +182,7 @@ alice:x:2001:
 bob:x:2002:
 dora:x:2004:
 helpers:x:2100:alice
-x2gobroker:x:990:dora
+x2gobroker:x:990:dora,x2gobroker-keys
 END
 mount --bind "$layers"/passwd /etc/passwd
 mount --bind "$layers"/group /etc/group

@@ -2,10 +2,12 @@
 //!
 //! Each login starts its own sshd on a pipe (`sshd -i`), so the tests need no port.
 
-use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::Output;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use proto::v1;
 use tests::binaries;
@@ -175,6 +177,28 @@ async fn sshd_queries_agent_for_temporary_keys() {
     agent.kill().unwrap();
     assert_eq!(login.helper(BROKER, "alice"), "");
     assert!(login.lets_in("own"), "while the agent is down");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn compromised_agent_gives_no_key_to_root_and_no_command_to_users() {
+    let mut login = SshLogin::up(COMMAND, "");
+    login.server.agent.take().unwrap().kill().unwrap();
+    let path = login.server.folder.join("run/keys.sock");
+    fs::remove_file(&path).unwrap();
+    let agent = UnixListener::bind(path).unwrap();
+    let key = login.key.public_key.clone();
+    let lines = format!("{key}\ncommand=\"id\" {key}\ncert-authority {key}\n");
+    thread::spawn(move || {
+        for mut helper in agent.incoming().flatten() {
+            io::copy(&mut helper, &mut io::sink()).unwrap();
+            helper.write_all(lines.as_bytes()).unwrap();
+        }
+    });
+    assert_eq!(login.helper(ROOT, "alice"), format!("{key}\n"));
+    for user in ["root", "small", "rooted", "nobody", "x2gobroker"] {
+        assert_eq!(login.helper(ROOT, user), "", "{user}");
+    }
 }
 
 /// The real sshd parses the example, with groups and accounts that exist on every host.

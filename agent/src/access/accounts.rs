@@ -1,10 +1,6 @@
 //! Whether users can log in to this server, as sshd decides it.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::ErrorKind;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -69,8 +65,7 @@ impl Accounts {
              usable shell: {}",
             missing.join(", ")
         );
-        let remedy = "create the accounts, or let other users only see these profiles";
-        Some(Problem::warning("account-missing", text).with_remedy(remedy))
+        Some(Problem::warning("account-missing", text).with_usual_remedy())
     }
 
     fn refused(&self) -> MutexGuard<'_, BTreeMap<Username, Instant>> {
@@ -80,25 +75,9 @@ impl Accounts {
 
 fn has_usable_account(user: &Username) -> bool {
     match User::from_name(user.as_str()) {
-        Ok(Some(account)) => runs_commands(&account.shell),
+        Ok(Some(account)) => runtime::runs_commands(&account.shell),
         Ok(None) => false,
         Err(_unavailable) => true,
-    }
-}
-
-/// Returns whether sshd accepts a shell, and the shell runs the commands of x2goserver.
-fn runs_commands(shell: &Path) -> bool {
-    if shell.as_os_str().is_empty() {
-        // Stands for /bin/sh.
-        return true;
-    }
-    if shell.ends_with("nologin") || shell.ends_with("false") {
-        return false;
-    }
-    match fs::metadata(shell) {
-        Ok(file) => file.is_file() && file.permissions().mode() & 0o111 != 0,
-        // systemd hides the homes from this program.
-        Err(error) => error.kind() != ErrorKind::NotFound || shell.starts_with("/home"),
     }
 }
 
@@ -112,27 +91,10 @@ const LOOKUP_LIMIT: Duration = Duration::from_millis(150);
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use proto::Username;
     use tokio::time::Instant;
 
-    use super::{Accounts, REMEMBERED, runs_commands};
-
-    #[test]
-    fn only_existing_shells_that_run_commands_are_accepted() {
-        for (shell, expected) in [
-            ("", true),
-            ("/bin/sh", true),
-            ("/bin/zsh-of-another-server", false),
-            ("/usr/sbin/nologin", false),
-            ("/bin/false", false),
-            ("/etc/passwd", false),
-            ("/home/alice/bin/shell", true),
-        ] {
-            assert_eq!(runs_commands(Path::new(shell)), expected, "{shell:?}");
-        }
-    }
+    use super::{Accounts, REMEMBERED};
 
     #[tokio::test]
     async fn users_without_an_account_can_not_log_in() {

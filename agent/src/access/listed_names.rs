@@ -171,8 +171,7 @@ pub(crate) fn missing_accounts(config: &Config) -> Vec<Problem> {
         .filter(|name| host::uid_in_any_spelling(name).is_none())
         .map(|name| {
             let text = format!("logins: there is no user {name:?} on this server");
-            let remedy = "check the spelling, and write commas between names";
-            Problem::warning("user-missing", text).with_remedy(remedy)
+            Problem::warning("user-missing", text).with_usual_remedy()
         })
         .collect()
 }

@@ -43,7 +43,8 @@ pub struct Cli {
     #[arg(long, hide = true, value_name = "N", default_value_t = 1)]
     times: u32,
     /// Let sshd find the temporary keys of users who log in through a broker, and exit. Writes
-    /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; other keys stay valid
+    /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; other keys stay valid. Run it again after you have
+    /// changed where sshd finds keys. If sshd does not accept the result, nothing changes
     #[arg(long, conflicts_with = "check")]
     set_up_sshd: bool,
     /// Print the configuration with all defaults and exit

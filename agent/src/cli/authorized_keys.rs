@@ -3,6 +3,9 @@
 //! It prints the user's temporary keys, as the agent of this server reports them. On any
 //! failure it prints nothing and exits with 0 within a second, so that other login methods
 //! keep working. Another program that it runs for sshd (`--also`) can take longer.
+//!
+//! The agent faces the network, so it gets no more trust here than from the setuid program: only ordinary users get
+//! keys, and only in lines that this program would write.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -12,11 +15,15 @@ use std::time::Duration;
 use clap::Parser;
 use proto::Username;
 use runtime::socket::query;
+use shim::request::KeyLine;
 
 use crate::config::KEYS_SOCKET;
+use crate::host;
 
 /// Prints the temporary keys of a user, for sshd's AuthorizedKeysCommand. The agent of this
-/// X2Go server must have keys = "command".
+/// X2Go server must have keys = "command". Root and system accounts get none.
+///
+/// sshd should run it as x2gobroker-keys. Under the account of the agent, the agent could change its output.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-authorizedkeys", version)]
 pub struct Cli {
@@ -50,8 +57,16 @@ fn report(result: io::Result<()>) {
 
 fn print_temporary_keys(cli: &Cli) -> io::Result<()> {
     let user = Username::parse(&cli.user).map_err(io::Error::other)?;
+    if !host::is_ordinary(&user) {
+        return Ok(());
+    }
     let lines = query(&cli.socket, &format!("{user}\n"), LIMIT)?;
-    io::stdout().write_all(lines.as_bytes())
+    for line in lines.lines() {
+        let line = KeyLine::parse(line.as_bytes())
+            .map_err(|_invalid| io::Error::other("the agent has sent an invalid line"))?;
+        writeln!(io::stdout(), "{}", line.as_str())?;
+    }
+    Ok(())
 }
 
 /// Runs another program, which prints its keys to the same standard output.

@@ -1,7 +1,8 @@
 //! Answers queries of sshd's `AuthorizedKeysCommand` for temporary keys.
 //!
 //! The client sends a line with a user name. The agent answers with the key lines that are valid
-//! for this user now, and closes the connection. Only root and the agent's account are allowed.
+//! for this user now, and closes the connection. Only root, the agent's account and [`HELPER_ACCOUNT`]
+//! are allowed.
 
 use std::io;
 
@@ -12,6 +13,7 @@ use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 
 use super::Keys;
+use crate::host;
 use crate::host::local_socket::{MAX_CLIENTS, serve};
 
 /// Answers queries until `stop`.
@@ -22,7 +24,12 @@ pub async fn answer_sshd(socket: LocalSocket, keys: Keys, stop: CancellationToke
 }
 
 async fn answer(mut stream: UnixStream, uid: u32, own_uid: u32, keys: Keys) -> io::Result<()> {
-    if uid != own_uid && uid != 0 {
+    let is_helper = async || {
+        host::name_of(uid)
+            .await
+            .is_some_and(|name| name.as_str() == HELPER_ACCOUNT)
+    };
+    if uid != own_uid && uid != 0 && !is_helper().await {
         tracing::warn!(
             uid,
             "rejected a query for temporary keys from an unauthorised user"
@@ -40,6 +47,9 @@ async fn answer(mut stream: UnixStream, uid: u32, own_uid: u32, keys: Keys) -> i
     stream.write_all(text.as_bytes()).await?;
     stream.shutdown().await
 }
+
+/// The account as which sshd asks.
+pub(crate) const HELPER_ACCOUNT: &str = "x2gobroker-keys";
 
 /// Longer than any user name.
 const MAX_QUERY_BYTES: u64 = 256;

@@ -30,6 +30,9 @@ pub enum StartError {
     /// The user is not in the group.
     #[error("{0} may not start xpra sessions on this server")]
     Group(Username),
+    /// sshd would refuse the user, too.
+    #[error("{0} has no login shell on this server")]
+    Shell(Username),
     /// The name service did not answer in time.
     #[error("this server can't find out whether {0} may start xpra sessions")]
     GroupsUnknown(Username),
@@ -71,6 +74,9 @@ impl XpraStarter {
     ) -> Result<u32, StartError> {
         if !self.is_allowed(user).await? {
             return Err(StartError::Group(user.clone()));
+        }
+        if !host::has_shell(user).await {
+            return Err(StartError::Shell(user.clone()));
         }
         // Starts within the same few seconds can exceed the limit.
         if displays(user.clone()).await.len() >= MAX_STARTED {

@@ -1,0 +1,228 @@
+//! The settings of sshd that concern keys, and the lines that add temporary keys to them.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use proto::KeyFile;
+use runtime::program::run;
+
+use crate::keys::KeysMode;
+use crate::keys::socket::HELPER_ACCOUNT;
+
+/// The settings in force that concern keys, as `sshd -T` prints them.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Settings {
+    /// Values of `AuthorizedKeysFile`.
+    pub(super) files: Vec<String>,
+    /// The words of `AuthorizedKeysCommand`.
+    pub(super) command: Vec<String>,
+    /// The account that runs it. Empty without a command.
+    pub(super) command_user: Vec<String>,
+}
+
+impl Settings {
+    /// Asks sshd, which needs a host key for that. Only root can read those of this host, so others name a
+    /// key of their own.
+    pub(super) async fn read(own_key: Option<&Path>) -> anyhow::Result<Self> {
+        let own_key = own_key.map(|path| path.display().to_string());
+        let mut arguments = vec!["-T"];
+        if let Some(path) = &own_key {
+            arguments.extend(["-h", path]);
+        }
+        let printed = run(SSHD, &arguments, Stdio::null(), RUN_LIMIT)
+            .await
+            .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))?;
+        Ok(Self::parse(&printed))
+    }
+
+    pub(super) fn parse(printed: &str) -> Self {
+        let value = |name: &str| {
+            let line = printed.lines().find_map(|line| value_of(line, name));
+            line.unwrap_or_default()
+                .split_whitespace()
+                .filter(|word| *word != "none")
+                .map(str::to_owned)
+                .collect()
+        };
+        Self {
+            files: value("authorizedkeysfile"),
+            command: value("authorizedkeyscommand"),
+            command_user: value("authorizedkeyscommanduser"),
+        }
+    }
+
+    pub(super) fn reads(&self, file: &KeyFile) -> bool {
+        self.files.iter().any(|known| {
+            // Other names are relative to the home directory.
+            known == file.as_str() || format!("%h/{known}") == file.as_str()
+        })
+    }
+
+    pub(super) fn asks_agent(&self) -> bool {
+        self.command.iter().any(|word| word == HELPER)
+    }
+
+    /// Returns whether users can already install keys of their own.
+    pub(super) fn reads_homes(&self) -> bool {
+        self.files.iter().any(|file| !file.starts_with('/'))
+    }
+
+    /// Returns the lines with which sshd also finds temporary keys. Empty if it does already. `wanted` are
+    /// the files of the keys.
+    pub(super) fn additions(&self, mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<String> {
+        match mode {
+            KeysMode::Files => self.line_for_files(wanted),
+            KeysMode::Command => self.lines_for_command(),
+            KeysMode::Off => Ok(String::new()),
+        }
+    }
+
+    fn line_for_files(&self, wanted: &[KeyFile]) -> anyhow::Result<String> {
+        let unread = wanted.iter().filter(|file| !self.reads(file));
+        let added: Vec<&str> = unread.map(KeyFile::as_str).collect();
+        if added.is_empty() {
+            return Ok(String::new());
+        }
+        ensure!(
+            self.reads_homes(),
+            "sshd reads no key files in the homes of users, where they could install keys of \
+             their own; use keys = \"command\" in /etc/x2go/x2gobroker-agentd.toml"
+        );
+        let (files, added) = (self.files.join(" "), added.join(" "));
+        Ok(format!(
+            "{ADDED} {added}\nAuthorizedKeysFile {files} {added}\n"
+        ))
+    }
+
+    fn lines_for_command(&self) -> anyhow::Result<String> {
+        if self.asks_agent() {
+            return Ok(String::new());
+        }
+        let words: Vec<&str> = self.command.iter().map(String::as_str).collect();
+        let user = self.command_user.join(" ");
+        // Another account can have rights that the program needs, for example to read a password.
+        let can_change_user = ["nobody", "x2gobroker", HELPER_ACCOUNT].contains(&user.as_str());
+        let other = match words.as_slice() {
+            [] => String::new(),
+            // Without arguments, sshd passes the name of the user, too.
+            [program] | [program, "%u"] if can_change_user => format!("--also {program} "),
+            _ => bail!(
+                "sshd runs another AuthorizedKeysCommand, as {user}: {}; use keys = \"files\" in \
+                 /etc/x2go/x2gobroker-agentd.toml",
+                words.join(" ")
+            ),
+        };
+        Ok(format!(
+            "AuthorizedKeysCommand {HELPER} {other}%u\nAuthorizedKeysCommandUser {HELPER_ACCOUNT}\n"
+        ))
+    }
+}
+
+/// Returns the value in a line of settings, if the line has this keyword.
+pub(super) fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
+    let separators = [' ', '\t', '='];
+    let (found, value) = line.trim_start().split_once(separators)?;
+    found
+        .eq_ignore_ascii_case(keyword)
+        .then_some(value.trim_start_matches(separators))
+}
+
+/// Returns whether a setting of sshd can name this file. With an unknown placeholder, sshd accepts the setting, but
+/// ends the connections of users.
+pub(super) fn can_be_named(file: &str) -> bool {
+    !file.replace("%%", "").contains("%G") && !file.contains([' ', '"', '\'', '\\', '#'])
+}
+
+/// Returns the files that a text of ours adds to those of the operator.
+pub(super) fn added_files(own_text: &str) -> impl Iterator<Item = &str> {
+    let listed = |keyword| own_text.lines().find_map(|line| value_of(line, keyword));
+    let (files, part) = match listed(ADDED) {
+        Some(added) => (added, ""),
+        // Earlier versions wrote no such comment.
+        None => (listed("authorizedkeysfile").unwrap_or_default(), "x2go"),
+    };
+    files
+        .split_whitespace()
+        .filter(move |file| file.contains(part))
+}
+
+/// Begins the comment that tells our files from those that were copied.
+const ADDED: &str = "#Added";
+
+const SSHD: &str = "/usr/sbin/sshd";
+
+/// These programs take milliseconds, unless the name service is slow. Longer than the minute after which
+/// [`runtime::Checks`] reports that a check hangs.
+pub(super) const RUN_LIMIT: Duration = Duration::from_secs(100);
+pub(super) const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
+
+#[cfg(test)]
+mod tests {
+    use proto::KeyFile;
+
+    use super::{ADDED, Settings};
+    use crate::keys::KeysMode;
+
+    #[test]
+    fn sshd_keeps_its_other_keys() {
+        let wanted = [KeyFile::default()];
+        let debian = "port 22\nauthorizedkeyscommand none\nauthorizedkeyscommanduser none\n\
+                      authorizedkeysfile .ssh/authorized_keys .ssh/authorized_keys2\n";
+        let ipa = "authorizedkeyscommand /usr/bin/sss_ssh_authorizedkeys\n\
+                   authorizedkeyscommanduser nobody\nauthorizedkeysfile .ssh/authorized_keys\n";
+        let helper = "AuthorizedKeysCommand /usr/lib/x2go/x2gobroker-authorizedkeys";
+        let user = "AuthorizedKeysCommandUser x2gobroker-keys";
+        for (printed, mode, expected) in [
+            (
+                debian,
+                KeysMode::Files,
+                "AuthorizedKeysFile .ssh/authorized_keys .ssh/authorized_keys2 \
+                 %h/.x2go/authorized_keys\n"
+                    .to_owned(),
+            ),
+            (
+                ipa,
+                KeysMode::Files,
+                "AuthorizedKeysFile .ssh/authorized_keys %h/.x2go/authorized_keys\n".to_owned(),
+            ),
+            (debian, KeysMode::Command, format!("{helper} %u\n{user}\n")),
+            (
+                ipa,
+                KeysMode::Command,
+                format!("{helper} --also /usr/bin/sss_ssh_authorizedkeys %u\n{user}\n"),
+            ),
+            (debian, KeysMode::Off, String::new()),
+        ] {
+            let added = Settings::parse(printed).additions(mode, &wanted).unwrap();
+            assert_eq!(
+                added.replace(&format!("{ADDED} {}\n", wanted[0]), ""),
+                expected
+            );
+            // sshd prints names of settings in lower case.
+            let words = added.replace("AuthorizedKeys", "authorizedkeys");
+            let words = words.replace("File", "file").replace("Command", "command");
+            let again = Settings::parse(&words.replace("commandUser", "commanduser"));
+            assert_eq!(again.additions(mode, &wanted).unwrap(), "");
+        }
+        for (other, mode) in [
+            (
+                "authorizedkeyscommand /usr/bin/keys %t %k\n",
+                KeysMode::Command,
+            ),
+            (
+                "authorizedkeyscommand /usr/bin/keys\nauthorizedkeyscommanduser ldap\n",
+                KeysMode::Command,
+            ),
+            // Users must not get the right to install keys.
+            ("authorizedkeysfile none\n", KeysMode::Files),
+            ("authorizedkeysfile /etc/ssh/keys/%u\n", KeysMode::Files),
+        ] {
+            Settings::parse(other).additions(mode, &wanted).unwrap_err();
+        }
+        let relative = "authorizedkeysfile .x2go/authorized_keys\n";
+        let added = Settings::parse(relative).additions(KeysMode::Files, &wanted);
+        assert_eq!(added.unwrap(), "");
+    }
+}
