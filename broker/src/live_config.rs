@@ -7,6 +7,7 @@ pub mod client_names;
 pub mod labelled_hosts;
 mod last_good;
 pub mod listed_names;
+mod primary_groups;
 pub mod reload;
 mod writing;
 

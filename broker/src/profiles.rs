@@ -6,6 +6,7 @@
 mod broker_keys;
 mod file;
 mod host;
+mod idle_rules;
 mod invalid;
 mod key_types;
 mod keys;
@@ -18,6 +19,7 @@ mod qt;
 mod query_mode;
 pub mod reference;
 mod section_reader;
+mod unusable;
 mod written;
 mod zeroconf;
 

@@ -14,6 +14,8 @@ all:
         x2gobroker_https: "{{ inventory_dir }}/https"
         x2gobroker_files:
           x2gobroker.conf: |
+            [global]
+            ignore-primary-group-memberships = no
             [broker_inifile]
             enable = true
             [mesh]

@@ -62,6 +62,9 @@ fn each_broker_has_its_own_profiles_and_reloads_independently() {
         let (_, main) = list(&mut HttpClient::new(farm.http), "/plain/");
         Progress::when(main.contains("\n[new]\n"), || main)
     });
-    let (_, sales) = list(&mut client, "/sales/plain/");
-    assert!(sales.contains("\n[sales]\n"), "{sales}");
+    // Its old configuration stays, and does not hold back its profiles.
+    wait_until(|| {
+        let (_, sales) = list(&mut client, "/sales/plain/");
+        Progress::when(sales.contains("\n[market]\n"), || sales)
+    });
 }

@@ -12,11 +12,13 @@
 
 mod asker;
 mod client;
+mod idle;
 mod matching;
 mod name;
 
 pub use asker::Asker;
 pub use client::{ClientName, ClientNames, ClientPattern, ClientPatternError};
+pub use idle::{IdleEntry, Subject};
 pub use matching::List;
 use matching::Match;
 pub use name::{NameList, NamePattern};
@@ -186,17 +188,17 @@ impl<L: List> Rules<L> {
         };
         let in_allow = is_in(&self.allow, doubt == Doubt::For);
         let in_deny = is_in(&self.deny, doubt == Doubt::Against);
-        if in_allow && in_deny {
-            match self.order {
-                Order::DenyAllow => Verdict::Denied,
-                Order::AllowDeny => Verdict::Allowed,
-            }
-        } else if in_allow {
-            Verdict::Allowed
-        } else if in_deny {
-            Verdict::Denied
-        } else {
-            Verdict::NoMatch
+        Verdict::of((in_allow, in_deny), self.order)
+    }
+}
+
+impl Verdict {
+    /// `matches` tells whether the allow list and the deny list match.
+    fn of(matches: (bool, bool), order: Order) -> Self {
+        match (matches, order) {
+            ((false, false), _) => Self::NoMatch,
+            ((true, false), _) | ((true, true), Order::AllowDeny) => Self::Allowed,
+            ((false, true), _) | ((true, true), Order::DenyAllow) => Self::Denied,
         }
     }
 }

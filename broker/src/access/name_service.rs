@@ -61,7 +61,8 @@ where
         }))
     }
 
-    /// Returns the cached result, or looks it up. If that fails, the last result stays in use.
+    /// Returns the cached result, or looks it up. If that fails, the last result stays in use until it is
+    /// [`MAX_AGE`] old.
     pub(super) async fn get(&self, key: K) -> Result<V, LookupError> {
         if let Some(found) = self.cached(&key, CACHE_TIME) {
             return Ok(found);
@@ -69,16 +70,18 @@ where
         let looked_up = timeout(TIMEOUT, self.look_up(key.clone()))
             .await
             .unwrap_or(Err(LookupError::Timeout));
-        let last_result = || self.cached(&key, Duration::MAX);
-        match looked_up {
-            Ok(found) => Ok(found),
-            // Not cached: a part of the name service may just be starting.
-            Err(LookupError::System(errno)) if means_missing(errno) => {
-                Ok(last_result().unwrap_or_else(|| self.0.missing.clone()))
+        match (looked_up, self.cached(&key, MAX_AGE)) {
+            (Ok(found), _) | (Err(_), Some(found)) => Ok(found),
+            // Not cached: a part of the name service may just be starting. For the same reason, a key that was
+            // known is not missing.
+            (Err(LookupError::System(errno)), None)
+                if means_missing(errno) && self.cached(&key, Duration::MAX).is_none() =>
+            {
+                Ok(self.0.missing.clone())
             }
-            Err(error) => {
+            (Err(error), None) => {
                 log_error(error);
-                last_result().ok_or(error)
+                Err(error)
             }
         }
     }
@@ -155,6 +158,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// to wait only briefly.
 const CACHE_TIME: Duration = Duration::from_secs(30);
 
+/// Long enough to restart a directory service. A user who was removed from a group meanwhile keeps its rights so long.
+const MAX_AGE: Duration = Duration::from_secs(120);
+
 /// Each lookup uses a thread, which a hanging NSS module can block forever.
 const MAX_CONCURRENT: usize = 8;
 
@@ -209,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn last_result_stays_in_use_while_lookups_fail() {
+    async fn last_result_stays_in_use_for_two_minutes_while_lookups_fail() {
         for error in [nix::Error::ENOENT, nix::Error::EIO] {
             let is_first = AtomicBool::new(true);
             let look_up = move |_: &u32| {
@@ -220,10 +226,11 @@ mod tests {
                 }
             };
             let lookup = CachedLookup::new(look_up, "missing");
-            for _ in 0..3 {
+            for _ in 0..2 {
                 assert_eq!(lookup.get(1).await, Ok("found"), "{error}");
                 tokio::time::advance(CACHE_TIME * 2).await;
             }
+            assert_eq!(lookup.get(1).await, Err(error.into()));
         }
     }
 

@@ -11,6 +11,8 @@ pub struct AccountsConfig {
     /// `ignore-primary-group-memberships`: a primary group counts only if it names the
     /// user as a member.
     pub ignore_primary_groups: bool,
+    /// Whether the operator has written that key, and so knows of it.
+    pub is_primary_rule_written: bool,
     /// `[logins]`: which users may use which accounts on the X2Go servers.
     pub logins: LoginRules,
     /// `max-sessions-per-user`: on all servers; None for no limit.
@@ -32,6 +34,9 @@ impl AccountsConfig {
         let max_sessions = raw.number("global", "max-sessions-per-user", 0..=1000);
         Self {
             ignore_primary_groups: raw.flag("global", "ignore-primary-group-memberships"),
+            is_primary_rule_written: raw
+                .entry("global", "ignore-primary-group-memberships")
+                .is_some(),
             logins: logins(raw),
             max_sessions: (max_sessions > 0).then_some(max_sessions),
             other_server_after: raw.parse("global", "other-server-after", seconds_or_never),

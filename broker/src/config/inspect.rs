@@ -46,6 +46,9 @@ impl Origin {
         if let Some(file) = &config.auth.inifile.authid.preset_file {
             problems.extend(preset_file(file));
         }
+        if config.auth.inifile.authid.preset.is_some() {
+            problems.extend(public_preset(&self.config_file));
+        }
         (config, profiles)
     }
 }
@@ -77,12 +80,46 @@ fn preset_file(path: &Path) -> Option<Problem> {
         let text = "there is no AUTHID in this file; put one into a line of its own";
         return Some(Problem::of_file(path, text));
     }
+    public_preset(path)
+}
+
+fn public_preset(path: &Path) -> Option<Problem> {
     let mode = std::fs::metadata(path).ok()?.mode();
     if mode & READABLE_BY_OTHERS == 0 {
         return None;
     }
-    let text = "all users of this host can read the AUTHID; run chmod 0640 on this file";
+    let text = "all users of this host can read the AUTHID; run chgrp x2gobroker and chmod 0640 on this file";
     Some(Problem::of_file(path, text).as_warning())
 }
 
 const READABLE_BY_OTHERS: u32 = 0o004;
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::Origin;
+
+    #[test]
+    fn configuration_with_the_first_authid_must_not_be_public() {
+        let folder = tempfile::tempdir().unwrap();
+        let origin = Origin {
+            config_file: folder.path().join("x2gobroker.conf"),
+            ..Origin::for_test()
+        };
+        for (line, mode, is_reported) in [
+            ("my-cookie=a", 0o644, true),
+            ("my-cookie=a", 0o640, false),
+            ("", 0o644, false),
+        ] {
+            fs::write(&origin.config_file, format!("[global]\n{line}\n")).unwrap();
+            fs::set_permissions(&origin.config_file, Permissions::from_mode(mode)).unwrap();
+            let (_, problems) = origin.inspect(folder.path());
+            let has_warning = problems
+                .iter()
+                .any(|it| it.text.contains("can read the AUTHID"));
+            assert_eq!(has_warning, is_reported, "{line} {mode:o}");
+        }
+    }
+}

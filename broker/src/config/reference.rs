@@ -135,7 +135,7 @@ const HTTP: &[KeyDoc] = &[
     key("allow-get", "yes or no", "no", "Allow GET requests, which leave passwords in logs."),
     key("refusal", "401 or login-form", "login-form", "The answer of /plain/ to a wrong password."),
     key("anonymous-testcon", "yes or no", "yes", "Answer connectivity tests without a password."),
-    key("user-page", "yes or no", "no", "Serve a page at /sessions/ where users log in with their password to see, suspend and end their own sessions. It needs auth-mech = pam."),
+    key("user-page", "yes or no", "no", "Serve a page at /sessions/ where users log in with their password to see, suspend and end their own sessions. It needs auth-mech = pam. ACLs and hook scripts apply; with require-cookie, the page asks for my-cookie, too."),
     key("public-keys-directory", "path", "/var/lib/x2gobroker/.ssh", "The directory with the keys for legacy agents."),
 ];
 
@@ -173,7 +173,7 @@ const OPERATORS: &[KeyDoc] = &[
 #[rustfmt::skip]
 const GATEWAY: &[KeyDoc] = &[
     key("listen", "address[:port]", "0.0.0.0:14500", "The address of x2gobroker-gateway for xpra clients and browsers."),
-    key("login", "users, broker or allow", "", "How users log in: with a password of the users file, with one that the broker accepts for its backend inifile, or with any. The gateway does not start without this key."),
+    key("login", "users, broker or allow", "", "How users log in: with a password of the users file, with one that the broker accepts for its backend inifile, or with any. The gateway does not start without this key, nor with broker and require-cookie."),
     key("users", "path", "", "A multifile or sqlite file of xpra with users, passwords and sessions. It is read at each login."),
     key("sessions", "list of sessions", "", "The sessions of users for whom the users file has none: tcp://HOST:PORT/, ssl://HOST:PORT/, a display of this host such as :50, or the path of a socket or of a directory with sockets."),
     key("brokers", "list of host[:port]", "", "Brokers of the farm. With this key, users also get their own sessions on all X2Go servers. It needs login = broker, and a certificate with the role gateway; see x2gobroker-ca(8)."),

@@ -1,5 +1,6 @@
 //! Copies of the last good session profiles, for a start with a file that can't be used.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,12 @@ pub(super) struct LastGood {
     complete: SavedText,
     /// A later file that was used, but with a profile hidden or in its old form.
     partial: SavedText,
+    /// [`OldForms`] for `partial`, as JSON. Released versions did not write it, and used `complete`.
+    old_forms: SavedText,
 }
+
+/// Files, each with the profiles that stay in use as they are there.
+type OldForms = BTreeMap<String, Vec<String>>;
 
 #[derive(Debug)]
 struct SavedText {
@@ -35,25 +41,49 @@ impl LastGood {
         let path = state_directory.join(name);
         Self {
             partial: SavedText::read(path.with_extension("partial")),
+            old_forms: SavedText::read(path.with_extension("forms")),
             complete: SavedText::read(path),
         }
     }
 
     /// Returns the profiles in the copies. Each has the rules of the last file that was used.
     pub(super) fn profiles(&self, inifile: &InifileConfig) -> SessionProfiles {
-        let complete = self.complete.profiles(inifile);
-        if self.partial.text.is_none() {
-            return complete;
+        let Some(partial) = &self.partial.text else {
+            return parse(self.complete.text.as_deref().unwrap_or_default(), inifile);
+        };
+        let mut profiles = parse(partial, inifile);
+        for (text, ids) in self.old_forms(inifile) {
+            let mut old = parse(&text, inifile);
+            old.retain(|profile| ids.iter().any(|id| id == profile.id.as_str()));
+            profiles.keep_old(&old);
         }
-        let mut profiles = self.partial.profiles(inifile);
-        profiles.keep_old(&complete);
         profiles
+    }
+
+    fn old_forms(&self, inifile: &InifileConfig) -> OldForms {
+        match (&self.old_forms.text, &self.complete.text) {
+            (Some(json), _) => serde_json::from_str(json).unwrap_or_default(),
+            (None, Some(complete)) => {
+                let profiles = parse(complete, inifile);
+                let ids = profiles.iter().map(|profile| profile.id.to_string());
+                OldForms::from([(complete.clone(), ids.collect())])
+            }
+            (None, None) => OldForms::new(),
+        }
+    }
+
+    /// Returns the text of the last file that was used.
+    pub(super) fn newest(&self) -> Option<&str> {
+        self.partial
+            .text
+            .as_deref()
+            .or(self.complete.text.as_deref())
     }
 
     /// Whether there is a copy, and this file has another text than the newest one.
     pub(super) fn differs_from(&self, path: &Path) -> bool {
-        let newest = self.partial.text.as_ref().or(self.complete.text.as_ref());
-        newest.is_some_and(|text| load::read(path).is_ok_and(|file| file.text != *text))
+        let newest = self.newest();
+        newest.is_some_and(|text| load::read(path).is_ok_and(|file| file.text != text))
     }
 
     /// Returns the path of the file that tells the next process about a writer.
@@ -62,15 +92,58 @@ impl LastGood {
     }
 
     /// Saves the text of a file that is used as it is written.
-    pub(super) fn save_complete(&mut self, text: String) {
-        let saved = self.complete.write(text);
-        warn_of_failure(saved.and_then(|()| self.partial.remove()));
+    pub(super) fn save_complete(&mut self, text: &str) {
+        let saved = self
+            .complete
+            .write(text)
+            .and_then(|()| self.partial.remove());
+        let saved = saved.and_then(|()| self.old_forms.remove());
+        self.discard_unless(saved);
     }
 
-    /// Saves the text of a file that is used with a profile hidden or in its old form.
-    pub(super) fn save_partial(&mut self, text: String) {
-        warn_of_failure(self.partial.write(text));
+    /// Saves the text of a file that is used with a profile hidden or in its old form. `in_use` is the result.
+    pub(super) fn save_partial(
+        &mut self,
+        text: &str,
+        in_use: &SessionProfiles,
+        inifile: &InifileConfig,
+    ) {
+        let previous = self.newest().unwrap_or_default();
+        let valid_there = parse(previous, inifile);
+        let mut forms = self.old_forms(inifile);
+        let (recent, older): (Vec<_>, Vec<_>) = in_use
+            .kept_ids()
+            .partition(|id| valid_there.get(id).is_some());
+        for ids in forms.values_mut() {
+            ids.retain(|id| older.contains(&id.as_str()));
+        }
+        let of_previous = forms.entry(previous.to_owned()).or_default();
+        of_previous.extend(recent.into_iter().map(str::to_owned));
+        forms.retain(|_, ids| !ids.is_empty());
+        let saved = self.old_forms.write(&serde_json::json!(forms).to_string());
+        let saved = saved.and_then(|()| self.partial.write(text));
+        self.discard_unless(saved);
     }
+
+    /// Outdated copies could bring back a permission.
+    fn discard_unless(&mut self, saved: Result<(), FileError>) {
+        let Err(error) = saved else {
+            return;
+        };
+        warn!(
+            error = runtime::chain_text(&error),
+            "the session profiles can't be saved for the next start; the next reload tries it again"
+        );
+        for copy in [&mut self.complete, &mut self.partial, &mut self.old_forms] {
+            let _already_reported = copy.remove();
+        }
+    }
+}
+
+fn parse(text: &str, inifile: &InifileConfig) -> SessionProfiles {
+    SessionProfiles::parse_with(inifile.plain_values, "", text)
+        .map(|(profiles, _problems)| profiles)
+        .unwrap_or_default()
 }
 
 impl SavedText {
@@ -79,18 +152,10 @@ impl SavedText {
         Self { path, text }
     }
 
-    fn profiles(&self, inifile: &InifileConfig) -> SessionProfiles {
-        let text = self.text.as_deref().unwrap_or_default();
-        let file = self.path.display().to_string();
-        SessionProfiles::parse_with(inifile.plain_values, &file, text)
-            .map(|(profiles, _problems)| profiles)
-            .unwrap_or_default()
-    }
-
-    fn write(&mut self, text: String) -> Result<(), FileError> {
-        if self.text.as_ref() != Some(&text) {
-            write_file(&self.path, &text, PRIVATE)?;
-            self.text = Some(text);
+    fn write(&mut self, text: &str) -> Result<(), FileError> {
+        if self.text.as_deref() != Some(text) {
+            write_file(&self.path, text, PRIVATE)?;
+            self.text = Some(text.to_owned());
         }
         Ok(())
     }
@@ -103,14 +168,5 @@ impl SavedText {
         }
         self.text = None;
         Ok(())
-    }
-}
-
-fn warn_of_failure(saved: Result<(), FileError>) {
-    if let Err(error) = saved {
-        warn!(
-            error = runtime::chain_text(&error),
-            "the session profiles can't be saved for the next start; the next reload tries it again"
-        );
     }
 }

@@ -15,9 +15,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::primary_groups;
 use crate::access::names::{Entry, Identity, ListedNames, Meaning};
 use crate::access::system::{self, Answer, Kind};
-use crate::config::{AuthConfig, Config, Mechanism};
+use crate::config::{AccountsConfig, AuthConfig, Config, Mechanism};
 use crate::ini::Problem;
 use crate::live_config::{Settings, SettingsWatch};
 use crate::profiles::{NamesOfKey, SessionProfiles};
@@ -38,6 +39,8 @@ pub struct ListedNamesResolver {
 struct Names {
     wanted: BTreeSet<Name>,
     found: HashMap<Name, Meaning>,
+    /// When the name service last answered.
+    answered_at: HashMap<Name, Instant>,
     /// Names for which a part of the name service did not answer, and known names that it no longer finds.
     uncertain: HashSet<Name>,
     /// Whom uncertain names meant before, by ID. They may be deleted and their IDs used again, or their part of
@@ -107,9 +110,17 @@ impl ListedNamesResolver {
         if let Some(backend) = settings.backend("inifile") {
             let lists = backend.profiles.name_lists();
             problems.extend(self.names.problems(lists, &backend.auth));
+            problems.extend(
+                self.names
+                    .missed_users(&backend.accounts, &backend.profiles),
+            );
         }
         if let Some(backend) = settings.backend("") {
             problems.extend(self.names.problems(&settings.names, &backend.auth));
+        }
+        let (notes, problems): (Vec<_>, Vec<_>) = problems.into_iter().partition(Problem::is_note);
+        for note in notes {
+            info!("{note}");
         }
         self.board.report(&self.check, problems);
         let names = Arc::new(self.names.listed());
@@ -142,6 +153,8 @@ impl Names {
             .chain(others)
             .collect();
         self.found.retain(|name, _| self.wanted.contains(name));
+        self.answered_at
+            .retain(|name, _| self.wanted.contains(name));
         self.former.retain(|name, _| self.wanted.contains(name));
         self.uncertain.retain(|name| self.wanted.contains(name));
     }
@@ -157,6 +170,13 @@ impl Names {
                 list.problems(meaning_of, has_accounts)
             })
             .collect()
+    }
+
+    fn missed_users(&self, accounts: &AccountsConfig, profiles: &SessionProfiles) -> Vec<Problem> {
+        primary_groups::missed_users(accounts, profiles, |group| {
+            let meaning = self.found.get(&(Kind::Group, Arc::clone(group)));
+            matches!(meaning, Some(Meaning::Known(_)))
+        })
     }
 
     /// Looks up the names that are new or uncertain.
@@ -184,7 +204,7 @@ impl Names {
             .filter(move |name| !self.found.contains_key(*name) || self.uncertain.contains(*name))
     }
 
-    /// Looks up these names. Earlier results stay in use until there are new ones.
+    /// Looks up these names. Earlier results stay in use until there are new ones, or they are too old.
     async fn look_up(&mut self, names: Vec<Name>) {
         let permits = Arc::clone(&self.permits);
         let mut answers = stream::iter(names)
@@ -198,6 +218,14 @@ impl Names {
         if timeout(LIMIT, recording).await.is_err() {
             log_error("the name service does not answer in time");
         }
+        self.forget_old();
+    }
+
+    /// A meaning has the members of a group, who may have been removed since.
+    fn forget_old(&mut self) {
+        for (name, _) in self.answered_at.extract_if(|_, at| at.elapsed() > MAX_AGE) {
+            self.have_changed |= self.found.remove(&name).is_some();
+        }
     }
 
     /// Stores the result of a lookup, unless an earlier one is more reliable.
@@ -206,6 +234,7 @@ impl Names {
             Ok(answer) => answer,
             Err(error) => return log_error(error.desc()),
         };
+        self.answered_at.insert(name.clone(), Instant::now());
         // While a directory service restarts, the name service may know none of its names, without an error.
         // So a known name counts as removed only after a second lookup.
         let is_gone = matches!(answer.meaning, Meaning::Unknown(_))
@@ -259,6 +288,7 @@ impl Default for Names {
         Self {
             wanted: BTreeSet::new(),
             found: HashMap::new(),
+            answered_at: HashMap::new(),
             uncertain: HashSet::new(),
             former: HashMap::new(),
             have_changed: false,
@@ -276,6 +306,7 @@ pub async fn problems(config: &Config, profiles: &SessionProfiles) -> Vec<Proble
     let auth = &config.auth.inifile;
     let mut problems = names.problems(profiles.name_lists(), auth);
     problems.extend(names.problems(&config.names, auth));
+    problems.extend(names.missed_users(&config.accounts, profiles));
     problems
 }
 
@@ -308,6 +339,9 @@ const MAX_AT_ONCE: usize = 32;
 
 /// After this time, profiles are used although some names are unknown.
 const LIMIT: Duration = Duration::from_secs(10);
+
+/// Longer than the time between two lookups of a name.
+const MAX_AGE: Duration = Duration::from_secs(15 * 60);
 
 /// How long a part of the name service may take to start.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 
 use super::last_good::LastGood;
 use super::writing::Writing;
-use crate::config::load::{self, Origin};
+use crate::config::load::{self, FileText, Origin};
 use crate::config::{Config, InifileConfig};
 use crate::ini::Problem;
 use crate::live_config::{Settings, SettingsWatch};
@@ -22,9 +22,8 @@ use crate::process::{Phase, reopen_log};
 use crate::profiles::SessionProfiles;
 use crate::telemetry::log::Log;
 
-/// Publishes new settings when a file has changed and is complete. If a file is unusable, all old settings
-/// stay in use. A profiles file without a usable profile counts as unusable, unless a rule that can't be read
-/// hides the profiles that were in use.
+/// Publishes new settings when a file has changed and is complete. If a file is unusable, what it had
+/// before stays in use, except for profiles whose rules may have changed.
 #[derive(Debug)]
 pub struct SettingsReloader {
     origin: Origin,
@@ -171,86 +170,72 @@ impl SettingsReloader {
                 .clone_from(&config.inifile.session_profiles);
             return self.read_if_changed();
         }
-        let read = configuration.and_then(|(config, mut problems)| {
-            let found = self.profiles(&config.inifile)?;
-            problems.extend_from_slice(&found.problems);
-            Ok((config, found, problems))
-        });
+        let is_config_old = configuration.is_err();
+        let (config, mut problems) =
+            configuration.unwrap_or_else(|errors| (self.config.clone(), errors));
+        let found = self.profiles(&config.inifile);
         if self.states() != before {
             self.read_states = None;
             return;
         }
         self.read_states = Some(before);
-        match read {
-            Ok((config, found, problems)) => {
-                self.report(problems);
-                warn_of_restart(&self.config, &config);
-                match found.text {
-                    Some(text) if found.are_old => self.last_good.save_partial(text),
-                    Some(text) => self.last_good.save_complete(text),
-                    None => {}
-                }
-                let [config_file, ..] = before;
-                // Once the file has existed, its absence is an error.
-                self.origin.needs_config_file |= config_file.is_some();
-                let settings = Settings {
-                    are_old: found.are_old,
-                    ..Settings::new(&config, Arc::new(found.profiles))
-                };
-                self.config = config;
-                self.published.send_replace(Arc::new(settings));
+        problems.extend(found.problems);
+        self.report(problems);
+        warn_of_restart(&self.config, &config);
+        match &found.text {
+            Some(text) if found.are_old => {
+                self.last_good
+                    .save_partial(text, &found.profiles, &config.inifile);
             }
-            Err(problems) => {
-                self.report(problems);
-                let settings = Settings {
-                    are_old: true,
-                    ..Settings::clone(&self.published.borrow())
-                };
-                let n_profiles = settings.profiles().map_or(0, |all| all.len());
-                error!(n_profiles, "the files can't be used; the old settings stay");
-                self.published.send_replace(Arc::new(settings));
-            }
+            Some(text) => self.last_good.save_complete(text),
+            None => {}
         }
+        if is_config_old || (found.are_old && found.text.is_none()) {
+            let n_profiles = found.profiles.len();
+            error!(n_profiles, "the files can't be used; the old settings stay");
+        }
+        let [config_file, ..] = before;
+        // Once the file has existed, its absence is an error.
+        self.origin.needs_config_file |= config_file.is_some();
+        let settings = Settings {
+            are_old: found.are_old || is_config_old,
+            ..Settings::new(&config, Arc::new(found.profiles))
+        };
+        self.config = config;
+        self.published.send_replace(Arc::new(settings));
     }
 
-    /// Reads the session profiles, with the last good form of invalid ones. Returns the problems alone if the
-    /// file is unusable.
-    fn profiles(&self, inifile: &InifileConfig) -> Result<FoundProfiles, Vec<Problem>> {
+    /// Returns the profiles that are to be in use.
+    fn profiles(&self, inifile: &InifileConfig) -> FoundProfiles {
         if !inifile.enabled {
-            return Ok(FoundProfiles::default());
+            return FoundProfiles::default();
         }
+        let old = self
+            .published
+            .borrow()
+            .profiles()
+            .cloned()
+            .unwrap_or_default();
         let path = &inifile.session_profiles;
-        let file = load::read(path).map_err(|problem| vec![*problem])?;
-        let (mut profiles, mut problems) = load::parse_profiles(inifile, &file)?;
-        let settings = self.published.borrow();
-        let old = settings.profiles().cloned().unwrap_or_default();
-        let is_missing = |id: &str| old.get(id).is_some() && profiles.get(id).is_none();
-        if has_lost_header(&file.text, &problems, is_missing) {
-            return Err(problems);
+        let (text, mut problems) = match load::read(path) {
+            Ok(file) => match usable_profiles(inifile, &file, &old) {
+                Ok(found) => return found,
+                Err(problems) => (file.text, problems),
+            },
+            Err(problem) => (String::new(), vec![*problem]),
+        };
+        let mut profiles = Arc::unwrap_or_clone(old);
+        if profiles.hide_changed(self.last_good.newest().unwrap_or_default(), &text) {
+            let text =
+                "until this file is corrected, nobody gets the profiles whose rules have changed";
+            problems.push(Problem::of_file(path, text).as_warning());
         }
-        let has_usable = !profiles.is_empty();
-        let (effects, replaces_old) = profiles.keep_old(&old);
-        if !has_usable && !profiles.hide_any_of(&old) {
-            if problems.iter().any(Problem::is_error) {
-                return Err(problems);
-            }
-            if !old.is_empty() {
-                let text = "there is no profile in this file; to have none, write enable = no into \
-                            [broker_inifile]";
-                problems.push(Problem::of_file(path, text));
-                return Err(problems);
-            }
-        }
-        problems.extend(effects);
-        // A profile that was hidden by an earlier read is no longer among the old ones.
-        let are_old = replaces_old || profiles.hide_any();
-        let text = (are_old || !profiles.is_empty()).then_some(file.text);
-        Ok(FoundProfiles {
-            text,
+        FoundProfiles {
             profiles,
             problems,
-            are_old,
-        })
+            are_old: true,
+            text: None,
+        }
     }
 
     fn report(&self, mut problems: Vec<Problem>) {
@@ -266,6 +251,42 @@ impl SettingsReloader {
         } = &self.origin;
         [config_file, defaults_file, &self.profiles_file].map(|file| file_state(file))
     }
+}
+
+/// Parses the session profiles, with the `old` form of invalid ones. Returns the problems alone if the file is
+/// unusable.
+fn usable_profiles(
+    inifile: &InifileConfig,
+    file: &FileText,
+    old: &SessionProfiles,
+) -> Result<FoundProfiles, Vec<Problem>> {
+    let (mut profiles, mut problems) = load::parse_profiles(inifile, file)?;
+    let is_missing = |id: &str| old.get(id).is_some() && profiles.get(id).is_none();
+    if has_lost_header(&file.text, &problems, is_missing) {
+        return Err(problems);
+    }
+    let (effects, replaces_old) = profiles.keep_old(old);
+    if profiles.is_empty() && !profiles.hide_any_of(old) {
+        if problems.iter().any(Problem::is_error) {
+            return Err(problems);
+        }
+        if !old.is_empty() {
+            let text = "there is no profile in this file; to have none, write enable = no into \
+                        [broker_inifile]";
+            problems.push(Problem::of_file(&inifile.session_profiles, text));
+            return Err(problems);
+        }
+    }
+    problems.extend(effects);
+    // A profile that was hidden by an earlier read is no longer among the old ones.
+    let are_old = replaces_old || profiles.hide_any();
+    let text = (are_old || !profiles.is_empty()).then(|| file.text.clone());
+    Ok(FoundProfiles {
+        profiles,
+        problems,
+        are_old,
+        text,
+    })
 }
 
 /// What a profiles file contains.

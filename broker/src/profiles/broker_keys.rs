@@ -15,12 +15,10 @@ use crate::ini::{Entry, nearest};
 /// an invalid entry matches nothing in an allow list and everything in a deny list.
 pub(super) fn acl(reader: &mut SectionReader<'_>) -> Acl {
     for entry in reader.entries() {
-        // Also finds misspelled keys such as `ACL-users-deny`, `acl_users_deny` and `"acl-users-deny"`.
-        let key = entry
-            .key
-            .trim_start_matches(['"', '\'', '“', '”', '„', '‘', '’', '‚']);
-        if key.to_ascii_lowercase().starts_with("acl") && !is_known(&entry.key) {
-            let meant = did_you_mean(&entry.key, "acl-");
+        if looks_like_rule(&entry.key) && !is_known(&entry.key) {
+            let with_prefix = did_you_mean(&format!("acl-{}", entry.key), "acl-");
+            let meant = Some(did_you_mean(&entry.key, "acl-")).filter(|it| !it.is_empty());
+            let meant = meant.unwrap_or(with_prefix);
             reader.error(
                 entry,
                 format!("unknown ACL key; the profile is left out{meant}"),
@@ -34,10 +32,27 @@ pub(super) fn acl(reader: &mut SectionReader<'_>) -> Acl {
     }
 }
 
+/// Finds keys such as `ACL-users-deny`, `"acl_users_deny"`, `users-deny` and `DenyGroups`. Clients have none like these.
+pub(super) fn looks_like_rule(key: &str) -> bool {
+    let key = key
+        .trim_matches(['"', '\'', '“', '”', '„', '‘', '’', '‚', ' '])
+        .to_ascii_lowercase();
+    let has_any = |words: &[&str]| words.iter().any(|word| key.contains(word));
+    // Some people write comments like this.
+    if key.starts_with("//") {
+        return false;
+    }
+    key.starts_with("acl")
+        || has_any(&["deny", "denied"])
+        || key == "allow"
+        || has_any(&["allow"]) && has_any(&["user", "group", "client", "host", "from"])
+}
+
 /// Warns about unknown and ignored `broker-*` keys.
 pub(super) fn warn_about_keys_without_effect(reader: &mut SectionReader<'_>) {
     for entry in reader.entries() {
-        if !entry.key.starts_with("broker-") || is_known(&entry.key) {
+        if !entry.key.starts_with("broker-") || is_known(&entry.key) || looks_like_rule(&entry.key)
+        {
             continue;
         }
         match entry.key.as_str() {

@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use super::idle_rules::IdleRules;
 use super::invalid::{InvalidProfile, readable_rules};
 use super::name_lists::NamesOfKey;
 use super::options::Inherited;
@@ -63,6 +64,7 @@ impl SessionProfiles {
         let mut invalid = BTreeMap::new();
         let inherited = Inherited::of(&ini, values);
         let mut n_bytes = 0;
+        let mut idle_rules = IdleRules::default();
         for section in ini.sections() {
             problems.extend(name_remark(file, section));
             // Qt keeps settings without a section there, so X2Go Client never shows it as a profile.
@@ -84,6 +86,7 @@ impl SessionProfiles {
             match read {
                 Ok(profile) => {
                     n_bytes += profile.n_bytes();
+                    idle_rules.report(&mut reader, &profile.acl);
                     profiles.push(profile);
                 }
                 Err(acl) => match invalid.entry(id_in_use(section)) {
@@ -144,11 +147,21 @@ impl SessionProfiles {
         self.invalid.values().any(InvalidProfile::is_hidden)
     }
 
+    /// The IDs of the profiles that are in their old form.
+    pub(crate) fn kept_ids(&self) -> impl Iterator<Item = &str> {
+        let ids = self.invalid.keys().map(String::as_str);
+        ids.filter(|id| self.get(id).is_some())
+    }
+
     /// Whether this file hides one of the profiles in `old`.
     pub(crate) fn hide_any_of(&self, old: &Self) -> bool {
         self.invalid
             .iter()
             .any(|(id, invalid)| invalid.is_hidden() && old.get(id).is_some())
+    }
+
+    pub(crate) fn retain(&mut self, is_kept: impl FnMut(&SessionProfile) -> bool) {
+        self.profiles.retain(is_kept);
     }
 
     /// Returns what a daemon does with the invalid profiles of this file.

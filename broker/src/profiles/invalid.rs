@@ -80,7 +80,10 @@ pub(super) fn readable_rules(
 
 /// Whether a rule may be missing or that of another profile.
 fn has_doubtful_rules(section: &Section, errors: &[&Problem], lines: &[&str]) -> bool {
-    let is_rule = |text: &str| text.to_ascii_lowercase().contains("acl");
+    let is_rule = |text: &str| {
+        let key = text.split(['=', ':']).next().unwrap_or_default();
+        text.to_ascii_lowercase().contains("acl") || broker_keys::looks_like_rule(key)
+    };
     let header = format!("[{}]", section.name);
     let makes_doubtful = |error: &&Problem| {
         let line = error.line.unwrap_or_default();

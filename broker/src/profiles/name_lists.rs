@@ -2,7 +2,7 @@
 
 use crate::access::names::{Entry, Guess, Meaning, means_everybody};
 use crate::access::system::Kind;
-use crate::ini::Problem;
+use crate::ini::{IGNORED_SETTING, Problem};
 
 /// A user or group list of one key.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub enum Home {
 }
 
 impl NamesOfKey {
-    /// Returns warnings about entries that no user or group has as a name. A name that only other hosts may know
+    /// Returns remarks about entries that no user or group has as a name. A name that only other hosts may know
     /// gets none. `has_accounts` is whether users have accounts on this host.
     pub fn problems<'a>(
         &self,
@@ -49,19 +49,30 @@ impl NamesOfKey {
             let is_plausible =
                 guess.can_be_name && (guess.probable.is_empty() || may_exist_elsewhere);
             if !is_plausible {
-                texts.push(self.describe(entry, guess));
+                texts.push((
+                    self.describe(entry, guess),
+                    guess.can_be_name && !entry.contains(' '),
+                ));
             } else if must_be_known {
                 missing.push(entry);
             }
         }
         if !missing.is_empty() {
-            texts.push(self.describe_missing(&missing));
+            texts.push((self.describe_missing(&missing), true));
         }
         texts
             .into_iter()
-            .map(|text| Problem {
-                text,
-                ..self.place.clone()
+            .map(|(text, may_be_deleted)| {
+                let problem = Problem {
+                    text,
+                    ..self.place.clone()
+                };
+                // In a deny list, a wrong name lets somebody in.
+                if may_be_deleted && !self.is_deny_list {
+                    problem.with_code(IGNORED_SETTING)
+                } else {
+                    problem
+                }
             })
             .collect()
     }

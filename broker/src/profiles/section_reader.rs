@@ -62,7 +62,7 @@ impl<'a> SectionReader<'a> {
         }
     }
 
-    fn problem(&self, entry: &Entry, text: impl Into<String>) -> Problem {
+    pub(super) fn problem(&self, entry: &Entry, text: impl Into<String>) -> Problem {
         let section = match self.section.get(&entry.key) {
             Some(_) => self.section.name.as_str(),
             None => DEFAULT_SECTION,

@@ -32,8 +32,12 @@ fn parse(text: &str) -> (SessionProfiles, Vec<String>) {
     (profiles, texts(&problems))
 }
 
+/// Leaves out the notes about rules that are not needed, which have tests of their own.
 fn texts(problems: &[Problem]) -> Vec<String> {
-    problems.iter().map(ToString::to_string).collect()
+    let texts = problems.iter().map(ToString::to_string);
+    texts
+        .filter(|text| !text.contains("can be left out"))
+        .collect()
 }
 
 fn ids(profiles: &SessionProfiles) -> Vec<&str> {

@@ -1,4 +1,5 @@
 mod clients;
+mod idle;
 mod properties;
 mod recorded;
 

@@ -82,3 +82,18 @@ async fn id_that_a_name_may_have_lost_counts_in_deny_lists_only() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn meaning_that_is_not_confirmed_ends_in_allow_lists() {
+    let name = (Kind::Group, "staff".into());
+    let mut names = Names::default();
+    names.wanted.insert(name.clone());
+    names.record(name.clone(), Ok(answer(Some(3000))));
+    for expected in [(1, 0), (0, 1)] {
+        tokio::time::advance(super::MAX_AGE * 2 / 3).await;
+        names.record(name.clone(), Err(nix::Error::EIO));
+        names.look_up(Vec::new()).await;
+        let entries = names.listed().groups.of_account(&[3000], &[]);
+        assert_eq!((entries.certain.len(), entries.possible.len()), expected);
+    }
+}

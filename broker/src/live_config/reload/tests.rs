@@ -8,6 +8,8 @@ use super::{MAX_SILENT_WAITS, SettingsReloader};
 use crate::config::load::Origin;
 use crate::live_config::SettingsWatch;
 
+mod permissions;
+
 /// Configuration files in a temporary directory.
 struct Files {
     dir: TempDir,
@@ -308,15 +310,15 @@ fn file_whose_header_looks_like_a_key_is_not_used() {
         let files = Files::new();
         files.write("profiles", TWO);
         let (mut reloader, settings) = files.open();
-        let text = TWO.replace("[b]", header) + "acl-users-allow=ann\n";
+        let text = TWO.replace("[b]", header);
         files.write("profiles", &text);
         reloader.read_if_changed();
-        let settings = settings.borrow();
-        let profiles = settings.profiles().unwrap();
-        assert!(settings.are_old, "{header}");
-        for id in ["a", "b"] {
-            assert!(profiles.get(id).unwrap().acl.users.is_none(), "{header}");
-        }
+        assert!(settings.borrow().are_old, "{header}");
+        assert_eq!(n_profiles(&settings), 2, "{header}");
+        // This rule may be meant for either profile.
+        files.write("profiles", &(text + "acl-users-allow=ann\n"));
+        reloader.read_if_changed();
+        assert_eq!(n_profiles(&settings), 0, "{header}");
     }
 }
 

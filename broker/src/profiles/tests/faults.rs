@@ -141,9 +141,10 @@ fn acl_any_order_applies_to_all_kinds() {
             let (profiles, problems) = parse(&format!("{rules}{orders}"));
             let seen = lets_alice_in(&profile(&profiles, "p").acl);
             assert_eq!(seen, visible, "{orders}");
+            let is_overridden = visible && me == "ALL";
             assert_eq!(
                 problems.len(),
-                usize::from(own == "sometimes"),
+                usize::from(own == "sometimes" || is_overridden),
                 "{problems:?}"
             );
         }

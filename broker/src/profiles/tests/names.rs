@@ -245,3 +245,17 @@ fn names_without_accounts_are_compared_without_case() {
     assert!(!Host::NoAccounts.ask("BEN", acl).0);
     assert!(Host::NoAccounts.ask("anna", acl).0);
 }
+
+#[test]
+fn deleted_account_is_a_note_in_an_allow_list_and_a_warning_in_a_deny_list() {
+    let text = "[p]\nhost=s1\nacl-users-allow=gone,ben.old\nacl-users-deny=gone2\n";
+    let (profiles, _) = SessionProfiles::parse("profiles", text).unwrap();
+    for list in profiles.name_lists() {
+        for entry in &list.entries {
+            let meaning = Host::Files.meaning(list.kind, entry);
+            let problems = list.problems(|_, own| (own == entry).then_some(&meaning), true);
+            assert_eq!(problems.len(), 1, "{entry}");
+            assert_eq!(problems[0].is_note(), !list.is_deny_list, "{entry}");
+        }
+    }
+}

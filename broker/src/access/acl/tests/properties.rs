@@ -42,7 +42,7 @@ fn any_client() -> impl Strategy<Value = ClientPattern> + Clone {
     clients.prop_map(|text| ClientPattern::parse(text).unwrap())
 }
 
-fn any_acl() -> impl Strategy<Value = Acl> {
+pub(super) fn any_acl() -> impl Strategy<Value = Acl> {
     let parts = (
         any_rules(any_client()),
         any_rules(any_name()),

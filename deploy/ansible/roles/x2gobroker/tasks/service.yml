@@ -12,7 +12,9 @@
   ansible.builtin.copy:
     content: "{{ item.value }}"
     dest: /etc/x2go/{{ item.key }}
-    mode: "0644"
+    group: x2gobroker
+    # x2gobroker.conf can hold the first AUTHID of clients.
+    mode: "{{ '0640' if item.key == 'x2gobroker.conf' else '0644' }}"
   loop: "{{ x2gobroker_files | dict2items }}"
   loop_control:
     label: "{{ item.key }}"
