@@ -54,7 +54,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("async-trait", &["agent/gossip"]),
     ("zstd", &["agent/gossip"]),
     ("aws-lc-rs", &["broker"]),
-    ("rcgen", &["pki"]),
+    ("rcgen", &["pki", "tests/fuzz"]),
     ("x509-parser", &["pki"]),
     ("rustls", &["pki"]),
     ("prost", &["proto"]),

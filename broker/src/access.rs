@@ -2,6 +2,7 @@
 
 pub mod accounts;
 pub mod acl;
+pub mod ended_logins;
 mod group_name;
 pub mod groups;
 mod name_service;

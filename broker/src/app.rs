@@ -35,14 +35,13 @@ use crate::config::{Config, MeshConfig};
 use crate::farm::agents::SUSPEND_DEADLINE;
 use crate::farm::peers::Peers;
 use crate::farm::peers::service::PeerService;
-use crate::farm::user_sessions::FarmService;
 use crate::farm::view::feed::FeedHandle;
 use crate::farm::view::startup::wait_for_farm;
 use crate::live_config::SettingsWatch;
 use crate::operator_service::health::ProfileFiles;
 use crate::operator_service::{OperatorService, Overview};
-use crate::placement::PlacementKey;
 use crate::process::{Phase, Process};
+use crate::requests::{Broker, FarmService};
 use builder::Builder;
 use cut_off::CutOff;
 use listeners::ClientSockets;
@@ -122,6 +121,7 @@ impl Replica {
         builder.add_reloading(take(&mut brokers.reloaders), process.log.clone())?;
         builder.add_legacy_poller(&brokers);
         builder.add_load_checker(&main.settings, &feed)?;
+        let broker = main.broker.clone();
         let client_sockets = ClientSockets::open(config, &mut brokers, main, &farm, process)?;
 
         let peers = brokers.services.peers.clone();
@@ -144,8 +144,7 @@ impl Replica {
             profile_files,
             is_standalone,
         };
-        let placement_key = brokers.services.key;
-        replica.add_mesh_listener(listener, transport, placement_key, farm, brokers.accounts);
+        replica.add_mesh_listener(listener, transport, farm, brokers.accounts, broker);
         Ok((replica, client_sockets, cut_off))
     }
 
@@ -154,22 +153,23 @@ impl Replica {
         &mut self,
         listener: MeshListener,
         transport: MtlsTransport,
-        placement_key: PlacementKey,
         farm: Arc<Overview>,
         accounts: Accounts,
+        broker: Broker,
     ) {
         let stop = self.parts.stop_token();
         let operator = OperatorService {
             farm,
             phase: self.phase.subscribe(),
-            key: placement_key,
+            key: broker.placement_key(),
             accounts,
             profiles: self.profile_files.clone(),
+            ended_logins: self.authenticator.shared().ended.clone(),
+            audit: self.authenticator.audit().clone(),
         };
         let farm = FarmService {
-            feed: self.feed.clone(),
+            broker,
             phase: self.phase.subscribe(),
-            key: placement_key,
         };
         let used_authids =
             UsedAuthIdServer::into_server(Arc::clone(self.authenticator.shared()), stop.clone());

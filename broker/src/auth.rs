@@ -5,6 +5,7 @@
 //! them, and `issue` verifies and issues AUTHIDs. [`SharedState`] is what all replicas know: which
 //! AUTHIDs were used, and which logins failed.
 
+mod account;
 mod attempt;
 mod audit;
 pub mod authid;
@@ -34,7 +35,9 @@ use pki::IdentityWatch;
 use proto::Secret;
 use proto::logins::LoginRules;
 use proto::v1::ProofBasis;
+use proto::{AccountCheck, BrokerUser};
 use runtime::Clock;
+use std::net::IpAddr;
 use tracing::{debug, info};
 
 use crate::config::{AuthConfig, Mechanism};
@@ -58,6 +61,8 @@ pub struct Authenticator {
     parts: Arc<Parts>,
     /// The name of the broker whose clients are checked; empty for the main broker.
     site: Arc<str>,
+    /// Where its AUTHIDs are valid.
+    audience: Arc<str>,
 }
 
 struct Parts {
@@ -86,6 +91,7 @@ impl Authenticator {
         Self {
             parts: Arc::new(parts),
             site: "".into(),
+            audience: "".into(),
         }
     }
 
@@ -95,7 +101,31 @@ impl Authenticator {
         Self {
             parts: Arc::clone(&self.parts),
             site: site.into(),
+            audience: site.into(),
         }
+    }
+
+    /// Returns an authenticator for the page for users. Its AUTHIDs are valid only there.
+    pub(crate) fn at_user_page(&self) -> Self {
+        Self {
+            // Names of brokers have no spaces.
+            audience: format!("user page {}", self.site).into(),
+            ..self.clone()
+        }
+    }
+
+    /// Fails if a login from the time `first` no longer holds: an operator has ended it, or the account is closed.
+    pub(crate) async fn check_login(
+        &self,
+        config: &AuthConfig,
+        user: &BrokerUser,
+        client: IpAddr,
+        first: u64,
+    ) -> Result<(), WhyDenied> {
+        let authids = &self.parts.authids;
+        authids
+            .check_login(&config.mechanism, user, client, first)
+            .await
     }
 
     /// Checks the credentials of a request from `source`: an address, or a process of this host
@@ -127,7 +157,7 @@ impl Authenticator {
         };
 
         let attempt = Attempt {
-            site: &self.site,
+            audience: &self.audience,
             config,
             credentials,
             user: login.as_ref().map(|login| &login.user),
@@ -135,6 +165,17 @@ impl Authenticator {
             peer: peer.as_ref(),
             terms,
         };
+        // sshd checked the account when the connection was opened, which can be long ago.
+        let of_peer = match peer.as_ref().filter(|peer| peer.is_owner) {
+            Some(peer) => {
+                let accounts = &self.parts.authids.accounts;
+                Box::pin(accounts.check(peer.user(), client, AccountCheck::Sshd)).await
+            }
+            None => Ok(()),
+        };
+        if of_peer == Err(WhyDenied::Closed) {
+            return Err(report.denied(CheckedBy::Kernel, WhyDenied::Closed));
+        }
         let issued = match step {
             Step::LetIn => {
                 report.granted(CheckedBy::Nothing);
@@ -165,7 +206,8 @@ impl Authenticator {
         Ok(Granted {
             who: Authenticated { login, client },
             authid: issued.authid,
-            proof: issued.proof,
+            // SSH logins work without an authservice, but agents must not act for an unchecked account.
+            proof: issued.proof.filter(|_| of_peer.is_ok()),
         })
     }
 
@@ -213,6 +255,7 @@ impl Authenticator {
             return Ok(Issued::default());
         }
         let proof = checked?;
+        authids.accounts.accept(user, client);
         Ok(match draft {
             Some(draft) => authids.issue(&draft, proof),
             None => Issued::default(),
@@ -254,7 +297,7 @@ impl Authenticator {
         } else if granted.authid.is_none() {
             // The login did not use up its AUTHID, because the change could have failed.
             let attempt = Attempt {
-                site: &self.site,
+                audience: &self.audience,
                 config,
                 credentials,
                 user: granted.who.user(),

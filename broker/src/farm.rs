@@ -8,9 +8,8 @@ pub mod network;
 pub mod peers;
 mod relay;
 pub(crate) mod remembered;
-pub mod user_sessions;
 pub mod view;
-mod xpra_sessions;
+pub(crate) mod xpra_sessions;
 
 use pki::{PeerIdentity, Role};
 use tokio::sync::watch;

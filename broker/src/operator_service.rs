@@ -14,13 +14,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pki::Role;
+use pki::{PeerIdentity, Role};
+use proto::BrokerUser;
 use proto::Problem;
 use proto::operator::operator_server::Operator;
 use proto::operator::{
-    EventsRequest, EventsResponse, ForgetRequest, ForgetResponse, HealthRequest, HealthResponse,
-    SessionsRequest, SessionsResponse, SimulateRequest, SimulateResponse, StatusRequest,
-    StatusResponse,
+    EndLoginsRequest, EndLoginsResponse, EventsRequest, EventsResponse, ForgetRequest,
+    ForgetResponse, HealthRequest, HealthResponse, SessionsRequest, SessionsResponse,
+    SimulateRequest, SimulateResponse, StatusRequest, StatusResponse,
 };
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -28,10 +29,12 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use crate::access::accounts::Accounts;
+use crate::access::ended_logins::EndedLogins;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
+use crate::telemetry::audit::{Audit, Record};
 use health::ProfileFiles;
 pub use overview::Overview;
 use report::UnknownServer;
@@ -46,6 +49,8 @@ pub(crate) struct OperatorService {
     pub(crate) key: PlacementKey,
     pub(crate) accounts: Accounts,
     pub(crate) profiles: ProfileFiles,
+    pub(crate) ended_logins: EndedLogins,
+    pub(crate) audit: Audit,
 }
 
 impl OperatorService {
@@ -135,6 +140,26 @@ impl Operator for OperatorService {
         self.check(&request, &[Role::Operator])?;
         let answer = simulate::simulate(&self.farm.feed.view(), request.get_ref(), self.key)?;
         Ok(Response::new(answer))
+    }
+
+    async fn end_logins(
+        &self,
+        request: Request<EndLoginsRequest>,
+    ) -> Result<Response<EndLoginsResponse>, Status> {
+        authorise(&request, &[Role::Operator])?;
+        let user = BrokerUser::parse(&request.get_ref().user)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let now = runtime::milliseconds(self.farm.clock.since_epoch());
+        let has_account = self.ended_logins.end(&user, now).await;
+        info!(%user, "an operator has ended the logins of a user");
+        if let Some(caller) = request.extensions().get::<PeerIdentity>() {
+            let record = Record::new("decision", "", caller.address.ip())
+                .with("task", "end logins")
+                .with("user", user.as_str())
+                .with("operator", caller.subject.node.as_str());
+            self.audit.take(record.with("answer", "granted"));
+        }
+        Ok(Response::new(EndLoginsResponse { has_account }))
     }
 
     async fn forget(

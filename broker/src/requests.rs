@@ -4,11 +4,14 @@
 pub mod access;
 mod audit;
 mod client_event;
+mod farm_service;
 mod list_profiles;
 pub mod list_sessions;
 mod login;
 mod login_keys;
 mod login_rules;
+mod open_servers;
+mod pages;
 mod reply;
 pub mod request;
 mod scripted;
@@ -17,19 +20,25 @@ mod selected;
 mod services;
 mod shared_account;
 
+use std::borrow::Cow;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::auth::{Authenticator, Granted, Source, WhyDenied};
 use crate::live_config::{Backend, Settings, SettingsWatch};
+use crate::placement::PlacementKey;
 use crate::scripts::Scripts;
 use access::Directory;
 use audit::Decision;
 use client_event::log_client_event;
+pub(crate) use farm_service::FarmService;
 use list_profiles::list_profiles;
-use login::log_in;
+use login::{Gate, log_in};
+pub use open_servers::OpenServers;
+pub use pages::{PageGate, PageLogin};
 pub use reply::{Answer, Reply};
 use request::{Request, Task};
-use scripted::Scripted;
+pub use scripted::Scripted;
 use select_session::select_session;
 pub use select_session::{Applicant, Cause, NoServer, select_server};
 pub use selected::{GivenKey, NewSession, Selected, SelectedAgent};
@@ -67,6 +76,10 @@ impl Broker {
         Arc::clone(&self.settings.borrow())
     }
 
+    pub(crate) fn placement_key(&self) -> PlacementKey {
+        self.services.key
+    }
+
     /// Returns the user name in an e-mail address, if this host has an account with this name, and none with
     /// the whole address.
     pub async fn name_in_address<'a>(
@@ -99,8 +112,19 @@ impl Broker {
         reply
     }
 
-    /// Runs the steps of a request: scripts before authentication, authentication with the
-    /// scripts after it, then the task.
+    fn gate<'a>(&'a self, backend: &'a Backend, client: IpAddr) -> Gate<'a> {
+        Gate {
+            authenticator: &self.authenticator,
+            directory: &self.directory,
+            scripted: Scripted {
+                scripts: &self.scripts,
+                config: &backend.scripts,
+                client,
+            },
+        }
+    }
+
+    /// Lets a request pass the gate, and performs its task.
     async fn process<'a>(
         &self,
         backend: &'a Backend,
@@ -108,25 +132,20 @@ impl Broker {
         source: Source,
         decision: &mut Decision,
     ) -> Result<Reply<'a>, WhyDenied> {
-        let scripted = Scripted {
-            scripts: &self.scripts,
-            config: &backend.scripts,
-            client: source.client,
-        };
-        let rewritten = scripted.before_auth(request).await?;
-        if let Some(rewritten) = &rewritten {
-            decision.set_request(rewritten);
-        }
-        let request = rewritten.as_ref().unwrap_or(request);
-
         let Self {
             authenticator,
             services,
             directory,
             ..
         } = self;
-        let mut login =
-            log_in(authenticator, directory, backend, request, source, scripted).await?;
+        let gate = self.gate(backend, source.client);
+        let terms = request.task.terms();
+        let mut request = Cow::Borrowed(request);
+        let login = log_in(gate, backend, &mut request, source, terms).await;
+        if let Cow::Owned(rewritten) = &request {
+            decision.set_request(rewritten);
+        }
+        let (mut login, request) = (login?, request.as_ref());
         if let Some(profile) = &login.profile {
             decision.set_profile(request.task, profile);
         }
@@ -136,7 +155,7 @@ impl Broker {
                 list_profiles(services, directory, backend, &login.granted.who).await
             }
             Task::SelectSession => {
-                select_session(services, directory, backend, request, &login, scripted).await
+                select_session(services, directory, backend, request, &login, gate.scripted).await
             }
             // A change can't be undone, so it comes after all scripts that may reject the request.
             Task::SetPassword => {

@@ -6,7 +6,7 @@ use prost::Message as _;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::v1;
-pub use crate::v1::PamVerdict;
+pub use crate::v1::{AccountCheck, PamVerdict};
 
 /// A request to check a password with PAM, or to change it.
 #[derive(Clone, Default, PartialEq)]
@@ -23,6 +23,8 @@ pub struct PamQuestion {
     pub proof: Option<v1::ProofRequest>,
     /// A question about xpra sessions on the host of the authservice.
     pub xpra: Option<v1::XpraQuestion>,
+    /// Unless unspecified, only the account is checked.
+    pub account_check: AccountCheck,
 }
 
 /// The answer to a [`PamQuestion`].
@@ -61,6 +63,7 @@ impl PamQuestion {
             new_password: self.new_password.as_ref().map(|new| new.to_vec()),
             proof: self.proof.clone(),
             xpra: self.xpra.clone(),
+            account_check: self.account_check.into(),
         };
         let bytes = Zeroizing::new(message.encode_to_vec());
         message.password.zeroize();
@@ -76,6 +79,7 @@ impl PamQuestion {
     pub fn read(bytes: &[u8]) -> Result<Self, MessageError> {
         let message = v1::PamQuestion::decode(bytes)?;
         Ok(Self {
+            account_check: message.account_check(),
             user: message.user,
             password: Zeroizing::new(message.password),
             client: message.client,

@@ -29,7 +29,9 @@ mod tunnel;
 mod user;
 
 pub use advert::{Advert, HostNames, MAX_ADVERT_BYTES};
-pub use authservice::{MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict};
+pub use authservice::{
+    AccountCheck, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict,
+};
 pub use desktop::{Desktop, DesktopError, DesktopListing, MAX_DESKTOPS};
 pub use drain::{AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError};
 pub use duration::parse_duration;

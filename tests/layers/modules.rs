@@ -73,8 +73,21 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "broker/ctl/src",
         &[
-            "when", "agent", "output", "farm", "members", "report", "server", "desktops", "doctor",
-            "drain", "events", "message", "operate", "simulate",
+            "when",
+            "agent",
+            "output",
+            "farm",
+            "members",
+            "report",
+            "server",
+            "desktops",
+            "doctor",
+            "drain",
+            "end_logins",
+            "events",
+            "message",
+            "operate",
+            "simulate",
         ],
     ),
     (
@@ -197,6 +210,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "disk",
             "displays",
             "units",
+            "shell",
             "socket",
             "program",
             "process",
@@ -318,4 +332,22 @@ fn files_do_not_import_each_other_in_circles() {
         }
     }
     assert!(circles.is_empty(), "{}", circles.join("\n"));
+}
+
+/// Only `requests` authenticates, so a front end can't leave out hook scripts or other steps of a login.
+#[test]
+fn front_ends_have_no_way_around_the_gate() {
+    for file in rust_files(&root().join("broker/src/frontend")) {
+        let is_test = file
+            .iter()
+            .any(|part| part == "tests" || part == "tests.rs");
+        let text = fs::read_to_string(&file).unwrap();
+        for word in ["Authenticator", "password::Passwords"] {
+            assert!(
+                is_test || !text.contains(word),
+                "{} uses {word}",
+                file.display()
+            );
+        }
+    }
 }

@@ -14,7 +14,9 @@ pub(crate) const BROKER: &[Note] = &[
          change user, login and profile. After it, there is also authenticated, and a script may change profile. \
          After the selection of a server, there are also server and port, which a script may change.\n\
          A script rejects the request with refuse and a reason. So does one that fails, or runs longer than \
-         deadline. Over SSH, so does one that changes the user. Logins in a browser run no scripts.\n\
+         deadline. Over SSH, so does one that changes the user. The scripts before and after the authentication \
+         also run for the page for users (task userpage), for logins of operators (operatorpage), and in an xpra \
+         gateway with login = broker (xpra), there as x2gobroker-gateway.\n\
          The restrictions in x2gobroker-daemon.service also apply to scripts: the file system is read-only, \
          homes are hidden, and setuid programs such as sudo gain no rights. systemctl edit can lift them.",
     ),
@@ -93,8 +95,9 @@ pub(crate) const PROFILES: &[Note] = &[
          still has it open for writing. If one has it open for five minutes, the log and x2gobrokerctl \
          status say so. A profile with an acl-* key that can't be read is hidden from all users, because \
          the key may deny anybody. After other errors, a profile stays as it was, but with the acl-* keys \
-         of the file. If the file has no valid profile, the last good ones stay in use, also after a \
-         restart: a copy is in the state directory. If the daemon restarts while a program writes the \
+         of the file. If the file is missing, empty or has an error that affects all profiles, the last good ones \
+         stay in use, except those whose acl-* keys have changed. They also do after a restart: a copy is in \
+         the state directory. If the daemon restarts while a program writes the \
          file, it waits for that program for at most four minutes.",
     ),
     (
@@ -102,14 +105,33 @@ pub(crate) const PROFILES: &[Note] = &[
         "The name service of the host decides who is meant, so that every spelling is right that it \
          accepts, in capitals or small letters. Users without an account on the broker host are compared \
          by name, without case. An entry that no user or group has as a name is reported by x2gobroker \
-         check-config, in the log and by x2gobrokerctl status. In an allow list, it matches nobody. In a \
+         check-config and in the log. In an allow list, it matches nobody, and is only a note. In a \
          deny list, it matches the users and groups that it contains, as in anna and ben, and everybody \
          if it can't be a name, as in @staff. Names are looked up when the file is read, and again after \
          30 seconds to 10 minutes, the later the longer it takes. Long lists do not delay logins: 5,000 \
          names and groups with 70,000 members are tested. If the lookups take more than 10 seconds, the \
          rest matches nobody in an allow list and everybody in a deny list until they have ended. While a \
          part of the name service does not run, users and groups that are no longer found still match in \
-         deny lists; in allow lists, only users match, by name.",
+         deny lists; in allow lists, only users match, by name.\n\
+         The groups of a user are cached for 30 seconds, or for two minutes while lookups fail. What a name in a \
+         list means is kept for 15 minutes without an answer. After these times, the lists deny in case of doubt.",
+    ),
+    (
+        "RULES THAT NEVER DECIDE",
+        "Clients are checked first, then users, then groups, and a user list that matches decides. So \
+         acl-users-allow = ALL makes acl-groups-deny useless; write acl-groups-allow = ALL instead. x2gobroker \
+         check-config reports each entry without which all users would get the same result: with a warning and the \
+         line that works if a denial is overridden, and otherwise with a note. It does not analyse profiles that \
+         are hidden from all, or have more than 2,000 client entries.\n\
+         It also warns if a denied group is, or in a directory may be, the primary group of users, and \
+         ignore-primary-group-memberships leaves them out. A key that only looks like a rule, such as users-deny, \
+         hides its profile.",
+    ),
+    (
+        "WAYS IN WITHOUT A PROFILE",
+        "The page for users and xpra gateways of a farm reach sessions only on the servers of profiles that the \
+         user gets at this address, and on servers that are in no profile. While the files have errors, they leave \
+         out the latter. Users who get no profile can't log in to the page.",
     ),
     (
         "VALUES",

@@ -42,7 +42,12 @@ fn session_is_found_while_its_agent_stalls_or_restarts() {
             let expect = Expect::AnyOf(&[Role::Broker]);
             let mut replica = FarmClient::new(mesh_channel(farm.seed, expect, identity, limits));
             let user = user.clone();
-            let answer = replica.xpra_sessions(XpraSessionsRequest { user }).await;
+            let answer = replica
+                .xpra_sessions(XpraSessionsRequest {
+                    user,
+                    ..XpraSessionsRequest::default()
+                })
+                .await;
             let servers = answer.unwrap().into_inner().servers;
             servers
                 .into_iter()

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::conversation::{self, Conversations};
+use crate::gateway::Gateway;
 use crate::hardening;
 use crate::pam::PamOptions;
 use crate::proofs::Proofs;
@@ -85,6 +86,11 @@ struct Options {
     /// shorten this.
     #[arg(long, value_name = "SECONDS", default_value_t = 36_000)]
     proof_lifetime: u32,
+
+    /// The configuration of x2gobroker-gateway on this host. This service opens and starts xpra sessions only as
+    /// far as [gateway] there allows it, and only if none but root can change the file.
+    #[arg(long, value_name = "FILE", default_value = "/etc/x2go/x2gobroker.conf")]
+    gateway_config: PathBuf,
 
     /// Has no effect. An option of the first version.
     #[arg(long, hide = true)]
@@ -165,7 +171,18 @@ async fn serve(options: &Options, stop: CancellationToken) -> Result<()> {
     info!(socket = %path.display(), pam_service = options.pam_service, "ready");
     process::notify_ready();
     let max_conversations = options.conversations.into();
-    service::run(socket, conversations, proofs, max_conversations, stop).await;
+    let gateway = Gateway {
+        config_file: options.gateway_config.clone(),
+    };
+    service::run(
+        socket,
+        conversations,
+        proofs,
+        gateway,
+        max_conversations,
+        stop,
+    )
+    .await;
     Ok(())
 }
 

@@ -17,15 +17,17 @@
 //! service. A PAM module that hangs or crashes affects one login only.
 //!
 //! On purpose there are no PAM sessions, no PAM credentials, and no way for the broker to
-//! select another PAM service.
+//! select another PAM service than that of sshd for its account step.
 
 mod answers;
 pub mod cli;
 pub mod conversation;
+pub mod gateway;
 mod hardening;
 pub mod pam;
 mod peer;
 pub mod proofs;
 pub mod service;
+mod shadow;
 pub mod socket;
 mod xpra;

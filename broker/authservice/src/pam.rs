@@ -11,10 +11,11 @@ use nonstick::{
     AuthnFlags, AuthtokFlags, ConversationAdapter, ErrorCode, PamShared, Transaction,
     TransactionBuilder,
 };
-use proto::{BrokerUser, PamQuestion, PamVerdict};
+use proto::{AccountCheck, BrokerUser, PamQuestion, PamVerdict};
 use tracing::{error, info, warn};
 
 use crate::answers::{Answers, Prompt};
+use crate::shadow;
 
 /// The PAM service and its options.
 #[derive(Clone, Debug)]
@@ -36,16 +37,29 @@ pub fn ask(options: &PamOptions, question: &PamQuestion) -> PamVerdict {
     if texts.iter().any(|text| text.contains(&0)) {
         return PamVerdict::Refused;
     }
-    if BrokerUser::parse(&question.user).is_err() || question.password.is_empty() {
+    if BrokerUser::parse(&question.user).is_err() {
         return PamVerdict::Refused;
     }
-    converse(options, question).unwrap_or_else(verdict)
+    let has_no_password = question.password.is_empty();
+    match question.account_check {
+        AccountCheck::Unspecified if has_no_password => PamVerdict::Refused,
+        AccountCheck::Broker | AccountCheck::Sshd if shadow::is_locked(&question.user) => {
+            let user = &question.user;
+            info!(%user, "the password is locked; if it is only unused, run: usermod -p '*' USER");
+            PamVerdict::Refused
+        }
+        _ => converse(options, question).unwrap_or_else(verdict),
+    }
 }
 
 fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<PamVerdict> {
     let answers = Answers::new(question, options.code_separator);
     let conversation = PromptAnswers(&answers).into_conversation();
-    let mut transaction = TransactionBuilder::new_with_service(&options.service)
+    let service = match question.account_check {
+        AccountCheck::Sshd => "sshd",
+        AccountCheck::Unspecified | AccountCheck::Broker => &options.service,
+    };
+    let mut transaction = TransactionBuilder::new_with_service(service)
         .username(&question.user)
         .build(conversation)?;
     if !question.client.is_empty() {
@@ -53,6 +67,11 @@ fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<Pa
         transaction.items_mut().set_remote_host(client)?;
     }
     let flags = AuthnFlags::SILENT | AuthnFlags::DISALLOW_NULL_AUTHTOK;
+    if question.account_check != AccountCheck::Unspecified {
+        // An account without a password is not closed.
+        transaction.account_management(AuthnFlags::SILENT)?;
+        return Ok(PamVerdict::Granted);
+    }
     transaction.authenticate(flags)?;
     let account = transaction.account_management(flags);
     match (account, &question.new_password) {

@@ -1,5 +1,6 @@
 //! Accepts requests on the socket, with limits on concurrency and time.
 
+use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,10 +18,13 @@ use tracing::{debug, info, warn};
 use zeroize::Zeroizing;
 
 use crate::conversation::Conversations;
+use crate::gateway::{Gateway, Right};
 use crate::peer;
 use crate::proofs::{Proofs, Refusal};
 use crate::socket::Socket;
-use crate::xpra::XpraSessions;
+use crate::xpra::{self, XpraSessions};
+use proto::AccountCheck;
+use proto::v1::{XpraAnswer, XpraQuestion};
 
 /// Handles connections. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -29,6 +33,7 @@ struct Service {
     /// Empty until there is a valid certificate.
     proofs: Arc<OnceLock<Proofs>>,
     xpra: Arc<XpraSessions>,
+    gateway: Arc<Gateway>,
     /// Permits for requests to PAM, waiting or running.
     queued: Arc<Semaphore>,
     /// Permits for those that run, each in its own process.
@@ -44,6 +49,7 @@ pub async fn run(
     socket: Socket,
     conversations: Conversations,
     proofs: Arc<OnceLock<Proofs>>,
+    gateway: Gateway,
     at_once: usize,
     stop: CancellationToken,
 ) {
@@ -52,6 +58,7 @@ pub async fn run(
         conversations: Arc::new(conversations),
         proofs,
         xpra: Arc::default(),
+        gateway: Arc::new(gateway),
         queued: Arc::new(Semaphore::new(MAX_QUEUED)),
         active: Arc::new(Semaphore::new(at_once)),
         running: TaskTracker::new(),
@@ -75,7 +82,7 @@ pub async fn run(
         let service = service.clone();
         let tracker = service.running.clone();
         tracker.spawn(async move {
-            service.serve(stream).await;
+            service.serve(stream, uid).await;
             drop(permit);
         });
     }
@@ -90,8 +97,8 @@ pub async fn run(
 }
 
 impl Service {
-    /// Answers the request of one connection.
-    async fn serve(&self, mut stream: UnixStream) {
+    /// Answers the request of one connection. `caller` is the user ID at its other end.
+    async fn serve(&self, mut stream: UnixStream, caller: u32) {
         let receiving = tokio::time::timeout(IDLE_TIMEOUT, receive(&mut stream, MAX_PAM_MESSAGE));
         let (message, passed_socket) = match self.stop.run_until_cancelled(receiving).await {
             Some(Ok(Ok(received))) => received,
@@ -105,7 +112,7 @@ impl Service {
         let (answer, session) = match question.xpra {
             // A ticket is the proof of an earlier login.
             Some(question) if !question.ticket.is_empty() => {
-                let (answer, session) = self.xpra.open(question).await;
+                let (answer, session) = self.open_xpra(question, caller, &stream).await;
                 let answer = PamAnswer {
                     xpra: Some(answer),
                     ..PamVerdict::Granted.into()
@@ -113,7 +120,7 @@ impl Service {
                 (Some(answer), session)
             }
             _ => {
-                let answered = self.answer(question, message, passed_socket, &stream);
+                let answered = self.answer(question, message, passed_socket, &stream, caller);
                 (answered.await, None)
             }
         };
@@ -132,23 +139,61 @@ impl Service {
         message: Zeroizing<Vec<u8>>,
         passed_socket: Option<OwnedFd>,
         client_stream: &UnixStream,
+        caller: u32,
     ) -> Option<PamAnswer> {
         if let Some(request) = &question.proof
             && request.basis() != ProofBasis::Password
         {
             return Some(self.without_password(request, passed_socket).await);
         }
+        let verdict = self.ask_pam(&question, message, client_stream).await?;
+        if question.account_check != AccountCheck::Unspecified {
+            return Some(verdict.into());
+        }
+        let proof = match (verdict, question.proof) {
+            (PamVerdict::Granted | PamVerdict::Changed, Some(request)) => {
+                self.prove(|proofs| proofs.issue(&question.user, &request))
+            }
+            _ => None,
+        };
+        let xpra = match (verdict, question.xpra) {
+            (PamVerdict::Granted, Some(_)) => {
+                let user = &question.user;
+                Some(
+                    match self.gateway.check(caller, user, Right::Connect).await {
+                        Ok(()) => self.xpra.admit(user, &question.client).await,
+                        Err(error) => xpra::refuse(user, &error),
+                    },
+                )
+            }
+            _ => None,
+        };
+        Some(PamAnswer {
+            verdict,
+            proof,
+            xpra,
+        })
+    }
+
+    /// Asks PAM as soon as it is this request's turn. Returns None if the client has disconnected.
+    async fn ask_pam(
+        &self,
+        question: &PamQuestion,
+        message: Zeroizing<Vec<u8>>,
+        client_stream: &UnixStream,
+    ) -> Option<PamVerdict> {
         let is_change = question.new_password.is_some();
+        let has_password = question.account_check == AccountCheck::Unspecified;
         let user = runtime::log_name(&question.user);
         let client = runtime::log_name(&question.client);
         let Ok(_queued) = self.queued.try_acquire() else {
             warn!(%user, %client, "too many logins at the same time; one was refused");
-            return Some(PamVerdict::Busy.into());
+            return Some(PamVerdict::Busy);
         };
         let waiting = Arc::clone(&self.active).acquire_owned();
         let permit = tokio::select! {
             biased;
-            () = self.stop.cancelled() => return Some(PamVerdict::Unavailable.into()),
+            () = self.stop.cancelled() => return Some(PamVerdict::Unavailable),
             () = disconnected(client_stream) => {
                 info!(%user, %client, "request dropped: the broker has disconnected");
                 return None;
@@ -157,7 +202,7 @@ impl Service {
         };
         // The semaphore is never closed, so this is a timeout.
         let Ok(Ok(active)) = permit else {
-            return Some(PamVerdict::Busy.into());
+            return Some(PamVerdict::Busy);
         };
         let conversations = Arc::clone(&self.conversations);
         let stop = self.stop.clone();
@@ -167,29 +212,47 @@ impl Service {
             let began = Instant::now();
             let verdict = conversations.ask(&message).await;
             drop(active);
-            if matches!(verdict, PamVerdict::Refused | PamVerdict::Unavailable) {
+            if has_password && matches!(verdict, PamVerdict::Refused | PamVerdict::Unavailable) {
                 let delay = tokio::time::sleep_until(began + refusal_delay(began.elapsed()));
                 let _stopping = stop.run_until_cancelled(delay).await;
             }
             verdict
         });
         let verdict = task.await.unwrap_or(PamVerdict::Unavailable);
-        info!(%user, %client, change = is_change, ?verdict, "PAM request finished");
-        let proof = match (verdict, question.proof) {
-            (PamVerdict::Granted | PamVerdict::Changed, Some(request)) => {
-                self.prove(|proofs| proofs.issue(&question.user, &request))
+        if has_password {
+            info!(%user, %client, change = is_change, ?verdict, "PAM request finished");
+        } else if verdict != PamVerdict::Granted {
+            info!(%user, %client, ?verdict, "an account was checked again");
+        }
+        Some(verdict)
+    }
+
+    /// Connects to a session, or starts one, if the owner of the ticket may do that now.
+    async fn open_xpra(
+        &self,
+        question: XpraQuestion,
+        caller: u32,
+        client_stream: &UnixStream,
+    ) -> (XpraAnswer, Option<OwnedFd>) {
+        let needed = match question.new_session {
+            Some(_) => Right::Start,
+            None => Right::Connect,
+        };
+        let check = async |user: &str, client: &str| {
+            self.gateway.check(caller, user, needed).await?;
+            let question = PamQuestion {
+                user: user.to_owned(),
+                client: client.to_owned(),
+                account_check: AccountCheck::Broker,
+                ..PamQuestion::default()
+            };
+            let message = question.to_bytes().map_err(io::Error::other)?;
+            match self.ask_pam(&question, message, client_stream).await {
+                Some(PamVerdict::Granted) => Ok(()),
+                _ => Err(io::Error::other("your account can't be used on this host")),
             }
-            _ => None,
         };
-        let xpra = match (verdict, question.xpra) {
-            (PamVerdict::Granted, Some(_)) => Some(self.xpra.admit(&question.user).await),
-            _ => None,
-        };
-        Some(PamAnswer {
-            verdict,
-            proof,
-            xpra,
-        })
+        self.xpra.open(question, check).await
     }
 
     /// Answers a request that PAM does not decide.
@@ -209,7 +272,7 @@ impl Service {
             (ProofBasis::Peer, Some(socket)) => {
                 let user = tokio::task::spawn_blocking(|| peer::user_at(socket))
                     .await
-                    .unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
+                    .unwrap_or_else(|panic| Err(io::Error::other(panic)));
                 self.prove(|proofs| proofs.issue(&user.map_err(Refusal::Peer)?, request))
             }
             // Refuses a request without an earlier proof, also one that lacks its socket.

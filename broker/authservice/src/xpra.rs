@@ -30,6 +30,8 @@ pub(crate) struct XpraSessions {
 #[derive(Clone, Debug)]
 struct Login {
     user: String,
+    /// The address of the client.
+    client: String,
     end: Instant,
     /// Permits to open sessions. Users can stop the processes that do so, which must not delay others.
     opening: Arc<Semaphore>,
@@ -37,9 +39,9 @@ struct Login {
 
 impl XpraSessions {
     /// Returns the sessions of a user who has just logged in, and a ticket for them.
-    pub(crate) async fn admit(&self, user: &str) -> XpraAnswer {
+    pub(crate) async fn admit(&self, user: &str, client: &str) -> XpraAnswer {
         let found = displays(user).await;
-        match found.and_then(|displays| Ok((displays, self.issue(user)?))) {
+        match found.and_then(|displays| Ok((displays, self.issue(user, client)?))) {
             Ok((displays, ticket)) => XpraAnswer {
                 ticket,
                 displays,
@@ -49,9 +51,20 @@ impl XpraSessions {
         }
     }
 
-    /// Connects to a session, or starts one, for the owner of a ticket.
-    pub(crate) async fn open(&self, question: XpraQuestion) -> (XpraAnswer, Option<OwnedFd>) {
-        let Some(Login { user, opening, .. }) = self.login_of(&question.ticket) else {
+    /// Connects to a session, or starts one, for the owner of a ticket, if `check` accepts this user and the address
+    /// of the client.
+    pub(crate) async fn open(
+        &self,
+        question: XpraQuestion,
+        check: impl AsyncFnOnce(&str, &str) -> io::Result<()>,
+    ) -> (XpraAnswer, Option<OwnedFd>) {
+        let Some(Login {
+            user,
+            client,
+            opening,
+            ..
+        }) = self.login_of(&question.ticket)
+        else {
             let late = io::Error::other("the login was too long ago");
             return (refuse("", &late), None);
         };
@@ -59,6 +72,9 @@ impl XpraSessions {
             let busy = io::Error::other("other sessions of yours are being opened; try again");
             return (refuse(&user, &busy), None);
         };
+        if let Err(error) = check(&user, &client).await {
+            return (refuse(&user, &error), None);
+        }
         let opened = match question.new_session {
             None => connect(&user, question.display)
                 .await
@@ -80,13 +96,14 @@ impl XpraSessions {
     }
 
     /// Returns the ticket of a user. Each user has only one, so that nobody can use up all.
-    fn issue(&self, user: &str) -> io::Result<Vec<u8>> {
+    fn issue(&self, user: &str, client: &str) -> io::Result<Vec<u8>> {
         let now = Instant::now();
         let end = now + TICKET_LIFE;
         let mut logins = self.logins();
         logins.retain(|_, login| now < login.end);
         if let Some((ticket, login)) = logins.iter_mut().find(|(_, login)| login.user == user) {
             login.end = end;
+            client.clone_into(&mut login.client);
             return Ok(ticket.clone());
         }
         if logins.len() >= MAX_TICKETS {
@@ -97,6 +114,7 @@ impl XpraSessions {
             .to_vec();
         let login = Login {
             user: user.to_owned(),
+            client: client.to_owned(),
             end,
             opening: Arc::new(Semaphore::new(MAX_OPENING)),
         };
@@ -116,7 +134,7 @@ impl XpraSessions {
 }
 
 /// Logs why there is no session, and returns the answer that says so.
-fn refuse(user: &str, error: &io::Error) -> XpraAnswer {
+pub(crate) fn refuse(user: &str, error: &io::Error) -> XpraAnswer {
     let user = runtime::log_name(user);
     let error = error.to_string();
     // xpra can print more.
@@ -195,18 +213,18 @@ mod tests {
     async fn ticket_names_its_user_for_a_while() {
         let sessions = XpraSessions::default();
         let user_of = |ticket: &[u8]| sessions.login_of(ticket).map(|login| login.user);
-        let [alice, bob] = ["alice", "bob"].map(|user| sessions.issue(user).unwrap());
+        let [alice, bob] = ["alice", "bob"].map(|user| sessions.issue(user, "").unwrap());
         assert_eq!(user_of(&alice).as_deref(), Some("alice"));
         assert_eq!(user_of(&bob).as_deref(), Some("bob"));
         assert_eq!(user_of(&alice[1..]), None);
         tokio::time::advance(TICKET_LIFE / 2).await;
-        assert_eq!(sessions.issue("alice").unwrap(), alice);
+        assert_eq!(sessions.issue("alice", "").unwrap(), alice);
         tokio::time::advance(TICKET_LIFE / 2).await;
         assert_eq!(user_of(&bob), None);
         assert_eq!(user_of(&alice).as_deref(), Some("alice"));
         tokio::time::advance(TICKET_LIFE / 2).await;
         assert_eq!(user_of(&alice), None);
-        sessions.issue("carol").unwrap();
+        sessions.issue("carol", "").unwrap();
         assert_eq!(sessions.logins().len(), 1);
     }
 }

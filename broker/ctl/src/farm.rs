@@ -25,7 +25,7 @@ use crate::agent::explain;
 /// The replicas to ask, in this order.
 #[derive(Debug)]
 pub(crate) struct Replicas {
-    clients: ReplicaClients,
+    pub(crate) clients: ReplicaClients,
     hosts: Vec<HostAndPort>,
 }
 

@@ -7,6 +7,7 @@ mod agent;
 mod desktops;
 mod doctor;
 mod drain;
+mod end_logins;
 mod events;
 mod farm;
 mod members;
@@ -28,6 +29,7 @@ use broker::telemetry::log::Log;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use pki::IdentityWatch;
+use proto::BrokerUser;
 use proto::operator::SessionsRequest;
 use serde_json::json;
 
@@ -95,6 +97,16 @@ enum Command {
     Forget {
         /// The name or address of the server.
         server: String,
+    },
+    /// End all logins of a user at all brokers: their AUTHIDs, and their cookies of both pages.
+    ///
+    /// The user can log in again with the password, which X2Go Client does by itself. So lock the account first.
+    /// Sessions and connections to them continue; see `sessions --user` and `terminate`. A replica that is down
+    /// learns it from the others when it starts.
+    EndLogins {
+        /// The name with which the user logs in.
+        #[arg(value_parser = BrokerUser::parse)]
+        user: BrokerUser,
     },
     /// Show a message in the running sessions of X2Go servers.
     Message(message::Options),
@@ -214,6 +226,9 @@ impl Ctl {
                 render(json, &forgotten, |_| {
                     format!("{server} is no longer listed by {}\n", replicas.join(", "))
                 })
+            }
+            Command::EndLogins { user } => {
+                end_logins::run(&members.replicas(identity)?, user, json).await
             }
             Command::Message(options) => {
                 let agents = members.agents(identity, &options.servers).await?;

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use broker::access::groups::GroupsHandle;
 use broker::cli::options::SourceOptions;
 use broker::cli::program::{block_on, end_service, end_tool};
 use broker::cli::sources::{configuration, host_name};
@@ -11,11 +12,12 @@ use broker::cli::terminal::print;
 use broker::telemetry::log::Log;
 use clap::Parser;
 use nix::sys::prctl;
+use proto::BrokerUser;
 use runtime::process;
 use runtime::socket::query;
 
-use crate::Gateway;
 use crate::operators::ERROR;
+use crate::{Gateway, this_host};
 
 /// Gives many xpra sessions one address: for `xpra attach` and for browsers.
 ///
@@ -46,6 +48,10 @@ pub struct GatewayOptions {
     #[arg(long, group = "request")]
     drain: bool,
 
+    /// Print what the configuration allows for a user on this host: none, connect or start. For the authservice.
+    #[arg(long, value_name = "USER", value_parser = BrokerUser::parse, group = "request", hide = true)]
+    rights_of: Option<BrokerUser>,
+
     /// Log more.
     #[arg(short, long)]
     debug: bool,
@@ -54,6 +60,9 @@ pub struct GatewayOptions {
 pub fn gateway() -> ExitCode {
     let options = GatewayOptions::parse();
     let _log = Log::start(if options.debug { "debug" } else { "info" });
+    if let Some(user) = &options.rights_of {
+        return end_tool(PROGRAM, print_rights(&options.sources, user));
+    }
     match request(&options) {
         Some(request) => end_tool(PROGRAM, ask(&options.sources, &request)),
         None => end_service(serve(&options.sources)),
@@ -71,6 +80,22 @@ fn serve(sources: &SourceOptions) -> Result<ExitCode> {
         Ok(())
     }))??;
     Ok(ExitCode::SUCCESS)
+}
+
+fn print_rights(sources: &SourceOptions, user: &BrokerUser) -> Result<ExitCode> {
+    let config = configuration(sources)?;
+    let rights = if !this_host::is_served(&config) {
+        "none\n"
+    } else if block_on(this_host::may_start(
+        &config,
+        &GroupsHandle::from_system(),
+        user,
+    ))? {
+        "start\n"
+    } else {
+        "connect\n"
+    };
+    print(rights).map(|()| ExitCode::SUCCESS)
 }
 
 /// Returns the request for the running gateway, if there is one.

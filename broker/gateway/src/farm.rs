@@ -18,7 +18,8 @@ use proto::v1::{
     self, NewXpraSession, ProofBasis, TunnelAnswer, TunnelRequest, XpraServer, XpraSessionsRequest,
 };
 use proto::{
-    LoginFacts, LoginProof, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, Username, gateway_audience,
+    BrokerUser, LoginFacts, LoginProof, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, Username,
+    gateway_audience,
 };
 use runtime::Clock;
 use tokio::task::JoinSet;
@@ -85,9 +86,19 @@ impl Farm {
         })
     }
 
-    /// Returns the user's sessions on all servers, and those that the user may start.
-    pub(crate) async fn sessions(&self, ticket: Ticket) -> io::Result<ServerSessions> {
-        let servers = timeout(LIST_LIMIT, self.ask_brokers(&ticket.account)).await??;
+    /// Returns the user's sessions on all servers that the ACLs leave open, and those that the user may start.
+    pub(crate) async fn sessions(
+        &self,
+        ticket: Ticket,
+        user: &BrokerUser,
+        client: IpAddr,
+    ) -> io::Result<ServerSessions> {
+        let request = XpraSessionsRequest {
+            user: ticket.account.to_string(),
+            login_name: user.to_string(),
+            client: client.to_string(),
+        };
+        let servers = timeout(LIST_LIMIT, self.ask_brokers(&request)).await??;
         let ticket = Arc::new(ticket);
         let mut found = ServerSessions::default();
         for server in servers {
@@ -117,17 +128,17 @@ impl Farm {
     }
 
     /// Asks two replicas for the servers, since one may have just died. Returns the first answer.
-    async fn ask_brokers(&self, account: &Username) -> io::Result<Vec<XpraServer>> {
+    async fn ask_brokers(&self, request: &XpraSessionsRequest) -> io::Result<Vec<XpraServer>> {
         let mut brokers: Vec<&HostAndPort> = self.brokers.iter().collect();
         fastrand::shuffle(&mut brokers);
         let mut calls = JoinSet::new();
         for broker in brokers.into_iter().take(2) {
             let farm = self.clone();
             let broker = broker.clone();
-            let user = account.to_string();
+            let request = request.clone();
             calls.spawn(async move {
                 FarmClient::new(farm.channel(&broker).await?)
-                    .xpra_sessions(XpraSessionsRequest { user })
+                    .xpra_sessions(request)
                     .await
                     .map_err(io::Error::other)
             });

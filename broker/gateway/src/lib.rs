@@ -55,6 +55,7 @@ use broker::frontend::status::StatusServer;
 use broker::net::connection_limits::ConnectionLimits;
 use broker::net::socket::Socket;
 use broker::process::Phase;
+use broker::scripts::Scripts;
 use broker::telemetry::audit::{Audit, AuditTarget, AuditWriter};
 use pki::{Reloader, Role, https_client_config, open_member};
 use tokio::sync::watch;
@@ -115,6 +116,12 @@ impl Gateway {
                 "login = broker needs an auth-mech in [broker_inifile] that checks passwords",
             ));
         }
+        if method == GatewayLogin::Broker && config.auth.inifile.require_authid {
+            return Err(GatewayError::Setting(
+                "login = broker would get around require-cookie, since xpra clients send no cookie; if a \
+                 password is enough for them, give the gateway a file without that key (--config-file)",
+            ));
+        }
         if matches!(method, GatewayLogin::Users | GatewayLogin::Allow(_)) && gateway.tls.is_none() {
             warn!("without certificate and key in [gateway], sessions are not encrypted");
         }
@@ -156,6 +163,7 @@ impl Gateway {
                 audit,
                 farm: farm.clone(),
                 groups: GroupsHandle::from_system(),
+                scripts: Scripts::default(),
             },
             connector: Arc::new(Connector {
                 farm,

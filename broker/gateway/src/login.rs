@@ -4,12 +4,15 @@ use std::net::IpAddr;
 
 use broker::access::acl::ClientPattern;
 use broker::access::groups::GroupsHandle;
-use broker::auth::WhyDenied;
 use broker::auth::decision::is_same;
 use broker::auth::guard::Guard;
 use broker::auth::password::Passwords;
-use broker::config::{Config, GatewayLogin, Mechanism};
+use broker::auth::{Credentials, WhyDenied};
+use broker::config::{Config, GatewayLogin};
 use broker::net::connection_limits::{ConnectionPermit, Processing};
+use broker::requests::Scripted;
+use broker::requests::request::Request;
+use broker::scripts::Scripts;
 use broker::telemetry::audit::{Audit, Record};
 use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
@@ -24,7 +27,7 @@ use crate::refusal::Refusal;
 use crate::session::{Session, Startable};
 use crate::shared_failures::SharedFailures;
 use crate::stream::{BoxedStream, ReceiveError};
-use crate::this_host::ThisHost;
+use crate::this_host::{self, ThisHost};
 use crate::users::{self, UserRecord};
 
 /// Logs users in, and finds their sessions.
@@ -37,6 +40,7 @@ pub(crate) struct Logins {
     /// None if the gateway does not belong to a farm.
     pub(crate) farm: Option<Farm>,
     pub(crate) groups: GroupsHandle,
+    pub(crate) scripts: Scripts,
 }
 
 /// A user who has logged in.
@@ -178,13 +182,9 @@ impl Logins {
                 let Sent::Password(password) = sent else {
                     return Err(Refusal::Password);
                 };
-                let user = valid_user()?;
-                found = if self.serves_this_host() {
-                    self.on_this_host(&user, password, address).await?
-                } else {
-                    self.on_servers(&user, password, address).await?
-                };
-                self.records(name).await?.into_iter().next()
+                let (name, of_user) = Box::pin(self.like_broker(name, password, address)).await?;
+                found = of_user;
+                self.records(&name).await?.into_iter().next()
             }
         };
         let mut urls = Vec::new();
@@ -200,14 +200,37 @@ impl Logins {
         Ok(found)
     }
 
-    /// Returns whether users get their sessions on this host: if the settings name no others, and PAM checks
-    /// the passwords.
-    fn serves_this_host(&self) -> bool {
-        let gateway = &self.config.gateway;
-        self.farm.is_none()
-            && gateway.users.is_none()
-            && gateway.sessions.is_empty()
-            && self.config.auth.inifile.mechanism == Mechanism::Pam
+    /// Checks a password like the broker, with its hook scripts. Returns the name of the user, which a script can
+    /// change, and the user's sessions.
+    async fn like_broker(
+        &self,
+        name: &str,
+        password: &Secret,
+        address: IpAddr,
+    ) -> Result<(String, UserSessions), Refusal> {
+        let scripted = Scripted {
+            scripts: &self.scripts,
+            config: &self.config.scripts,
+            client: address,
+        };
+        let credentials = Credentials {
+            user: name.to_owned(),
+            ..Credentials::default()
+        };
+        let request = Request::log_in("xpra", credentials);
+        let rewritten = scripted.before_auth(&request).await;
+        let request = rewritten.map_err(refusal_of_login)?.unwrap_or(request);
+        let found = match BrokerUser::parse(&request.credentials.user) {
+            Err(_invalid) => Err(Refusal::Password),
+            Ok(user) if this_host::is_served(&self.config) => {
+                self.on_this_host(&user, password, address).await
+            }
+            Ok(user) => self.on_servers(&user, password, address).await,
+        };
+        let accepted = scripted.after_auth(&request, found.is_ok()).await;
+        let found = found?;
+        accepted.map_err(refusal_of_login)?;
+        Ok((request.credentials.user, found))
     }
 
     /// Checks the password, and returns the user's sessions on this host.
@@ -226,10 +249,7 @@ impl Logins {
             warn!(%user, error = answer.refusal, "no xpra sessions on this host can be used");
             return Err(Refusal::Lookup);
         }
-        let may_start = match &self.config.gateway.starters {
-            Some(group) => self.groups.is_member(user, group).await.unwrap_or(false),
-            None => false,
-        };
+        let may_start = this_host::may_start(&self.config, &self.groups, user).await;
         let (host, sessions) = ThisHost::after_login(self.passwords.pam.clone(), answer);
         Ok(UserSessions {
             sessions: sessions.into_iter().map(Session::Here).collect(),
@@ -279,10 +299,13 @@ impl Logins {
             account: login.account,
             proof,
         };
-        let found = farm.sessions(ticket).await.map_err(|error| {
-            warn!(%error, "the sessions on X2Go servers are unknown");
-            Refusal::Lookup
-        })?;
+        let found = farm
+            .sessions(ticket, user, address)
+            .await
+            .map_err(|error| {
+                warn!(%error, "the sessions on X2Go servers are unknown");
+                Refusal::Lookup
+            })?;
         let may_start = !found.startable.is_empty();
         Ok(UserSessions {
             sessions: found.running.into_iter().map(Session::On).collect(),
@@ -328,6 +351,7 @@ pub(crate) fn with_result(record: Record, refusal: Option<&Refusal>) -> Record {
 fn refusal_of_login(why: WhyDenied) -> Refusal {
     match why {
         WhyDenied::Password | WhyDenied::Expired => Refusal::Password,
+        WhyDenied::Script => Refusal::Script,
         _ => Refusal::Unavailable,
     }
 }

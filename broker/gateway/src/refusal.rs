@@ -13,6 +13,9 @@ use crate::stream::ReceiveError;
 pub(crate) enum Refusal {
     #[error("wrong user name or password")]
     Password,
+    /// The same text, so that it does not tell whether the password was right.
+    #[error("wrong user name or password")]
+    Script,
     #[error("too many wrong passwords, try again in {0} s")]
     TooSoon(u64),
     #[error("this login needs an encrypted connection, use ssl:// or wss://")]

@@ -8,7 +8,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream as Socket;
 use std::sync::Arc;
 
+use broker::access::groups::GroupsHandle;
 use broker::auth::pam::Pam;
+use broker::config::{Config, GatewayLogin, Mechanism};
+use proto::BrokerUser;
 use proto::v1::{NewXpraSession, XpraAnswer, XpraQuestion};
 use tokio::net::UnixStream;
 
@@ -27,6 +30,25 @@ pub(crate) struct ThisHost {
 pub(crate) struct LocalSession {
     pub(crate) display: u32,
     host: ThisHost,
+}
+
+/// Returns whether users get their sessions on this host: if the settings name no others, and PAM checks the
+/// passwords.
+pub(crate) fn is_served(config: &Config) -> bool {
+    let gateway = &config.gateway;
+    gateway.login == Some(GatewayLogin::Broker)
+        && gateway.brokers.is_empty()
+        && gateway.users.is_none()
+        && gateway.sessions.is_empty()
+        && config.auth.inifile.mechanism == Mechanism::Pam
+}
+
+/// Returns whether a user is one of the `starters`.
+pub(crate) async fn may_start(config: &Config, groups: &GroupsHandle, user: &BrokerUser) -> bool {
+    match &config.gateway.starters {
+        Some(group) => groups.is_member(user, group).await.unwrap_or(false),
+        None => false,
+    }
 }
 
 impl ThisHost {

@@ -26,7 +26,7 @@ use crate::live_config::labelled_hosts::LabelledHosts;
 use crate::live_config::listed_names::ListedNamesResolver;
 use crate::live_config::reload::SettingsReloader;
 use crate::requests::access::Directory;
-use crate::requests::{Broker, FarmServices};
+use crate::requests::{Broker, FarmServices, PageGate};
 
 /// The brokers that were added so far, and what they share.
 pub(super) struct BrokerSet {
@@ -88,7 +88,7 @@ impl BrokerSet {
         let broker = Broker::new(
             settings.clone(),
             self.authenticator.at(name),
-            directory.clone(),
+            directory,
             self.services.clone(),
         );
         let for_clients = router(Frontend {
@@ -98,9 +98,7 @@ impl BrokerSet {
             clock: self.services.clock.clone(),
         });
         let for_browsers = user_page::router(UserPage {
-            settings: settings.clone(),
-            authenticator: self.authenticator.at(name),
-            directory,
+            gate: PageGate::for_users(&broker),
             feed: self.services.feed.clone(),
             clock: self.services.clock.clone(),
         });

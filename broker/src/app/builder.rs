@@ -105,6 +105,12 @@ impl Builder<'_> {
             mesh.members.clone(),
             mesh.identity.clone(),
         );
+        let file = config.mesh.state_directory.join("ended-logins");
+        let storing = authenticator
+            .shared()
+            .ended
+            .keep_in(file, parts.stop_token())?;
+        parts.add("ended logins", storing);
         parts.add("used AUTHIDs", follower.run(parts.stop_token()));
         Ok(authenticator)
     }

@@ -23,6 +23,7 @@ use crate::net::socket::Socket;
 use crate::operator_service::Overview;
 use crate::process::Process;
 use crate::requests::Broker;
+use crate::requests::PageGate;
 
 /// The sockets for clients, before they are served.
 pub(super) struct ClientSockets {
@@ -46,8 +47,7 @@ impl ClientSockets {
         let operator_page = config.operators.clone().map(|operators| {
             let sources = PageSources {
                 farm: Arc::clone(farm),
-                settings: main.settings,
-                authenticator: brokers.authenticator.at("operator page"),
+                gate: PageGate::for_operators(&main.broker),
                 groups: brokers.groups.clone(),
             };
             OperatorPage::new(operators, sources, tls.clone(), proxies.clone())

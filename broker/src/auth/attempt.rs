@@ -11,8 +11,8 @@ use crate::config::AuthConfig;
 /// An authentication in progress. The user is valid, but not authenticated yet.
 #[derive(Clone, Copy)]
 pub(super) struct Attempt<'a> {
-    /// The name of the broker whose clients are checked; empty for the main broker.
-    pub(super) site: &'a str,
+    /// Where AUTHIDs are valid: at a broker, or at one of its pages.
+    pub(super) audience: &'a str,
     pub(super) config: &'a AuthConfig,
     pub(super) credentials: &'a Credentials,
     pub(super) user: Option<&'a BrokerUser>,

@@ -109,7 +109,7 @@ pub fn step(
 pub(super) fn works_without_authid(attempt: Attempt<'_>, refused: WhyDenied) -> bool {
     if attempt.peer.is_some() {
         // X2Go Client would send an expired one with each request until it is restarted.
-        return refused == WhyDenied::AuthIdOld;
+        return matches!(refused, WhyDenied::AuthIdOld | WhyDenied::Ended);
     }
     if attempt.config.require_authid && refused == WhyDenied::AuthIdForeign {
         // The client has never sent the preset AUTHID, or it would have one of this farm.

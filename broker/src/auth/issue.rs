@@ -8,6 +8,7 @@ use proto::{LoginProof, Secret, v1};
 use runtime::Clock;
 use tracing::{debug, error, warn};
 
+use super::account::AccountChecks;
 use super::attempt::Attempt;
 use super::authid::{self, Draft, Facts, MakeError};
 use super::decision;
@@ -16,6 +17,9 @@ use super::pam::{Pam, PamError};
 use super::peer::LocalPeer;
 use super::proof::WhyDenied;
 use super::shared_state::SharedState;
+use crate::config::Mechanism;
+use proto::{AccountCheck, BrokerUser};
+use std::net::IpAddr;
 
 /// Issues and verifies the AUTHIDs of this replica.
 pub(super) struct AuthIds {
@@ -23,6 +27,7 @@ pub(super) struct AuthIds {
     /// The members that issue the AUTHIDs of the farm.
     signers: Signers,
     pam: Pam,
+    pub(super) accounts: AccountChecks,
     shared: Arc<SharedState>,
 }
 
@@ -43,6 +48,7 @@ impl AuthIds {
         shared: Arc<SharedState>,
     ) -> Self {
         Self {
+            accounts: AccountChecks::new(pam.clone(), clock.clone()),
             signers: Signers::new(identity.clone(), clock, &[Role::Auth, Role::Broker]),
             identity,
             pam,
@@ -56,7 +62,7 @@ impl AuthIds {
         let sent = &attempt.credentials.authid;
         let (facts, proof) = authid::verify(
             sent.expose(),
-            attempt.site,
+            attempt.audience,
             &config.mechanism,
             &self.signers,
         )
@@ -67,6 +73,11 @@ impl AuthIds {
         })?;
         let now = self.shared.now();
         decision::check_authid(&config.authid, &facts, attempt.user, client, now)?;
+        if let Some(user) = attempt.user {
+            let holds = self.check_login(&config.mechanism, user, client, facts.first);
+            // Boxed to keep this future small.
+            Box::pin(holds).await?;
+        }
         let keep_authid = |proof| Issued {
             authid: Some(sent.clone()),
             proof,
@@ -97,6 +108,28 @@ impl AuthIds {
         };
         self.shared.use_up(&facts, now)?;
         Ok(Issued { authid, proof })
+    }
+
+    /// Fails if a login from the time `first` no longer holds: an operator has ended it, or the account is closed.
+    pub(super) async fn check_login(
+        &self,
+        mechanism: &Mechanism,
+        user: &BrokerUser,
+        client: IpAddr,
+        first: u64,
+    ) -> Result<(), WhyDenied> {
+        if self.shared.ended.has_ended(user, first).await {
+            return Err(WhyDenied::Ended);
+        }
+        match mechanism {
+            Mechanism::Pam => {
+                self.accounts
+                    .check(user, client, AccountCheck::Broker)
+                    .await
+            }
+            // Each request of a local peer is checked, also without an AUTHID. The others know no accounts.
+            Mechanism::LocalPeer | Mechanism::None | Mechanism::HttpsGet(_) => Ok(()),
+        }
     }
 
     /// Issues the next AUTHID. The authservice signs it if it signed the last one, whose proof is `previous`.
@@ -181,7 +214,7 @@ impl AuthIds {
 /// If there are no random bytes, logs an error and returns None: the client then sends its password
 /// again.
 fn draft(attempt: Attempt<'_>, facts: Facts) -> Option<Draft> {
-    Draft::new(facts, attempt.site, &attempt.config.mechanism)
+    Draft::new(facts, attempt.audience, &attempt.config.mechanism)
         .inspect_err(log_failure)
         .ok()
 }

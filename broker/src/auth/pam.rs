@@ -4,12 +4,14 @@
 //! restarted.
 
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::{
-    BrokerUser, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict, Secret, v1,
+    AccountCheck, BrokerUser, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict,
+    Secret, v1,
 };
 use runtime::socket::{receive, send};
 use tokio::net::UnixStream;
@@ -71,6 +73,20 @@ impl Pam {
             ..question_about(user, password, client)
         };
         self.send(question, None).await
+    }
+
+    /// Asks whether the account of a user who has logged in earlier may still be used.
+    pub(super) async fn check_account(
+        &self,
+        user: &BrokerUser,
+        client: IpAddr,
+        account_check: AccountCheck,
+    ) -> Result<PamVerdict, PamError> {
+        let question = PamQuestion {
+            account_check,
+            ..question_about(user, &Secret::default(), &client.to_canonical().to_string())
+        };
+        Ok(self.send(question, None).await?.verdict)
     }
 
     /// Like [`Self::ask`], but for the user's xpra sessions on this host instead of a proof.

@@ -21,6 +21,8 @@ pub struct Source {
 #[derive(Clone, Debug)]
 pub struct LocalPeer {
     user: BrokerUser,
+    /// Whether this user owns the process, and is not only named by the account of the broker.
+    pub(super) is_owner: bool,
     /// The socket, with which the authservice can identify the user, too.
     pub(crate) socket: Option<Arc<OwnedFd>>,
 }
@@ -44,6 +46,7 @@ impl LocalPeer {
         };
         Ok(Self {
             user: BrokerUser::parse(user)?,
+            is_owner: user == account,
             socket: None,
         })
     }

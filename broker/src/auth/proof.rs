@@ -99,6 +99,14 @@ pub enum WhyDenied {
     /// The password is wrong, or the account may not be used.
     #[error("user or password is wrong, or the account is closed")]
     Password,
+    /// The account was locked or has expired after the login.
+    #[error("the account is closed")]
+    Closed,
+    #[error("an operator has ended this login")]
+    Ended,
+    /// The ACLs leave the user no profile at this address.
+    #[error("no session profile is open to the user")]
+    NoProfile,
     /// The password is right, but has expired.
     #[error("the password has expired")]
     Expired,

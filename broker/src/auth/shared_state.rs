@@ -13,6 +13,7 @@ use super::failures::{Failures, LoginNews};
 use super::guard::FailureCounts;
 use super::proof::WhyDenied;
 use super::used_authids::{Used, UsedAuthIds};
+use crate::access::ended_logins::EndedLogins;
 
 /// The state of this replica, and the channels to those that follow it.
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub struct SharedState {
     clock: Clock,
     used_authids: Mutex<UsedAuthIds>,
     failures: Mutex<Failures>,
+    pub ended: EndedLogins,
     pub(super) used: broadcast::Sender<UsedAt>,
     pub(super) logins: broadcast::Sender<LoginNews>,
 }
@@ -33,6 +35,7 @@ impl SharedState {
             clock,
             used_authids: Mutex::default(),
             failures: Mutex::new(failures),
+            ended: EndedLogins::default(),
             used: broadcast::Sender::new(MAX_UNSENT),
             logins: broadcast::Sender::new(MAX_UNSENT),
         }

@@ -9,6 +9,8 @@
 //! wrong passwords. Logins from before the call are not sent. Xpra gateways follow this stream, too,
 //! and report the logins at their own port to one of the replicas.
 //!
+//! The first stream also carries the users whose logins an operator has ended.
+//!
 //! In the gRPC messages, used AUTHIDs are called spent.
 
 mod follow;
@@ -35,7 +37,7 @@ use super::shared_state::SharedState;
 use crate::farm::authorise;
 pub use follow::Follower;
 pub use follow::follow_logins;
-use messages::{login_in, message_of};
+use messages::{login_in, message_of, message_of_ended};
 
 /// gRPC service for replicas that follow this one.
 #[derive(Debug)]
@@ -170,8 +172,23 @@ async fn send_used(
             return;
         }
     }
+    let mut ended = shared.ended.watch();
+    if !ended.borrow().is_empty() {
+        ended.mark_changed();
+    }
     loop {
-        match next(&mut receiver, &stop).await {
+        let next_used = tokio::select! {
+            biased;
+            Ok(()) = ended.changed() => {
+                let message = message_of_ended(&ended.borrow_and_update());
+                if follower.send(Ok(message)).await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            next_used = next(&mut receiver, &stop) => next_used,
+        };
+        match next_used {
             Ok((used, at)) => {
                 // After the stop all answers have been sent, so there is no need to wait.
                 let _ = stop

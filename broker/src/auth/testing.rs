@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use pki::{FarmName, Identity, IdentityPublisher, IssueRequest, NodeName, Role};
-use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamVerdict};
+use proto::{AccountCheck, MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamVerdict};
 use runtime::socket::receive;
 use runtime::{Clock, ManualClock, UnixTime};
 use tempfile::TempDir;
@@ -94,6 +94,7 @@ pub(crate) fn serve_passwords(
 /// There are no users with an `@` in their name.
 fn verdict(question: &PamQuestion, password: &mut Vec<u8>) -> PamVerdict {
     match &question.new_password {
+        _ if question.account_check != AccountCheck::Unspecified => PamVerdict::Granted,
         _ if *question.password != *password || question.user.contains('@') => PamVerdict::Refused,
         Some(new) if new.len() > 3 => {
             password.clone_from(new);

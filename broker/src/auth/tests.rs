@@ -341,7 +341,7 @@ async fn only_one_of_many_concurrent_uses_of_an_authid_succeeds() {
 }
 
 #[tokio::test]
-async fn authids_still_work_while_the_authservice_is_down() {
+async fn authids_work_briefly_while_the_authservice_is_down() {
     let farm = Farm::new("office");
     let one = farm.replica("broker1");
     let mut config = open();
@@ -357,7 +357,12 @@ async fn authids_still_work_while_the_authservice_is_down() {
     let authid = one.parts.authids.issue(&draft, None).authid.unwrap();
     client.user = "alice";
     authid.expose().clone_into(&mut client.authid);
+    assert_eq!(why(client.ask(&one).await), Some(WhyDenied::Unavailable));
+    one.parts.authids.accounts.accept(&alice, DESK);
+    farm.hand.advance(Duration::from_secs(49));
     client.ask(&one).await.unwrap();
+    farm.hand.advance(Duration::from_secs(1));
+    assert_eq!(why(client.ask(&one).await), Some(WhyDenied::Unavailable));
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use crate::placement::{Placement, PlacementKey, Server};
 /// Asks all live servers at once. Those that do not answer in time are left out. A server on which the user
 /// has sessions is asked for longer, also if it has just gone down: its agent is probably being restarted.
 /// The best servers for a new session come first.
-pub(super) async fn xpra_sessions(
+pub(crate) async fn xpra_sessions(
     view: &FarmView,
     user: &Username,
     key: PlacementKey,

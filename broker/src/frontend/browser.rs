@@ -4,7 +4,7 @@ mod login;
 mod protection;
 mod render;
 
-pub(super) use login::{LoginPage, check_password, login_settings};
+pub(super) use login::{LoginPage, credentials_of, is_encrypted};
 pub(super) use protection::protect;
 pub(super) use render::{cookie_value, render};
 

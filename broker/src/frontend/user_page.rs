@@ -1,8 +1,8 @@
 //! The page where users see their own sessions on all servers, and suspend or end them.
 //!
 //! It is at the broker's address for clients. Any replica can answer each request: the browser keeps the AUTHID of
-//! the login in a cookie. An AUTHID contains the proof of the login that agents require, so this page reaches only
-//! the sessions of the user.
+//! the login in a cookie, which is valid only here. An AUTHID contains the proof of the login that agents require,
+//! so this page reaches only the sessions of the user.
 
 mod login;
 mod orders;
@@ -49,7 +49,7 @@ pub fn router(page: UserPage) -> Router {
 
 /// Answers as if there was no page, unless the settings enable it.
 async fn only_if_enabled(State(page): PageState, request: Request, next: Next) -> Response {
-    let is_enabled = page.settings.borrow().frontends.user_page;
+    let is_enabled = page.gate.settings().frontends.user_page;
     if !is_enabled {
         return failure(StatusCode::NOT_FOUND).into_response();
     }
@@ -62,7 +62,7 @@ async fn sessions(
     headers: HeaderMap,
 ) -> Response {
     match page.user(&headers, client).await {
-        Some(user) => page.list(&user.account, ""),
+        Some(user) => page.list(&user, ""),
         None => page.login_form(""),
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Every task checks it again: that a profile was listed to a client earlier proves nothing.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use proto::{BrokerUser, Username};
@@ -10,7 +11,6 @@ use crate::access::accounts::Accounts;
 use crate::access::acl::{Asker, ClientNames};
 use crate::access::groups::GroupsHandle;
 use crate::access::names::Matching;
-use crate::auth::Authenticated;
 use crate::config::Mechanism;
 use crate::live_config::Backend;
 use crate::live_config::client_names::ClientNamesWatch;
@@ -83,8 +83,8 @@ impl Directory {
 
 /// Data about one user for evaluating ACLs.
 #[derive(Debug)]
-pub(super) struct Access<'a> {
-    who: &'a Authenticated,
+pub(super) struct Access {
+    client: IpAddr,
     /// The entries of user lists that mean the user.
     user: Option<Matching>,
     /// The entries of group lists that mean a group of the user; None if no ACL needs them.
@@ -92,22 +92,23 @@ pub(super) struct Access<'a> {
     client_names: Arc<ClientNames>,
 }
 
-impl<'a> Access<'a> {
+impl Access {
     /// Collects the data for evaluating the ACLs of these profiles. Only the user is looked up, and the
     /// user's groups if an ACL needs them. After a failed lookup, the ACLs deny in case of doubt.
     pub(super) async fn load<'p>(
         directory: &Directory,
-        who: &'a Authenticated,
+        user: Option<&BrokerUser>,
+        client: IpAddr,
         backend: &Backend,
         profiles: impl Iterator<Item = &'p SessionProfile> + Clone,
     ) -> Self {
         let mut access = Self {
-            who,
+            client,
             user: None,
             groups: None,
             client_names: Arc::clone(&directory.client_names.borrow()),
         };
-        let Some(user) = who.user() else {
+        let Some(user) = user else {
             return access;
         };
         let mut acls = profiles.map(|profile| &profile.acl);
@@ -134,7 +135,7 @@ impl<'a> Access<'a> {
         Asker {
             user: self.user.as_ref(),
             groups: self.groups.as_ref(),
-            client: self.who.client(),
+            client: self.client,
             client_names: &self.client_names,
         }
     }

@@ -1,27 +1,27 @@
 //! gRPC service for agents and xpra gateways: the sessions of a user on all servers.
 
+use std::net::Ipv4Addr;
+
 use pki::Role;
-use proto::Username;
 use proto::v1::farm_server::Farm;
 use proto::v1::{
     self, UserSessionsRequest, UserSessionsResponse, XpraSessionsRequest, XpraSessionsResponse,
 };
+use proto::{BrokerUser, Username};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::view::feed::FeedHandle;
-use super::xpra_sessions::xpra_sessions;
-use super::{authorise, check_started};
-use crate::placement::PlacementKey;
+use super::Broker;
+use crate::farm::xpra_sessions::xpra_sessions;
+use crate::farm::{authorise, check_started};
 use crate::process::Phase;
 
 /// Answers agents and gateways.
 #[derive(Debug)]
 pub(crate) struct FarmService {
-    pub(crate) feed: FeedHandle,
+    /// The main one.
+    pub(crate) broker: Broker,
     pub(crate) phase: watch::Receiver<Phase>,
-    /// Selects the servers for new sessions of a user.
-    pub(crate) key: PlacementKey,
 }
 
 #[tonic::async_trait]
@@ -34,6 +34,8 @@ impl Farm for FarmService {
         check_started(&self.phase)?;
         let user = username(&request.get_ref().user)?;
         let sessions = self
+            .broker
+            .services
             .feed
             .view()
             .of_user(&user)
@@ -54,8 +56,26 @@ impl Farm for FarmService {
     ) -> Result<Response<XpraSessionsResponse>, Status> {
         authorise(&request, &[Role::Gateway])?;
         check_started(&self.phase)?;
-        let user = username(&request.get_ref().user)?;
-        let servers = xpra_sessions(&self.feed.view(), &user, self.key).await;
+        let request = request.get_ref();
+        let account = username(&request.user)?;
+        // Older gateways send only the account.
+        let user = BrokerUser::parse(&request.login_name)
+            .or_else(|_empty| BrokerUser::parse(&request.user))
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let client = request
+            .client
+            .parse()
+            .unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let services = &self.broker.services;
+        let mut servers = xpra_sessions(&services.feed.view(), &account, services.key).await;
+        let settings = self.broker.settings();
+        if let Some(backend) = settings.backend("inifile") {
+            let open = self
+                .broker
+                .open_servers(&settings, backend, &user, client)
+                .await;
+            servers.retain(|server| open.contains(&server.node));
+        }
         Ok(Response::new(XpraSessionsResponse { servers }))
     }
 }

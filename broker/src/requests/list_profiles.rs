@@ -21,7 +21,14 @@ pub(super) async fn list_profiles<'a>(
     backend: &'a Backend,
     who: &Authenticated,
 ) -> Answer<'a> {
-    let access = Access::load(directory, who, backend, backend.profiles.iter()).await;
+    let access = Access::load(
+        directory,
+        who.user(),
+        who.client(),
+        backend,
+        backend.profiles.iter(),
+    )
+    .await;
     let usable: Vec<&SessionProfile> = backend
         .profiles
         .iter()

@@ -1,4 +1,6 @@
-//! Authentication of a request, with the operator's scripts for this stage.
+//! The gate that all front ends pass: hook scripts, credentials, the account, and hook scripts again.
+
+use std::borrow::Cow;
 
 use proto::BrokerUser;
 
@@ -6,7 +8,7 @@ use super::access::Directory;
 use super::request::Request;
 use super::scripted::Scripted;
 use super::shared_account::is_shared_account;
-use crate::auth::{Authenticator, Granted, Source, WhyDenied};
+use crate::auth::{Authenticator, Granted, Source, Terms, WhyDenied};
 use crate::live_config::Backend;
 
 /// The outcome of a successful authentication.
@@ -20,16 +22,33 @@ pub(super) struct Login {
     pub(super) has_account: bool,
 }
 
-/// Authenticates the client, then runs the scripts. They run for denied clients, too.
+/// What a login needs of its broker.
+#[derive(Clone, Copy)]
+pub(super) struct Gate<'a> {
+    pub(super) authenticator: &'a Authenticator,
+    pub(super) directory: &'a Directory,
+    pub(super) scripted: Scripted<'a>,
+}
+
+/// Runs the scripts, which can change the request, authenticates the client, and runs the scripts for that stage.
+/// These run for denied clients, too.
 pub(super) async fn log_in(
-    authenticator: &Authenticator,
-    directory: &Directory,
+    gate: Gate<'_>,
     backend: &Backend,
-    request: &Request,
+    request: &mut Cow<'_, Request>,
     source: Source,
-    scripted: Scripted<'_>,
+    terms: Terms,
 ) -> Result<Login, WhyDenied> {
-    let authenticated = authenticate(authenticator, directory, backend, request, source).await;
+    let Gate {
+        authenticator,
+        directory,
+        scripted,
+    } = gate;
+    if let Some(rewritten) = scripted.before_auth(request).await? {
+        *request = Cow::Owned(rewritten);
+    }
+    let authenticated =
+        authenticate(authenticator, directory, backend, request, source, terms).await;
     let chosen = scripted.after_auth(request, authenticated.is_ok()).await;
     let (mut granted, is_shared) = authenticated?;
     let profile = chosen?;
@@ -59,6 +78,7 @@ async fn authenticate(
     backend: &Backend,
     request: &Request,
     source: Source,
+    terms: Terms,
 ) -> Result<(Granted, bool), WhyDenied> {
     let sent = &request.credentials;
     // These compare names as texts, without lookups.
@@ -71,13 +91,7 @@ async fn authenticate(
         credentials.login.clear();
     }
     let mut granted = authenticator
-        .authenticate(
-            &backend.auth,
-            as_texts,
-            &credentials,
-            source,
-            request.task.terms(),
-        )
+        .authenticate(&backend.auth, as_texts, &credentials, source, terms)
         .await?;
     let rules = directory
         .login_rules(backend, &sent.user, &sent.login)

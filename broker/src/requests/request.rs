@@ -50,6 +50,15 @@ pub struct EventFields {
 }
 
 impl Request {
+    /// Creates a request that only logs in. Hook scripts get `task_word` as its task.
+    pub fn log_in(task_word: &str, credentials: Credentials) -> Self {
+        Self {
+            task_word: task_word.to_owned(),
+            credentials,
+            ..Self::default()
+        }
+    }
+
     /// Creates a request for the session profiles.
     pub fn list_sessions(credentials: Credentials) -> Self {
         Self {

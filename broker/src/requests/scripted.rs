@@ -10,19 +10,16 @@ use crate::scripts::{Facts, Refused, Scripts, ScriptsConfig, Stage};
 
 /// The scripts of one broker, for one request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scripted<'a> {
-    pub(super) scripts: &'a Scripts,
-    pub(super) config: &'a ScriptsConfig,
-    pub(super) client: IpAddr,
+pub struct Scripted<'a> {
+    pub scripts: &'a Scripts,
+    pub config: &'a ScriptsConfig,
+    pub client: IpAddr,
 }
 
 impl Scripted<'_> {
     /// Runs the scripts before authentication. Returns the changed request, or `None` if there are
     /// no scripts.
-    pub(super) async fn before_auth(
-        &self,
-        request: &Request,
-    ) -> Result<Option<Request>, WhyDenied> {
+    pub async fn before_auth(&self, request: &Request) -> Result<Option<Request>, WhyDenied> {
         let Some(mut facts) = self.facts(Stage::PreAuth, request) else {
             return Ok(None);
         };
@@ -39,7 +36,7 @@ impl Scripted<'_> {
 
     /// Runs the scripts after authentication. Returns the profile they choose, or `None` if there
     /// are no scripts. Scripts can't admit a user whose authentication failed.
-    pub(super) async fn after_auth(
+    pub async fn after_auth(
         &self,
         request: &Request,
         authenticated: bool,

@@ -81,7 +81,14 @@ pub(super) async fn select_session(
     let who = &login.granted.who;
     let sid = login.profile.as_deref().unwrap_or(&request.sid);
     let profile = backend.profiles.get(sid);
-    let access = Access::load(directory, who, backend, profile.into_iter()).await;
+    let access = Access::load(
+        directory,
+        who.user(),
+        who.client(),
+        backend,
+        profile.into_iter(),
+    )
+    .await;
     let Some(profile) = profile.filter(|profile| access.may_use(profile)) else {
         debug!(profile = sid, "no such profile for this user");
         return Answer::NoSuchProfile;

@@ -28,6 +28,7 @@ pub struct Summary {
 type Violation = (&'static str, Vec<Login>);
 
 /// Checks each login. The error names the seed and the broken promise, and has the relevant part of the history.
+#[expect(clippy::print_stdout, reason = "a rare exception is worth reading")]
 pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> {
     let mut summary = Summary::default();
     for login in &history.logins {
@@ -48,7 +49,6 @@ pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> 
                 summary.n_looked_dead += 1;
             } else {
                 summary.n_unknown += 1;
-                // Rare enough to be read.
                 let firsts = case.own_desktops().map(|first| first.login).collect();
                 println!("{}", case.report(("an unknown session", firsts)));
             }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use gossip::Members;
 use pki::{ChannelLimits, Expect, IdentityWatch, Role};
-use proto::NodeId;
 use proto::v1::replica_client::ReplicaClient;
 use proto::v1::{FollowLoginsRequest, FollowSpentRequest};
+use proto::{BrokerUser, MAX_SKEW, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -142,6 +142,12 @@ async fn read_used_authids(channel: &Channel, shared: &SharedState) -> Result<()
     let mut stream = opened(client.follow_spent(FollowSpentRequest {})).await?;
     while let Some(message) = stream.message().await? {
         let now = shared.now();
+        for ended in &message.ended {
+            if ended.until <= now.saturating_add(MAX_SKEW) && BrokerUser::parse(&ended.user).is_ok()
+            {
+                shared.ended.learn(&ended.user, ended.until);
+            }
+        }
         let mut used_authids = shared.used_authids();
         for used in authids_in(message) {
             used_authids.learn(used, now);

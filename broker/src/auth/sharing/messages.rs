@@ -2,6 +2,7 @@
 
 use proto::v1::{self, SpentAuthId, SpentAuthIds};
 
+use crate::access::ended_logins::EndTimes;
 use crate::auth::failures::{Keys, LoginNews};
 use crate::auth::used_authids::Used;
 
@@ -44,6 +45,18 @@ pub(super) fn message_of(part: &[Used]) -> SpentAuthIds {
     };
     SpentAuthIds {
         spent: part.iter().map(spent).collect(),
+        ended: Vec::new(),
+    }
+}
+
+pub(super) fn message_of_ended(times: &EndTimes) -> SpentAuthIds {
+    let ended = times.iter().map(|(user, until)| v1::EndedLogins {
+        user: user.clone(),
+        until: *until,
+    });
+    SpentAuthIds {
+        spent: Vec::new(),
+        ended: ended.collect(),
     }
 }
 

@@ -262,6 +262,7 @@ fn malformed_and_implausible_authids_are_ignored() {
         forget: 2,
     };
     let message = SpentAuthIds {
+        ended: Vec::new(),
         spent: [0, 11, 12, 13].map(of_length).to_vec(),
     };
     assert_eq!(authids_in(message).count(), 1);

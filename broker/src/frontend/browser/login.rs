@@ -1,16 +1,11 @@
-//! Logins in a browser, with the password that the broker accepts.
-
-use std::net::IpAddr;
+//! The form for logins in a browser.
 
 use askama::Template;
+use http::{HeaderMap, header};
 use proto::Secret;
-use proto::logins::LoginRules;
-use tracing::warn;
 
-use crate::auth::{Authenticator, Credentials, Granted, Terms, WhyDenied};
-use crate::config::{AuthConfig, Mechanism};
+use crate::auth::Credentials;
 use crate::frontend::form::field;
-use crate::live_config::Settings;
 
 #[derive(Debug, Template)]
 #[template(path = "login.html")]
@@ -20,45 +15,24 @@ pub(in crate::frontend) struct LoginPage {
     pub(in crate::frontend) purpose: String,
     /// Why a login failed.
     pub(in crate::frontend) problem: &'static str,
+    /// Whether the form asks for the preset AUTHID.
+    pub(in crate::frontend) needs_cookie: bool,
 }
 
-/// Returns the settings of the default backend for logins in a browser, which always need a password. None if
-/// the backend is disabled or checks no passwords; `users` tells in the log who can't log in.
-pub(in crate::frontend) fn login_settings<'a>(
-    settings: &'a Settings,
-    users: &str,
-) -> Option<(AuthConfig, &'a LoginRules)> {
-    let Some(backend) = settings.backend("") else {
-        warn!("{users} can't log in: the default backend is disabled");
-        return None;
-    };
-    if backend.auth.mechanism == Mechanism::None {
-        warn!("{users} can't log in: with auth-mech = none, the broker checks no passwords");
-        return None;
-    }
-    let config = AuthConfig {
-        require_password: true,
-        require_authid: false,
-        ..AuthConfig::clone(&backend.auth)
-    };
-    Some((config, &backend.accounts.logins))
-}
-
-/// Checks the user and the password in a form.
-pub(in crate::frontend) async fn check_password(
-    authenticator: &Authenticator,
-    config: &AuthConfig,
-    logins: &LoginRules,
-    form: &[u8],
-    client: IpAddr,
-) -> Result<Granted, WhyDenied> {
-    let credentials = Credentials {
+/// Returns the credentials in the form.
+pub(in crate::frontend) fn credentials_of(form: &[u8]) -> Credentials {
+    Credentials {
         user: field(form, "user").trim().to_owned(),
         password: Secret::new(field(form, "password")),
+        authid: Secret::new(field(form, "authid").trim().to_owned()),
         ..Credentials::default()
-    };
-    // With these terms, an AUTHID is issued. Agents require the proof that comes with it.
-    authenticator
-        .authenticate(config, logins, &credentials, client, Terms::USUAL)
-        .await
+    }
+}
+
+/// Returns whether the browser uses HTTPS. A proxy may be in between, but forms come with the address that the
+/// browser sees.
+pub(in crate::frontend) fn is_encrypted(headers: &HeaderMap) -> bool {
+    headers
+        .get(header::ORIGIN)
+        .is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }

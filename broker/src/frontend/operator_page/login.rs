@@ -1,7 +1,5 @@
 //! Login and logout of operators.
 
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -13,18 +11,19 @@ use tracing::info;
 
 use super::sessions::Operator;
 use super::state::{Page, PageState};
-use crate::auth::Granted;
-use crate::frontend::browser::{LoginPage, check_password, cookie_value, login_settings, render};
+use crate::auth::Terms;
+use crate::frontend::browser::{LoginPage, cookie_value, credentials_of, is_encrypted, render};
 use crate::frontend::https::ClientAddress;
+use crate::requests::PageLogin;
 
 /// Passes requests of operators on, and sends all others to the login, also users who have left the
-/// group since they logged in.
+/// group, or whose login has ended since.
 pub(super) async fn require(State(page): PageState, mut request: Request, next: Next) -> Response {
     let operator = page
         .token(request.headers())
         .and_then(|token| page.sessions.find(token));
     match operator {
-        Some(operator) if page.is_operator(&operator.user).await => {
+        Some(operator) if page.is_still_operator(&operator).await => {
             request.extensions_mut().insert(operator);
             next.run(request).await
         }
@@ -39,18 +38,21 @@ pub(super) async fn form(State(page): PageState) -> Response {
 pub(super) async fn log_in(
     State(page): PageState,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
+    headers: HeaderMap,
     form: Bytes,
 ) -> Response {
-    let settings = Arc::clone(&page.sources.settings.borrow());
-    let Some((config, logins)) = login_settings(&settings, "operators") else {
-        return page.refuse();
-    };
-    let authenticator = &page.sources.authenticator;
-    let granted = check_password(authenticator, &config, logins, &form, client).await;
-    let Ok(Granted { who, proof, .. }) = granted else {
-        return page.refuse();
-    };
-    let Some(user) = who.user().cloned() else {
+    let since = runtime::milliseconds(page.sources.farm.clock.since_epoch());
+    let login = page
+        .sources
+        .gate
+        .pass(credentials_of(&form), client, Terms::USUAL);
+    let Ok(PageLogin {
+        user,
+        granted,
+        timeout,
+        ..
+    }) = login.await
+    else {
         return page.refuse();
     };
     if !page.is_operator(&user).await {
@@ -58,12 +60,17 @@ pub(super) async fn log_in(
         return page.refuse();
     }
     info!(%user, %client, "operator logged in");
-    let operator = Operator { user, proof };
-    let Some(token) = page.sessions.begin(operator, config.authid.timeout) else {
+    let operator = Operator {
+        user,
+        proof: granted.proof,
+        client,
+        since,
+    };
+    let Some(token) = page.sessions.begin(operator, timeout) else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
     (
-        [(header::SET_COOKIE, page.cookie(&token))],
+        [(header::SET_COOKIE, page.cookie(&token, &headers))],
         Redirect::to("/"),
     )
         .into_response()
@@ -73,11 +80,17 @@ pub(super) async fn log_out(State(page): PageState, headers: HeaderMap) -> Respo
     if let Some(token) = page.token(&headers) {
         page.sessions.end(token);
     }
-    let expired = page.cookie("") + "; Max-Age=0";
+    let expired = page.cookie("", &headers) + "; Max-Age=0";
     ([(header::SET_COOKIE, expired)], Redirect::to("/login")).into_response()
 }
 
 impl Page {
+    async fn is_still_operator(&self, operator: &Operator) -> bool {
+        let gate = &self.sources.gate;
+        let holds = gate.check_login(&operator.user, operator.client, operator.since);
+        holds.await.is_ok() && self.is_operator(&operator.user).await
+    }
+
     async fn is_operator(&self, user: &BrokerUser) -> bool {
         let groups = &self.sources.groups;
         groups.is_member(user, &self.group).await.unwrap_or(false)
@@ -94,14 +107,19 @@ impl Page {
             title: "X2Go farm",
             purpose: format!("For operators, on {}.", self.sources.farm.replica),
             problem,
+            needs_cookie: self.sources.gate.needs_cookie(),
         })
     }
 
     /// Returns the cookie for a new session. With `SameSite=Lax`, other sites can link to the page, but not
     /// change anything.
-    fn cookie(&self, token: &str) -> String {
+    fn cookie(&self, token: &str, headers: &HeaderMap) -> String {
         let name = self.cookie_name();
-        let secure = if self.is_encrypted { "; Secure" } else { "" };
+        let secure = if self.is_encrypted || is_encrypted(headers) {
+            "; Secure"
+        } else {
+            ""
+        };
         format!("{name}={token}; Path=/; HttpOnly; SameSite=Lax{secure}")
     }
 

@@ -1,6 +1,7 @@
 //! Operators who have logged in. Only this replica knows them, and only until it is restarted.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,6 +16,10 @@ pub(super) struct Operator {
     pub(super) user: BrokerUser,
     /// Proves the login to agents; none if the authservice did not issue one.
     pub(super) proof: Option<v1::LoginProof>,
+    /// The address of the browser at the login.
+    pub(super) client: IpAddr,
+    /// The time of the login, in milliseconds since 1970.
+    pub(super) since: u64,
 }
 
 /// All sessions, by the digests of their tokens.
@@ -108,6 +113,8 @@ mod tests {
         Operator {
             user: BrokerUser::parse("alice").unwrap(),
             proof: None,
+            client: [192, 0, 2, 1].into(),
+            since: 0,
         }
     }
 

@@ -12,19 +12,16 @@ use super::pages::{Frame, ProblemPage};
 use super::sessions::{Operator, Sessions};
 use crate::access::GroupName;
 use crate::access::groups::GroupsHandle;
-use crate::auth::Authenticator;
 use crate::frontend::browser::render;
-use crate::live_config::SettingsWatch;
 use crate::operator_service::Overview;
 use crate::operator_service::events::Events;
+use crate::requests::PageGate;
 
 /// What the page needs of the replica.
 #[derive(Debug)]
 pub struct PageSources {
     pub farm: Arc<Overview>,
-    /// How passwords are checked.
-    pub settings: SettingsWatch,
-    pub authenticator: Authenticator,
+    pub gate: PageGate,
     pub groups: GroupsHandle,
 }
 

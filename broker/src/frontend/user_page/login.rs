@@ -1,8 +1,6 @@
 //! Login and logout of users. The cookie contains the AUTHID of the login.
 
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
@@ -11,25 +9,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
-use proto::logins::LoginRules;
-use proto::{BrokerUser, Secret, Username, v1};
+use proto::Secret;
 use tracing::info;
 
+use super::own_sessions::User;
 use super::state::{PageState, UserPage};
-use crate::auth::{Credentials, Granted, PasswordUse, Terms};
-use crate::config::AuthConfig;
-use crate::frontend::browser::{check_password, cookie_value, login_settings};
+use crate::auth::{Credentials, PasswordUse, Terms};
+use crate::frontend::browser::{cookie_value, credentials_of, is_encrypted};
 use crate::frontend::https::ClientAddress;
-use crate::live_config::Settings;
 use crate::net::connection_limits::ConnectionPermit;
-
-/// A user who has logged in.
-pub(super) struct User {
-    /// The account on the X2Go servers.
-    pub(super) account: Username,
-    /// Proves the login to agents; none if the authservice did not issue one.
-    pub(super) proof: Option<v1::LoginProof>,
-}
+use crate::requests::PageLogin;
 
 pub(super) async fn log_in(
     State(page): PageState,
@@ -40,22 +29,19 @@ pub(super) async fn log_in(
 ) -> Response {
     let _processing = permit.map(|Extension(permit)| permit.process());
     let refuse = || (StatusCode::FORBIDDEN, page.login_form(REFUSED)).into_response();
-    let settings = Arc::clone(&page.settings.borrow());
-    let Some((config, logins)) = settings_of_page(&settings) else {
+    let credentials = credentials_of(&form);
+    // As typed, since hook scripts get it again with each request.
+    let name = credentials.user.clone();
+    let Ok(PageLogin { user, granted, .. }) =
+        page.gate.pass(credentials, client, Terms::USUAL).await
+    else {
         return refuse();
     };
-    let granted = check_password(&page.authenticator, &config, logins, &form, client).await;
-    let Ok(Granted { who, authid, .. }) = granted else {
-        return refuse();
-    };
-    let Some(user) = who.user() else {
-        return refuse();
-    };
-    let Some(authid) = authid else {
+    let Some(authid) = granted.authid else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
     info!(%user, %client, "user logged in to the page of sessions");
-    let cookie = new_cookie(user, &authid, is_encrypted(&headers));
+    let cookie = new_cookie(&name, &authid, is_encrypted(&headers));
     ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
 }
 
@@ -89,46 +75,19 @@ impl UserPage {
         terms: Terms,
     ) -> Option<User> {
         let credentials = credentials_in(headers)?;
-        let settings = Arc::clone(&self.settings.borrow());
-        let (config, logins) = settings_of_page(&settings)?;
-        let granted = self
-            .authenticator
-            .authenticate(&config, logins, &credentials, client, terms)
-            .await;
-        let Granted { mut who, proof, .. } = granted.ok()?;
-        // The rules are applied again, as for X2Go Client: now with all names that mean this user.
-        let backend = settings.backend("")?;
-        let rules = self
-            .directory
-            .login_rules(backend, &credentials.user, "")
-            .await;
-        who.use_account(&rules, "").ok()?;
-        let account = who.account()?;
-        let spelled = self.directory.spelling_of(account).await;
+        let login = self.gate.pass(credentials, client, terms).await.ok()?;
         Some(User {
-            account: spelled.unwrap_or_else(|| account.clone()),
-            proof,
+            account: login.granted.who.account()?.clone(),
+            proof: login.granted.proof,
+            servers: login.servers,
         })
     }
 }
 
-/// Returns the settings for logins at this page.
-fn settings_of_page(settings: &Settings) -> Option<(AuthConfig, &LoginRules)> {
-    let (mut config, logins) = login_settings(settings, "users")?;
-    let authid = &mut config.authid;
-    authid.timeout = authid.timeout.min(LONGEST_LOGIN);
-    // Otherwise, nobody could log out.
-    authid.is_static = false;
-    // A preset AUTHID is the same for all users, so it must not be in a cookie.
-    authid.preset = None;
-    authid.preset_file = None;
-    Some((config, logins))
-}
-
 /// Without a path, browsers send the cookie to this page only. With `SameSite=Lax`, other sites can link to the
 /// page, but not change anything.
-fn new_cookie(user: &BrokerUser, authid: &Secret, is_encrypted: bool) -> String {
-    let user = URL_SAFE_NO_PAD.encode(user.as_str());
+fn new_cookie(user: &str, authid: &Secret, is_encrypted: bool) -> String {
+    let user = URL_SAFE_NO_PAD.encode(user);
     let secure = if is_encrypted { "; Secure" } else { "" };
     format!(
         "{COOKIE}={user}.{}; HttpOnly; SameSite=Lax{secure}",
@@ -155,32 +114,20 @@ fn read_cookie(value: &str) -> Option<Credentials> {
     })
 }
 
-/// Returns whether the browser uses HTTPS. A proxy may be in between, but forms come with the address that the
-/// browser sees.
-fn is_encrypted(headers: &HeaderMap) -> bool {
-    headers
-        .get(header::ORIGIN)
-        .is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
-}
-
 const COOKIE: &str = "x2go-sessions";
 
 const REFUSED: &str = "User or password is wrong.";
 
-/// Enough to end a session. Others may use the same browser later.
-const LONGEST_LOGIN: Duration = Duration::from_secs(30 * 60);
-
 #[cfg(test)]
 mod tests {
-    use proto::{BrokerUser, Secret};
+    use proto::Secret;
 
     use super::{new_cookie, read_cookie};
 
     #[test]
     fn cookie_contains_user_and_authid() {
-        let user = BrokerUser::parse("CORP\\ann").unwrap();
         let authid = Secret::new("a.b-_.c".to_owned());
-        let cookie = new_cookie(&user, &authid, true);
+        let cookie = new_cookie("CORP\\ann", &authid, true);
         let (pair, attributes) = cookie.split_once("; ").unwrap();
         assert_eq!(attributes, "HttpOnly; SameSite=Lax; Secure");
         let (_, value) = pair.split_once('=').unwrap();

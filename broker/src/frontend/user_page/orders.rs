@@ -13,7 +13,7 @@ use runtime::LogLimit;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::login::User;
+use super::own_sessions::User;
 use super::own_sessions::{OwnSession, own_sessions};
 use super::state::{PageState, UserPage};
 use crate::farm::agents::AskError;
@@ -21,7 +21,6 @@ use crate::farm::view::FarmView;
 use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
-use crate::telemetry::audit::Record;
 
 /// What a user wants, as in the form.
 #[derive(Debug)]
@@ -68,7 +67,7 @@ pub(super) async fn order(
         Ok(()) => Redirect::to("./").into_response(),
         Err(error) => {
             let (status, problem) = error.answer();
-            (status, page.list(&user.account, problem)).into_response()
+            (status, page.list(&user, problem)).into_response()
         }
     }
 }
@@ -78,7 +77,7 @@ impl UserPage {
     async fn carry_out(&self, order: &Order, user: &User) -> Result<(), OrderError> {
         let view = self.feed.view();
         let account = &user.account;
-        let OwnSession { node, session, .. } = own_sessions(&view, account)
+        let OwnSession { node, session, .. } = own_sessions(&view, user)
             .into_iter()
             .find(|own| {
                 own.node.as_str() == order.server && own.session.id.as_str() == order.session
@@ -95,7 +94,7 @@ impl UserPage {
         }
         // The view follows within milliseconds.
         let is_shown = |view: &FarmView| {
-            let sessions = own_sessions(view, account);
+            let sessions = own_sessions(view, user);
             let changed = sessions
                 .iter()
                 .find(|own| own.node == node && own.session.id == session.id);
@@ -125,7 +124,9 @@ impl UserPage {
             server,
             session,
         } = order;
-        let record = Record::new("decision", self.authenticator.site(), client)
+        let record = self
+            .gate
+            .record(client)
             .with("task", format!("{action} session"))
             .with("account", account.as_str())
             .with("server", server.as_str())
@@ -156,7 +157,7 @@ impl UserPage {
                 record.with("answer", answer).with("why", why)
             }
         };
-        self.authenticator.audit().take(record);
+        self.gate.audit(record);
     }
 }
 

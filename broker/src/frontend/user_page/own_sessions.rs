@@ -1,8 +1,18 @@
 //! The sessions of one user on all servers.
 
-use proto::{NodeId, Session, Username};
+use proto::{NodeId, Session, Username, v1};
 
 use crate::farm::view::FarmView;
+use crate::requests::OpenServers;
+
+/// A user who has logged in.
+pub(super) struct User {
+    /// The account on the X2Go servers.
+    pub(super) account: Username,
+    /// Proves the login to agents; none if the authservice did not issue one.
+    pub(super) proof: Option<v1::LoginProof>,
+    pub(super) servers: OpenServers,
+}
 
 /// A session of the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,11 +22,15 @@ pub(super) struct OwnSession {
     pub(super) server_down: bool,
 }
 
-/// Returns the sessions of an account, also the last known ones on servers that are down.
-pub(super) fn own_sessions(view: &FarmView, account: &Username) -> Vec<OwnSession> {
+/// Returns the sessions of a user on the servers that are open to them, also the last known ones on servers that are
+/// down.
+pub(super) fn own_sessions(view: &FarmView, user: &User) -> Vec<OwnSession> {
     let mut own = Vec::new();
-    for server in view.nodes() {
-        let here = server.users.get(account);
+    for server in view
+        .nodes()
+        .filter(|it| user.servers.contains(it.node.as_str()))
+    {
+        let here = server.users.get(&user.account);
         for session in here.into_iter().flat_map(|here| &here.sessions) {
             own.push(OwnSession {
                 node: server.node.clone(),

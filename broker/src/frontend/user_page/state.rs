@@ -4,23 +4,19 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use proto::Username;
 use runtime::Clock;
 
+use super::own_sessions::User;
 use super::own_sessions::own_sessions;
 use super::pages::{SessionsPage, Shown};
-use crate::auth::Authenticator;
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::browser::{LoginPage, render};
-use crate::live_config::SettingsWatch;
-use crate::requests::access::Directory;
+use crate::requests::PageGate;
 
 /// What the page needs of the replica.
 #[derive(Debug)]
 pub struct UserPage {
-    pub settings: SettingsWatch,
-    pub authenticator: Authenticator,
-    pub directory: Directory,
+    pub gate: PageGate,
     pub feed: FeedHandle,
     pub clock: Clock,
 }
@@ -33,16 +29,17 @@ impl UserPage {
             title: TITLE,
             purpose: "See, suspend and end your sessions on all servers.".to_owned(),
             problem,
+            needs_cookie: self.gate.needs_cookie(),
         })
     }
 
     /// Shows the sessions of an account. `problem` tells why the last order failed.
-    pub(super) fn list(&self, account: &Username, problem: &'static str) -> Response {
+    pub(super) fn list(&self, user: &User, problem: &'static str) -> Response {
         let now = self.clock.since_epoch().as_secs();
-        let own = own_sessions(&self.feed.view(), account);
+        let own = own_sessions(&self.feed.view(), user);
         render(&SessionsPage {
             title: TITLE,
-            account: account.to_string(),
+            account: user.account.to_string(),
             sessions: own.iter().map(|own| Shown::new(own, now)).collect(),
             problem,
         })

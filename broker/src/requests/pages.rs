@@ -1,0 +1,166 @@
+//! Logins at the pages for browsers. They pass the same gate as other clients, always with a password.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::BrokerUser;
+use tracing::{info, warn};
+
+use super::Broker;
+use super::login::log_in;
+use super::open_servers::OpenServers;
+use super::request::Request;
+use crate::auth::{Credentials, Granted, Terms, WhyDenied};
+use crate::config::{AuthConfig, Mechanism};
+use crate::live_config::{Backend, Settings};
+use crate::telemetry::audit::Record;
+
+/// The way into one page.
+#[derive(Clone, Debug)]
+pub struct PageGate {
+    broker: Broker,
+    page: Page,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Page {
+    Users,
+    Operators,
+}
+
+/// A user who has passed the gate of a page.
+#[derive(Debug)]
+pub struct PageLogin {
+    pub user: BrokerUser,
+    pub granted: Granted,
+    /// How long the login lasts.
+    pub timeout: Duration,
+    pub servers: OpenServers,
+}
+
+impl PageGate {
+    pub fn for_users(broker: &Broker) -> Self {
+        let broker = Broker {
+            authenticator: broker.authenticator.at_user_page(),
+            ..broker.clone()
+        };
+        Self {
+            broker,
+            page: Page::Users,
+        }
+    }
+
+    /// Operators need no session profile. The caller checks their group.
+    pub fn for_operators(broker: &Broker) -> Self {
+        let broker = Broker {
+            authenticator: broker.authenticator.at("operator page"),
+            ..broker.clone()
+        };
+        Self {
+            broker,
+            page: Page::Operators,
+        }
+    }
+
+    pub fn settings(&self) -> Arc<Settings> {
+        self.broker.settings()
+    }
+
+    /// Returns whether a login needs the preset AUTHID beside the password.
+    pub fn needs_cookie(&self) -> bool {
+        let settings = self.settings();
+        settings
+            .backend("")
+            .is_some_and(|it| it.auth.require_authid)
+    }
+
+    /// Checks a password, or the AUTHID of an earlier login at this page.
+    pub async fn pass(
+        &self,
+        credentials: Credentials,
+        client: IpAddr,
+        terms: Terms,
+    ) -> Result<PageLogin, WhyDenied> {
+        let settings = self.settings();
+        let backend = self.backend(&settings)?;
+        let task_word = match self.page {
+            Page::Users => "userpage",
+            Page::Operators => "operatorpage",
+        };
+        let mut request = Cow::Owned(Request::log_in(task_word, credentials));
+        let gate = self.broker.gate(&backend, client);
+        let login = log_in(gate, &backend, &mut request, client.into(), terms).await?;
+        let user = login.granted.who.user().ok_or(WhyDenied::User)?.clone();
+        let servers = self
+            .broker
+            .open_servers(&settings, &backend, &user, client)
+            .await;
+        if self.page == Page::Users && servers.are_all_profiles_closed {
+            let why = WhyDenied::NoProfile;
+            info!(%user, %client, %why, "access denied");
+            let record = self.record(client).of_user(&request.credentials);
+            self.audit(record.with("task", task_word).denied(why));
+            return Err(why);
+        }
+        Ok(PageLogin {
+            user,
+            granted: login.granted,
+            timeout: backend.auth.authid.timeout,
+            servers,
+        })
+    }
+
+    /// Fails if a login from the time `first` no longer holds: an operator has ended it, or the account is closed.
+    pub async fn check_login(
+        &self,
+        user: &BrokerUser,
+        client: IpAddr,
+        first: u64,
+    ) -> Result<(), WhyDenied> {
+        let backend = self.backend(&self.settings())?;
+        let authenticator = &self.broker.authenticator;
+        authenticator
+            .check_login(&backend.auth, user, client, first)
+            .await
+    }
+
+    /// Starts the audit record of a decision.
+    pub fn record(&self, client: IpAddr) -> Record {
+        Record::new("decision", self.broker.authenticator.site(), client)
+    }
+
+    pub fn audit(&self, record: Record) {
+        self.broker.authenticator.audit().take(record);
+    }
+
+    /// Returns the default backend, with the settings for logins at this page.
+    fn backend(&self, settings: &Settings) -> Result<Backend, WhyDenied> {
+        let checks_passwords = |backend: &&Backend| backend.auth.mechanism != Mechanism::None;
+        let Some(backend) = settings.backend("").filter(checks_passwords) else {
+            let page = self.page;
+            warn!(
+                ?page,
+                "nobody can log in: the default backend is disabled, or has auth-mech = none"
+            );
+            return Err(WhyDenied::Unavailable);
+        };
+        let mut auth = AuthConfig {
+            require_password: true,
+            ..AuthConfig::clone(&backend.auth)
+        };
+        if self.page == Page::Users {
+            auth.authid.timeout = auth.authid.timeout.min(LONGEST_OF_USER);
+            // Otherwise, nobody could log out.
+            auth.authid.is_static = false;
+        }
+        Ok(Backend {
+            auth: Arc::new(auth),
+            ..backend.clone()
+        })
+    }
+}
+
+/// Enough to end a session. Others may use the same browser later.
+const LONGEST_OF_USER: Duration = Duration::from_secs(30 * 60);

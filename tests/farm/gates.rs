@@ -1,0 +1,311 @@
+//! Every way into a broker, against every gate.
+
+mod ways;
+
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use tests::lab::{HostName, Lab, SERVICE, WebCa};
+use tests::process::Process;
+use tests::wait::{Progress, now, wait_for, wait_until};
+
+use crate::mesh::{operate_farm, program};
+use crate::site::{BROKER, Setup, Site};
+use crate::xpra_lab::start_gateway;
+use ways::{Held, Sent, Way};
+
+const IN: bool = true;
+const OUT: bool = false;
+
+/// Its name, lines of `[global]` and of the profile, what alice sends, and whether she gets in, for each of
+/// [`Way::ALL`].
+type Row = (
+    &'static str,
+    &'static str,
+    &'static str,
+    Sent<'static>,
+    [bool; Way::ALL.len()],
+);
+
+/// Only three kinds of ways are open in spite of a gate: sshd checks the password over SSH, operators need their group
+/// instead of a profile, and all that can send the cookie get in with it.
+#[rustfmt::skip]
+const TABLE: [Row; 9] = [
+    //                                                                    plain json uccs ssh users operators gateway
+    ("no gate",       "",          "",                               RIGHT,  [IN,  IN,  IN,  IN,  IN,  IN,  IN]),
+    ("password",      "",          "",                               WRONG,  [OUT, OUT, OUT, IN,  OUT, OUT, OUT]),
+    ("no cookie",     COOKIE,      "",                               RIGHT,  [OUT, OUT, OUT, OUT, OUT, OUT, OUT]),
+    ("with cookie",   COOKIE,      "",                               PRESET, [IN,  IN,  OUT, IN,  IN,  IN,  OUT]),
+    ("user ACL",      "",          "acl-users-allow = bob",          RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
+    ("group ACL",     "",          NO_OPERATORS,                     RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
+    ("client ACL",    "",          OTHER_NETWORK,                    RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
+    ("script before", PRE_SCRIPT,  "",                               RIGHT,  [OUT, OUT, OUT, OUT, OUT, OUT, OUT]),
+    ("script after",  POST_SCRIPT, "",                               RIGHT,  [OUT, OUT, OUT, OUT, OUT, OUT, OUT]),
+];
+
+/// The last row: what is left after `passwd -l`.
+const LOCKED: [bool; Way::ALL.len()] = [OUT; Way::ALL.len()];
+
+const RIGHT: Sent<'_> = Sent {
+    password: "pw-alice",
+    authid: "",
+};
+const WRONG: Sent<'_> = Sent {
+    password: "wrong",
+    ..RIGHT
+};
+const PRESET: Sent<'_> = Sent {
+    authid: "first-authid",
+    ..RIGHT
+};
+const COOKIE: &str = "require-cookie = yes\nmy-cookie = first-authid";
+const NO_OPERATORS: &str = "acl-groups-allow = ALL\nacl-groups-deny = x2gobroker-operators";
+/// With another profile, so that the user still gets onto the page.
+const OTHER_NETWORK: &str = "acl-clients-allow = 192.0.2.0/24\n[other]\nname = Other\nhost = s9";
+const PRE_SCRIPT: &str = "pre_auth_scripts = refuse";
+const POST_SCRIPT: &str = "post_auth_scripts = refuse";
+
+const B2: HostName = HostName::broker(2);
+
+#[test]
+fn each_front_end_is_a_column_of_the_table() {
+    let helpers = ["browser", "form", "golden", "https"];
+    let without_users = ["load_checker", "status"];
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker/src/frontend");
+    for entry in folder.read_dir().unwrap() {
+        let path = entry.unwrap().path();
+        let module = path.file_stem().unwrap().to_str().unwrap();
+        let is_column = Way::ALL.iter().any(|way| way.module() == Some(module));
+        let is_known = is_column || helpers.contains(&module) || without_users.contains(&module);
+        assert!(is_known, "add {module} to Way");
+    }
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn every_way_in_passes_every_gate() {
+    let ca = WebCa::new("web").unwrap();
+    let (site, _session) = up(&ca, 1);
+    let lab = &site.lab;
+    site.script(BROKER, "mkdir -m 755 /opt/hooks");
+    let script = "#!/bin/sh\ncat >/dev/null\necho '{\"refuse\": \"no\"}'\n";
+    lab.write(BROKER, "root", "/opt/hooks/refuse", script)
+        .unwrap();
+    site.script(BROKER, "chmod 755 /opt/hooks/refuse");
+    for (gate, global, rules, sent, expected) in TABLE {
+        let all = format!("{global}\n{GLOBAL}");
+        let profiles = format!("[farm]\nname = Farm\nhost = s1\n{rules}\n");
+        site.reconfigure(setup(&ca, &all, &profiles));
+        let _gateway = gateway(lab, global);
+        // The profiles and the configuration can be read in two steps.
+        let reloaded = || Way::Plain.log_in(lab, BROKER, sent).is_some() == expected[0];
+        wait_until(|| Progress::when(reloaded(), || format!("{gate}: the old settings apply")));
+        let found = each_way(|way| way.log_in(lab, BROKER, sent));
+        assert_eq!(found.map(|held| held.is_some()), expected, "{gate}");
+    }
+
+    site.reconfigure(setup(&ca, GLOBAL, PROFILE));
+    wait_until(|| Progress::when(Way::Plain.log_in(lab, BROKER, RIGHT).is_some(), String::new));
+    let _gateway = gateway(lab, "");
+    let mut held = each_way(|way| way.log_in(lab, BROKER, RIGHT)).map(Option::unwrap);
+    site.script(BROKER, "passwd -l alice");
+    let locked = now();
+    for (way, held) in Way::ALL.into_iter().zip(&mut held) {
+        // These send the password with each request.
+        if let Way::Uccs | Way::Gateway = way {
+            continue;
+        }
+        let left = Duration::from_secs(60).saturating_sub(locked.elapsed());
+        let ended = wait_for(left, || {
+            let next = way.resume(lab, BROKER, held);
+            let has_ended = next.map(|next| *held = next).is_none();
+            Progress::when(has_ended, || format!("{way:?} is still open"))
+        });
+        ended.unwrap();
+    }
+    println!("all ways were closed after {:.1?}", locked.elapsed());
+    assert!(!site.logged(BROKER, &["the account is closed"]).is_empty());
+    let found = each_way(|way| way.log_in(lab, BROKER, RIGHT));
+    assert_eq!(found.map(|held| held.is_some()), LOCKED);
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn credentials_serve_one_purpose_until_an_operator_ends_them() {
+    let ca = WebCa::new("web").unwrap();
+    let (mut site, _session) = up(&ca, 2);
+    let log_in = |site: &Site, way: Way| way.log_in(&site.lab, BROKER, RIGHT).unwrap();
+    let works =
+        |site: &Site, way: Way, broker, held: &Held| way.resume(&site.lab, broker, held).is_some();
+
+    let cookie = log_in(&site, Way::UserPage);
+    let (name, in_cookie) = cookie.0.split_once('.').unwrap();
+    assert!(!works(
+        &site,
+        Way::Plain,
+        BROKER,
+        &Held(in_cookie.to_owned())
+    ));
+    let authid = log_in(&site, Way::Plain);
+    assert!(!works(
+        &site,
+        Way::UserPage,
+        BROKER,
+        &Held(format!("{name}.{}", authid.0))
+    ));
+    assert!(works(&site, Way::UserPage, B2, &cookie));
+
+    let operator = log_in(&site, Way::OperatorPage);
+    let [unused, spare] = [(); 2].map(|()| log_in(&site, Way::Plain));
+    assert!(works(&site, Way::Plain, B2, &spare));
+    site.replica(B2).kill().unwrap();
+    wait_until(|| {
+        let status = operate_farm(&site.lab, &["status"]);
+        Progress::when(
+            status
+                .lines()
+                .any(|it| it.contains("broker2") && it.contains("down")),
+            || status,
+        )
+    });
+    let report = operate_farm(&site.lab, &["end-logins", "Alice"]);
+    assert!(
+        report.contains("have ended at broker1\nNot reached"),
+        "{report}"
+    );
+    for (way, held) in [
+        (Way::Plain, &authid),
+        (Way::UserPage, &cookie),
+        (Way::OperatorPage, &operator),
+    ] {
+        assert!(!works(&site, way, BROKER, held), "{way:?}");
+    }
+    // The second replica can learn it only from the first, and that only from its disk.
+    site.replica(BROKER).signal("TERM").unwrap();
+    site.replica(BROKER).wait_exit().unwrap();
+    for broker in [BROKER, B2] {
+        site.start_replica(broker);
+    }
+    for broker in [BROKER, B2] {
+        site.replica(broker)
+            .wait_for_log(&["listening for HTTP"])
+            .unwrap();
+    }
+    wait_until(|| Progress::when(!works(&site, Way::UserPage, B2, &cookie), String::new));
+    assert!(!works(&site, Way::Plain, B2, &unused));
+    site.wait_until_logged(B2, &["an operator has ended this login"]);
+    assert!(works(&site, Way::Plain, B2, &log_in(&site, Way::Plain)));
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
+    let site = Site::up(Setup {
+        global: "[operators]\ngroup = x2gobroker-operators",
+        ..Setup::default()
+    });
+    for (origin, is_secure) in [
+        ("https://farm.example", true),
+        ("http://localhost:7469", false),
+    ] {
+        let post = format!(
+            "curl -si -H 'Sec-Fetch-Site: same-origin' -H 'Origin: {origin}' \
+             -d 'user=alice&password=pw-alice' http://localhost:7469/login | grep -i ^set-cookie"
+        );
+        let cookie = site.script(BROKER, &post);
+        assert_eq!(cookie.contains("; Secure"), is_secure, "{cookie}");
+    }
+}
+
+/// Starts a farm in which alice has an xpra session on s1.
+fn up(ca: &WebCa, brokers: u8) -> (Site, Process) {
+    let site = Site::up(Setup {
+        brokers,
+        ..setup(ca, GLOBAL, PROFILE)
+    });
+    let argv = ["/usr/bin/python3", "-c", LISTEN_LIKE_XPRA];
+    let session = site
+        .lab
+        .start(HostName::server(1), "alice", "session", &argv);
+    for broker in site.lab.brokers() {
+        wait_until(|| {
+            Progress::when(
+                Way::UserPage.log_in(&site.lab, broker, RIGHT).is_some(),
+                String::new,
+            )
+        });
+    }
+    (site, session.unwrap())
+}
+
+fn setup<'a>(ca: &'a WebCa, global: &'a str, profiles: &'a str) -> Setup<'a> {
+    Setup {
+        servers: 1,
+        global,
+        profiles,
+        http: "https-bind = 0.0.0.0:8443\nuser-page = yes\nrefusal = 401",
+        web: Some(ca),
+        ssh: true,
+        ..Setup::default()
+    }
+}
+
+/// Returns None if the gateway refuses to start with these settings.
+fn gateway(lab: &Lab, global: &str) -> Option<Process> {
+    let (common, _) = GLOBAL.split_once("[operators]").unwrap();
+    let settings = |global: &str| {
+        format!(
+            "login = broker\nbrokers = broker1\nweb-directory = /usr/share/xpra/www\n[global]\n{global}\n{common}"
+        )
+    };
+    if global != COOKIE {
+        return Some(start_gateway(lab, BROKER, SERVICE, &settings(global)));
+    }
+    let file = "/etc/x2go/broker/with-cookie.conf";
+    let text = format!(
+        "[gateway]\ncertificate = /a\nkey = /b\n{}",
+        settings(global)
+    );
+    lab.write(BROKER, SERVICE, file, &text).unwrap();
+    let refused = lab.exec(
+        BROKER,
+        SERVICE,
+        &[&program("x2gobroker-gateway"), "--config-file", file],
+    );
+    let refused = format!("{:#}", refused.unwrap_err());
+    assert!(
+        refused.contains("would get around require-cookie"),
+        "{refused}"
+    );
+    None
+}
+
+/// At the same time, since each wrong password takes seconds.
+fn each_way<T: Send>(try_way: impl Fn(Way) -> T + Sync) -> [T; Way::ALL.len()] {
+    let try_way = &try_way;
+    thread::scope(|scope| {
+        let threads = Way::ALL.map(|way| scope.spawn(move || try_way(way)));
+        threads.map(|thread| thread.join().unwrap())
+    })
+}
+
+const GLOBAL: &str = "\
+enable-uccs-output = yes
+[limits]
+free-login-failures = 1000
+[scripts]
+directory = /opt/hooks
+[operators]
+group = x2gobroker-operators
+bind = 0.0.0.0";
+
+const PROFILE: &str = "[farm]\nname = Farm\nhost = s1\n";
+
+const LISTEN_LIKE_XPRA: &str = "\
+import os, socket, time
+os.makedirs('/home/alice/.xpra', exist_ok=True)
+session = socket.socket(socket.AF_UNIX)
+session.bind('/home/alice/.xpra/s1-50')
+session.listen()
+time.sleep(3600)";
