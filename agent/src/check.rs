@@ -11,6 +11,7 @@ use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
 use proto::Problem;
+use proto::remedies;
 use runtime::{Board, Checks, Clock, OwnerGroups, become_owner, chain_text, hidden_units};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -122,8 +123,7 @@ fn session_database(server: &Server) -> Vec<Problem> {
             };
             let mut problem = Problem::error("sessions-unreadable", chain_text(&error));
             if let PostgresError::Password { path, .. } = &error {
-                let path = path.display();
-                problem.remedy = format!("run: chown x2gobroker {path} && chmod 600 {path}");
+                problem.remedy = remedies::password_file(path.display());
             }
             return vec![problem];
         }
@@ -140,11 +140,8 @@ fn session_database(server: &Server) -> Vec<Problem> {
     let error = io::Error::from(errno);
     let text = format!("x2goserver's session database {path} can't be read: {error}");
     let remedy = match errno {
-        Errno::EACCES => format!(
-            "the agent's account must be in the group x2gouser; if it is, run: chown root:x2gouser {path} \
-             && chmod 660 {path}"
-        ),
-        _ => "if it is missing, run: x2godbadmin --createdb".to_owned(),
+        Errno::EACCES => remedies::session_database(path),
+        _ => remedies::CREATE_DATABASE.to_owned(),
     };
     vec![Problem::error("sessions-unreadable", text).with_remedy(remedy)]
 }
@@ -156,9 +153,7 @@ fn missing_socket(path: &Path) -> Option<Problem> {
     }
     let text = "this socket is missing, so users can't list their sessions on other servers";
     let problem = Problem::of_file(path, text).as_warning();
-    let remedy =
-        "set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd";
-    Some(problem.with_code("socket-missing").with_remedy(remedy))
+    Some(problem.with_code("socket-missing").with_usual_remedy())
 }
 
 /// Checks that the groups in the configuration exist.
@@ -185,7 +180,7 @@ fn setuid_program(server: &Server) -> Vec<Problem> {
 fn unusable_program(server: &Server) -> Option<Problem> {
     let program = &server.config.file.agent_program;
     let path = program.display();
-    let repair = format!("run: chown root:x2gobroker {path} && chmod 4750 {path}");
+    let repair = remedies::setuid_program(&path);
     let not_ready = |cause: &str, remedy: &str| {
         let text = format!("this server is not ready for take-over and autologin: {path}: {cause}");
         Some(Problem::error("setuid-program-unusable", text).with_remedy(remedy))
@@ -202,13 +197,9 @@ fn unusable_program(server: &Server) -> Option<Problem> {
     let error = server.runtime.block_on(server.shim.check()).err()?;
     let remedy = match &error {
         // The last check, or many other tasks, have not ended.
-        ShimError::AlreadyRunning | ShimError::Busy | ShimError::TimedOut => {
-            "see whether a disk or the name service of this host hangs"
-        }
-        ShimError::Start(source) if source.kind() == ErrorKind::NotFound => {
-            "install the package x2gobroker-agent"
-        }
-        ShimError::Socket(_) => "run: systemctl restart x2gobroker-task.socket",
+        ShimError::AlreadyRunning | ShimError::Busy | ShimError::TimedOut => remedies::FIND_HANG,
+        ShimError::Start(source) if source.kind() == ErrorKind::NotFound => remedies::INSTALL_AGENT,
+        ShimError::Socket(_) => remedies::RESTART_TASKS,
         _ => &repair,
     };
     not_ready(&chain_text(&error), remedy)
@@ -218,8 +209,7 @@ fn brokers(server: &Server) -> Vec<Problem> {
     let seeds = &server.config.seeds;
     if seeds.is_empty() {
         let problem = Problem::error("broker-unknown", "no broker is known");
-        let remedy = "write the name of one into the key seeds, and restart x2gobroker-agentd";
-        return vec![problem.with_remedy(remedy)];
+        return vec![problem.with_usual_remedy()];
     }
     server.runtime.block_on(unreachable_seeds(seeds.clone()))
 }
@@ -231,10 +221,8 @@ fn xpra(server: &Server) -> Vec<Problem> {
         return Vec::new();
     }
     let text = "this program is missing, so members of xpra_starters can't start sessions here";
-    let remedy =
-        "install the package xpra, on Debian 13 from https://xpra.org, or remove xpra_starters";
     let problem = Problem::of_file(program, text).as_warning();
-    vec![problem.with_code("xpra-missing").with_remedy(remedy)]
+    vec![problem.with_code("xpra-missing").with_usual_remedy()]
 }
 
 /// Checks that sshd finds the temporary keys that brokers have requested.

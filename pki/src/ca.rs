@@ -118,10 +118,7 @@ pub(crate) fn revoke(
         "{node} has no valid certificate; x2gobroker-ca members lists those that have one. If the \
          CA was restored from a backup, add --unknown"
     );
-    let is_replaced = |leaf: &IssuedLeaf| leaf.is_host_revocation() && leaf.node == *node;
-    authority.leaves.retain(|leaf| !is_replaced(leaf));
-    let revocation = IssuedLeaf::host_revocation(node, authority.now);
-    authority.leaves.push(revocation);
+    authority.note_revocation(node);
     // If the tokens can't be removed, the certificates are revoked nevertheless.
     let removed = tokens::remove_for(&authority, node);
     authority.save()?;

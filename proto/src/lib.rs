@@ -22,6 +22,7 @@ mod public_key;
 mod reason;
 #[cfg(test)]
 mod released;
+pub mod remedies;
 mod secret;
 mod session;
 mod spelling;

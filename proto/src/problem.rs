@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
+use crate::remedies;
 pub use crate::v1::Problem;
 
 impl Problem {
@@ -55,10 +56,10 @@ impl Problem {
         }
     }
 
-    /// Says what to do about a problem of an X2Go server with this code.
+    /// Says what to do about a problem with this code, for those that X2Go servers can have.
     #[must_use]
     pub fn with_usual_remedy(self) -> Self {
-        let remedy = remedy_on_server(&self.code);
+        let remedy = remedies::of_server(&self.code, "");
         self.with_remedy(remedy)
     }
 
@@ -104,7 +105,8 @@ impl Problem {
     /// Like [`Self::reported_by`], for an X2Go server. Operators run remedies as root, so these come from the codes.
     #[must_use]
     pub fn reported_by_server(self, host: &str) -> Self {
-        let mut problem = self.reported_by(host).with_usual_remedy();
+        let mut problem = self.reported_by(host);
+        problem.remedy = remedies::of_server(&problem.code, &problem.remedy);
         // Some texts end with a command.
         if let Some((before, _)) = problem.text.split_once("run:") {
             problem.text = before.trim_end_matches([' ', ';', ',']).to_owned();
@@ -159,26 +161,6 @@ impl fmt::Display for Problem {
             write!(f, "; {}", self.remedy)?;
         }
         Ok(())
-    }
-}
-
-fn remedy_on_server(code: &str) -> &'static str {
-    match code {
-        "account-missing" => "create the accounts, or let other users only see these profiles",
-        "keys-account" => {
-            "set AuthorizedKeysCommandUser x2gobroker-keys, or run: x2gobroker-agentd --set-up-sshd"
-        }
-        "keys-file-invalid" => {
-            "change default-authorized-keys or broker-authorized-keys on the brokers"
-        }
-        "keys-harmful" | "keys-hidden" | "keys-unread" => "run: x2gobroker-agentd --set-up-sshd",
-        "keys-unmatched" => "add the key file or command of 01-x2gobroker.conf to this block",
-        "sessions-do-not-start" => {
-            "log in as one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \
-                          brokers prefer other servers until a session starts"
-        }
-        "user-missing" => "check the spelling, and write commas between names",
-        _ => "on this server, run: x2gobrokerctl doctor",
     }
 }
 
@@ -265,6 +247,11 @@ mod tests {
             let sent = Problem::error(code, "it is broken; run: rm -r /a").with_remedy("rm -r /b");
             let shown = sent.reported_by_server("s1").to_string();
             assert_eq!(shown, format!("it is broken; {remedy}"));
+        }
+        for (path, is_shown) in [("/usr/lib/x2go/x2gobroker-agent", true), ("/bin/sh", false)] {
+            let remedy = crate::remedies::setuid_program(path);
+            let sent = Problem::error("setuid-program-unusable", "").with_remedy(&remedy);
+            assert_eq!(sent.reported_by_server("s1").remedy == remedy, is_shown);
         }
     }
 }

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use tests::lab::{HostName, Lab, SERVICE, WebCa};
+use tests::lab::{HostName, SERVICE, WebCa};
 use tests::process::Process;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
-use crate::mesh::{operate_farm, program};
+use crate::mesh::operate_farm;
 use crate::site::{BROKER, Setup, Site};
 use crate::xpra_lab::start_gateway;
 use ways::{Held, Sent, Way};
@@ -93,11 +93,12 @@ fn every_way_in_passes_every_gate() {
     lab.write(BROKER, "root", "/opt/hooks/refuse", script)
         .unwrap();
     site.script(BROKER, "chmod 755 /opt/hooks/refuse");
+    let _gateway = start_gateway(lab, BROKER, SERVICE, GATEWAY);
     for (gate, global, rules, sent, expected) in TABLE {
         let all = format!("{global}\n{GLOBAL}");
         let profiles = format!("[farm]\nname = Farm\nhost = s1\n{rules}\n");
         site.reconfigure(setup(&ca, &all, &profiles));
-        let _gateway = gateway(lab, global);
+        configure_gateway(&site, global);
         // The profiles and the configuration can be read in two steps.
         let reloaded = || Way::Plain.log_in(lab, BROKER, sent).is_some() == expected[0];
         wait_until(|| Progress::when(reloaded(), || format!("{gate}: the old settings apply")));
@@ -107,7 +108,7 @@ fn every_way_in_passes_every_gate() {
 
     site.reconfigure(setup(&ca, GLOBAL, PROFILE));
     wait_until(|| Progress::when(Way::Plain.log_in(lab, BROKER, RIGHT).is_some(), String::new));
-    let _gateway = gateway(lab, "");
+    configure_gateway(&site, "");
     let mut held = each_way(|way| way.log_in(lab, BROKER, RIGHT)).map(Option::unwrap);
     site.script(BROKER, "passwd -l alice");
     let locked = now();
@@ -251,34 +252,13 @@ fn setup<'a>(ca: &'a WebCa, global: &'a str, profiles: &'a str) -> Setup<'a> {
     }
 }
 
-/// Returns None if the gateway refuses to start with these settings.
-fn gateway(lab: &Lab, global: &str) -> Option<Process> {
-    let (common, _) = GLOBAL.split_once("[operators]").unwrap();
-    let settings = |global: &str| {
-        format!(
-            "login = broker\nbrokers = broker1\nweb-directory = /usr/share/xpra/www\n[global]\n{global}\n{common}"
-        )
-    };
-    if global != COOKIE {
-        return Some(start_gateway(lab, BROKER, SERVICE, &settings(global)));
-    }
-    let file = "/etc/x2go/broker/with-cookie.conf";
-    let text = format!(
-        "[gateway]\ncertificate = /a\nkey = /b\n{}",
-        settings(global)
-    );
-    lab.write(BROKER, SERVICE, file, &text).unwrap();
-    let refused = lab.exec(
+/// Replaces the lines of `[global]` for the running gateway.
+fn configure_gateway(site: &Site, global: &str) {
+    let file = "/etc/x2go/broker/gateway.conf";
+    site.script(
         BROKER,
-        SERVICE,
-        &[&program("x2gobroker-gateway"), "--config-file", file],
+        &format!("sed -i '/^.global/q' {file}; echo '{global}' >>{file}"),
     );
-    let refused = format!("{:#}", refused.unwrap_err());
-    assert!(
-        refused.contains("would get around require-cookie"),
-        "{refused}"
-    );
-    None
 }
 
 /// At the same time, since each wrong password takes seconds.
@@ -299,6 +279,17 @@ directory = /opt/hooks
 [operators]
 group = x2gobroker-operators
 bind = 0.0.0.0";
+
+const GATEWAY: &str = "\
+login = broker
+brokers = broker1
+web-directory = /usr/share/xpra/www
+[limits]
+free-login-failures = 1000
+[scripts]
+directory = /opt/hooks
+[global]
+";
 
 const PROFILE: &str = "[farm]\nname = Farm\nhost = s1\n";
 

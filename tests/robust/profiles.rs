@@ -43,7 +43,7 @@ fn replica_works_with_the_profiles_that_it_could_read_last() {
     // Both invalid lines are reported.
     farm.site.write(
         PROFILES_FILE,
-        "[DEFAULT]\nname=Farm\nwhat is this\nand this\n[farm]\nhost=s9\n",
+        &PROFILES.replace("user=BROKER_USER\n", "what is this\nand this\n"),
     );
     farm.daemon.wait_for_log(&stay).unwrap();
     let positions = [format!("{name}:3: "), format!("{name}:4: ")];

@@ -28,8 +28,7 @@ async fn problem(seed: String) -> Option<Problem> {
         Ok(addresses) => addresses,
         Err(error) => {
             let problem = of_seed("name-unknown", format!("can't be resolved: {error}"));
-            let remedy = "correct the name in the configuration, or add it to DNS or /etc/hosts";
-            return Some(problem.with_remedy(remedy));
+            return Some(problem.with_usual_remedy());
         }
     };
     let end = Instant::now() + LIMIT;
@@ -46,8 +45,7 @@ async fn problem(seed: String) -> Option<Problem> {
         sleep(PAUSE).await;
     };
     let problem = of_seed("port-closed", format!("no connection: {error}"));
-    let remedy = "check that its service runs, and that firewalls let this port pass";
-    Some(problem.with_remedy(remedy))
+    Some(problem.with_usual_remedy())
 }
 
 /// Timeout of a connection. Members are in one network.

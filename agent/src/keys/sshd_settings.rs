@@ -78,7 +78,8 @@ async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<a
         mode != KeysMode::Command || User::from_name(HELPER_ACCOUNT)?.is_some(),
         "there is no account {HELPER_ACCOUNT}; run: systemd-sysusers"
     );
-    replace_own_file(&format!("{TITLE}{lines}"))?;
+    let sources = Written::read(Path::new(OWN_FILE)).sources(&lines);
+    replace_own_file(&format!("{TITLE}{sources}{lines}"))?;
     let still_missing = Settings::read(None).await?.additions(mode, wanted);
     ensure!(
         still_missing.is_ok_and(|lines| lines.is_empty()),
@@ -122,8 +123,8 @@ pub(crate) async fn check(
     own_key: &Path,
 ) -> Option<Problem> {
     let written = Written::read(Path::new(OWN_FILE));
-    if let Some((path, line)) = written.hidden() {
-        let text = format!("{OWN_FILE} hides this line of {}: {line}", path.display());
+    if let Some(what) = written.hidden() {
+        let text = format!("{OWN_FILE} {what}");
         return Some(Problem::error("keys-hidden", text).with_usual_remedy());
     }
     if let Some(name) = written.harmful_name() {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use broker::access::groups::GroupsHandle;
 use broker::cli::options::SourceOptions;
 use broker::cli::program::{block_on, end_service, end_tool};
-use broker::cli::sources::{configuration, host_name};
+use broker::cli::sources::{configuration, host_name, origin};
 use broker::cli::terminal::print;
 use broker::telemetry::log::Log;
 use clap::Parser;
@@ -74,7 +74,7 @@ fn serve(sources: &SourceOptions) -> Result<ExitCode> {
     prctl::set_dumpable(false).context("core dumps can't be disabled")?;
     let config = configuration(sources)?;
     block_on(process::run_in_runtime(async |stop| {
-        let gateway = Gateway::start(&config, &host_name()?)?;
+        let gateway = Gateway::start(origin(sources, None, false)?, &config, &host_name()?)?;
         process::notify_ready();
         gateway.run(stop).await;
         Ok(())

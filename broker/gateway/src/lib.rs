@@ -18,6 +18,7 @@ pub mod cli;
 mod client;
 pub mod codec;
 mod connections;
+mod demands;
 mod farm;
 pub mod hello;
 mod listen;
@@ -50,6 +51,7 @@ use std::sync::Arc;
 use broker::access::groups::GroupsHandle;
 use broker::auth::guard::Guard;
 use broker::auth::password::Passwords;
+use broker::config::load::Origin;
 use broker::config::{Config, GatewayConfig, GatewayLogin, Mechanism, SessionAddress, SessionUrl};
 use broker::frontend::status::StatusServer;
 use broker::net::connection_limits::ConnectionLimits;
@@ -65,6 +67,7 @@ use tracing::warn;
 
 use client::Clients;
 use connections::Connections;
+use demands::LiveDemands;
 use farm::Farm;
 use listen::Listener;
 use login::Logins;
@@ -106,7 +109,11 @@ pub(crate) enum GatewayError {
 
 impl Gateway {
     /// Opens the port.
-    pub(crate) fn start(config: &Config, host_name: &str) -> Result<Self, GatewayError> {
+    pub(crate) fn start(
+        origin: Origin,
+        config: &Config,
+        host_name: &str,
+    ) -> Result<Self, GatewayError> {
         let gateway = &config.gateway;
         let method = gateway.login.clone().ok_or(GatewayError::Setting(
             "login is not set; write users, broker or allow",
@@ -164,6 +171,7 @@ impl Gateway {
                 farm: farm.clone(),
                 groups: GroupsHandle::from_system(),
                 scripts: Scripts::default(),
+                demands: LiveDemands::new(origin, config),
             },
             connector: Arc::new(Connector {
                 farm,

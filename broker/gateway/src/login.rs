@@ -18,6 +18,7 @@ use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
 
 use crate::challenge::Challenge;
+use crate::demands::LiveDemands;
 use crate::farm::{Farm, Ticket};
 use crate::hello::Hello;
 use crate::origin::Origin;
@@ -41,6 +42,7 @@ pub(crate) struct Logins {
     pub(crate) farm: Option<Farm>,
     pub(crate) groups: GroupsHandle,
     pub(crate) scripts: Scripts,
+    pub(crate) demands: LiveDemands,
 }
 
 /// A user who has logged in.
@@ -208,9 +210,13 @@ impl Logins {
         password: &Secret,
         address: IpAddr,
     ) -> Result<(String, UserSessions), Refusal> {
+        let demands = self.demands.get().await;
+        if demands.needs_cookie {
+            return Err(Refusal::Cookie);
+        }
         let scripted = Scripted {
             scripts: &self.scripts,
-            config: &self.config.scripts,
+            config: &demands.scripts,
             client: address,
         };
         let credentials = Credentials {

@@ -16,6 +16,8 @@ pub(crate) enum Refusal {
     /// The same text, so that it does not tell whether the password was right.
     #[error("wrong user name or password")]
     Script,
+    #[error("the broker requires a cookie, which xpra clients can't send")]
+    Cookie,
     #[error("too many wrong passwords, try again in {0} s")]
     TooSoon(u64),
     #[error("this login needs an encrypted connection, use ssl:// or wss://")]

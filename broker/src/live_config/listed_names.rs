@@ -41,6 +41,8 @@ struct Names {
     found: HashMap<Name, Meaning>,
     /// When the name service last answered.
     answered_at: HashMap<Name, Instant>,
+    /// When the last lookup of all names began. Those without an answer since are looked up again soon.
+    refreshed_at: Instant,
     /// Names for which a part of the name service did not answer, and known names that it no longer finds.
     uncertain: HashSet<Name>,
     /// Whom uncertain names meant before, by ID. They may be deleted and their IDs used again, or their part of
@@ -194,14 +196,19 @@ impl Names {
             return self.look_up_new().await;
         }
         let begun = Instant::now();
+        self.refreshed_at = begun;
         self.look_up(self.wanted.iter().cloned().collect()).await;
         self.schedule.refreshed(Instant::now(), begun.elapsed());
     }
 
     fn new_or_uncertain(&self) -> impl Iterator<Item = &Name> {
-        self.wanted
-            .iter()
-            .filter(move |name| !self.found.contains_key(*name) || self.uncertain.contains(*name))
+        self.wanted.iter().filter(move |name| {
+            let is_behind = self
+                .answered_at
+                .get(*name)
+                .is_some_and(|at| *at < self.refreshed_at);
+            !self.found.contains_key(*name) || self.uncertain.contains(*name) || is_behind
+        })
     }
 
     /// Looks up these names. Earlier results stay in use until there are new ones, or they are too old.
@@ -289,6 +296,7 @@ impl Default for Names {
             wanted: BTreeSet::new(),
             found: HashMap::new(),
             answered_at: HashMap::new(),
+            refreshed_at: Instant::now(),
             uncertain: HashSet::new(),
             former: HashMap::new(),
             have_changed: false,

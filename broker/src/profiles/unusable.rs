@@ -18,12 +18,12 @@ impl SessionProfiles {
         let has_any = ini
             .sections()
             .any(|section| self.get(&section.name).is_some());
-        if !has_any || rule_lines(earlier) == rule_lines(text) {
+        if !has_any || self.outline(earlier) == self.outline(text) {
             return false;
         }
         ini.map_values(written::plain_value);
         let lines: Vec<&str> = text.lines().collect();
-        let known_lines = rule_lines(text);
+        let known_lines = rule_lines(text, |_| false);
         let with_unreadable_rules: HashSet<&str> = errors
             .iter()
             .filter(|error| {
@@ -56,10 +56,17 @@ impl SessionProfiles {
         self.retain(|profile| unchanged.contains(profile.id.as_str()));
         self.len() < n_before
     }
+
+    /// Returns the rules in a text, with the names of these profiles, also if their brackets are lost.
+    fn outline<'a>(&self, text: &'a str) -> Vec<&'a str> {
+        let name = |line: &'a str| line.trim().trim_matches(['[', ']']);
+        let is_header = |line| name(line) == DEFAULT_SECTION || self.get(name(line)).is_some();
+        rule_lines(text, is_header).into_iter().map(name).collect()
+    }
 }
 
-/// Returns the lines that look like rules, with those that continue them.
-fn rule_lines(text: &str) -> Vec<&str> {
+/// Returns the lines that look like rules, with those that continue them, and those that are `also_wanted`.
+fn rule_lines<'a>(text: &'a str, also_wanted: impl Fn(&'a str) -> bool) -> Vec<&'a str> {
     let mut is_in_rule = false;
     let lines = text
         .lines()
@@ -68,7 +75,7 @@ fn rule_lines(text: &str) -> Vec<&str> {
         .filter(|line| {
             let key = line.split(['=', ':']).next().unwrap_or_default().trim();
             is_in_rule = looks_like_rule(key) || is_in_rule && line.starts_with([' ', '\t']);
-            is_in_rule
+            is_in_rule || also_wanted(line)
         })
         .map(str::trim)
         .collect()

@@ -123,8 +123,7 @@ impl Check {
             Ok(ended) => ended,
             Err(_elapsed) => {
                 let text = format!("the check \"{}\" does not end", self.name);
-                let hangs = Problem::warning("check-hangs", text)
-                    .with_remedy("see whether a disk or the name service of this host hangs");
+                let hangs = Problem::warning("check-hangs", text).with_usual_remedy();
                 // Under another name, since the problems that the check has found before remain.
                 let hanging = format!("{} hangs", self.name);
                 board.report(&hanging, vec![hangs]);

@@ -25,11 +25,7 @@ fn hidden_in(administrator: &Path, packages: &[&Path]) -> Vec<Problem> {
             let text = "this copy hides the unit of the package, also that of later versions";
             let path = entry.path();
             let problem = Problem::of_file(&path, text).as_warning();
-            let remedy = format!(
-                "move your changes into a drop-in (systemctl edit), and run: rm {} && systemctl \
-                 daemon-reload",
-                path.display()
-            );
+            let remedy = proto::remedies::hidden_unit(path.display());
             problems.push(problem.with_code("unit-hidden").with_remedy(remedy));
         }
     }

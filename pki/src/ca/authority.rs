@@ -129,6 +129,14 @@ impl Authority {
         if has_changed { self.save() } else { Ok(()) }
     }
 
+    /// Notes when certificates of a host were revoked, so that a restored list can tell them from its later ones.
+    pub(super) fn note_revocation(&mut self, node: &NodeName) {
+        self.leaves
+            .retain(|leaf| !(leaf.is_host_revocation() && leaf.node == *node));
+        self.leaves
+            .push(IssuedLeaf::host_revocation(node, self.now));
+    }
+
     pub(super) fn subject(&self, request: &IssueRequest) -> Subject {
         Subject {
             farm: self.cas.signing.farm.clone(),

@@ -321,9 +321,15 @@ fn revoke_replaced(authority: &mut Authority, node: &NodeName, requests: &[(Role
         if authority.leaves.iter().any(|leaf| leaf.serial == serial) {
             continue;
         }
-        for leaf in &mut authority.leaves {
-            leaf.is_revoked |=
-                leaf.role == *role && leaf.node == *node && authority.now <= leaf.not_after;
+        let now = authority.now;
+        let is_replaced = |leaf: &IssuedLeaf| {
+            leaf.role == *role && leaf.node == *node && now <= leaf.not_after && !leaf.is_revoked
+        };
+        if authority.leaves.iter().any(is_replaced) {
+            for leaf in authority.leaves.iter_mut().filter(|leaf| is_replaced(leaf)) {
+                leaf.is_revoked = true;
+            }
+            authority.note_revocation(node);
         }
     }
 }
@@ -371,8 +377,12 @@ fn check_last(
     let Subject { role, node, .. } = &member.subject;
     // If the answer to the first call was lost, the list already has a certificate with the new key.
     let next_serial = serial_of(next);
-    let is_earlier =
-        |leaf: &&IssuedLeaf| leaf.role == *role && leaf.node == *node && leaf.serial != next_serial;
+    let is_earlier = |leaf: &&IssuedLeaf| {
+        leaf.role == *role
+            && leaf.node == *node
+            && leaf.serial != next_serial
+            && !leaf.is_host_revocation()
+    };
     let last = authority.leaves.iter().rev().find(is_earlier);
     ensure!(
         *role != Role::Ca

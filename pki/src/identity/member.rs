@@ -56,8 +56,7 @@ pub fn certificate_problem(
     let end = rfc3339(identity.not_after());
     let text = format!("the certificate expires at {end} and was not renewed");
     let problem = Problem::of_file(dir, text).with_code("certificate-expires");
-    let remedy = "see: journalctl -eu x2gobroker-renew";
-    Some(problem.as_warning().with_remedy(remedy))
+    Some(problem.as_warning().with_usual_remedy())
 }
 
 /// Returns a warning if x2gobroker-renew can't reach the CA service, for this reason.
@@ -68,8 +67,7 @@ fn ca_problem(dir: &Path, why: &str) -> Option<Problem> {
     let text =
         format!("this host learns of no revocations, and can't renew its certificate: {why}");
     let problem = Problem::of_file(dir, text).with_code("ca-unreachable");
-    let remedy = "if the CA has another address now, run x2gobroker-join with a new token";
-    Some(problem.as_warning().with_remedy(remedy))
+    Some(problem.as_warning().with_usual_remedy())
 }
 
 fn unusable(dir: &Path, role: Role, node: Option<&NodeName>, error: FileError) -> FileError {

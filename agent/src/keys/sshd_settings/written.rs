@@ -33,17 +33,39 @@ impl Written {
         }
     }
 
-    /// Returns a line of the operator that has no effect because of our file, with the file that it is in.
-    pub(super) fn hidden(&self) -> Option<(&Path, &str)> {
+    /// Returns the comments that tell where the operator's settings were when they were copied into ours.
+    pub(super) fn sources(&self, own_lines: &str) -> String {
+        let copied = KEYWORDS
+            .into_iter()
+            .filter(|keyword| own_lines.lines().any(|it| value_of(it, keyword).is_some()));
+        let paths = copied.filter_map(|keyword| Some(self.of_operator(keyword)?.0.display()));
+        String::from_iter(paths.map(|path| format!("{COPIED} {path}\n")))
+    }
+
+    /// Describes a change of the operator that has no effect because of our file.
+    pub(super) fn hidden(&self) -> Option<String> {
         let own_text = self.own_text()?;
         let own = Settings::parse(own_text);
         let hidden = |keyword, is_kept: &dyn Fn(&Settings) -> bool| {
-            let mut lines = self
+            let (first, _) = self
                 .general()
-                .filter(|(_, line)| value_of(line, keyword).is_some());
-            lines.next().filter(|(path, _)| *path == self.own)?;
-            let (path, line) = lines.find(|(path, _)| *path != self.own)?;
-            (!is_kept(&Settings::parse(line))).then_some((path, line.trim()))
+                .find(|(_, line)| value_of(line, keyword).is_some())?;
+            if first != self.own {
+                return None;
+            }
+            if let Some((path, line)) = self.of_operator(keyword) {
+                let text = format!("hides this line of {}: {}", path.display(), line.trim());
+                return (!is_kept(&Settings::parse(line))).then_some(text);
+            }
+            let source = Path::new(own_text.lines().find_map(|line| value_of(line, COPIED))?);
+            // Only root can read some files.
+            let is_gone = !source.exists() || self.files.iter().any(|(path, _)| path == source);
+            is_gone.then(|| {
+                format!(
+                    "keeps the {keyword} that {} no longer has",
+                    source.display()
+                )
+            })
         };
         let has_their_files = |theirs: &Settings| {
             let is_added = |file: &str| added_files(own_text).any(|added| added == file);
@@ -54,14 +76,18 @@ impl Written {
                     .iter()
                     .all(|file| is_added(file) || theirs.files.contains(file))
         };
-        let runs_their_command = |theirs: &Settings| {
-            theirs
-                .command
-                .first()
-                .is_none_or(|it| own.command.contains(it))
+        let runs_their_command = |theirs: &Settings| match theirs.command.first() {
+            Some(program) => own.command.contains(program),
+            None => !own.command.iter().any(|word| word == "--also"),
         };
-        hidden("authorizedkeysfile", &has_their_files)
-            .or_else(|| hidden("authorizedkeyscommand", &runs_their_command))
+        let [files, command] = KEYWORDS;
+        hidden(files, &has_their_files).or_else(|| hidden(command, &runs_their_command))
+    }
+
+    /// Returns the line with this keyword that would be in force without our file.
+    fn of_operator(&self, keyword: &str) -> Option<(&Path, &str)> {
+        self.general()
+            .find(|(path, line)| *path != self.own && value_of(line, keyword).is_some())
     }
 
     /// Returns a name in our file that makes sshd end connections.
@@ -122,6 +148,11 @@ fn can_match_desktop_users(criteria: &str) -> bool {
     let is_other = |name| Username::parse(name).is_ok_and(|user| !host::is_ordinary(&user));
     !names.is_some_and(|names| names.split(',').all(is_other))
 }
+
+const KEYWORDS: [&str; 2] = ["AuthorizedKeysFile", "AuthorizedKeysCommand"];
+
+/// Begins the comment with the file that our setting is based on.
+const COPIED: &str = "#Copied";
 
 #[cfg(test)]
 mod tests {
@@ -185,6 +216,23 @@ mod tests {
             let text = format!("AuthorizedKeysFile {files}\n");
             let found = written(KeysMode::Files, DEBIAN, "sshd_config", &text);
             assert_eq!(found.hidden().is_some(), is_hidden, "{files}");
+        }
+    }
+
+    #[test]
+    fn keys_that_the_operator_has_removed_are_found() {
+        let files = "AuthorizedKeysFile .ssh/authorized_keys /etc/ssh/old/%u\n";
+        for (mode, before, after) in [
+            (KeysMode::Files, files, ""),
+            (KeysMode::Command, IPA, ""),
+            (KeysMode::Command, IPA, "AuthorizedKeysCommand none\n"),
+        ] {
+            let mut found = written(mode, before, "sshd_config", before);
+            let own_lines = found.files[0].1.clone();
+            found.files[0].1 = found.sources(&own_lines) + &own_lines;
+            assert_eq!(found.hidden(), None, "{before}");
+            after.clone_into(&mut found.files[1].1);
+            assert!(found.hidden().is_some(), "{before}, then {after}");
         }
     }
 

@@ -339,7 +339,7 @@ fn certificate_for_a_day_does_not_return() {
 
 #[test]
 fn host_that_joins_again_loses_its_earlier_certificates() {
-    let (_here, service, s1) = service();
+    let (_here, mut service, s1) = service();
     let request = JoinRequest {
         secret: token(&service, "s1"),
         node: "s1".to_owned(),
@@ -365,4 +365,9 @@ fn host_that_joins_again_loses_its_earlier_certificates() {
     assert_eq!(absent_members(&service.dir, &later).unwrap().len(), 1);
     hand.advance(DAY * 90);
     assert_eq!(absent_members(&service.dir, &later).unwrap(), []);
+    // A restored list lacks the later certificates of the new host.
+    let (later, hand) = Clock::manual(service.clock.now());
+    hand.advance(DAY * 2);
+    service.clock = later;
+    renew(&service, &s1, "4002").unwrap();
 }

@@ -43,6 +43,11 @@ fn typing_error_does_not_keep_a_removed_user() {
     ] {
         assert_eq!(after(&[&two, &text]), expected, "{text}");
     }
+    let with_open = format!("[DEFAULT]\n{BOTH}[open]\nhost=s2\n");
+    assert_eq!(
+        after(&[&with_open, &format!("{typo}{BOTH}")]),
+        "a s1 ann,ben"
+    );
 }
 
 #[test]
