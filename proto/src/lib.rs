@@ -48,7 +48,7 @@ pub use node::{
 pub use problem::{IGNORED_SETTING, Problem};
 pub use profile::{SessionProfileId, SessionProfileIdError};
 pub use public_key::{PublicKey, PublicKeyError};
-pub use reason::reason_line;
+pub use reason::{controls_display, reason_line};
 pub use secret::Secret;
 pub use session::{
     RecordError, Session, SessionId, SessionIdError, SessionKind, SessionRecord, SessionState,

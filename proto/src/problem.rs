@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
+use crate::reason::controls_display;
 use crate::remedies;
 pub use crate::v1::Problem;
 
@@ -166,7 +167,7 @@ impl fmt::Display for Problem {
 
 fn line_of(text: &str) -> String {
     text.chars()
-        .map(|c| if c.is_control() { ' ' } else { c })
+        .map(|c| if controls_display(c) { ' ' } else { c })
         .take(MAX_TEXT_CHARS)
         .collect()
 }

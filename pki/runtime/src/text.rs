@@ -1,13 +1,15 @@
 //! Texts of other hosts and of clients, made safe for terminals and log lines.
 
-/// Removes control characters, so that a text can't control the terminal of its reader.
+use proto::controls_display;
+
+/// Removes control characters and direction marks, so that a text can't control the terminal of its reader.
 pub fn printable(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).collect()
+    text.chars().filter(|c| !controls_display(*c)).collect()
 }
 
 /// Like [`printable`], but keeps line ends and tabs.
 pub fn printable_lines(text: &str) -> String {
-    let is_text = |c: &char| !c.is_control() || matches!(c, '\n' | '\t');
+    let is_text = |c: &char| !controls_display(*c) || matches!(c, '\n' | '\t');
     text.chars().filter(is_text).collect()
 }
 
