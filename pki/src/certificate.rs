@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use runtime::files::FileError;
 use runtime::hex;
-use rustls_pki_types::{SubjectPublicKeyInfoDer, UnixTime};
+use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::public_key::PublicKey;
@@ -101,6 +101,36 @@ impl CertificateFacts {
             }),
         }
     }
+}
+
+/// Returns the certificate of a server first, and then each one after the one that it has issued. CAs deliver bundles
+/// in any order, but clients expect this one. Others stay at the end.
+pub(crate) fn in_order(bundle: Vec<CertificateDer<'static>>) -> Vec<CertificateDer<'static>> {
+    let with_names = |der: CertificateDer<'static>| {
+        let names = X509Certificate::from_der(&der).ok().map(|(_, parsed)| {
+            (
+                parsed.subject().as_raw().to_vec(),
+                parsed.issuer().as_raw().to_vec(),
+            )
+        });
+        (names.unwrap_or_default(), der)
+    };
+    let mut rest: Vec<_> = bundle.into_iter().map(with_names).collect();
+    let has_issued = |name: &Vec<u8>| {
+        rest.iter()
+            .any(|((subject, issuer), _)| issuer == name && subject != name)
+    };
+    let mut next = rest
+        .iter()
+        .position(|((subject, _), _)| !has_issued(subject));
+    let mut chain = Vec::new();
+    while let Some(idx) = next {
+        let ((_, issuer), der) = rest.remove(idx);
+        chain.push(der);
+        next = rest.iter().position(|((subject, _), _)| *subject == issuer);
+    }
+    chain.extend(rest.into_iter().map(|(_, der)| der));
+    chain
 }
 
 fn farm_uris(parsed: &X509Certificate<'_>) -> Vec<String> {

@@ -34,10 +34,14 @@ impl FromStr for JoinToken {
 }
 
 impl JoinToken {
-    /// Also parses the whole output of `x2gobroker-ca token`. Mail programs and terminals add line breaks.
+    /// Also parses the whole output of `x2gobroker-ca token`.
+    /// Mail programs, chats and terminals add line breaks, quotes, and marks of citations.
     fn parse(text: &str) -> Option<Self> {
         let command = text.rsplit("x2gobroker-join").next()?;
-        let token: String = command.split_whitespace().collect();
+        let token: String = command
+            .split(|c: char| c.is_whitespace() || c == '>')
+            .collect();
+        let token = token.trim_matches(|c: char| !c.is_alphanumeric());
         let (role, rest) = token.split_once('@')?;
         let parts: Vec<&str> = rest.split('/').collect();
         let [address, root, secret] = parts[..] else {
@@ -105,6 +109,9 @@ mod tests {
             for copied in [
                 format!(" {text}\n"),
                 format!("{begin}\r\n  {end}"),
+                format!("> {begin}\n> {end}"),
+                format!("“{text}”."),
+                format!("`x2gobroker-join {text}`"),
                 format!("Run as root on s1:\n  x2gobroker-join {text}\n"),
             ] {
                 assert_eq!(copied.parse(), Ok(token.clone()), "{copied}");

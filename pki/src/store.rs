@@ -1,6 +1,7 @@
 //! Names of the files with certificates and keys, and reading them.
 
 mod keys;
+mod pem;
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -39,7 +40,7 @@ pub(crate) const ISSUING_KEY: &str = "issuing.key";
 
 /// Reads all certificates of a PEM file, in order. An error if there is none.
 pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    let bytes = read(path, |_| Ok(()))?;
+    let bytes = pem::repaired(path, &read(path, |_| Ok(()))?, pem::Content::Certificates)?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let path = path.display();
     match parsed {

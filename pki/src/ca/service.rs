@@ -246,9 +246,10 @@ impl CaService {
             );
             certificates.push(certificate);
         }
+        let is_broker = requests.iter().any(|(role, _)| *role == Role::Broker);
         Ok(IssuedCertificates {
             certificates,
-            brokers: brokers(authority, node),
+            brokers: brokers(authority, is_broker.then_some(node)),
             ca_host: own_name().map_or_else(|_unusable| String::new(), |name| name.to_string()),
         })
     }
@@ -392,12 +393,12 @@ fn check_last(
     Ok(())
 }
 
-/// Returns the addresses of the brokers, except `caller`. New hosts find the other members with them.
-fn brokers(authority: &Authority, caller: &NodeName) -> Vec<BrokerHost> {
+/// Returns the addresses of the brokers, except one that calls. New hosts find the other members with them.
+fn brokers(authority: &Authority, caller: Option<&NodeName>) -> Vec<BrokerHost> {
     // The last certificate has the current address.
     let last: BTreeMap<_, _> = authority
         .usable()
-        .filter(|leaf| leaf.role == Role::Broker && leaf.node != *caller)
+        .filter(|leaf| leaf.role == Role::Broker && Some(&leaf.node) != caller)
         .filter_map(|leaf| Some((&leaf.node, leaf.address?)))
         .collect();
     last.into_iter()

@@ -1,9 +1,9 @@
 //! The files of a joined host: certificates, and seeds in the configuration.
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -39,11 +39,12 @@ impl MemberDir {
         let base = root.join(DEFAULT_NODE_DIR.trim_start_matches('/'));
         let path = base.join(role.as_str());
         let create = || {
-            // Other programs read files in /etc/x2go.
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o755)
-                .create(&base)?;
+            // Services read files below these, whatever the umask of root is.
+            let missing: Vec<&Path> = base.ancestors().take_while(|it| !it.exists()).collect();
+            fs::create_dir_all(&base)?;
+            for directory in missing.into_iter().chain([base.as_path()]) {
+                fs::set_permissions(directory, Permissions::from_mode(0o755))?;
+            }
             DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
@@ -186,9 +187,11 @@ pub(super) fn has_no_seeds(root: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
 
-    use super::{BrokerHost, JoinToken, MemberDir, Role, has_no_seeds, write_seeds};
+    use super::{
+        BrokerHost, DEFAULT_NODE_DIR, JoinToken, MemberDir, Role, has_no_seeds, write_seeds,
+    };
 
     #[test]
     fn seeds_are_written_to_the_file_behind_a_link() {
@@ -206,6 +209,18 @@ mod tests {
         };
         write_seeds(here.path(), Role::Broker, &[BrokerHost::default()], &token).unwrap();
         assert_eq!(fs::read_to_string(file).unwrap(), "\n[mesh]\nseeds = ca\n");
+    }
+
+    #[test]
+    fn services_reach_their_files_below_a_directory_that_a_umask_has_closed() {
+        let here = tempfile::tempdir().unwrap();
+        let base = here.path().join(DEFAULT_NODE_DIR.trim_start_matches('/'));
+        fs::create_dir_all(&base).unwrap();
+        fs::set_permissions(&base, fs::Permissions::from_mode(0o750)).unwrap();
+        MemberDir::create(here.path(), Role::Agent).unwrap();
+        let mode = |path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        assert_eq!(mode(base.join("agent")), 0o700);
+        assert_eq!(mode(base), 0o755);
     }
 
     #[test]

@@ -9,6 +9,8 @@ use runtime::files::{FileError, cannot, directory_of, read};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::{self, PemObject};
 
+use super::pem::{Content, repaired};
+
 /// The allowed permissions of a key file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyAccess {
@@ -42,7 +44,7 @@ pub(crate) fn read_keys(
         }
         Ok(())
     };
-    let bytes = read(path, check)?;
+    let bytes = repaired(path, &read(path, check)?, Content::Key)?;
     let unusable = |error: pem::Error| {
         let text = format!("{} is not a PEM file of a private key", path.display());
         FileError::because(text, error)

@@ -12,10 +12,10 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use rustls_pki_types::UnixTime;
+use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::server_trust::ServerTrust;
-use crate::certificate::CertificateFacts;
+use crate::certificate::{CertificateFacts, in_order};
 use crate::store::{self, KeyAccess};
 use crate::tls_config::outside_provider;
 
@@ -88,8 +88,7 @@ impl ResolvesServerCert for ServerCertificate {
 /// Reads a certificate with its chain, and its key. Does not parse the certificate with rustls, which refuses
 /// version 1 of X.509.
 fn read_pair(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, FileError> {
-    let chain = store::read_certificates(certificate)?;
-    let facts = CertificateFacts::of_file(certificate)?;
+    let (chain, facts) = read_chain(certificate)?;
     // `read_keys` returns at least one.
     let pem_key = store::read_keys(key, KeyAccess::OthersMayRead)?.swap_remove(0);
     let signing_key = outside_provider()
@@ -118,6 +117,14 @@ fn read_pair(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, FileEr
     Ok(Arc::new(CertifiedKey::new(chain, signing_key)))
 }
 
+/// Reads a bundle, and the facts of the server's own certificate in it.
+fn read_chain(path: &Path) -> Result<(Vec<CertificateDer<'static>>, CertificateFacts), FileError> {
+    let chain = in_order(store::read_certificates(path)?);
+    let own = chain.first().map_or(&[][..], |own| own);
+    let facts = CertificateFacts::read(own).map_err(|error| error.in_file(path))?;
+    Ok((chain, facts))
+}
+
 /// Builds the TLS configuration of servers for HTTPS: TLS 1.2 and 1.3, HTTP/1.1, no client
 /// certificates. It uses a renewed certificate by itself.
 pub fn https_server_config(certificate: &Path, key: &Path) -> Result<Arc<ServerConfig>, FileError> {
@@ -133,7 +140,7 @@ pub fn https_server_config(certificate: &Path, key: &Path) -> Result<Arc<ServerC
 
 /// Returns the validity period of an HTTPS certificate.
 pub fn https_certificate_validity(certificate: &Path) -> Result<Range<UnixTime>, FileError> {
-    let facts = CertificateFacts::of_file(certificate)?;
+    let (_, facts) = read_chain(certificate)?;
     Ok(facts.not_before..facts.not_after)
 }
 

@@ -114,6 +114,69 @@ async fn renewed_certificate_is_used_as_soon_as_both_files_are_valid() {
 }
 
 #[tokio::test]
+async fn bundle_is_complete_in_any_order_and_as_editors_save_it() {
+    let ca = |name: &str| {
+        let mut ca = rcgen::CertificateParams::new(Vec::new()).unwrap();
+        ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        ca.distinguished_name.push(rcgen::DnType::CommonName, name);
+        ca
+    };
+    let key = || rcgen::KeyPair::generate().unwrap();
+    let root = rcgen::CertifiedIssuer::self_signed(ca("root"), key()).unwrap();
+    let middle = rcgen::CertifiedIssuer::signed_by(ca("middle"), key(), &root).unwrap();
+    let own_key = key();
+    let own = rcgen::CertificateParams::new(["broker.example.org".to_owned()]).unwrap();
+    let own = own.signed_by(&own_key, &middle).unwrap().pem();
+    let mut files = files();
+    files.roots = RootCertStore::empty();
+    files.roots.add(root.der().clone()).unwrap();
+    fs::write(&files.key, format!("\u{feff}{}", own_key.serialize_pem())).unwrap();
+    let (root, middle) = (root.pem(), middle.pem());
+    for bundle in [
+        format!("\u{feff}{own}\u{feff}{middle}"),
+        format!("{}{middle}", own.trim_end()),
+        format!("{own}{middle}").replace('\n', "\r\n"),
+        format!("{root}{middle}{own}"),
+        format!("{middle}{own}{root}"),
+    ] {
+        fs::write(&files.certificate, &bundle).unwrap();
+        let server = https_server_config(&files.certificate, &files.key).unwrap();
+        let found = handshake(&server, &files.roots, &TLS13, b"http/1.1").await;
+        assert!(found.is_ok(), "{found:?}: {bundle}");
+    }
+}
+
+#[test]
+fn error_about_another_format_names_the_command_that_converts_it() {
+    let pfx = include_bytes!("https/both.pfx").as_slice();
+    let as_certificate: [(&[u8], _); 4] = [
+        (include_bytes!("https/certificate.der"), "x509 -inform DER"),
+        (include_bytes!("https/der.p7b"), "pkcs7 -inform DER -print"),
+        (include_bytes!("https/pem.p7b"), "pkcs7 -print_certs"),
+        (pfx, "pkcs12 -nokeys"),
+    ];
+    let as_key: [(&[u8], _); 3] = [
+        (include_bytes!("https/key.der"), "pkey -inform DER"),
+        (include_bytes!("https/encrypted.pem"), "pkey <"),
+        (pfx, "pkcs12 -nocerts"),
+    ];
+    for (is_key, cases) in [(false, &as_certificate[..]), (true, &as_key)] {
+        for (bytes, command) in cases {
+            let files = files();
+            let path = if is_key {
+                &files.key
+            } else {
+                &files.certificate
+            };
+            fs::write(path, bytes).unwrap();
+            let error = https_server_config(&files.certificate, &files.key).unwrap_err();
+            let text = chain_text(&error);
+            assert!(text.contains(&format!("openssl {command}")), "{text}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn listed_certificate_is_trusted_itself() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("server.pem");

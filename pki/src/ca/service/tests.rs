@@ -338,6 +338,33 @@ fn certificate_for_a_day_does_not_return() {
 }
 
 #[test]
+fn server_learns_of_the_broker_on_its_own_host() {
+    let (_here, service, s1) = service();
+    let brokers_for = |role: Role| {
+        let token = TokenRequest {
+            role,
+            node: None,
+            uses: 1,
+            validity: DAY,
+            address: "192.0.2.9:7467".to_owned(),
+        };
+        let token = create_token(&service.dir, &token, &service.clock).unwrap();
+        let request = JoinRequest {
+            secret: token.secret.to_vec(),
+            node: "both".to_owned(),
+            requests: vec![CertificateRequest {
+                role: role.to_string(),
+                csr: signing_request(&new_key().unwrap()).unwrap(),
+            }],
+        };
+        let issued = service.issue_first(&caller(&service, &s1, ""), &request);
+        issued.unwrap().brokers.len()
+    };
+    assert_eq!(brokers_for(Role::Broker), 0);
+    assert_eq!(brokers_for(Role::Agent), 1);
+}
+
+#[test]
 fn host_that_joins_again_loses_its_earlier_certificates() {
     let (_here, mut service, s1) = service();
     let request = JoinRequest {
