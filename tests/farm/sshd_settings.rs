@@ -46,6 +46,20 @@ fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     assert!(!run(server, "sshd -T").contains("directory_keys"));
     assert!(set_up(server, "command").contains("Wrote "));
     log_in(lab).unwrap();
+
+    // As on Ubuntu: first while sshd does not run, then while it does.
+    run(
+        server,
+        "systemctl stop ssh; systemctl start ssh.socket; test ! -e /run/sshd",
+    );
+    for keys in ["files", "command"] {
+        assert!(set_up(server, keys).contains("Wrote "));
+        log_in(lab).unwrap();
+        run(
+            server,
+            "systemctl is-active ssh.socket ssh; ! journalctl -u ssh | grep fatal",
+        );
+    }
 }
 
 /// Ends with the settings as before.

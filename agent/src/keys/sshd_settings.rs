@@ -8,7 +8,8 @@
 mod printed;
 mod written;
 
-use std::fs;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -70,6 +71,8 @@ pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Re
 async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<anyhow::Result<()>> {
     // sshd tells the operator's values only while ours don't hide them. A running one notices nothing.
     replace_own_file("")?;
+    // Debian's sshd tells nothing without this directory, which exists only while its service runs.
+    let _or_not_needed = DirBuilder::new().mode(0o755).create("/run/sshd");
     let lines = match Settings::read(None).await?.additions(mode, wanted) {
         Ok(lines) if !lines.is_empty() => lines,
         nothing_to_write => return Ok(nothing_to_write.map(drop)),
@@ -99,14 +102,24 @@ fn replace_own_file(text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Lets a running sshd use the new settings.
 async fn reload() -> anyhow::Result<()> {
+    let systemctl = async |arguments: &[&str]| {
+        run("systemctl", arguments, Stdio::null(), RUN_LIMIT)
+            .await
+            .is_ok()
+    };
+    // A reload ends an sshd that has its socket from systemd. Open connections survive a restart.
+    let has_socket = systemctl(&["is-active", "--quiet", "ssh.socket"]).await;
+    let command = if has_socket {
+        "try-restart"
+    } else {
+        "try-reload-or-restart"
+    };
     let mut is_reloaded = false;
     // The name depends on the distribution.
     for unit in ["ssh", "sshd"] {
-        let arguments = ["reload", unit];
-        is_reloaded |= run("systemctl", &arguments, Stdio::null(), RUN_LIMIT)
-            .await
-            .is_ok();
+        is_reloaded = is_reloaded || systemctl(&[command, unit]).await;
     }
     ensure!(
         is_reloaded,
