@@ -8,13 +8,22 @@ use proto::BrokerUser;
 use proto::logins::LoginRules;
 
 use super::request::{Request, Task};
+use crate::access::names::is_same_in_any_case;
 use crate::live_config::Backend;
 use crate::profiles::SessionProfile;
 
-/// Whether `login` is the account of the profile, and no login rule allows it.
+/// Whether `login` is the account of the profile, and no login rule allows it. Older clients send no `login`, but use
+/// that account all the same.
 pub(super) fn is_shared_account(backend: &Backend, rules: &LoginRules, request: &Request) -> bool {
     let credentials = &request.credentials;
     let login = credentials.login.as_str();
+    if login.is_empty() && request.task == Task::SelectSession {
+        let account = backend
+            .profiles
+            .get(&request.sid)
+            .and_then(SessionProfile::shared_account);
+        return account.is_some_and(|account| !is_same_in_any_case(account, &credentials.user));
+    }
     let sets_it = |profile: &SessionProfile| profile.shared_account() == Some(login);
     let is_set = match request.task {
         Task::SelectSession => backend.profiles.get(&request.sid).is_some_and(sets_it),
@@ -47,12 +56,39 @@ pub(super) fn with_login_as_user(backend: &Backend, request: &Request) -> Option
 mod tests {
     use std::sync::Arc;
 
-    use super::with_login_as_user;
+    use proto::logins::LoginRules;
+
+    use super::{is_shared_account, with_login_as_user};
     use crate::auth::Credentials;
     use crate::config::load::Origin;
     use crate::live_config::Settings;
     use crate::profiles::SessionProfiles;
     use crate::requests::request::{Request, Task};
+
+    #[test]
+    fn account_of_a_profile_is_shared_also_for_clients_that_send_no_login() {
+        let profiles = "[own]\nhost=s1\n[kiosk]\nhost=s1\nuser=guest\n";
+        let (profiles, _) = SessionProfiles::parse("profiles", profiles).unwrap();
+        let (config, _) = Origin::for_test().parse("", "").unwrap();
+        let settings = Settings::new(&config, Arc::new(profiles));
+        let backend = settings.backend("inifile").unwrap();
+        for (user, login, profile, expected) in [
+            ("ann", "guest", "kiosk", true),
+            ("ann", "", "kiosk", true),
+            ("guest", "", "kiosk", false),
+            ("ann", "", "own", false),
+        ] {
+            let mut request = Request::list_sessions(Credentials {
+                user: user.to_owned(),
+                login: login.to_owned(),
+                ..Credentials::default()
+            });
+            request.task = Task::SelectSession;
+            profile.clone_into(&mut request.sid);
+            let found = is_shared_account(backend, &LoginRules::default(), &request);
+            assert_eq!(found, expected, "{user} as {login} in {profile}");
+        }
+    }
 
     #[test]
     fn login_is_the_user_only_without_credentials() {

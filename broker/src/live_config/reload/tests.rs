@@ -344,7 +344,7 @@ fn last_good_profiles_are_used_after_a_restart() {
     let files = Files::new();
     files.write("profiles", TWO);
     drop(files.open());
-    for text in ["", "[a\nname=A\n[b]\nhost=s9\n", "\0"] {
+    for text in ["", "a]\nname=A\n[b]\nhost=s9\n", "\0"] {
         files.write("profiles", text);
         let (_reloader, settings) = files.open();
         assert_eq!(n_profiles(&settings), 2, "{text:?}");
