@@ -7,6 +7,7 @@
 mod backend;
 mod drain;
 mod handle;
+mod history;
 mod logins;
 mod poller;
 mod postgres;

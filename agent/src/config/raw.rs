@@ -111,7 +111,8 @@ keys! {
     pub max_sessions: Option<u32> = None,
     /// How long an X2Go session may stay suspended, such as `14d`. When a session has reached this limit, the
     /// agent shows a message in the other sessions of its user on this server. It ends the session after
-    /// `suspended_session_notice`, unless the user has resumed it. Default: no limit.
+    /// `suspended_session_notice`, unless the user has resumed it. The time counts from when an agent on this
+    /// server first saw the suspension, whatever the clock says. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended_session_limit: Option<String> = None,
     /// The limit while this server has `max_sessions`. It then ends only the session that has been suspended
@@ -119,8 +120,8 @@ keys! {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended_session_limit_if_full: Option<String> = None,
     /// The time between the limit of a session and its end. During all of it, the agent must see that the
-    /// session is beyond its limit. So a wrong limit or clock that you correct in time ends no session. The
-    /// time begins again when the agent is restarted.
+    /// session is beyond its limit. So a wrong limit that you correct in time ends no session. The
+    /// time pauses while users can't resume here, and begins again when the agent is restarted.
     pub suspended_session_notice: String = "1d".to_owned(),
     /// Timing of the gossip: `lan`, or `local` for tests and demos on one machine.
     pub gossip: String = "lan".to_owned(),
@@ -141,10 +142,11 @@ keys! {
     /// Other limits for suspended sessions of some groups and session profiles, also on a full server. For
     /// example `{ "group students" = "3d", "profile cad" = "off" }`. The limit of the profile comes first, then the
     /// longest of the user's groups. If this server can't look up a group, it ends no session. Sessions that were
-    /// started without a broker, or before the agent had this setting, have no profile.
+    /// started without a broker, or before the agent had this setting, have no profile. If the user had asked
+    /// for other profiles on this server during the day before a session started, the longest of their limits applies.
     pub suspended_session_limits: BTreeMap<String, String> = BTreeMap::new(),
     /// Accounts that users may log in with besides their own, as in `[logins]` of x2gobroker.conf.
-    /// For example `"CORP\*" = "%u"`. Names are right in every spelling that the name service of this
+    /// For example `{ 'CORP\*' = "%u" }`. Names are right in every spelling that the name service of this
     /// server accepts.
     pub logins: BTreeMap<String, String> = BTreeMap::new(),
 }

@@ -20,7 +20,7 @@ pub struct SuspendedLimits {
 
 impl SuspendedLimits {
     /// Adds the limit of a `group NAME` or `profile ID`.
-    pub(super) fn add(&mut self, whose: &str, limit: Option<Duration>) -> Result<(), String> {
+    pub(crate) fn add(&mut self, whose: &str, limit: Option<Duration>) -> Result<(), String> {
         match whose.split_once(' ') {
             Some(("group", name)) if !name.trim().is_empty() => {
                 self.of_groups.insert(name.trim().to_owned(), limit);
@@ -57,22 +57,30 @@ impl SuspendedLimits {
         groups: &BTreeSet<String>,
         is_full: bool,
     ) -> Option<Duration> {
-        if let Some(limit) = profile.and_then(|profile| self.of_profiles.get(profile)) {
-            return *limit;
+        // Operators also write the ID as the name of the profile has it.
+        let is_meant = |id: &SessionProfileId| {
+            profile.is_some_and(|own| id.as_str().to_lowercase() == own.as_str().to_lowercase())
+        };
+        let of_profile = self.of_profiles.iter().filter(|(id, _)| is_meant(id));
+        if let Some(limit) = longest(of_profile.map(|(_, limit)| *limit)) {
+            return limit;
         }
         let of_user = self
             .of_groups
             .iter()
             .filter(|(group, _)| groups.contains(*group));
-        let longest = of_user
-            .map(|(_, limit)| *limit)
-            .max_by_key(|limit| limit.unwrap_or(Duration::MAX));
-        match longest {
+        match longest(of_user.map(|(_, limit)| *limit)) {
             Some(limit) => limit,
             None if is_full => self.if_full.or(self.usual),
             None => self.usual,
         }
     }
+}
+
+/// Returns None if there are no limits to choose from.
+#[expect(clippy::option_option, reason = "the inner None stands for no limit")]
+fn longest(limits: impl Iterator<Item = Option<Duration>>) -> Option<Option<Duration>> {
+    limits.max_by_key(|limit| limit.unwrap_or(Duration::MAX))
 }
 
 #[cfg(test)]

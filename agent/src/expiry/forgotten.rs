@@ -2,14 +2,16 @@
 //!
 //! The limits are in the configuration of this agent, so no broker can end the sessions of a farm. Between
 //! its limit and its end, each session has a notice: the agent tells the user, and must see all the time that
-//! the session is beyond its limit. So a wrong limit or clock that is corrected in time ends no session. The
-//! notice is measured with the monotonic clock, and begins again with each start of the agent. Users are not
-//! told about the limit for a full server, which may have room again when the notice is over.
+//! the session is beyond its limit. So a wrong limit that is corrected in time ends no session. Ages and the
+//! notice are measured with the monotonic clock. The notice pauses while users can't resume, and begins again with each
+//! start of the agent. Users are not told about the limit for a full server, which may have room again when the notice
+//! is over.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use proto::{Readiness, Session, SessionId, SessionState, Username};
+use proto::{Readiness, Session, SessionId, Username};
 use runtime::{Clock, LogLimit};
 use shim::request::Message;
 use tokio::time::{Instant, sleep};
@@ -59,8 +61,15 @@ impl Forgotten {
         let mut if_full = Beyond::default();
         loop {
             let checking = async {
+                let begun = Instant::now();
+                let was_open = self.can_resume();
                 sleep(interval).await;
-                self.check(&mut usual, &mut if_full).await;
+                if was_open && self.can_resume() {
+                    return self.check(&mut usual, &mut if_full).await;
+                }
+                for since in usual.0.values_mut().chain(if_full.0.values_mut()) {
+                    *since += begun.elapsed();
+                }
             };
             if stop.run_until_cancelled(checking).await.is_none() {
                 return;
@@ -68,13 +77,17 @@ impl Forgotten {
         }
     }
 
+    /// Returns whether users could resume their sessions. If not, the known sessions may be outdated, too.
+    fn can_resume(&self) -> bool {
+        match self.inventory.state().readiness {
+            Readiness::Ready | Readiness::Full => true,
+            Readiness::Draining(drain) => !drain.is_closed(self.clock.since_epoch()),
+            Readiness::NotReady { .. } | Readiness::Leaving => false,
+        }
+    }
+
     /// Ends the sessions whose notice is over. `usual` and `if_full` have those beyond the two limits.
     async fn check(&self, usual: &mut Beyond, if_full: &mut Beyond) {
-        let readiness = self.inventory.state().readiness;
-        if matches!(readiness, Readiness::NotReady { .. } | Readiness::Leaving) {
-            // The known sessions may be outdated.
-            return;
-        }
         let suspended = self.suspended().await;
         let notice = self.limits.notice;
         let now = Instant::now();
@@ -98,16 +111,15 @@ impl Forgotten {
         let Some(shortest) = self.limits.shortest() else {
             return Vec::new();
         };
-        let now = self.clock.since_epoch();
         let mut found = Vec::new();
         for session in self.inventory.snapshot().x2go_sessions() {
-            let age = now.saturating_sub(Duration::from_secs(session.last_used));
-            let has_time = session.last_used != 0;
-            if session.state == SessionState::Suspended && has_time && age >= shortest {
-                found.push((session.clone(), age));
-            }
+            let age = self.inventory.suspended_for(&session.id);
+            found.extend(
+                age.filter(|age| *age >= shortest)
+                    .map(|age| (session.clone(), age)),
+            );
         }
-        found.sort_by_key(|(session, _)| session.last_used);
+        found.sort_by_key(|(session, age)| (Reverse(age.as_secs()), session.last_used));
 
         let mut users: BTreeMap<Username, BTreeSet<String>> = found
             .iter()
@@ -127,7 +139,7 @@ impl Forgotten {
             .collect()
     }
 
-    /// Returns whether a session of a user in these groups is beyond its limits.
+    /// Returns whether a session of a user in these groups is beyond the limits of each profile that it may have.
     fn exceeded(
         &self,
         session: &Session,
@@ -139,9 +151,14 @@ impl Forgotten {
             return None;
         };
         let profile = self.inventory.profile_of(&session.id);
+        let others = self.inventory.possible_profiles(&session.id);
         let is_beyond = |is_full| {
-            let limit = self.limits.limit(profile.as_ref(), groups, is_full);
-            limit.is_some_and(|limit| age >= limit)
+            let mut profiles = others.iter().map(Some).chain([profile.as_ref()]);
+            profiles.all(|profile| {
+                self.limits
+                    .limit(profile, groups, is_full)
+                    .is_some_and(|limit| age >= limit)
+            })
         };
         Some(Exceeded {
             usual: is_beyond(false),
@@ -162,11 +179,12 @@ impl Forgotten {
         );
     }
 
-    /// Ends a session, unless it was resumed meanwhile. Returns whether it has ended.
+    /// Ends a session, unless it was resumed meanwhile, or is about to be. Returns whether it has ended.
     async fn end(&self, forgotten: &Suspended) -> bool {
         let Session { id, user, .. } = &forgotten.session;
         self.inventory.refresh().await;
-        if self.inventory.snapshot().sessions.get(id) != Some(&forgotten.session) {
+        let has_changed = self.inventory.snapshot().sessions.get(id) != Some(&forgotten.session);
+        if has_changed || self.inventory.was_offered(user) {
             return false;
         }
         self.inventory.set_forgotten(id, true);

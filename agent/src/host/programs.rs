@@ -46,11 +46,13 @@ const CINNAMON: [&str; 4] = [
     "/usr/bin/gnome-session-cinnamon",
     "/usr/bin/gnome-session",
 ];
-const TERMINALS: [&str; 5] = [
+const TERMINALS: [&str; 7] = [
     "/usr/bin/gnome-terminal",
+    "/usr/bin/konsole",
     "/usr/bin/lxterminal",
     "/usr/bin/mate-terminal",
     "/usr/bin/qterminal",
+    "/usr/bin/rxvt",
     "/usr/bin/xterm",
 ];
 const TRINITY: [&str; 4] = [

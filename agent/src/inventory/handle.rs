@@ -1,5 +1,6 @@
 //! The handle of the inventory, which all parts of the agent share.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +30,7 @@ pub struct Inventory(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     published: watch::Sender<Arc<Snapshot>>,
-    clock: Clock,
+    clock: Clocks,
     /// Locked while the drain changes.
     drain_file: Mutex<DrainFile>,
     profiles_file: PathBuf,
@@ -57,13 +58,14 @@ impl Inventory {
         clock: Clock,
         polls: SyncSender<PollRequest>,
     ) -> Self {
+        let clock = Clocks::new(clock);
         let drain_file = state_directory.join("drain");
         let profiles_file = state_directory.join("profiles");
         let saved = profiles::load(&profiles_file);
         let drain = drain::load(&drain_file);
-        let state = State::new(generation, max_sessions, saved, drain, now(&clock));
+        let state = State::new(generation, max_sessions, saved, drain, clock.now());
         Self(Arc::new(Shared {
-            published: watch::Sender::new(Arc::new(state.snapshot(now(&clock)))),
+            published: watch::Sender::new(Arc::new(state.snapshot(clock.now()))),
             state: Mutex::new(state),
             clock,
             drain_file: Mutex::new(DrainFile {
@@ -224,6 +226,22 @@ impl Inventory {
         state.profiles.get(session).cloned()
     }
 
+    /// Returns the other profiles that a session may have, because its user had asked for them before it started.
+    pub(crate) fn possible_profiles(&self, session: &SessionId) -> BTreeSet<SessionProfileId> {
+        self.lock().0.history.possible_profiles(session)
+    }
+
+    /// Returns for how long this agent, or an earlier one, has seen that a session is suspended.
+    pub(crate) fn suspended_for(&self, session: &SessionId) -> Option<Duration> {
+        let (state, now) = self.lock();
+        state.history.suspended_for(session, now.uptime)
+    }
+
+    /// Returns whether a user has lately been offered a session to resume.
+    pub(crate) fn was_offered(&self, user: &Username) -> bool {
+        self.lock().0.was_offered(user)
+    }
+
     /// Tells the replicas that this agent ends a session because it was suspended for too long, or that the
     /// session stays.
     pub fn set_forgotten(&self, session: &SessionId, is_forgotten: bool) {
@@ -302,7 +320,7 @@ impl Inventory {
     /// Locks the state, and removes reservations that have expired.
     fn lock(&self) -> (MutexGuard<'_, State>, Now) {
         let mut state = locked(&self.0.state);
-        let now = now(&self.0.clock);
+        let now = self.0.clock.now();
         state.expire(now.instant);
         (state, now)
     }
@@ -338,10 +356,28 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn now(clock: &Clock) -> Now {
-    Now {
-        instant: Instant::now().into_std(),
-        since_epoch: clock.since_epoch(),
+/// The sources of [`Now`].
+#[derive(Debug)]
+struct Clocks {
+    dates: Clock,
+    /// A moment, and the time from the start of the host until then.
+    origin: (Instant, Duration),
+}
+
+impl Clocks {
+    fn new(dates: Clock) -> Self {
+        let uptime = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+        let origin = (Instant::now(), uptime.try_into().unwrap_or_default());
+        Self { dates, origin }
+    }
+
+    fn now(&self) -> Now {
+        let (instant, (origin, uptime)) = (Instant::now(), self.origin);
+        Now {
+            instant: instant.into_std(),
+            since_epoch: self.dates.since_epoch(),
+            uptime: uptime + (instant - origin),
+        }
     }
 }
 

@@ -113,6 +113,7 @@ impl SessionProcesses {
                 reading.add(Ok(row.session()));
             } else {
                 reading.add(Err(Skip::Unconfirmed));
+                reading.unconfirmed.push(row.session());
             }
         }
         Ok(Some(reading))

@@ -2,7 +2,7 @@
 //! saved in a file for the next start of the agent.
 //!
 //! The file has a line `SESSION PROFILE` for each session. The line of a reservation has the word `reserved`, its
-//! end in seconds since 1970, its user and its profile, separated by tabs.
+//! end in seconds since 1970, its user and its profile, separated by tabs. The lines of the [`History`] follow.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,12 +10,15 @@ use std::path::Path;
 
 use proto::{SessionId, SessionProfileId, Username};
 
-/// What counts for the limits of profiles.
+use super::history::History;
+
+/// What counts for the limits of profiles, and of suspended sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Profiles {
     pub(super) of_sessions: BTreeMap<SessionId, SessionProfileId>,
     /// Reservations that count for a limit, and when they end, in seconds since 1970.
     pub(super) reserved: BTreeMap<Username, (SessionProfileId, u64)>,
+    pub(super) history: History,
 }
 
 /// Reads the file. Skips invalid lines. Blocks.
@@ -25,7 +28,12 @@ pub(super) fn load(path: &Path) -> Profiles {
         tracing::warn!(error, "sessions do not count for the limits of profiles");
         String::new()
     });
+    let mut history = History::default();
+    for line in text.lines() {
+        let _of_another_kind = history.read_line(line);
+    }
     Profiles {
+        history,
         of_sessions: text.lines().filter_map(session).collect(),
         reserved: text.lines().filter_map(reservation).collect(),
     }
@@ -51,7 +59,10 @@ pub(super) fn store(path: &Path, profiles: &Profiles) {
     let reserved = profiles.reserved.iter();
     let reserved =
         reserved.map(|(user, (profile, end))| format!("reserved\t{end}\t{user}\t{profile}\n"));
-    let text: String = sessions.chain(reserved).collect();
+    let text: String = sessions
+        .chain(reserved)
+        .chain(profiles.history.lines())
+        .collect();
     let replace = || {
         let new = path.with_extension("new");
         fs::write(&new, text)?;
@@ -94,6 +105,7 @@ mod tests {
         let profiles = Profiles {
             of_sessions: [(session, profile.clone())].into(),
             reserved: [(Username::parse("bob").unwrap(), (profile, 1_795_323_562))].into(),
+            ..Profiles::default()
         };
         store(&file, &profiles);
         assert_eq!(load(&file), profiles);

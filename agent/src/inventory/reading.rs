@@ -14,6 +14,8 @@ use time::macros::format_description;
 pub struct Reading {
     /// Running and suspended sessions, sorted by ID. Their ages are 0, since they grow all the time.
     pub sessions: Vec<SessionRecord>,
+    /// Rows for which the kernel confirms no session. Some are real, for example while the name service is down.
+    pub unconfirmed: Vec<SessionRecord>,
     /// Offset of local time from UTC in seconds. x2goserver writes local times, with PostgreSQL
     /// those of the database host.
     pub utc_offset: i64,

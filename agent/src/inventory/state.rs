@@ -14,6 +14,7 @@ use proto::{
     SessionProfileId, SessionRecord, SessionState, Username, Version,
 };
 
+use super::history::History;
 use super::profiles::Profiles;
 use super::reading::{self, Reading};
 use entry::SessionEntry;
@@ -36,7 +37,8 @@ pub(super) struct State {
     pub(super) starts: Starts,
     /// The profiles of the sessions, also of those that an earlier agent process admitted.
     pub(super) profiles: BTreeMap<SessionId, SessionProfileId>,
-    /// Whether the profiles, or the reservations that count for a limit, have changed since they were saved.
+    pub(super) history: History,
+    /// Whether the profiles, the history, or the reservations that count for a limit, have changed since they were saved.
     pub(super) has_unsaved: bool,
     /// Sessions that this agent ends, because they were suspended for too long.
     pub(super) forgotten: BTreeSet<SessionId>,
@@ -73,6 +75,8 @@ pub(super) struct Now {
     pub(super) instant: Instant,
     /// Since 1970-01-01 UTC.
     pub(super) since_epoch: Duration,
+    /// Since the start of the host.
+    pub(super) uptime: Duration,
 }
 
 /// All that this server publishes, at one moment.
@@ -114,6 +118,7 @@ impl State {
             generation,
             max_sessions,
             profiles: profiles.of_sessions,
+            history: profiles.history,
             drain,
             ..Self::default()
         };
@@ -135,6 +140,7 @@ impl State {
         Some(Profiles {
             of_sessions: self.profiles.clone(),
             reserved: reserved.collect(),
+            history: self.history.clone(),
         })
     }
 
@@ -144,6 +150,8 @@ impl State {
         self.was_read = true;
         self.read_error = None;
         self.utc_offset = reading.utc_offset;
+        let rows = reading.sessions.iter().chain(&reading.unconfirmed);
+        self.has_unsaved |= self.history.see(rows, now.uptime);
         let mut previous = mem::take(&mut self.sessions);
         for record in mem::take(&mut reading.sessions) {
             let id = record.id.clone();
@@ -174,7 +182,9 @@ impl State {
             self.starts.end(id, self.drain.is_some(), now.instant);
         }
         let n_profiles = self.profiles.len();
-        self.profiles.retain(|id, _| self.sessions.contains_key(id));
+        let unconfirmed: BTreeSet<_> = reading.unconfirmed.iter().map(|row| &row.id).collect();
+        self.profiles
+            .retain(|id, _| self.sessions.contains_key(id) || unconfirmed.contains(id));
         self.has_unsaved |= self.profiles.len() != n_profiles;
         self.forgotten.retain(|id| self.sessions.contains_key(id));
     }
@@ -226,6 +236,11 @@ impl State {
         self.reservations
             .retain(|_, reservation| reservation.until > now);
         self.starts.settle(now);
+    }
+
+    /// Returns whether a user has lately been offered a session to resume.
+    pub(super) fn was_offered(&self, user: &Username) -> bool {
+        self.offered.contains_key(user)
     }
 
     pub(super) fn record(&self, session: &SessionId) -> Option<SessionRecord> {
@@ -294,7 +309,11 @@ impl State {
 
     /// Returns the number of sessions and reservations of each profile.
     fn count_by_profile(&self) -> BTreeMap<SessionProfileId, u32> {
-        let of_sessions = self.profiles.values();
+        let of_sessions = self.profiles.iter();
+        // Until the first reading, those of the last process count.
+        let of_sessions = of_sessions
+            .filter(|(id, _)| !self.was_read || self.sessions.contains_key(*id))
+            .map(|(_, profile)| profile);
         let of_reservations = self
             .reservations
             .values()

@@ -1,14 +1,16 @@
 use std::time::Duration;
 
+use proto::{AtDeadline, Deadline, Drain, SessionProfileId, Username};
 use runtime::{Clock, ManualClock, UnixTime};
 use tokio::task::JoinSet;
 
 use super::Forgotten;
 use crate::config::SuspendedLimits;
+use crate::inventory::Request;
 use crate::operations::Operations;
 use crate::testing::{Server, wait_real_time};
 
-/// A server whose sessions may be suspended for 14 days. Its setuid program only records its arguments, and fails
+/// A server whose sessions may be suspended for 20 hours. Its setuid program only records its arguments, and fails
 /// for dave. Both clocks advance only when the test advances them.
 struct Fixture {
     server: Server,
@@ -44,14 +46,15 @@ impl Fixture {
         }
     }
 
-    /// Sets the time since the sessions were suspended.
-    fn set_age(&self, age: Duration) {
+    /// Sets the clock to this long after the time in the rows of the sessions.
+    fn set_clock(&self, age: Duration) {
         self.clock.set(UnixTime::since_unix_epoch(SUSPENDED + age));
     }
 
     /// Lets some hours pass, with a check of the sessions in each. Checks what the setuid program was run for
     /// at the end.
     async fn wait(&self, n_hours: u32, expected: &[&str]) {
+        self.server.inventory.refresh().await;
         for _ in 0..n_hours {
             tokio::time::advance(HOUR).await;
             self.server.inventory.refresh().await;
@@ -77,33 +80,76 @@ impl Fixture {
 
 fn limits() -> SuspendedLimits {
     let mut limits = SuspendedLimits::default();
-    (limits.usual, limits.notice) = (Some(14 * DAY), DAY);
+    (limits.usual, limits.notice) = (Some(20 * HOUR), 10 * HOUR);
     limits
 }
 
+fn request(user: &str, profile: &str) -> Request {
+    Request {
+        user: Username::parse(user).unwrap(),
+        forced: false,
+        only_new: false,
+        profile: SessionProfileId::parse(profile).ok(),
+        is_limited: false,
+    }
+}
+
+/// The row of a user in another time zone looks like this, too.
 #[tokio::test(start_paused = true)]
-async fn session_ends_a_day_after_its_limit() {
+async fn session_ends_after_limit_and_notice_whatever_the_clock_says() {
+    for clock in [Duration::ZERO, 300 * DAY] {
+        let fixture = Fixture::new(limits()).await;
+        fixture.set_clock(clock);
+        fixture.server.session("alice", "S");
+        fixture.server.session("bob", "R");
+        fixture.wait(29, &[]).await;
+        fixture.wait_until_ran(&["alice terminatesession"]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn notice_pauses_while_users_can_not_resume() {
     let fixture = Fixture::new(limits()).await;
     fixture.server.session("alice", "S");
-    fixture.server.session("bob", "R");
-    fixture.set_age(13 * DAY);
-    fixture.wait(48, &[]).await;
-    fixture.set_age(14 * DAY);
-    fixture.wait(23, &[]).await;
+    fixture.wait(25, &[]).await;
+    let deadline = Deadline {
+        at: SUSPENDED.as_secs() - 1,
+        action: AtDeadline::Suspend,
+    };
+    let drain = Drain {
+        deadline: Some(deadline),
+        ..Drain::default()
+    };
+    fixture
+        .server
+        .inventory
+        .set_drain(Some(drain))
+        .await
+        .unwrap();
+    fixture.wait(24, &[]).await;
+    fixture.server.inventory.set_drain(None).await.unwrap();
+    fixture.wait(4, &[]).await;
+    tokio::time::advance(3 * HOUR).await;
     fixture.wait_until_ran(&["alice terminatesession"]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_clock_ends_no_session_if_it_is_corrected_within_a_day() {
-    let fixture = Fixture::new(limits()).await;
-    fixture.server.session("alice", "S");
-    fixture.set_age(300 * DAY);
-    fixture.wait(23, &[]).await;
-    fixture.set_age(2 * DAY);
-    fixture.wait(1, &[]).await;
-    // It is wrong again, and the day begins again.
-    fixture.set_age(300 * DAY);
-    fixture.wait(23, &[]).await;
+async fn session_that_starts_late_keeps_the_exemption_of_its_profile() {
+    let mut limits = limits();
+    limits.add("profile CAD", None).unwrap();
+    let fixture = Fixture::new(limits).await;
+    for (user, profile) in [("alice", "cad"), ("bob", "office")] {
+        fixture
+            .server
+            .inventory
+            .admit(&request(user, profile))
+            .await;
+    }
+    fixture.wait(2, &[]).await;
+    fixture.server.session_on(50, "alice", "S");
+    fixture.server.session_on(51, "bob", "S");
+    fixture.wait(29, &[]).await;
+    fixture.wait_until_ran(&["bob terminatesession"]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,18 +157,16 @@ async fn user_is_told_before_the_session_ends() {
     let fixture = Fixture::new(limits()).await;
     fixture.server.session_on(50, "alice", "S");
     fixture.server.session_on(51, "alice", "R");
-    fixture.set_age(15 * DAY);
+    fixture.wait(19, &[]).await;
     fixture.wait_until_ran(&["alice showmessage"]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn full_server_ends_the_longest_suspended_session() {
     let mut limits = limits();
-    (limits.usual, limits.if_full) = (None, Some(3 * DAY));
+    (limits.usual, limits.if_full) = (None, Some(3 * HOUR));
     let fixture = Fixture::new(limits).await;
     fixture.server.session_on(50, "bob", "S");
-    fixture.server.suspended_at("bob", "2026-11-21 04:58:39");
-    fixture.set_age(4 * DAY);
     fixture.wait(48, &[]).await;
     // The third session makes the server full.
     fixture.server.session_on(51, "alice", "S");
@@ -135,12 +179,11 @@ async fn full_server_ends_the_longest_suspended_session() {
 #[tokio::test(start_paused = true)]
 async fn full_server_ends_the_next_session_if_the_first_cannot_be_ended() {
     let mut limits = limits();
-    (limits.usual, limits.if_full) = (None, Some(3 * DAY));
+    (limits.usual, limits.if_full) = (None, Some(3 * HOUR));
     let fixture = Fixture::new(limits).await;
     fixture.server.session_on(50, "dave", "S");
     fixture.server.suspended_at("dave", "2026-11-21 04:58:39");
     fixture.server.session_on(51, "bob", "S");
-    fixture.set_age(4 * DAY);
     fixture.wait(48, &[]).await;
     fixture.server.session_on(52, "carol", "R");
     let tried = ["bob terminatesession", "dave terminatesession"];

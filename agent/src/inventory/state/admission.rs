@@ -67,6 +67,11 @@ impl State {
             }
             Verdict::Refused(_) => {}
         }
+        if let Some(profile) = &request.profile
+            && !matches!(verdict, Verdict::Refused(_))
+        {
+            self.has_unsaved |= self.history.ask(&request.user, profile, now.uptime);
+        }
         // The reservation is now for the profile of this request. A request that may be for xpra changes
         // nothing: it has no profile, and the user may also be starting an X2Go session.
         let may_be_for_xpra = request.only_new && request.profile.is_none();

@@ -1,4 +1,5 @@
 mod admission;
+mod history;
 mod starts;
 
 use std::time::{Duration, Instant};
@@ -69,6 +70,7 @@ impl Fixture {
         let now = Now {
             instant: tokio::time::Instant::now().into_std(),
             since_epoch: NOW,
+            uptime: Duration::ZERO,
         };
         Self {
             state: State::new(Generation(7), max_sessions, Profiles::default(), drain, now),
@@ -87,6 +89,7 @@ impl Fixture {
         Now {
             instant: self.start + self.passed,
             since_epoch: NOW + self.passed,
+            uptime: self.passed,
         }
     }
 

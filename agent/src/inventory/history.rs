@@ -1,0 +1,149 @@
+//! What decides when a suspended session ends, and is not in the session database: how long this agent has seen it
+//! suspended, and which profiles it may have.
+//!
+//! The times in the database are in the zone of each user, and the clock can be set. So all times here are those since
+//! the start of the host. They mean the same to the next agent process, and sessions don't survive their host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use proto::{SessionId, SessionProfileId, SessionRecord, SessionState, Username};
+
+/// The history of all sessions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct History {
+    /// When users last asked for a profile here, to the hour.
+    asked: BTreeMap<(Username, SessionProfileId), Duration>,
+    sessions: BTreeMap<SessionId, Seen>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Seen {
+    /// Those that the user had asked for when the session appeared.
+    profiles: BTreeSet<SessionProfileId>,
+    /// If it is suspended: the time in its row, which changes with each suspension, and when that was first seen.
+    suspended: Option<(String, Duration)>,
+}
+
+impl History {
+    /// Notes that a user may start a session of a profile. Returns whether there is something new to save.
+    pub(super) fn ask(
+        &mut self,
+        user: &Username,
+        profile: &SessionProfileId,
+        uptime: Duration,
+    ) -> bool {
+        let key = (user.clone(), profile.clone());
+        let is_new = match self.asked.get(&key) {
+            Some(last) => uptime.saturating_sub(*last) >= HOUR,
+            None => self.asked.len() < MAX_ASKED,
+        };
+        if is_new {
+            self.asked.insert(key, uptime);
+        }
+        is_new
+    }
+
+    /// Applies all rows of the database. Returns whether there is something new to save.
+    pub(super) fn see<'a>(
+        &mut self,
+        rows: impl Iterator<Item = &'a SessionRecord>,
+        uptime: Duration,
+    ) -> bool {
+        let before = std::mem::take(&mut self.sessions);
+        for row in rows {
+            let known = before.get(&row.id).cloned();
+            let mut seen = known.unwrap_or_else(|| Seen {
+                profiles: self.asked_by(&row.user),
+                suspended: None,
+            });
+            let is_same =
+                |(time, since): &(String, Duration)| *time == row.last_seen_at && *since <= uptime;
+            seen.suspended = (row.state == SessionState::Suspended).then(|| {
+                let known = seen.suspended.clone().filter(is_same);
+                known.unwrap_or_else(|| (row.last_seen_at.clone(), uptime))
+            });
+            self.sessions.insert(row.id.clone(), seen);
+        }
+        // Only now: the agent may have been down since a session started.
+        self.asked
+            .retain(|_, last| uptime.saturating_sub(*last) < ASKED_FOR + HOUR);
+        self.sessions != before
+    }
+
+    /// Returns for how long a session has certainly been suspended.
+    pub(super) fn suspended_for(&self, session: &SessionId, uptime: Duration) -> Option<Duration> {
+        let (_, since) = self.sessions.get(session)?.suspended.as_ref()?;
+        Some(uptime.saturating_sub(*since))
+    }
+
+    /// Returns all profiles for which a session may have been started.
+    pub(super) fn possible_profiles(&self, session: &SessionId) -> BTreeSet<SessionProfileId> {
+        let seen = self.sessions.get(session);
+        seen.map(|seen| seen.profiles.clone()).unwrap_or_default()
+    }
+
+    fn asked_by(&self, user: &Username) -> BTreeSet<SessionProfileId> {
+        let of_user = self.asked.keys().filter(|(other, _)| other == user);
+        of_user.map(|(_, profile)| profile.clone()).collect()
+    }
+
+    /// Returns the lines for a file. Their fields are separated by tabs.
+    pub(super) fn lines(&self) -> Vec<String> {
+        // Rounded up, so that no age grows.
+        let seconds = |time: &Duration| time.as_secs() + u64::from(time.subsec_nanos() > 0);
+        let asked = self.asked.iter();
+        let mut lines: Vec<String> = asked
+            .map(|((user, profile), last)| {
+                format!("asked\t{user}\t{profile}\t{}\n", last.as_secs())
+            })
+            .collect();
+        for (id, seen) in &self.sessions {
+            lines.push(format!("seen\t{id}\n"));
+            lines.extend(
+                seen.profiles
+                    .iter()
+                    .map(|it| format!("maybe\t{id}\t{it}\n")),
+            );
+            if let Some((time, since)) = &seen.suspended {
+                lines.push(format!("suspended\t{id}\t{time}\t{}\n", seconds(since)));
+            }
+        }
+        lines
+    }
+
+    /// Adds one of these lines. Returns None for others.
+    pub(super) fn read_line(&mut self, line: &str) -> Option<()> {
+        let seconds = |text: &str| text.parse().ok().map(Duration::from_secs);
+        let profile = |text| SessionProfileId::parse(text).ok();
+        match line.split('\t').collect::<Vec<_>>()[..] {
+            ["asked", user, id, last] => {
+                self.asked
+                    .insert((Username::parse(user).ok()?, profile(id)?), seconds(last)?);
+            }
+            ["seen", id] => {
+                self.seen(id)?;
+            }
+            ["maybe", id, of] => {
+                self.seen(id)?.profiles.insert(profile(of)?);
+            }
+            ["suspended", id, time, since] => {
+                self.seen(id)?.suspended = Some((time.to_owned(), seconds(since)?));
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn seen(&mut self, id: &str) -> Option<&mut Seen> {
+        Some(self.sessions.entry(SessionId::parse(id).ok()?).or_default())
+    }
+}
+
+const HOUR: Duration = Duration::from_secs(60 * 60);
+
+/// A client can wait this long between the answer of a broker and the start of the session, at a dialog.
+const ASKED_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Protects against a faulty broker.
+const MAX_ASKED: usize = 10_000;

@@ -1,0 +1,112 @@
+//! Property test: whatever happens to clocks, agents and the name service, no age is too high and no profile is lost.
+
+use std::time::Duration;
+
+use proptest::prelude::{Just, Strategy, any, prop_assert, prop_oneof, proptest};
+use proto::{Generation, SessionId, SessionProfileId, SessionRecord, SessionState};
+
+use super::{Fixture, NOW, Now, Reading, Request, State, record, request};
+use crate::inventory::profiles;
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// A broker sends the user here, for one of two profiles.
+    Ask(bool),
+    /// A client that has got an answer starts its session.
+    Start,
+    /// The user suspends or resumes a session, in a time zone that is so many hours behind.
+    Switch(usize, i64),
+    Pass(u64),
+    SetClock(u64),
+    AgentRuns(bool),
+    NameServiceWorks(bool),
+}
+
+fn any_step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        any::<bool>().prop_map(Step::Ask),
+        Just(Step::Start),
+        (0..3_usize, -12..=12_i64).prop_map(|(idx, zone)| Step::Switch(idx, zone)),
+        prop_oneof![1..100_u64, 600..80_000_u64, 80_000..2_000_000_u64].prop_map(Step::Pass),
+        (0..60_000_000_u64).prop_map(Step::SetClock),
+        any::<bool>().prop_map(Step::AgentRuns),
+        any::<bool>().prop_map(Step::NameServiceWorks),
+    ]
+}
+
+/// A session as it really is.
+struct Real {
+    row: SessionRecord,
+    profile: SessionProfileId,
+    changed_at: Duration,
+    /// Since when an agent could see its present state.
+    visible_since: Option<Duration>,
+}
+
+proptest! {
+    #[test]
+    fn no_session_looks_older_than_it_is_or_loses_its_profile(steps in proptest::collection::vec(any_step(), 1..60)) {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("profiles");
+        let mut fixture = Fixture::ready();
+        let (mut runs, mut has_names, mut clock) = (true, true, NOW);
+        let (mut answers, mut sessions) = (Vec::new(), Vec::<Real>::new());
+        for step in steps {
+            fixture.pass(if let Step::Pass(seconds) = step { seconds } else { 1 });
+            let now = Now { since_epoch: clock + fixture.passed, ..fixture.now() };
+            match step {
+                Step::Ask(is_cad) if runs => {
+                    let profile = SessionProfileId::parse(if is_cad { "cad" } else { "office" }).unwrap();
+                    let asked = Request { profile: Some(profile.clone()), forced: true, ..request("alice") };
+                    fixture.state.admit(&asked, now);
+                    answers.push((profile, now.uptime));
+                }
+                Step::Start => {
+                    answers.retain(|(_, at)| now.uptime < *at + runtime::DAY);
+                    if let Some((profile, _)) = answers.pop() {
+                        let id = SessionId::parse(&format!("alice-{}", sessions.len())).unwrap();
+                        let row = SessionRecord { id, ..record("alice", SessionState::Running, 0) };
+                        sessions.push(Real { row, profile, changed_at: now.uptime, visible_since: None });
+                    }
+                }
+                Step::Switch(idx, zone) if idx < sessions.len() => {
+                    let real = &mut sessions[idx];
+                    let was_running = real.row.state == SessionState::Running;
+                    let state = if was_running { SessionState::Suspended } else { SessionState::Running };
+                    let behind = zone * 3600 + NOW.as_secs().cast_signed() - now.since_epoch.as_secs().cast_signed();
+                    real.row = SessionRecord { id: real.row.id.clone(), ..record("alice", state, behind) };
+                    (real.changed_at, real.visible_since) = (now.uptime, None);
+                }
+                Step::SetClock(seconds) => clock = NOW / 100 * 99 + Duration::from_secs(seconds),
+                Step::AgentRuns(will_run) => {
+                    runs = will_run;
+                    fixture.state = State::new(Generation(8), None, profiles::load(&file), None, now);
+                }
+                Step::NameServiceWorks(works) => has_names = works,
+                Step::Ask(_) | Step::Switch(..) | Step::Pass(_) => {}
+            }
+            if !runs {
+                continue;
+            }
+            let mut reading = Reading::default();
+            let rows = if has_names { &mut reading.sessions } else { &mut reading.unconfirmed };
+            rows.extend(sessions.iter().map(|real| real.row.clone()));
+            fixture.state.apply_reading(reading, now);
+            if let Some(unsaved) = fixture.state.take_unsaved() {
+                profiles::store(&file, &unsaved);
+            }
+            for real in &mut sessions {
+                let history = &fixture.state.history;
+                prop_assert!(history.possible_profiles(&real.row.id).contains(&real.profile));
+                let age = history.suspended_for(&real.row.id, now.uptime);
+                let seen_for = now.uptime.saturating_sub(*real.visible_since.get_or_insert(now.uptime));
+                if real.row.state == SessionState::Suspended {
+                    let possible = seen_for..=now.uptime.saturating_sub(real.changed_at);
+                    prop_assert!(age.is_some_and(|age| possible.contains(&age)), "{:?} {:?}", age, possible);
+                } else {
+                    prop_assert!(age.is_none());
+                }
+            }
+        }
+    }
+}
