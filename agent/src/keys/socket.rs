@@ -1,7 +1,7 @@
 //! Answers queries of sshd's `AuthorizedKeysCommand` for temporary keys.
 //!
 //! The client sends a line with a user name. The agent answers with the key lines that are valid
-//! for this user now, and closes the connection. Only root, the agent's account and [`HELPER_ACCOUNT`]
+//! for this user now, and closes the connection. Only root, the agent's account and `HELPER_ACCOUNT`
 //! are allowed.
 
 use std::io;
