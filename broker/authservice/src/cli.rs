@@ -88,7 +88,7 @@ struct Options {
     proof_lifetime: u32,
 
     /// The configuration of x2gobroker-gateway on this host. This service opens and starts xpra sessions only as
-    /// far as [gateway] there allows it, and only if none but root can change the file.
+    /// far as its section gateway allows it, and only if none but root can change the file.
     #[arg(long, value_name = "FILE", default_value = "/etc/x2go/x2gobroker.conf")]
     gateway_config: PathBuf,
 

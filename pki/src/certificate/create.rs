@@ -89,7 +89,7 @@ pub(crate) fn signing_request(key: &KeyPair) -> Result<Vec<u8>, Error> {
 }
 
 /// Returns the key of a certificate signing request, after checking that the sender has its private
-/// part. Only accepts keys of the type that [`new_key`] creates, since members also sign messages
+/// part. Only accepts keys of the type that `new_key` creates, since members also sign messages
 /// with them.
 pub fn requested_key(request: &[u8]) -> Result<PublicKey, Error> {
     let request = CertificateSigningRequestParams::from_der(&request.into())?;
