@@ -145,7 +145,8 @@ impl Broker {
         if let Cow::Owned(rewritten) = &request {
             decision.set_request(rewritten);
         }
-        let (mut login, request) = (login?, request.as_ref());
+        let mut login = login?;
+        let request = request.as_ref();
         if let Some(profile) = &login.profile {
             decision.set_profile(request.task, profile);
         }

@@ -65,6 +65,17 @@ mod tests {
     use crate::profiles::SessionProfiles;
     use crate::requests::request::{Request, Task};
 
+    fn selection(user: &str, login: &str, profile: &str) -> Request {
+        let mut request = Request::list_sessions(Credentials {
+            user: user.to_owned(),
+            login: login.to_owned(),
+            ..Credentials::default()
+        });
+        request.task = Task::SelectSession;
+        profile.clone_into(&mut request.sid);
+        request
+    }
+
     #[test]
     fn account_of_a_profile_is_shared_also_for_clients_that_send_no_login() {
         let profiles = "[own]\nhost=s1\n[kiosk]\nhost=s1\nuser=guest\n";
@@ -78,13 +89,7 @@ mod tests {
             ("guest", "", "kiosk", false),
             ("ann", "", "own", false),
         ] {
-            let mut request = Request::list_sessions(Credentials {
-                user: user.to_owned(),
-                login: login.to_owned(),
-                ..Credentials::default()
-            });
-            request.task = Task::SelectSession;
-            profile.clone_into(&mut request.sid);
+            let request = selection(user, login, profile);
             let found = is_shared_account(backend, &LoginRules::default(), &request);
             assert_eq!(found, expected, "{user} as {login} in {profile}");
         }
@@ -105,13 +110,7 @@ mod tests {
             let config = format!("[global]\nrequire-password={required}\n");
             let (config, _) = Origin::for_test().parse(&config, "").unwrap();
             let settings = Settings::new(&config, Arc::clone(&profiles));
-            let mut request = Request::list_sessions(Credentials {
-                user: user.to_owned(),
-                login: login.to_owned(),
-                ..Credentials::default()
-            });
-            request.task = Task::SelectSession;
-            profile.clone_into(&mut request.sid);
+            let request = selection(user, login, profile);
             let changed = with_login_as_user(settings.backend("inifile").unwrap(), &request);
             let found = changed.as_ref().map(|request| &request.credentials);
             assert_eq!(found.map(|found| found.user.as_str()), expected, "{login}");

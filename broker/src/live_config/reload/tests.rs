@@ -353,32 +353,6 @@ fn last_good_profiles_are_used_after_a_restart() {
 }
 
 #[test]
-fn rules_that_changed_beside_an_invalid_profile_are_used_after_a_restart() {
-    for (error, is_kept) in [("sshport=x", true), ("acl-user-deny=ann", false)] {
-        let files = Files::new();
-        files.write("profiles", TWO);
-        let (mut reloader, _settings) = files.open();
-        let text = format!("[a]\n{error}\n[b]\nhost=s2\nacl-users-deny=ben\n");
-        files.write("profiles", &text);
-        reloader.reload();
-        let restart_with_broken_file = || {
-            files.write("profiles", "\0");
-            let (reloader, settings) = files.open();
-            let settings = settings.borrow();
-            let profiles = settings.profiles().unwrap();
-            let has_rule = profiles.get("b").unwrap().acl.users.is_some();
-            (reloader, (profiles.get("a").is_some(), has_rule))
-        };
-        let (mut reloader, found) = restart_with_broken_file();
-        assert_eq!(found, (is_kept, true), "{error}");
-
-        files.write("profiles", TWO);
-        reloader.reload();
-        assert_eq!(restart_with_broken_file().1, (true, false), "{error}");
-    }
-}
-
-#[test]
 fn copy_of_an_earlier_version_is_used() {
     let files = Files::new();
     files.write("sessionprofiles.conf", TWO);

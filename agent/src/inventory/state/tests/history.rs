@@ -49,8 +49,11 @@ proptest! {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("profiles");
         let mut fixture = Fixture::ready();
-        let (mut runs, mut has_names, mut clock) = (true, true, NOW);
-        let (mut answers, mut sessions) = (Vec::new(), Vec::<Real>::new());
+        let mut runs = true;
+        let mut has_names = true;
+        let mut clock = NOW;
+        let mut answers = Vec::new();
+        let mut sessions = Vec::<Real>::new();
         for step in steps {
             fixture.pass(if let Step::Pass(seconds) = step { seconds } else { 1 });
             let now = Now { since_epoch: clock + fixture.passed, ..fixture.now() };

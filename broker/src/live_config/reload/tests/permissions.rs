@@ -1,6 +1,6 @@
 //! A permission that was removed stays removed, whatever else is wrong in the files.
 
-use super::Files;
+use super::{Files, TWO};
 use crate::live_config::SettingsWatch;
 
 /// Returns each profile with its hosts and its allowed users.
@@ -74,4 +74,30 @@ fn restart_does_not_bring_back_an_older_form() {
     assert_eq!(after(&[first, moved, &broken]), "a public ann,ben; b s2 ");
     let removed = "[b]\nhost=s2\nsshport=none\n[c]\nhost=s3\n";
     assert_eq!(after(&[first, removed, &broken]), "b s2 ");
+}
+
+#[test]
+fn rules_that_changed_beside_an_invalid_profile_are_used_after_a_restart() {
+    for (error, is_kept) in [("sshport=x", true), ("acl-user-deny=ann", false)] {
+        let files = Files::new();
+        files.write("profiles", TWO);
+        let (mut reloader, _settings) = files.open();
+        let text = format!("[a]\n{error}\n[b]\nhost=s2\nacl-users-deny=ben\n");
+        files.write("profiles", &text);
+        reloader.reload();
+        let restart_with_broken_file = || {
+            files.write("profiles", "\0");
+            let (reloader, settings) = files.open();
+            let settings = settings.borrow();
+            let profiles = settings.profiles().unwrap();
+            let has_rule = profiles.get("b").unwrap().acl.users.is_some();
+            (reloader, (profiles.get("a").is_some(), has_rule))
+        };
+        let (mut reloader, found) = restart_with_broken_file();
+        assert_eq!(found, (is_kept, true), "{error}");
+
+        files.write("profiles", TWO);
+        reloader.reload();
+        assert_eq!(restart_with_broken_file().1, (true, false), "{error}");
+    }
 }
