@@ -29,12 +29,15 @@ use crate::access::listed_names::ListedNames;
 use crate::access::login_proof::LoginProofs;
 use crate::check::{self, Server};
 use crate::config::{Config, Expiry};
-use crate::expiry::evacuation;
 use crate::expiry::forgotten::Forgotten;
+use crate::expiry::{drain_warnings, evacuation};
 use crate::host::load::{self, LoadReader};
 use crate::inventory::{Inventory, SessionDatabase};
 use crate::keys::socket::answer_sshd;
 use crate::keys::{Keys, KeysMode, KeysSetup, LineRules, sshd_knows_utc_expiry};
+use crate::notices::desktops::Desktops;
+use crate::notices::file::NoticeFile;
+use crate::notices::program::NoticeProgram;
 use crate::operations::{ACT_LIMIT, Operations};
 use crate::service::farm_sessions::FarmSessions;
 use crate::service::tunnel::Tunnels;
@@ -133,6 +136,7 @@ impl App {
                 answer_sshd(socket, keys.clone(), serving.stop_token()),
             );
         }
+        let desktops = add_notices(&mut rest, &config, &inventory, &shim, &board, &clock);
         let operations = Operations::new(inventory.clone(), shim.clone());
         rest.add(
             "evacuation",
@@ -178,6 +182,8 @@ impl App {
             inventory: inventory.clone(),
             accounts,
             operations,
+            desktops,
+            limited_profiles: config.suspended_limits.profiles(),
             keys,
             members: mesh.members.clone(),
             board,
@@ -264,6 +270,40 @@ impl App {
         tokio::join!(self.rest.stop(GRACE), self.serving.stop(GRACE));
         tracing::info!("agent stopped");
     }
+}
+
+/// Adds the tasks that warn users of drains, and deliver and store all notices.
+fn add_notices(
+    parts: &mut Parts,
+    config: &Config,
+    inventory: &Inventory,
+    shim: &ShimClient,
+    board: &Board,
+    clock: &Clock,
+) -> Desktops {
+    let (file, passed_on) = NoticeFile::open(&config.file.state_directory, inventory.clone());
+    parts.add("file of notices", file.run(parts.stop_token()));
+    let program = NoticeProgram {
+        path: config.file.notice_program.clone(),
+        node: config.node.clone(),
+        inventory: inventory.clone(),
+        board: board.clone(),
+        passed_on,
+    };
+    parts.add("notice program", program.run(parts.stop_token()));
+    let warning = drain_warnings::run(inventory.clone(), clock.clone(), parts.stop_token());
+    parts.add("warnings of drains", warning);
+    let desktops = Desktops::new(
+        config.node.clone(),
+        inventory.clone(),
+        shim.clone(),
+        clock.clone(),
+    );
+    parts.add(
+        "notices on desktops",
+        desktops.clone().run(parts.stop_token()),
+    );
+    desktops
 }
 
 /// Keeps SIGHUP from ending the process.

@@ -192,7 +192,13 @@ impl RawConfig {
             ("sessions_socket", &self.sessions_socket),
             ("x2gosql", &self.x2gosql),
             ("postgres_password_file", &self.postgres_password_file),
-        ] {
+        ]
+        .into_iter()
+        .chain(
+            self.notice_program
+                .iter()
+                .map(|path| ("notice_program", path)),
+        ) {
             if !path.is_absolute() {
                 problems.add(key, format!("{:?} is not an absolute path", path.display()));
             }

@@ -101,6 +101,18 @@ pub(crate) fn uid_in_any_spelling(name: &str) -> Option<u32> {
         .find_map(|name| Some(User::from_name(name).ok()??.uid.as_raw()))
 }
 
+/// Returns the name of the account that a name spells. None if there is none, or the name service does not answer in time.
+pub(crate) async fn account_name(spelled: &Username) -> Option<Username> {
+    let spellings = spellings_of(spelled.as_str());
+    let found = ask(move || {
+        spellings
+            .iter()
+            .find_map(|name| User::from_name(name).ok()?)
+    });
+    let account = tokio::time::timeout(LOOK_UP_LIMIT, found).await.ok()???;
+    Username::parse(&account.name).ok()
+}
+
 /// Returns the ID of a group, in any spelling that the name service accepts, or in small letters. It may
 /// block.
 pub(crate) fn gid_of(group: &str) -> nix::Result<Option<u32>> {

@@ -1,4 +1,4 @@
-//! The inventory: sessions, reservations, load and drain of this server.
+//! The inventory: sessions, reservations, notices, load and drain of this server.
 //!
 //! [`Inventory`] is the only owner of this state. All parts of the agent share it, and each change is
 //! published as a [`Snapshot`] before the call returns. The [`Poller`] reads the session database, and
@@ -9,6 +9,7 @@ mod drain;
 mod handle;
 mod history;
 mod logins;
+mod notices;
 mod poller;
 mod postgres;
 mod processes;

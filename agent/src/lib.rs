@@ -28,6 +28,7 @@ pub mod expiry;
 pub mod host;
 pub mod inventory;
 pub mod keys;
+pub mod notices;
 pub mod operations;
 pub mod service;
 pub mod shim_client;

@@ -1,31 +1,39 @@
 //! Operations on sessions, for brokers, operators and drains.
 //!
 //! The setuid program runs x2goserver's command, or sends a signal to xpra. An operation succeeds only
-//! when the inventory shows the new state.
+//! when the inventory shows the new state. At that moment, the user gets a notice with the reason.
 
 mod desktops;
-mod message;
 
 use std::time::Duration;
 
+use proto::notice::{Cause, Kind, Notice};
 use proto::{SessionId, SessionRecord, SessionState, Username};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::inventory::{Inventory, Snapshot, has_process};
-use crate::shim_client::{Act, ShimClient, ShimError};
+use crate::shim_client::{Act, LATE_EFFECT_LIMIT, ShimClient, ShimError};
 
-/// Suspends and terminates sessions, shows messages in them, and lists desktops. Cheap to clone.
+/// Suspends and terminates sessions, and lists desktops. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Operations {
     inventory: Inventory,
     shim: ShimClient,
 }
 
-/// The numbers of sessions in which a message was and was not shown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Shown {
-    pub shown: u32,
-    pub failed: u32,
+/// Why a session is suspended or terminated.
+#[derive(Clone, Debug)]
+pub struct Reason {
+    pub cause: Cause,
+    /// The operator who orders it; may be empty.
+    pub by: String,
+}
+
+impl From<Cause> for Reason {
+    fn from(cause: Cause) -> Self {
+        let by = String::new();
+        Self { cause, by }
+    }
 }
 
 /// Why an operation failed.
@@ -57,10 +65,11 @@ impl Operations {
         act: Act,
         user: &Username,
         session: &SessionId,
+        reason: Reason,
     ) -> Result<(), OperationError> {
         // The inventory forgets it when the session has ended.
         let record = self.inventory.record(session);
-        self.change(act, user, session).await?;
+        self.change(act, user, session, reason).await?;
         if act == Act::Terminate
             && let Some(record) = record
         {
@@ -98,12 +107,13 @@ impl Operations {
         act: Act,
         user: &Username,
         session: &SessionId,
+        reason: Reason,
     ) -> Result<(), OperationError> {
         let until = Instant::now() + ACT_LIMIT;
         self.inventory.refresh().await;
         let is_possible = act == Act::Terminate || !session.is_xpra();
-        let state = match self.inventory.snapshot().sessions.get(session) {
-            Some(found) if found.user == *user && is_possible => found.state,
+        let found = match self.inventory.snapshot().sessions.get(session) {
+            Some(found) if found.user == *user && is_possible => found.clone(),
             _ => {
                 return Err(OperationError::NoSuchSession {
                     user: user.clone(),
@@ -111,9 +121,18 @@ impl Operations {
                 });
             }
         };
-        if is_done(act, Some(state)) {
+        if is_done(act, Some(found.state)) {
             return Ok(());
         }
+        let kind = match act {
+            Act::Suspend => Kind::Suspended,
+            Act::Terminate => Kind::Ended,
+        };
+        let outcome = Notice {
+            by: reason.by,
+            ..Notice::new(&found, kind, reason.cause, 0)
+        };
+        let is_only_one = self.inventory.expect(outcome, LATE_EFFECT_LIMIT);
         // Watches from now on, since the state can change before the program has ended.
         let mut effect = std::pin::pin!(self.wait_for_effect(act, session));
         tokio::select! {
@@ -121,7 +140,13 @@ impl Operations {
             result = &mut effect => return result,
             run = self.shim.change_session(act, user, session) => match run {
                 Ok(()) | Err(ShimError::AlreadyRunning) => self.inventory.refresh().await,
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    // A run that takes too long may still change the session.
+                    if is_only_one && !matches!(error, ShimError::TimedOut) {
+                        self.inventory.cancel(session, kind);
+                    }
+                    return Err(error.into());
+                }
             },
         }
         match timeout_at(until, effect).await {

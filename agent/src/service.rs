@@ -31,6 +31,7 @@ use crate::access::authorise::{Rpc, authorise};
 use crate::access::login_proof::LoginProofs;
 use crate::inventory::{self, Inventory, Refusal, Verdict};
 use crate::keys::Keys;
+use crate::notices::desktops::Desktops;
 use crate::operations::Operations;
 use runtime::{Board, Clock};
 use status::ServiceError;
@@ -44,6 +45,9 @@ pub struct AgentService {
     pub(crate) inventory: Inventory,
     pub(crate) accounts: Accounts,
     pub(crate) operations: Operations,
+    pub(crate) desktops: Desktops,
+    /// The profiles that `suspended_session_limits` names. Only brokers know whether they exist.
+    pub(crate) limited_profiles: Vec<String>,
     /// Temporary keys.
     pub(crate) keys: Keys,
     /// The members of the farm.

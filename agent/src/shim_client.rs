@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use proto::{DesktopListing, SessionId, Username};
+use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::task::TaskTracker;
@@ -162,18 +163,22 @@ impl ShimClient {
             .ok_or(ShimError::InvalidAnswer)
     }
 
-    /// Shows a text in a running session of `user`. Without notifications of the desktop, it is in a
-    /// window for a minute, and this call times out.
+    /// Shows a text in a running session of `user`, and returns once it is visible. The run for a window lasts while
+    /// that is open, and confirms it on its standard input.
     pub async fn show_message(
         &self,
         user: &Username,
         session: &SessionId,
         text: &str,
     ) -> Result<(), ShimError> {
+        let (mut ours, theirs) = UnixStream::pair().map_err(ShimError::Start)?;
+        let theirs = theirs.into_std().map_err(ShimError::Start)?;
         let operands = [user.as_str(), "showmessage", session.as_str(), text];
-        self.run(&self.messages, Kind::Message, &operands)
-            .await
-            .map(drop)
+        let job = Job::new(Kind::Message, &operands);
+        tokio::select! {
+            Ok(_confirmed) = ours.read_u8() => Ok(()),
+            ended = self.run_job(&self.messages, job, Some(theirs.into())) => ended.map(drop),
+        }
     }
 
     /// Connects to the xpra session of `user` with this display.
@@ -346,7 +351,7 @@ const MAX_CONNECTIONS_OF_USER: usize = 4;
 /// homes hang. With all permits, there are fewer runs than `MaxConnections=` of x2gobroker-task.socket.
 const MAX_UNFINISHED: usize = 280;
 /// Longest wait for a permit.
-pub(crate) const QUEUE_LIMIT: Duration = Duration::from_secs(5);
+const QUEUE_LIMIT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;

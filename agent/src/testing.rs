@@ -144,6 +144,16 @@ impl Server {
         self.set_state(user, status);
     }
 
+    /// Ends all sessions of the user.
+    pub(crate) fn end_all(&self, user: &str) {
+        self.writer
+            .execute("DELETE FROM sessions WHERE uname = ?1", [user])
+            .unwrap();
+        self.processes
+            .borrow_mut()
+            .retain(|(owner, _)| owner != user);
+    }
+
     /// Changes only the row of the user's session.
     pub(crate) fn set_state(&self, user: &str, status: &str) {
         let update = "UPDATE sessions SET status = ?2 WHERE uname = ?1";

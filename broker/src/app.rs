@@ -110,13 +110,14 @@ impl Replica {
             parts: &mut parts,
         };
 
-        let (feed, has_peers_for) = builder.add_farm_view();
-        let authenticator = builder.add_authenticator()?;
+        let audit = builder.add_audit()?;
+        let (feed, has_peers_for) = builder.add_farm_view(audit.clone());
+        let authenticator = builder.add_authenticator(audit)?;
         let services = builder.add_services(&feed)?;
         let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;
         let profile_files = ProfileFiles(Arc::new(take(&mut brokers.profile_files)));
         let farm = builder.overview(&brokers);
-        builder.add_checks(take(&mut brokers.checks), &farm, &profile_files);
+        builder.add_checks(&mut brokers, &farm, &profile_files);
         builder.add_monitoring(&brokers, &farm);
         builder.add_reloading(take(&mut brokers.reloaders), process.log.clone())?;
         builder.add_legacy_poller(&brokers);

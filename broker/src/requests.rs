@@ -12,6 +12,7 @@ mod login_keys;
 mod login_rules;
 mod open_servers;
 mod pages;
+mod remarks;
 mod reply;
 pub mod request;
 mod scripted;

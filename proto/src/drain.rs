@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::{reason_line, v1};
+use crate::{controls_display, reason_line, v1};
 
 /// A drain, as requested by an operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,6 +13,8 @@ pub struct Drain {
     pub reason: String,
     /// None if the drain lasts until an operator ends it.
     pub deadline: Option<Deadline>,
+    /// What the users of the server are told, in one line; may be empty.
+    pub message: String,
 }
 
 /// The time limit of a drain, and the action that follows.
@@ -56,6 +58,9 @@ pub enum DrainWireError {
     /// The action is one of a later version.
     #[error("this agent does not know the requested action at the deadline; update the agent")]
     Unknown,
+    /// The message is too long, or has control characters.
+    #[error("the message is not one line of at most {MAX_DRAIN_MESSAGE_BYTES} bytes")]
+    Message,
 }
 
 /// A text that is not an [`AtDeadline`].
@@ -68,8 +73,19 @@ impl Drain {
     pub fn new(reason: &str) -> Self {
         Self {
             reason: reason_line(reason),
-            deadline: None,
+            ..Self::default()
         }
+    }
+
+    /// Sets the message for users.
+    pub fn with_message(self, message: &str) -> Result<Self, DrainWireError> {
+        if message.len() > MAX_DRAIN_MESSAGE_BYTES || message.contains(controls_display) {
+            return Err(DrainWireError::Message);
+        }
+        Ok(Self {
+            message: message.trim().to_owned(),
+            ..self
+        })
     }
 
     /// Returns the action if the deadline has passed.
@@ -96,6 +112,7 @@ impl Drain {
             deadline_seconds,
             at_deadline,
             proof: _,
+            message,
         } = wire;
         if !drain {
             return Ok(None);
@@ -111,7 +128,7 @@ impl Drain {
         };
         Ok(Some(Self {
             deadline,
-            ..Self::new(&reason)
+            ..Self::new(&reason).with_message(&message)?
         }))
     }
 }
@@ -197,10 +214,13 @@ impl From<Drain> for v1::SetDrainRequest {
             deadline_seconds,
             at_deadline: action.into(),
             proof: None,
+            message: drain.message,
         }
     }
 }
 
+/// Leaves room for the sentence about the deadline in a notice.
+pub const MAX_DRAIN_MESSAGE_BYTES: usize = 250;
 const DAY: u64 = 24 * 3600;
 /// Maximum time until a deadline. A longer one is probably a mistake.
 const MAX_AHEAD: Duration = Duration::from_secs(30 * DAY);
@@ -237,7 +257,7 @@ mod tests {
             reason: "new\ndisks".to_owned(),
             deadline_seconds,
             at_deadline,
-            proof: None,
+            ..v1::SetDrainRequest::default()
         };
         let rows = [
             // From a program without support for deadlines.

@@ -16,6 +16,7 @@ mod labels;
 mod login_proof;
 pub mod logins;
 mod node;
+pub mod notice;
 mod problem;
 mod profile;
 mod public_key;
@@ -34,7 +35,10 @@ pub use authservice::{
     AccountCheck, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict,
 };
 pub use desktop::{Desktop, DesktopError, DesktopListing, MAX_DESKTOPS};
-pub use drain::{AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError};
+pub use drain::{
+    AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError,
+    MAX_DRAIN_MESSAGE_BYTES,
+};
 pub use duration::parse_duration;
 pub use key_grant::{
     KEY_LIFE, KEY_LIMIT, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,

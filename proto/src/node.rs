@@ -189,19 +189,20 @@ impl WireError {
 impl From<Readiness> for v1::Readiness {
     fn from(readiness: Readiness) -> Self {
         use v1::readiness::State;
-        let (state, reason, deadline) = match readiness {
-            Readiness::Ready => (State::Ready, String::new(), None),
-            Readiness::Draining(Drain { reason, deadline }) => (State::Draining, reason, deadline),
-            Readiness::Full => (State::Full, String::new(), None),
-            Readiness::NotReady { reason } => (State::NotReady, reason, None),
-            Readiness::Leaving => (State::Leaving, String::new(), None),
+        let (state, drain) = match readiness {
+            Readiness::Ready => (State::Ready, Drain::default()),
+            Readiness::Draining(drain) => (State::Draining, drain),
+            Readiness::Full => (State::Full, Drain::default()),
+            Readiness::NotReady { reason } => (State::NotReady, Drain::new(&reason)),
+            Readiness::Leaving => (State::Leaving, Drain::default()),
         };
-        let (deadline_seconds, action) = Deadline::to_wire(deadline);
+        let (deadline_seconds, action) = Deadline::to_wire(drain.deadline);
         Self {
             state: state.into(),
-            reason,
+            reason: drain.reason,
             deadline_seconds,
             at_deadline: action.into(),
+            message: drain.message,
         }
     }
 }
@@ -216,6 +217,9 @@ impl From<v1::Readiness> for Readiness {
             Ok(State::Draining) => Self::Draining(Drain {
                 reason,
                 deadline: deadline_of(wire.deadline_seconds, wire.at_deadline),
+                ..Drain::default()
+                    .with_message(&wire.message)
+                    .unwrap_or_default()
             }),
             Ok(State::Full) => Self::Full,
             Ok(State::NotReady) => Self::NotReady { reason },

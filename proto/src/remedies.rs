@@ -78,6 +78,7 @@ fn only_one(code: &str) -> &'static str {
         "keys-harmful" | "keys-hidden" | "keys-unread" => "run: x2gobroker-agentd --set-up-sshd",
         "keys-unmatched" => "add the key file or command of 01-x2gobroker.conf to this block",
         "name-unknown" => "correct the name in the configuration, or add it to DNS or /etc/hosts",
+        "notice-program-fails" => "correct the program; the next notice shows whether it works",
         "port-closed" => "check that its service runs, and that firewalls let this port pass",
         "sessions-do-not-start" => {
             "log in as one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \

@@ -3,6 +3,7 @@
 mod ansible;
 mod broken_servers;
 mod clocks;
+mod desktops;
 mod faults;
 mod logins;
 mod packages;

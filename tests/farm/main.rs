@@ -56,6 +56,7 @@ mod lone_replica;
 mod mesh;
 mod mixed_farm;
 mod no_secrets;
+mod notices;
 mod operator_commands;
 mod operator_page;
 mod own_desktop;

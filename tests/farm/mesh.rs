@@ -77,12 +77,22 @@ fn install_identity(lab: &Lab, host: HostName, user: &str, from: &Path, to: &str
     }
 }
 
-/// Installs the setuid program with owner and mode of the package, its script for messages, and the
+/// Installs the setuid program with owner and mode of the package, its scripts, and the
 /// agent's folder for sockets. Links our x2golistsessions as in docs/migration.md.
 pub(crate) fn install_shim(lab: &Lab, server: HostName) {
-    let script = include_str!("../../deploy/x2goserver/show-message");
-    lab.write(server, "root", "/run/show-message", script)
-        .unwrap();
+    for (name, script) in [
+        (
+            "show-message",
+            include_str!("../../deploy/x2goserver/show-message"),
+        ),
+        (
+            "suspend-session",
+            include_str!("../../deploy/x2goserver/suspend-session"),
+        ),
+    ] {
+        lab.write(server, "root", &format!("/run/{name}"), script)
+            .unwrap();
+    }
     let install = ["sh", "-ec", INSTALL, "install", Lab::PROGRAMS, SERVICE];
     lab.exec(server, "root", &install).unwrap();
 }
@@ -97,7 +107,7 @@ pub(crate) const PROFILES_PATH: &str = "/etc/x2go/broker/x2gobroker-sessionprofi
 pub(crate) const OPERATOR: &str = "/etc/x2go/broker/operator";
 const INSTALL: &str = r#"
     install -D -o root -g "$2" -m 4750 "$1/x2gobroker-agent" /usr/lib/x2go/x2gobroker-agent
-    install -D -m 755 /run/show-message /usr/lib/x2gobroker/show-message
+    install -D -m 755 -t /usr/lib/x2gobroker /run/show-message /run/suspend-session
     install -d -o "$2" -m 755 /run/x2gobroker-agent
     ln -sf "$1/x2golistsessions" /usr/local/bin/
 "#;

@@ -127,6 +127,8 @@ fn masked(line: &str) -> String {
         let masked = words.iter().zip(units).map(|(word, unit)| match *word {
             "second" | "seconds" | "minutes" => "seconds",
             _ if matches!(*unit, "%" | "second" | "seconds" | "minutes") => "N",
+            _ if word.starts_with("(20") => "(DATE",
+            _ if *unit == "UTC)" => "TIME",
             _ if word.starts_with("alice-") => "SESSION",
             _ if word.starts_with("20") && word.ends_with('Z') => "TIME",
             _ if word.starts_with("20") && word.ends_with("Z,") => "TIME,",

@@ -27,7 +27,10 @@ fn user_gets_the_same_desktop_while_its_host_lives_and_another_one_afterwards() 
         desktop.wait_for_text(&message).unwrap();
         if let Some(folder) = std::env::var_os("X2GOBROKER_PAGES") {
             desktop
-                .save_picture(&Path::new(&folder).join("try-again.png"))
+                .save_picture(
+                    &Path::new(&folder).join("try-again.png"),
+                    [100, 200, 900, 420],
+                )
                 .unwrap();
         }
     }

@@ -1,8 +1,8 @@
 //! The farm of two hosts in README.md, set up with the commands as they stand there.
 
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
-use tests::wait::{Progress, wait_until};
 
+use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, debian, share, shell, up, wait_until_placing};
 use crate::versions::build;
 
@@ -35,7 +35,7 @@ fn commands_of_the_readme_give_a_user_a_desktop() {
     };
     let mut desktop = Desktop::log_in(&lab, login).unwrap();
     desktop.wait_until_seen("X2GO-alice").unwrap();
-    wait_until(|| Progress::retry(server.exec(&["pgrep", "-u", "alice", "mate-panel"])));
+    assert_notified(&broker, &server, "alice", "mate-notification-daemon");
     assert_eq!(
         shell(&broker, "x2gobrokerctl doctor"),
         "No problems found.\n"

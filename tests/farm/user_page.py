@@ -17,6 +17,7 @@ def main(url, server, session, folder=None):
     browser.driver.get(url)
     browser.log_in("alice")
     browser.wait_for("Running for")
+    assert "Farm" in browser.text(), browser.text()
     assert "bob" not in browser.text(), browser.text()
     browser.picture("stuck", *PHONE)
 

@@ -20,7 +20,7 @@ fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
     // This session has no desktop with notifications.
     let output = operate(&site.lab, session.server, &["message", "Update at 20:00"]);
     assert_eq!(output, format!("{}: shown in 1 session\n", session.server));
-    desktop.wait_until_seen("xmessage").unwrap();
+    desktop.wait_until_seen("X2GoMessage").unwrap();
 
     // Each client takes the session over from one that is still connected.
     let mut desktops = vec![desktop];

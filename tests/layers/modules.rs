@@ -121,6 +121,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "access/authorise",
             "access/login_proof",
             "operations",
+            "notices",
             "expiry",
             "expiry/evacuation",
             "expiry/forgotten",
@@ -200,6 +201,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         "pki/runtime/src",
         &[
             "clock",
+            "local_time",
             "digest",
             "error_chain",
             "random",
@@ -240,6 +242,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "login_proof",
             "logins",
             "session",
+            "notice",
             "desktop",
             "authservice",
             "tunnel",

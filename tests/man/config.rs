@@ -72,6 +72,7 @@ fn agent_page() -> String {
         let (key, default) = (escaped(key), escaped(&default));
         let _ = writeln!(page, ".TP\n\\fB{key}\\fR{default}\n{}", escaped(&text));
     }
+    add_notes(&mut page, notes::AGENT);
     page
 }
 

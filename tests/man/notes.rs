@@ -29,7 +29,7 @@ pub(crate) const BROKER: &[Note] = &[
     ),
     (
         "NEW PASSWORDS",
-        "With allow-password-change, users can also replace an expired password. They must send the old one, even \
+        "With allow-password-change, users can also replace an expired password; the page for users offers that at the login. Hook scripts get the task setpass. Users must send the old one, even \
          with an AUTHID. So this does not work over SSH, where X2Go Client does not send it, nor for root, nor with \
          one-time codes if the client has no AUTHID, since its password is then checked twice.",
     ),
@@ -154,3 +154,21 @@ pub(crate) const PROFILES: &[Note] = &[
          Servers have two seconds to answer, and are asked only if they have x2gobroker-agentd(8).",
     ),
 ];
+
+pub(crate) const AGENT: &[Note] = &[(
+    "NOTICES",
+    "Users get a notice for x2gobrokerctl message, for a drain with a message, before suspended_session_limit or the \
+     deadline of a drain affects their sessions, and after this agent has suspended or ended one. Dates are in the time \
+     zone of this server, and on the page in the broker's.\n\
+     A running X2Go session shows a message or warning as a notification, which needs notify-send and a notification \
+     daemon. Otherwise it shows a window of xterm for 50 seconds, or of xmessage, which has only Latin letters. Windows need xwininfo. A suspended session shows it when it is resumed, \
+     and X2Go Client mentions it beside the name of the profile until then. Sessions of xpra show nothing.\n\
+     The page for users lists all notices: messages and suspensions for a day, warnings while they apply, and ended \
+     sessions for 30 days.\n\
+     notice_program gets the text on standard input, once for each user and server, except for what users did \
+     themselves. Its environment has X2GO_USER, X2GO_SERVER, X2GO_SESSION, X2GO_PROFILE, X2GO_NOTICE (message, \
+     will-suspend, will-end, suspended or ended) and X2GO_CAUSE (operator, drain, limit or full-server). Only root may be \
+     able to change it. It has 30 seconds, and is not run again after a failure, which x2gobrokerctl doctor reports. It \
+     runs in the sandbox of x2gobroker-agentd.service, where sendmail has no privileges, so send mail by SMTP, as \
+     /usr/share/doc/x2gobroker-agent/examples/mail-notice does.",
+)];

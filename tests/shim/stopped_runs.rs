@@ -33,6 +33,7 @@ async fn stopped_runs_block_other_users_only_briefly() {
     let mut session = |user: &str| {
         display += 1;
         v1::SuspendRequest {
+            on_page: false,
             node: "s1".to_owned(),
             user: user.to_owned(),
             session_id: database.run(user, display).unwrap(),

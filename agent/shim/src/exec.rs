@@ -1,4 +1,4 @@
-//! Runs programs of x2goserver, xpra, and our own program for messages, as the target user.
+//! Runs programs of x2goserver, xpra, and our own scripts, as the target user.
 //!
 //! The programs have fixed paths. Their environment holds only the user's name and home, for xpra
 //! the folder of its sockets, and a fixed `PATH`, since they call each other by name.
@@ -10,7 +10,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::process::{Command, Stdio};
 
-use nix::sys::stat::{Mode, umask};
+use nix::libc::{S_IFMT, S_IFSOCK};
+use nix::sys::stat::{Mode, fstat, umask};
 use nix::unistd::{dup2_stdin, execve};
 use shim::Refusal;
 use shim::answer::OK;
@@ -32,6 +33,9 @@ pub(crate) enum Program {
     GetServers,
     /// x2gosuspend-session(8), which returns after the session is suspended.
     SuspendSession,
+    /// Runs x2gosuspend-session(8), and also reaches a session with a private `/tmp`. It is installed with this
+    /// program on X2Go servers.
+    SuspendAnySession,
     /// x2goterminate-session(8)
     TerminateSession,
     /// Shows a text in a session. It is installed with this program.
@@ -47,6 +51,7 @@ impl Program {
             Self::ListDesktops => "/usr/bin/x2golistdesktops",
             Self::GetServers => "/usr/bin/x2gogetservers",
             Self::SuspendSession => "/usr/bin/x2gosuspend-session",
+            Self::SuspendAnySession => "/usr/lib/x2gobroker/suspend-session",
             Self::TerminateSession => "/usr/bin/x2goterminate-session",
             Self::ShowMessage => "/usr/lib/x2gobroker/show-message",
             Self::Xpra => shim::xpra::PROGRAM,
@@ -99,8 +104,12 @@ pub(crate) fn replace(
     } else {
         environment.push(c_string(format!("PATH={SEARCH_PATH}"))?);
     }
-    let null = File::open("/dev/null").map_err(failed)?;
-    dup2_stdin(&null).map_err(failed)?;
+    // The agent passes a socket, on which a window with a message is confirmed.
+    let is_socket = fstat(io::stdin()).is_ok_and(|input| input.st_mode & S_IFMT == S_IFSOCK);
+    if !(program == Program::ShowMessage && is_socket) {
+        let null = File::open("/dev/null").map_err(failed)?;
+        dup2_stdin(&null).map_err(failed)?;
+    }
     let mut out = io::stdout().lock();
     out.write_all(OK.as_bytes())
         .and_then(|()| out.flush())

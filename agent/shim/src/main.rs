@@ -127,6 +127,9 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
         Task::ListSessions => run(Program::ListSessions, &["--all-servers"]),
         Task::ListDesktops => run(Program::ListDesktops, &[]),
         Task::GetServers => run(Program::GetServers, &[]),
+        Task::SuspendSession(id) if Program::SuspendAnySession.is_installed() => {
+            run(Program::SuspendAnySession, &[id.as_str()])
+        }
         Task::SuspendSession(id) => run(Program::SuspendSession, &[id.as_str()]),
         Task::TerminateSession(id) => run(Program::TerminateSession, &[id.as_str()]),
         Task::KillSession(id) => {

@@ -110,7 +110,7 @@ keys! {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_sessions: Option<u32> = None,
     /// How long an X2Go session may stay suspended, such as `14d`. When a session has reached this limit, the
-    /// agent shows a message in the other sessions of its user on this server. It ends the session after
+    /// agent warns its user, see NOTICES. It ends the session after
     /// `suspended_session_notice`, unless the user has resumed it. The time counts from when an agent on this
     /// server first saw the suspension, whatever the clock says. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -123,6 +123,10 @@ keys! {
     /// session is beyond its limit. So a wrong limit that you correct in time ends no session. The
     /// time pauses while users can't resume here, and begins again when the agent is restarted.
     pub suspended_session_notice: String = "1d".to_owned(),
+    /// Program that gets each message and warning for a user, and the reason when a session was suspended or
+    /// ended, for example to send mail. See NOTICES. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notice_program: Option<PathBuf> = None,
     /// Timing of the gossip: `lan`, or `local` for tests and demos on one machine.
     pub gossip: String = "lan".to_owned(),
     /// Whether brokers need a proof that a user has logged in before they get the sessions of the

@@ -45,6 +45,11 @@ impl SuspendedLimits {
         all.flatten().min().copied()
     }
 
+    /// The profiles with limits of their own.
+    pub fn profiles(&self) -> Vec<String> {
+        self.of_profiles.keys().map(ToString::to_string).collect()
+    }
+
     /// The groups with limits of their own.
     pub fn groups(&self) -> Vec<String> {
         self.of_groups.keys().cloned().collect()

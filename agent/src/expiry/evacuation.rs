@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::notice::Cause;
 use proto::{AtDeadline, Readiness, Session, SessionId, SessionState, Username};
 use runtime::Clock;
 use tokio::task::{AbortHandle, JoinSet};
@@ -119,7 +120,10 @@ async fn perform(
     session: Session,
 ) -> (SessionId, Result<(), String>) {
     let Session { id, user, .. } = session;
-    let result = match operations.perform(act, &user, &id).await {
+    let result = match operations
+        .perform(act, &user, &id, Cause::Drain.into())
+        .await
+    {
         Ok(()) => {
             tracing::info!(
                 %user, session = %id, %act,

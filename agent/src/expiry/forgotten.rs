@@ -4,16 +4,17 @@
 //! its limit and its end, each session has a notice: the agent tells the user, and must see all the time that
 //! the session is beyond its limit. So a wrong limit that is corrected in time ends no session. Ages and the
 //! notice are measured with the monotonic clock. The notice pauses while users can't resume, and begins again with each
-//! start of the agent. Users are not told about the limit for a full server, which may have room again when the notice
-//! is over.
+//! start of the agent.
+
+mod countdown;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use proto::notice::{Cause, Kind, Notice};
 use proto::{Readiness, Session, SessionId, Username};
 use runtime::{Clock, LogLimit};
-use shim::request::Message;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +23,7 @@ use crate::host;
 use crate::inventory::Inventory;
 use crate::operations::Operations;
 use crate::shim_client::Act;
+use countdown::{Countdowns, Sighting};
 
 /// Ends forgotten sessions.
 #[derive(Debug)]
@@ -49,16 +51,12 @@ struct Exceeded {
     if_full: bool,
 }
 
-/// Sessions beyond a limit, and since when this agent has seen that.
-#[derive(Debug, Default)]
-struct Beyond(BTreeMap<SessionId, Instant>);
-
 impl Forgotten {
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let interval = self.limits.notice.clamp(SHORTEST_INTERVAL, INTERVAL);
-        let mut usual = Beyond::default();
-        let mut if_full = Beyond::default();
+        let mut usual = Countdowns::default();
+        let mut if_full = Countdowns::default();
         loop {
             let checking = async {
                 let begun = Instant::now();
@@ -67,9 +65,8 @@ impl Forgotten {
                 if was_open && self.can_resume() {
                     return self.check(&mut usual, &mut if_full).await;
                 }
-                for since in usual.0.values_mut().chain(if_full.0.values_mut()) {
-                    *since += begun.elapsed();
-                }
+                usual.pause(begun.elapsed());
+                if_full.pause(begun.elapsed());
             };
             if stop.run_until_cancelled(checking).await.is_none() {
                 return;
@@ -86,24 +83,50 @@ impl Forgotten {
         }
     }
 
-    /// Ends the sessions whose notice is over. `usual` and `if_full` have those beyond the two limits.
-    async fn check(&self, usual: &mut Beyond, if_full: &mut Beyond) {
+    /// Warns users, and ends the sessions whose notice is over. `usual` and `if_full` have those beyond the two limits.
+    async fn check(&self, usual: &mut Countdowns, if_full: &mut Countdowns) {
         let suspended = self.suspended().await;
         let notice = self.limits.notice;
-        let now = Instant::now();
-        for new in usual.update(&suspended, |exceeded| exceeded.usual, now) {
-            self.give_notice(new).await;
-        }
-        if_full.update(&suspended, |exceeded| exceeded.if_full, now);
-        for forgotten in usual.due(&suspended, notice, now) {
-            self.end(forgotten).await;
+        let now = self.clock.since_epoch();
+        let sightings = |is_beyond: fn(Exceeded) -> bool| {
+            suspended.iter().map(move |one| Sighting {
+                session: &one.session.id,
+                age: one.age,
+                is_beyond: one.exceeded.map(is_beyond),
+            })
+        };
+        usual.update(sightings(|exceeded| exceeded.usual), notice, now);
+        if_full.update(sightings(|exceeded| exceeded.if_full), notice, now);
+        self.warn(&suspended, usual, if_full);
+        for forgotten in suspended.iter().filter(|it| usual.is_over(&it.session.id)) {
+            self.end(forgotten, Cause::Limit).await;
         }
         // Only one at a time, since the server is not full afterwards.
-        for longest in if_full.due(&suspended, notice, now) {
-            if self.inventory.state().readiness != Readiness::Full || self.end(longest).await {
+        for longest in suspended
+            .iter()
+            .filter(|it| if_full.is_over(&it.session.id))
+        {
+            let is_full = self.inventory.state().readiness == Readiness::Full;
+            if !is_full || self.end(longest, Cause::FullServer).await {
                 return;
             }
         }
+    }
+
+    /// Tells users when their sessions will end, and when a full server may end them earlier.
+    fn warn(&self, suspended: &[Suspended], usual: &Countdowns, if_full: &Countdowns) {
+        let mut warnings = Vec::new();
+        for Suspended { session, .. } in suspended {
+            let certain = usual.date(&session.id);
+            let possible = if_full.date(&session.id);
+            let earlier = possible.filter(|date| certain.is_none_or(|certain| *date < certain));
+            for (date, cause) in [(certain, Cause::Limit), (earlier, Cause::FullServer)] {
+                warnings.extend(date.map(|date| Notice::new(session, Kind::WillEnd, cause, date)));
+            }
+        }
+        let causes = [Cause::Limit, Cause::FullServer];
+        self.inventory
+            .set_warnings(&causes, warnings, Duration::ZERO);
     }
 
     /// Returns the suspended sessions that may be beyond their limits, the longest suspended first.
@@ -166,30 +189,19 @@ impl Forgotten {
         })
     }
 
-    /// Tells a user that a session will end, in the user's running sessions on this server.
-    async fn give_notice(&self, forgotten: &Suspended) {
-        let Session { id, user, .. } = &forgotten.session;
-        let shown = match Message::parse(NOTICE.as_bytes()) {
-            Ok(text) => self.operations.show_message(&text, Some(user)).await.shown,
-            Err(_invalid) => 0,
-        };
-        tracing::info!(
-            %user, session = %id, shown, notice = ?self.limits.notice,
-            "a session was suspended for too long, and ends after the notice"
-        );
-    }
-
     /// Ends a session, unless it was resumed meanwhile, or is about to be. Returns whether it has ended.
-    async fn end(&self, forgotten: &Suspended) -> bool {
+    async fn end(&self, forgotten: &Suspended, cause: Cause) -> bool {
         let Session { id, user, .. } = &forgotten.session;
         self.inventory.refresh().await;
         let has_changed = self.inventory.snapshot().sessions.get(id) != Some(&forgotten.session);
         if has_changed || self.inventory.was_offered(user) {
             return false;
         }
-        self.inventory.set_forgotten(id, true);
         let suspended_for = Duration::from_secs(forgotten.age.as_secs());
-        let ended = self.operations.perform(Act::Terminate, user, id).await;
+        let ended = self
+            .operations
+            .perform(Act::Terminate, user, id, cause.into())
+            .await;
         match &ended {
             Ok(()) => tracing::info!(
                 %user, session = %id, ?suspended_for,
@@ -197,7 +209,6 @@ impl Forgotten {
             ),
             Err(error) => {
                 static LINES: LogLimit<SessionId> = LogLimit::new(Duration::from_secs(60 * 60));
-                self.inventory.set_forgotten(id, false);
                 // The next check tries again.
                 if LINES.record(id.clone()).is_some() {
                     let error = runtime::chain_text(error);
@@ -212,45 +223,6 @@ impl Forgotten {
     }
 }
 
-impl Beyond {
-    /// Applies the current state, and returns the sessions that are newly beyond the limit. One whose limit
-    /// is not known now keeps its place.
-    fn update<'a>(
-        &mut self,
-        suspended: &'a [Suspended],
-        is_beyond: impl Fn(Exceeded) -> bool,
-        now: Instant,
-    ) -> Vec<&'a Suspended> {
-        let before = std::mem::take(&mut self.0);
-        let mut new = Vec::new();
-        for one in suspended {
-            let id = &one.session.id;
-            let since = before.get(id).copied();
-            if one.exceeded.map_or(since.is_some(), &is_beyond) {
-                self.0.insert(id.clone(), since.unwrap_or(now));
-                if since.is_none() {
-                    new.push(one);
-                }
-            }
-        }
-        new
-    }
-
-    /// Returns the sessions whose notice is over.
-    fn due<'a>(
-        &'a self,
-        suspended: &'a [Suspended],
-        notice: Duration,
-        now: Instant,
-    ) -> impl Iterator<Item = &'a Suspended> {
-        suspended.iter().filter(move |one| {
-            let since = self.0.get(&one.session.id);
-            let is_over = since.is_some_and(|since| now.duration_since(*since) >= notice);
-            is_over && one.exceeded.is_some()
-        })
-    }
-}
-
 fn report_unknown(user: &Username) {
     static LINES: LogLimit<Username> = LogLimit::new(Duration::from_secs(24 * 60 * 60));
     if LINES.record(user.clone()).is_some() {
@@ -261,9 +233,6 @@ fn report_unknown(user: &Username) {
         );
     }
 }
-
-const NOTICE: &str = "One of your suspended sessions on this server will end soon, because you have not \
-                      used it for a long time. Resume it to keep it.";
 
 /// Time between two checks. Each asks the name service for the groups of users.
 const INTERVAL: Duration = Duration::from_secs(60);

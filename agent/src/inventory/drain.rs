@@ -4,7 +4,7 @@
 //! The file exists until an operator ends the drain. If the drain ends at a deadline, the file has no
 //! effect from then on. The first line is the reason. The optional second line is the deadline with its
 //! action: `deadline 1795888800 suspend`. Agents without support for deadlines read both lines as the
-//! reason.
+//! reason. The optional last line is the message for users: `message TEXT`.
 
 use std::path::Path;
 use std::{fs, io};
@@ -59,12 +59,20 @@ fn to_text(drain: &Drain) -> String {
     if let Some(Deadline { at, action }) = drain.deadline {
         text += &format!("deadline {at} {action}\n");
     }
+    if !drain.message.is_empty() {
+        text += &format!("message {}\n", drain.message);
+    }
     text
 }
 
 fn parse(text: &str) -> Option<Drain> {
     let mut lines = text.lines();
-    let drain = Drain::new(lines.next().unwrap_or_default());
+    let mut drain = Drain::new(lines.next().unwrap_or_default());
+    let last = lines.clone().next_back();
+    if let Some(message) = last.and_then(|line| line.strip_prefix("message ")) {
+        drain = drain.with_message(message).ok()?;
+        lines.next_back();
+    }
     let deadline = match lines.next() {
         None => None,
         Some(line) => {
@@ -103,6 +111,8 @@ mod tests {
         let file = folder.path().join("drain");
         let mut drains = AtDeadline::ALL.map(|action| timed(17, action)).to_vec();
         drains.extend([Drain::new("new disks"), Drain::default()]);
+        let told = drains.clone().into_iter();
+        drains.extend(told.map(|drain| drain.with_message("Bis später").unwrap()));
         for drain in drains {
             store(&file, Some(&drain)).unwrap();
             assert_eq!(load(&file), Some(drain));
@@ -149,11 +159,7 @@ mod tests {
         ];
         for (content, reason) in rows {
             fs::write(&file, content).unwrap();
-            let expected = Drain {
-                reason: reason.to_owned(),
-                deadline: None,
-            };
-            assert_eq!(load(&file), Some(expected));
+            assert_eq!(load(&file), Some(Drain::new(reason)));
         }
     }
 }

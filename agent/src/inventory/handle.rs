@@ -6,6 +6,7 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use proto::notice::{Cause, Kind, Notice};
 use proto::{
     Drain, Generation, Load, NodeState, Session, SessionId, SessionProfileId, SessionRecord,
     Username,
@@ -242,16 +243,48 @@ impl Inventory {
         self.lock().0.was_offered(user)
     }
 
-    /// Tells the replicas that this agent ends a session because it was suspended for too long, or that the
-    /// session stays.
-    pub fn set_forgotten(&self, session: &SessionId, is_forgotten: bool) {
-        self.change(|state, _| {
-            if is_forgotten {
-                state.forgotten.insert(session.clone())
-            } else {
-                state.forgotten.remove(session)
-            }
+    /// Takes the notices of an earlier agent process. New ones get IDs above `last_id`.
+    pub(crate) fn restore_notices(&self, notices: impl Iterator<Item = Notice>, last_id: u64) {
+        self.change(|state, _| state.notices.restore(notices, last_id));
+    }
+
+    /// Issues notices, and returns their IDs.
+    pub(crate) fn issue(&self, notices: Vec<Notice>) -> Vec<u64> {
+        self.change(|state, now| {
+            let issue = |notice| state.notices.issue(notice, now.since_epoch);
+            notices.into_iter().map(issue).collect()
+        })
+    }
+
+    /// Replaces the warnings with these causes. Those that were issued before `renew_before` are issued again.
+    pub(crate) fn set_warnings(
+        &self,
+        causes: &[Cause],
+        wanted: Vec<Notice>,
+        renew_before: Duration,
+    ) {
+        let renew_below = runtime::milliseconds(renew_before);
+        self.change(|state, now| {
+            state
+                .notices
+                .set_warnings(causes, wanted, renew_below, now.since_epoch);
         });
+    }
+
+    /// Notes that a desktop has shown these notices.
+    pub(crate) fn set_shown(&self, ids: &[u64]) {
+        self.change(|state, _| state.notices.set_shown(ids));
+    }
+
+    /// Issues the outcome of an operation as soon as it is true, if that is `within` this time. Returns whether no other
+    /// operation waits for the same.
+    pub(crate) fn expect(&self, outcome: Notice, within: Duration) -> bool {
+        self.change(|state, now| state.notices.expect(outcome, now.instant + within))
+    }
+
+    /// Reverts [`Self::expect`] for an operation that has failed.
+    pub(crate) fn cancel(&self, session: &SessionId, kind: Kind) {
+        self.lock().0.notices.cancel(session, kind);
     }
 
     /// Sets the current load.
@@ -313,6 +346,7 @@ impl Inventory {
     fn change<T>(&self, change: impl FnOnce(&mut State, Now) -> T) -> T {
         let (mut state, now) = self.lock();
         let result = change(&mut state, now);
+        state.settle_notices(now);
         self.publish(&state, now);
         result
     }

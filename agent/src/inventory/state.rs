@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::{Duration, Instant};
 
+use proto::notice::Notices;
 use proto::{
     AtDeadline, Counts, Drain, Generation, Load, NodeState, Readiness, Session, SessionId,
     SessionProfileId, SessionRecord, SessionState, Username, Version,
 };
 
 use super::history::History;
+use super::notices::NoticeBook;
 use super::profiles::Profiles;
 use super::reading::{self, Reading};
 use entry::SessionEntry;
@@ -40,8 +42,7 @@ pub(super) struct State {
     pub(super) history: History,
     /// Whether the profiles, the history, or the reservations that count for a limit, have changed since they were saved.
     pub(super) has_unsaved: bool,
-    /// Sessions that this agent ends, because they were suspended for too long.
-    pub(super) forgotten: BTreeSet<SessionId>,
+    pub(super) notices: NoticeBook,
     /// See [`Reading::utc_offset`].
     utc_offset: i64,
     pub(super) load: Option<Load>,
@@ -93,8 +94,8 @@ pub struct Snapshot {
     pub failed_starts: Vec<FailedStart>,
     /// Whether the last starts of several users failed, which is probably the fault of this server.
     pub starts_fail: bool,
-    /// Sessions that this agent ends, because they were suspended for too long.
-    pub forgotten: BTreeSet<SessionId>,
+    /// What users are told.
+    pub notices: Notices,
 }
 
 /// A running session, as input for the prediction of CPU demand.
@@ -186,7 +187,17 @@ impl State {
         self.profiles
             .retain(|id, _| self.sessions.contains_key(id) || unconfirmed.contains(id));
         self.has_unsaved |= self.profiles.len() != n_profiles;
-        self.forgotten.retain(|id| self.sessions.contains_key(id));
+    }
+
+    /// Brings the notices in line with the sessions, once these are known.
+    pub(super) fn settle_notices(&mut self, now: Now) {
+        let state_of = |id: &SessionId| match self.sessions.get(id) {
+            Some(entry) => Some(entry.record.state),
+            None => self.xpra.get(id).map(|(session, _)| session.state),
+        };
+        if self.was_read {
+            self.notices.settle(state_of, now.instant, now.since_epoch);
+        }
     }
 
     /// Removes the reservation for a new session, and notes the profile that it was for.
@@ -303,7 +314,7 @@ impl State {
             reserved: self.reservations.keys().cloned().collect(),
             failed_starts: self.starts.failed().to_vec(),
             starts_fail: self.starts.is_server_at_fault(),
-            forgotten: self.forgotten.clone(),
+            notices: Notices::clone(&self.notices.issued),
         }
     }
 

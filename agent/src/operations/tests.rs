@@ -1,6 +1,7 @@
 use std::fs;
 use std::time::Duration;
 
+use proto::notice::Cause;
 use proto::{SessionId, Username};
 use runtime::Clock;
 use tokio::task::JoinSet;
@@ -25,7 +26,11 @@ impl Fixture {
     async fn begin(&self, act: Act, session: &SessionId) -> RunningOperation {
         let (operations, session) = (self.operations.clone(), session.clone());
         let mut task = JoinSet::new();
-        task.spawn(async move { operations.perform(act, &user("alice"), &session).await });
+        task.spawn(async move {
+            operations
+                .perform(act, &user("alice"), &session, Cause::Drain.into())
+                .await
+        });
         let ran = self.server.folder.path().join("ran");
         let until = tokio::time::Instant::now() + LIMIT;
         while !ran.exists() {
@@ -84,7 +89,7 @@ async fn suspend_waits_for_the_session_database() {
     fs::remove_file(fixture.server.folder.path().join("ran")).unwrap();
     let again = fixture
         .operations
-        .perform(Act::Suspend, &user("alice"), &session)
+        .perform(Act::Suspend, &user("alice"), &session, Cause::Drain.into())
         .await;
     again.unwrap();
     assert!(!fixture.server.folder.path().join("ran").exists());
@@ -128,7 +133,7 @@ async fn sessions_of_others_are_refused() {
     let session = fixture.session().await;
     let of_bob = fixture
         .operations
-        .perform(Act::Suspend, &user("bob"), &session)
+        .perform(Act::Suspend, &user("bob"), &session, Cause::Drain.into())
         .await;
     assert!(
         matches!(of_bob, Err(OperationError::NoSuchSession { .. })),
@@ -143,7 +148,7 @@ async fn program_failure_is_returned_at_once() {
     let session = fixture.session().await;
     let failed = fixture
         .operations
-        .perform(Act::Suspend, &user("alice"), &session)
+        .perform(Act::Suspend, &user("alice"), &session, Cause::Drain.into())
         .await;
     let Err(OperationError::Failed(ShimError::Failed { text, .. })) = failed else {
         panic!("{failed:?}")

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use pki::Subject;
+use pki::{Role, Subject};
+use proto::notice::Cause;
 use proto::{KeyGrant, KeyOutcome, NodeId, SessionId, Username, v1};
 use shim::request::Message;
 use tokio::sync::Semaphore;
@@ -14,7 +15,8 @@ use super::status::ServiceError;
 use super::xpra;
 use crate::access::authorise::{Rpc, authorise};
 use crate::host::programs;
-use crate::operations::Shown;
+use crate::notices::desktops::Shown;
+use crate::operations::Reason;
 use crate::shim_client::Act;
 
 impl AgentService {
@@ -29,7 +31,15 @@ impl AgentService {
             .checked_user(&caller, &request.node, &request.user, proof)
             .await?;
         let session = SessionId::parse(&request.session_id)?;
-        let state = self.perform(Act::Suspend, &caller, user, session).await?;
+        let cause = if request.on_page {
+            Cause::User
+        } else {
+            Cause::TakeOver
+        };
+        let reason = reason_of(&caller, cause);
+        let state = self
+            .perform(Act::Suspend, &caller, user, session, reason)
+            .await?;
         Ok(v1::SuspendResponse { state: Some(state) })
     }
 
@@ -40,6 +50,7 @@ impl AgentService {
         let caller = authorise(request.extensions(), Rpc::Terminate)?;
         let request = request.into_inner();
         let proof = request.proof.as_ref();
+        let mut reason = reason_of(&caller, Cause::User);
         let user = if request.by_operator {
             self.check_node(&NodeId::parse(&request.node)?)?;
             let operator = self.operator(&caller, proof).await?;
@@ -48,13 +59,19 @@ impl AgentService {
                 session = request.session_id,
                 "an operator ends a session"
             );
+            reason = Reason {
+                cause: Cause::Operator,
+                by: operator,
+            };
             Username::parse(&request.user)?
         } else {
             self.checked_user(&caller, &request.node, &request.user, proof)
                 .await?
         };
         let session = SessionId::parse(&request.session_id)?;
-        let state = self.perform(Act::Terminate, &caller, user, session).await?;
+        let state = self
+            .perform(Act::Terminate, &caller, user, session, reason)
+            .await?;
         Ok(v1::TerminateResponse { state: Some(state) })
     }
 
@@ -137,7 +154,7 @@ impl AgentService {
             "" => None,
             user => Some(Username::parse(user)?),
         };
-        let Shown { shown, failed } = self.operations.show_message(&text, only.as_ref()).await;
+        let Shown { shown, failed } = self.desktops.show_message(&text, only.as_ref()).await;
         let by = caller.node;
         tracing::info!(%by, shown, failed, "an operator sent a message to users");
         Ok(v1::ShowMessageResponse { shown, failed })
@@ -177,6 +194,7 @@ impl AgentService {
         });
         Ok(v1::MissingProgramsResponse {
             missing: looking.await.unwrap_or_default(),
+            limited_profiles: self.limited_profiles.clone(),
         })
     }
 
@@ -186,12 +204,13 @@ impl AgentService {
         caller: &Subject,
         user: Username,
         session: SessionId,
+        reason: Reason,
     ) -> Result<v1::NodeState, ServiceError> {
         let by = caller.node.clone();
         let operations = self.operations.clone();
         // A separate task finishes the operation and logs the result, even if the caller leaves.
         let task = self.tasks.spawn(async move {
-            let done = operations.perform(act, &user, &session).await;
+            let done = operations.perform(act, &user, &session, reason).await;
             match &done {
                 Ok(()) => tracing::info!(%user, %session, %by, %act, "session operation done"),
                 Err(error) => {
@@ -227,6 +246,17 @@ impl AgentService {
                 here: self.node.clone(),
             })
         }
+    }
+}
+
+/// Returns why a caller suspends or terminates a session. A broker does so for the user, with the cause `of_broker`.
+fn reason_of(caller: &Subject, of_broker: Cause) -> Reason {
+    if caller.role != Role::Operator {
+        return of_broker.into();
+    }
+    Reason {
+        cause: Cause::Operator,
+        by: caller.node.to_string(),
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use proto::notice::{Kind, Notice};
 use proto::v1::watch_event::What;
 use proto::{Problem, Session, SessionId, Username, v1};
 use runtime::{Clock, milliseconds};
@@ -70,6 +71,14 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
                 .as_ref()
                 .map_or_else(Vec::new, |last| new_failures(last, &snapshot)),
             time: milliseconds(clock.since_epoch()),
+            notices: new_notices(last.as_deref(), &snapshot)
+                .map(Into::into)
+                .collect(),
+            withdrawn_notices: last
+                .iter()
+                .flat_map(|last| last.notices.keys().copied())
+                .filter(|id| !snapshot.notices.contains_key(id))
+                .collect(),
         };
         sent_problems = current_problems;
         let is_behind = to_subscriber.capacity() == 0;
@@ -101,7 +110,9 @@ fn changes(before: &Snapshot, now: &Snapshot) -> v1::Changes {
     let is_changed = |session: &&Session| before.sessions.get(&session.id) != Some(*session);
     let has_ended = |id: &&SessionId| !now.sessions.contains_key(*id);
     let removed = before.sessions.keys().filter(has_ended);
-    let forgotten = before.forgotten.iter().filter(has_ended);
+    let forgotten = new_notices(Some(before), now)
+        .filter(|notice| notice.kind == Kind::Ended && notice.is_of_limit())
+        .map(|notice| &notice.session);
     v1::Changes {
         upserted: sessions_to_wire(now.sessions.values().filter(is_changed)),
         removed_session_ids: removed.map(SessionId::to_string).collect(),
@@ -109,6 +120,17 @@ fn changes(before: &Snapshot, now: &Snapshot) -> v1::Changes {
         released_users: users_to_wire(before.reserved.difference(&now.reserved)),
         forgotten_session_ids: forgotten.map(SessionId::to_string).collect(),
     }
+}
+
+/// Returns the notices that are new or have changed since the last snapshot.
+fn new_notices<'a>(
+    before: Option<&'a Snapshot>,
+    now: &'a Snapshot,
+) -> impl Iterator<Item = &'a Notice> {
+    let known = move |id| before.and_then(|before| before.notices.get(&id));
+    now.notices
+        .values()
+        .filter(move |notice| known(notice.id) != Some(notice))
 }
 
 /// Returns the starts that have failed since the last snapshot.
@@ -190,7 +212,7 @@ mod tests {
             reserved,
             failed_starts: Vec::new(),
             starts_fail: false,
-            forgotten: BTreeSet::new(),
+            notices: Arc::default(),
         })
     }
 

@@ -29,10 +29,14 @@ fn request(at: u64, action: AtDeadline) -> v1::SetDrainRequest {
     drain.into()
 }
 
+/// Leaves out the warnings, whose number depends on the timing.
 fn wait_until_ran(site: &Site, expected: &[&str]) {
     wait_until(|| {
         let text = fs::read_to_string(site.path("ran")).unwrap_or_default();
-        let mut ran: Vec<&str> = text.lines().collect();
+        let mut ran: Vec<&str> = text
+            .lines()
+            .filter(|it| !it.ends_with(" showmessage"))
+            .collect();
         ran.sort_unstable();
         Progress::when(ran == expected, || format!("{ran:?}"))
     });

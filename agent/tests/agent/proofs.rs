@@ -151,6 +151,7 @@ async fn every_call_for_a_user_needs_a_proof_except_of_operators() {
             ..v1::AddKeyRequest::default()
         };
         let suspend = v1::SuspendRequest {
+            on_page: false,
             node: node.clone(),
             user: user.clone(),
             session_id: session_id.clone(),

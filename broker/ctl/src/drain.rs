@@ -25,8 +25,18 @@ pub(crate) struct Options {
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
 
-    /// The deadline: a duration (90s, 30m, 2h, 1d) or a time in UTC (2026-12-01T18:00:00Z); at
-    /// most 30 days ahead.
+    /// A message for the users of the server: one line. With --then suspend or terminate, they are warned even without
+    /// it: at once, and ten minutes and one minute before the deadline.
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    message: String,
+
+    /// The deadline: a duration (90s, 30m, 2h, 1d), a local time (18:00, "2026-12-28 18:00") or a time with its
+    /// zone (2026-12-01T18:00:00Z); at most 30 days ahead.
     #[arg(long, value_name = "WHEN")]
     deadline: Option<String>,
 
@@ -54,6 +64,7 @@ enum Then {
 /// Sets the drain of a server, or ends it if `drain` is None. Returns the new status.
 pub(crate) async fn set(mut agent: Agent, drain: Option<Drain>) -> Result<Answer> {
     let is_drain = drain.is_some();
+    let has_message = drain.as_ref().is_some_and(|it| !it.message.is_empty());
     let request = drain.map_or_else(SetDrainRequest::default, Into::into);
     let answer = agent.client.set_drain(request).await.map_err(explain)?;
     let state = answer
@@ -67,10 +78,14 @@ pub(crate) async fn set(mut agent: Agent, drain: Option<Drain>) -> Result<Answer
         text += "; the drain is saved and applies afterwards";
     }
     let server = &agent.node;
+    let is_message_lost =
+        has_message && matches!(&readiness, Readiness::Draining(it) if it.message.is_empty());
+    let too_old =
+        || format!("{server}: its agent is too old for --message; run x2gobrokerctl message");
     Ok(Answer {
         text: format!("{server} is {text}\n"),
         json: json!({"server": server, "state": text}),
-        error: None,
+        error: is_message_lost.then(too_old),
     })
 }
 
@@ -154,11 +169,11 @@ impl Options {
             Then::Suspend => AtDeadline::Suspend,
             Then::Terminate => AtDeadline::Terminate,
         };
-        let mut drain = Drain::new(&self.reason);
+        let mut drain = Drain::new(&self.reason).with_message(&self.message)?;
         if let Some(text) = &self.deadline {
             let at = when::deadline(text, now).context(
-                "--deadline: expected a duration such as 90s, 30m, 2h or 1d, or a time such as \
-                 2026-12-01T18:00:00Z",
+                "--deadline: expected a duration such as 90s, 30m, 2h or 1d, or a time such as 18:00, \
+                 \"2026-12-28 18:00\" or 2026-12-01T18:00:00Z",
             )?;
             drain.deadline = Some(Deadline { at, action }.check(now)?);
         }
@@ -203,6 +218,8 @@ mod tests {
             ("", Drain::default()),
             ("--reason disks", Drain::new("disks")),
             ("--reason disks --deadline 1h", with(AtDeadline::Accept)),
+            ("--reason disks --deadline 18:00", with(AtDeadline::Accept)),
+            ("--message Hi", Drain::default().with_message("Hi").unwrap()),
             (
                 "--reason=disks --deadline=60m --then=suspend",
                 with(AtDeadline::Suspend),

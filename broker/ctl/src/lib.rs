@@ -109,6 +109,9 @@ enum Command {
         user: BrokerUser,
     },
     /// Show a message in the running sessions of X2Go servers.
+    ///
+    /// For a day, it is also on the page for users, and suspended sessions show it when they are resumed. See
+    /// NOTICES in x2gobroker-agentd.toml(5).
     Message(message::Options),
     /// Suspend a session, and wait until it is suspended.
     Suspend(operate::Target),

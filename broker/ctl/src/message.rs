@@ -18,7 +18,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     pub(crate) servers: Selection,
 
-    /// Only to sessions of this user.
+    /// Only to this user.
     #[arg(long, value_name = "NAME", value_parser = Username::parse)]
     user: Option<Username>,
 }

@@ -60,7 +60,7 @@ pub(crate) async fn ask(mut agent: Agent, act: Act, target: &Target) -> Result<A
                 node: node.clone(),
                 user: found.user,
                 session_id: found.id,
-                proof: None,
+                ..SuspendRequest::default()
             };
             client.suspend(request).await.map_err(explain)?;
             "suspended"

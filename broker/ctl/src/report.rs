@@ -225,10 +225,10 @@ mod tests {
             knows_problems: true,
         };
         expect![[r#"
-            SERVER  STATE                                      SESSIONS  LOAD  CERT  SINCE       LABELS
-            s1      ready                                      12 + 3    41 %  9 d   9 days      gpu=yes rack=b
-            s2      down (last seen: 8 + 2)                    -         -     9 d   16 minutes
-            s3      draining "new disks", suspends in 2 hours  4 + 0     20 %  9 d   2 hours
+            SERVER  STATE                                                             SESSIONS  LOAD  CERT  SINCE       LABELS
+            s1      ready                                                             12 + 3    41 %  9 d   9 days      gpu=yes rack=b
+            s2      down (last seen: 8 + 2)                                           -         -     9 d   16 minutes
+            s3      draining "new disks", suspends in 2 hours (2026-11-28 19:00 UTC)  4 + 0     20 %  9 d   2 hours
 
             REPLICA  STATE                       CERT
             broker1  ready, sees 2 of 3 servers  expired

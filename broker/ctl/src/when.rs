@@ -14,7 +14,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
 /// Parses a duration from now, or a time. Returns the Unix time in seconds, rounded up.
 pub(crate) fn deadline(text: &str, now: Duration) -> Option<u64> {
     let Some(after) = parse_duration(text) else {
-        return unix_time(text);
+        return unix_time(text).or_else(|| runtime::parse_local_time(text, now.as_secs()));
     };
     let at = now.saturating_add(after);
     let rest = u64::from(at.subsec_nanos() > 0);

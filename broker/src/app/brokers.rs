@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
-use crate::checks::programs::ProgramCheck;
 use crate::checks::{profile_hosts, sessions};
 use crate::config::load::Origin;
 use crate::config::{Config, NamedBroker};
@@ -117,11 +116,6 @@ impl BrokerSet {
         }
         let file = config.inifile.session_profiles.display().to_string();
         let feed = self.services.feed.clone();
-        let programs = ProgramCheck::new(settings.clone(), feed.clone());
-        self.checks
-            .add(format!("programs of profiles {name}"), move || {
-                programs.run()
-            });
         let of_broker = settings.clone();
         let services = self.services.clone();
         self.checks.add_cheap(format!("sessions {name}"), move || {

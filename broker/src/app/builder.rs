@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use gossip::Mesh;
 use runtime::process::Parts;
-use runtime::{Board, Checks, Clock};
+use runtime::{Board, Clock};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -18,6 +18,7 @@ use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
 use crate::auth::sharing::Follower;
 use crate::autologin::{KeyPair, KeyPairsOwner};
+use crate::checks::programs::ProgramCheck;
 use crate::checks::replicas::Replicas;
 use crate::checks::{self, Host, clocks};
 use crate::config::Config;
@@ -55,15 +56,24 @@ pub(super) struct Builder<'a> {
 }
 
 impl Builder<'_> {
+    /// Adds the writer of the audit log.
+    pub(super) fn add_audit(&mut self) -> Result<Audit> {
+        let target = self.config.audit.clone();
+        let (audit, writer) = Audit::new(target, self.mesh.node.as_str(), self.clock.clone());
+        let writing = writer.run(Some(hangups()?), self.parts.stop_token());
+        self.parts.add("audit log", writing);
+        Ok(audit)
+    }
+
     /// Adds the writer of the farm view, which starts with the servers that were known before the restart. Also
     /// returns for how long the other replicas of that time are remembered.
-    pub(super) fn add_farm_view(&mut self) -> (FeedHandle, Duration) {
+    pub(super) fn add_farm_view(&mut self, audit: Audit) -> (FeedHandle, Duration) {
         let config = &self.config.mesh;
         let (mut farm_view, feed) = Feed::new(
             self.mesh.members.clone(),
             Arc::new(MeshNetwork::new(self.mesh.identity.clone())),
             config.capacity_bounds,
-            History::new(self.clock.clone()),
+            History::new(self.clock.clone()).with_audit(audit),
         );
         let mut has_peers_for = Duration::ZERO;
         // A host that has left its farm must treat the servers there like hosts without agents.
@@ -80,8 +90,8 @@ impl Builder<'_> {
         (feed, has_peers_for)
     }
 
-    /// Adds the writer of the audit log, and the follower of logins at other replicas.
-    pub(super) fn add_authenticator(&mut self) -> Result<Authenticator> {
+    /// Adds the follower of logins at other replicas.
+    pub(super) fn add_authenticator(&mut self, audit: Audit) -> Result<Authenticator> {
         let Self {
             config,
             mesh,
@@ -89,11 +99,6 @@ impl Builder<'_> {
             parts,
             ..
         } = self;
-        let (audit, writer) = Audit::new(config.audit.clone(), mesh.node.as_str(), clock.clone());
-        parts.add(
-            "audit log",
-            writer.run(Some(hangups()?), parts.stop_token()),
-        );
         let authenticator = Authenticator::new(
             mesh.identity.clone(),
             clock.clone(),
@@ -206,13 +211,16 @@ impl Builder<'_> {
         })
     }
 
-    /// Adds the task that runs these checks, and also checks the other replicas and the clocks of servers.
+    /// Adds the task that runs the checks of the brokers, and also checks the other replicas and the clocks of servers.
     pub(super) fn add_checks(
         &mut self,
-        mut checks: Checks,
+        brokers: &mut BrokerSet,
         farm: &Arc<Overview>,
         profile_files: &ProfileFiles,
     ) {
+        let mut checks = std::mem::take(&mut brokers.checks);
+        let programs = ProgramCheck::new(brokers.settings.clone(), farm.feed.clone());
+        checks.add("programs of profiles", move || programs.run());
         let replicas = Arc::new(Replicas {
             farm: Arc::clone(farm),
             profiles: profile_files.clone(),

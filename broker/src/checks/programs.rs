@@ -1,8 +1,10 @@
-//! Programs of session profiles that their servers lack. Only the agents know which exist there.
+//! Compares the session profiles with their servers: programs that these lack, and limits there for profiles that do
+//! not exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use proto::v1::MissingProgramsResponse;
 use proto::{NodeId, Problem};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -10,13 +12,14 @@ use tokio::task::JoinSet;
 use crate::farm::agents::AgentLink;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
+use crate::ini::nearest;
 use crate::live_config::SettingsWatch;
-use crate::profiles::SessionProfiles;
+use crate::profiles::SessionProfile;
 
-/// The check for the profiles of one broker.
+/// The check for the profiles of all brokers.
 #[derive(Debug)]
 pub(crate) struct ProgramCheck {
-    settings: SettingsWatch,
+    settings: Vec<SettingsWatch>,
     feed: FeedHandle,
     runtime: Handle,
     state: Mutex<State>,
@@ -26,8 +29,8 @@ pub(crate) struct ProgramCheck {
 struct State {
     /// The last server that was asked.
     last: Option<NodeId>,
-    /// The last answer of each server: the commands that it can't start.
-    missing: BTreeMap<NodeId, Vec<String>>,
+    /// The last answer of each server.
+    answers: BTreeMap<NodeId, MissingProgramsResponse>,
 }
 
 /// A server of session profiles, and what they start there.
@@ -37,7 +40,7 @@ struct Server {
 }
 
 impl ProgramCheck {
-    pub(crate) fn new(settings: SettingsWatch, feed: FeedHandle) -> Self {
+    pub(crate) fn new(settings: Vec<SettingsWatch>, feed: FeedHandle) -> Self {
         Self {
             settings,
             feed,
@@ -49,13 +52,19 @@ impl ProgramCheck {
     /// Asks the next servers, and returns a problem for each server that lacks programs. Blocks.
     pub(crate) fn run(&self) -> Vec<Problem> {
         // Cloned: during a borrow, new settings must wait, and all requests wait for them.
-        let settings = Arc::clone(&self.settings.borrow());
-        let servers = match settings.profiles() {
-            Some(profiles) => servers_of(profiles, &self.feed.view()),
-            None => BTreeMap::new(),
-        };
+        let all: Vec<_> = self
+            .settings
+            .iter()
+            .map(|it| Arc::clone(&it.borrow()))
+            .collect();
+        let profiles: Vec<&SessionProfile> = all
+            .iter()
+            .filter_map(|it| it.profiles())
+            .flat_map(|it| it.iter())
+            .collect();
+        let servers = servers_of(&profiles, &self.feed.view());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.missing.retain(|node, _| servers.contains_key(node));
+        state.answers.retain(|node, _| servers.contains_key(node));
         let next = next_servers(&servers, state.last.as_ref());
         state.last = next.last().cloned();
         let mut calls = JoinSet::new();
@@ -68,18 +77,24 @@ impl ProgramCheck {
         }
         for (node, answer) in self.runtime.block_on(calls.join_all()) {
             // Agents of earlier versions can't answer. If another is too busy, its last answer still counts.
-            if let Ok(missing) = answer {
-                state.missing.insert(node, missing);
+            if let Ok(answer) = answer {
+                state.answers.insert(node, answer);
             }
         }
         let mut problems = Vec::new();
         for (node, server) in &servers {
+            let Some(answer) = state.answers.get(node) else {
+                continue;
+            };
+            // Errors in a file can hide profiles.
+            if !all.iter().any(|settings| settings.are_old) {
+                let limited = answer.limited_profiles.iter().take(MAX_LIMITED);
+                problems.extend(limited.filter_map(|id| unknown_profile(node, id, &profiles)));
+            }
             // The profiles may have changed since the answer.
-            let missing: Vec<&str> = state
+            let missing: Vec<&str> = answer
                 .missing
-                .get(node)
-                .into_iter()
-                .flatten()
+                .iter()
                 .filter(|command| server.commands.contains(*command))
                 .map(String::as_str)
                 .collect();
@@ -91,17 +106,19 @@ impl ProgramCheck {
     }
 }
 
-/// Returns the servers of all profiles that start a command, if their agents are live.
-fn servers_of(profiles: &SessionProfiles, view: &FarmView) -> BTreeMap<NodeId, Server> {
+/// Returns the servers of all profiles, if their agents are live.
+fn servers_of(profiles: &[&SessionProfile], view: &FarmView) -> BTreeMap<NodeId, Server> {
     let mut servers = BTreeMap::new();
-    for profile in profiles.iter().filter(|profile| !profile.is_published()) {
+    for profile in profiles {
         for host in profile.hosts.iter() {
             if let Some((node, link)) = view.agent_of(host) {
                 let server = servers.entry(node.clone()).or_insert_with(|| Server {
                     link: link.clone(),
                     commands: BTreeSet::new(),
                 });
-                server.commands.insert(profile.command.clone());
+                if !profile.is_published() {
+                    server.commands.insert(profile.command.clone());
+                }
             }
         }
     }
@@ -130,6 +147,34 @@ fn problem(node: &NodeId, commands: &[&str]) -> Problem {
     problem.on_host(node.as_str())
 }
 
+/// Returns a warning if no profile has the ID in a limit of a server.
+fn unknown_profile(node: &NodeId, id: &str, profiles: &[&SessionProfile]) -> Option<Problem> {
+    let id = proto::reason_line(id);
+    let is_meant = |text: &str| text.to_lowercase() == id.to_lowercase();
+    if profiles.iter().any(|profile| is_meant(profile.id.as_str())) {
+        return None;
+    }
+    let by_name = profiles.iter().find(|profile| is_meant(&profile.name));
+    let ids = profiles.iter().map(|profile| profile.id.as_str());
+    let remedy = match by_name
+        .map(|profile| profile.id.as_str())
+        .or_else(|| nearest(&id, ids))
+    {
+        Some(near) => format!("did you mean \"profile {near}\"?"),
+        None => "write the name of its section in the session profiles".to_owned(),
+    };
+    let problem = Problem {
+        key: Some(format!("suspended_session_limits \"profile {id}\"")),
+        ..Problem::warning(
+            "profile-unknown",
+            "there is no such session profile, so this limit has no effect",
+        )
+    };
+    Some(problem.with_remedy(remedy).on_host(node.as_str()))
+}
+
+/// Each is compared with all profiles.
+const MAX_LIMITED: usize = 100;
 /// The servers that are asked at once. So the check of a large farm takes some runs.
 const MAX_ASKED: usize = 100;
 
@@ -139,7 +184,26 @@ mod tests {
 
     use proto::NodeId;
 
-    use super::{MAX_ASKED, next_servers};
+    use super::{MAX_ASKED, next_servers, unknown_profile};
+    use crate::profiles::SessionProfiles;
+
+    #[test]
+    fn limit_for_a_profile_that_does_not_exist_is_reported() {
+        let (profiles, _) =
+            SessionProfiles::parse("profiles", "[cad]\nname=Design\nhost=s1").unwrap();
+        let profiles = Vec::from_iter(profiles.iter());
+        for (id, expected) in [
+            ("CAD", None),
+            ("design", Some("did you mean \"profile cad\"?")),
+            (
+                "office",
+                Some("write the name of its section in the session profiles"),
+            ),
+        ] {
+            let found = unknown_profile(&NodeId::parse("s1").unwrap(), id, &profiles);
+            assert_eq!(found.map(|it| it.remedy).as_deref(), expected, "{id}");
+        }
+    }
 
     #[test]
     fn all_servers_are_asked_in_turn() {

@@ -1,6 +1,6 @@
 //! Extensions of the client protocol beyond x2gobroker 0.0.4.3.
 //!
-//! All are off by default, because older clients may not understand them.
+//! Those that older clients may not understand are off by default.
 
 use std::time::Duration;
 
@@ -12,6 +12,8 @@ pub struct ClientConfig {
     pub events: Option<ClientEvents>,
     /// Whether each profile includes the numbers of running and suspended sessions.
     pub session_counts: bool,
+    /// Whether the names of profiles mention notices.
+    pub notices: bool,
     /// Which sessions of a user are offered.
     pub offered: Offered,
 }
@@ -42,6 +44,7 @@ impl ClientConfig {
         Self {
             events: events.then_some(ClientEvents { live }),
             session_counts: raw.flag("global", "session-counts"),
+            notices: raw.flag("global", "notices-in-names"),
             offered: if raw.flag("global", "offer-all-sessions") {
                 Offered::All
             } else {

@@ -85,6 +85,7 @@ const GLOBAL: &[KeyDoc] = &[
     key("autologin-key-life", "seconds", "20", "How long a temporary key stays in its file. If the user can resume a session, at least 300: X2Go Client then asks before it logs in."),
     key("client-events", "yes or no", "no", "Ask clients to report the events of their sessions."),
     key("client-live-event", "seconds", "30", "The interval at which clients report that a session is alive."),
+    key("notices-in-names", "yes or no", "yes", "Add a few words such as (ends in 5 hours) to the name of a profile in X2Go Client, while the user has a message or warning that no desktop has shown. Meanwhile, x2goclient --session=NAME does not find the profile; --sessionid=ID does."),
     key("session-counts", "yes or no", "no", "Send the number of the user's sessions with each profile."),
     key("offer-all-sessions", "yes or no", "no", "Offer all sessions of the user instead of the best one. X2Go Client is always offered all if the user has desktops of one profile on two servers."),
     key("max-sessions-per-user", "number", "0", "Sessions that a user may have on all servers, including suspended ones; 0 for no limit. Sessions on a server whose agent is down count as long as its host answers. See FAULTS."),

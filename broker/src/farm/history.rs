@@ -2,17 +2,21 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
+use proto::notice::{Cause, Kind, Notice};
 use proto::operator::{Event, EventsRequest};
 use proto::{NodeId, Username};
-use runtime::Clock;
+use runtime::{Clock, UnixTime, rfc3339};
 
 use crate::access::names::{has_normal_form, normal_form};
+use crate::telemetry::audit::{Audit, Record};
 
 /// Handle of the history. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct History {
     clock: Clock,
+    audit: Audit,
     entries: Arc<Mutex<VecDeque<Entry>>>,
 }
 
@@ -35,8 +39,24 @@ impl History {
     pub fn new(clock: Clock) -> Self {
         Self {
             clock,
+            audit: Audit::off(),
             entries: Arc::default(),
         }
+    }
+
+    /// Also writes suspended and ended sessions to this audit log.
+    pub fn with_audit(self, audit: Audit) -> Self {
+        Self { audit, ..self }
+    }
+
+    /// Returns the time since 1970.
+    pub(crate) fn now(&self) -> Duration {
+        self.clock.since_epoch()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
+        self.entries.lock().unwrap().len()
     }
 
     /// Adds a login, with the server and the reasons for it, or another request of a user. `server` is empty if
@@ -50,10 +70,44 @@ impl History {
         self.add("", node.as_str(), change, KnownTo::AllReplicas);
     }
 
-    /// Adds the end of a session that was suspended for too long.
-    pub fn forgotten_session(&self, user: &Username, node: &NodeId) {
-        let text = format!("lost a session on {node}: it was suspended for too long");
-        self.add(user.as_str(), node.as_str(), text, KnownTo::AllReplicas);
+    /// Adds a session that an agent has suspended or ended.
+    pub(crate) fn session_changed(&self, node: &NodeId, notice: &Notice) {
+        self.add_outcome(node, notice, KnownTo::AllReplicas);
+    }
+
+    /// Adds a session that this replica has suspended through a legacy agent.
+    pub(crate) fn legacy_session_changed(&self, node: &NodeId, notice: &Notice) {
+        self.add_outcome(node, notice, KnownTo::ThisReplica);
+    }
+
+    fn add_outcome(&self, node: &NodeId, notice: &Notice, known_to: KnownTo) {
+        let at = rfc3339(UnixTime::since_unix_epoch(Duration::from_secs(notice.time)));
+        let reason = notice.reason();
+        let record = Record::of_session()
+            .with("account", notice.user.as_str())
+            .with("server", node.as_str())
+            .with("session", notice.session.as_str())
+            .with("outcome", notice.kind.name())
+            .with("cause", notice.cause.name())
+            .with("why", reason.as_str())
+            .with("at", at.as_str());
+        self.audit.take(record);
+        // The page for users adds its own event.
+        if notice.cause == Cause::User {
+            return;
+        }
+        let what = match notice.kind {
+            Kind::Ended => "lost a session",
+            _ => "had a session suspended",
+        };
+        let is_late = self.now().as_secs().saturating_sub(notice.time) > LATE.as_secs();
+        let when = if is_late {
+            format!(" at {at}")
+        } else {
+            String::new()
+        };
+        let text = format!("{what} on {node}{when}: {reason}");
+        self.add(notice.user.as_str(), node.as_str(), text, known_to);
     }
 
     fn add(&self, user: &str, node: &str, text: String, known_to: KnownTo) {
@@ -103,6 +157,9 @@ impl History {
 /// A busy day of a large farm: about 10 MB.
 const MAX_EVENTS: usize = 20_000;
 
+/// An event that is added later than this names its time. Longer than clocks may differ.
+const LATE: Duration = Duration::from_secs(120);
+
 /// Events in one answer.
 const MAX_ANSWER: usize = 1000;
 
@@ -113,8 +170,8 @@ mod tests {
     use proto::operator::EventsRequest;
     use runtime::{Clock, UnixTime};
 
-    use super::{History, MAX_EVENTS};
-    use crate::farm::view::testing::{node, user};
+    use super::{Cause, History, Kind, MAX_EVENTS, Notice};
+    use crate::farm::view::testing::{node, session, user};
 
     #[test]
     fn newest_events_that_fulfil_all_conditions_are_found() {
@@ -123,7 +180,8 @@ mod tests {
         history.login(&user("alice"), "s1", "best of 3".to_owned());
         history.server_changed(&node("s1"), "down".to_owned());
         history.login(&user("bob"), "", "no server is known".to_owned());
-        history.forgotten_session(&user("dora"), &node("s2"));
+        let ended = Notice::new(&session("dora", "dora-50"), Kind::Ended, Cause::Limit, 1000);
+        history.session_changed(&node("s2"), &ended);
         for (after, user, node, only_logins, limit, expected) in [
             (
                 0,
@@ -161,6 +219,6 @@ mod tests {
         for _ in 0..=MAX_EVENTS {
             history.server_changed(&node("s1"), "ready".to_owned());
         }
-        assert_eq!(history.entries.lock().unwrap().len(), MAX_EVENTS);
+        assert_eq!(history.len(), MAX_EVENTS);
     }
 }

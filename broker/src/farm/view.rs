@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Member;
+use proto::notice::Notices;
 use proto::{
     NodeId, NodeState, Problem, Readiness, Revision, Session, SessionProfileId, SessionState,
     Username,
@@ -83,6 +84,8 @@ pub struct NodeView {
     pub profiles: Arc<BTreeMap<SessionProfileId, u32>>,
     /// Its sessions and reservations. If it is down, those that it had before.
     pub users: Arc<HashMap<Username, UserOnServer>>,
+    /// What its users are told.
+    pub notices: Notices,
     /// The state that `profiles` and `users` are from.
     pub revision: Revision,
     /// Reservations that are newer, and since when each is known. They are in `users`, but not in `profiles`.

@@ -33,6 +33,7 @@ pub(crate) fn listed<'a>(
         profile,
         session: session(profile.id.as_str()),
         counts: None,
+        remark: None,
         autologin: false,
         shows_all_hosts: false,
     });

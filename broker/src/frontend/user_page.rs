@@ -1,4 +1,5 @@
-//! The page where users see their own sessions on all servers, and suspend or end them.
+//! The page where users see their own sessions on all servers, and suspend or end them. It also shows their
+//! notices, and lets them replace an expired password.
 //!
 //! It is at the broker's address for clients. Any replica can answer each request: the browser keeps the AUTHID of
 //! the login in a cookie, which is valid only here. An AUTHID contains the proof of the login that agents require,
@@ -8,6 +9,7 @@ mod login;
 mod orders;
 mod own_sessions;
 mod pages;
+mod password;
 mod state;
 
 use std::sync::Arc;
@@ -33,6 +35,7 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/", get(sessions))
         .route("/sessions/login", get(back).post(login::log_in))
         .route("/sessions/logout", get(back).post(login::log_out))
+        .route("/sessions/password", get(back).post(password::change))
         .route("/sessions/order", get(back).post(orders::order))
         .route(
             "/sessions/style.css",

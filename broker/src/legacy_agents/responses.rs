@@ -228,6 +228,7 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
         changed_at: None,
         profiles: Arc::default(),
         users: Arc::default(),
+        notices: Arc::default(),
         revision: proto::Revision::default(),
         unconfirmed: Arc::default(),
     }

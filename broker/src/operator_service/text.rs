@@ -8,7 +8,7 @@ use proto::operator::Server;
 use crate::farm::names::first_names;
 
 /// Returns why a server is in its state, and what happens at the deadline of a drain: the text after the
-/// state, such as ` "new disks", suspends in 2 hours`.
+/// state, such as ` "new disks", suspends in 2 hours (2026-12-28 18:00 UTC)`.
 pub fn details(server: &Server, now: u64) -> String {
     let reason = match server.reason.as_str() {
         "" => String::new(),
@@ -21,7 +21,10 @@ pub fn details(server: &Server, now: u64) -> String {
     };
     // Without a deadline, it is 0.
     match server.deadline.checked_sub(now) {
-        Some(left) => format!("{reason}, {action} in {}", span(left)),
+        Some(left) => {
+            let date = runtime::local_time(server.deadline);
+            format!("{reason}, {action} in {} ({date})", span(left))
+        }
         None => reason,
     }
 }

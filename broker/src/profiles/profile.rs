@@ -73,13 +73,19 @@ impl SessionProfile {
             .map(|option| (option.key.as_str(), &option.value))
     }
 
-    /// Writes its lines in a plain answer, from the section header to the last built-in key.
-    pub fn write_plain(&self, answer: &mut String, user: &str, hosts: &str) {
+    /// Writes its lines in a plain answer, from the section header to the last built-in key. A `remark` follows the name.
+    pub fn write_plain(&self, answer: &mut String, user: &str, hosts: &str, remark: Option<&str>) {
         answer.push('[');
         self.values.write_name(answer, self.id.as_str());
         answer.push_str("]\n");
         for option in &self.options {
-            answer.push_str(&option.plain);
+            if let Some(remark) = remark.filter(|_| option.key == "name") {
+                answer.push_str("name=");
+                self.values
+                    .write_text(answer, &format!("{} ({remark})", self.name));
+            } else {
+                answer.push_str(&option.plain);
+            }
             match option.value {
                 OptionValue::User => self.values.write_text(answer, user),
                 OptionValue::Hosts => answer.push_str(hosts),

@@ -7,6 +7,7 @@ use proto::{BrokerUser, SessionProfileId, Username};
 use super::access::{Access, Directory};
 use super::list_sessions::list_sessions;
 use super::login_keys::promise_keys;
+use super::remarks::add_remarks;
 use super::reply::Answer;
 use super::services::FarmServices;
 use crate::auth::Authenticated;
@@ -51,6 +52,10 @@ pub(super) async fn list_profiles<'a>(
         backend.clients.session_counts,
     );
     promise_keys(services, backend, &rules, who, &view, &mut profiles);
+    if let Some(user) = who.account().filter(|_| backend.clients.notices) {
+        let now = services.clock.since_epoch().as_secs();
+        add_remarks(&mut profiles, &view, user, now);
+    }
     Answer::Profiles {
         profiles,
         events: backend.clients.events,

@@ -22,6 +22,8 @@ pub struct Listed<'a> {
     pub autologin: bool,
     /// Whether clients see all hosts of the profile, because its query mode is `NONE`.
     pub shows_all_hosts: bool,
+    /// A few words about a notice that the user has not seen, to be shown beside the name.
+    pub remark: Option<String>,
 }
 
 /// Number of a user's sessions on the hosts of a profile.
@@ -82,6 +84,7 @@ pub fn list_sessions<'a>(
                 session: best_of(&on_hosts),
                 counts: include_counts.then(|| count(&on_hosts)),
                 autologin: false,
+                remark: None,
                 shows_all_hosts: profile.query_mode.unwrap_or(mode) == AgentQueryMode::None,
             }
         })

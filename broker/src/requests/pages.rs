@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::BrokerUser;
+use proto::{BrokerUser, Secret};
 use tracing::{info, warn};
 
-use super::Broker;
 use super::login::log_in;
 use super::open_servers::OpenServers;
-use super::request::Request;
-use crate::auth::{Credentials, Granted, Terms, WhyDenied};
+use super::request::{Request, Task};
+use super::{Answer, Broker};
+use crate::auth::{Credentials, Granted, Terms, WhyDenied, WhyKept};
 use crate::config::{AuthConfig, Mechanism};
 use crate::live_config::{Backend, Settings};
 use crate::telemetry::audit::Record;
@@ -74,6 +74,33 @@ impl PageGate {
         settings
             .backend("")
             .is_some_and(|it| it.auth.require_authid)
+    }
+
+    /// Returns whether users can change their passwords.
+    pub fn can_change_passwords(&self) -> bool {
+        let settings = self.settings();
+        let backend = settings.backend("");
+        backend
+            .is_some_and(|it| it.auth.allow_password_change && it.auth.mechanism == Mechanism::Pam)
+    }
+
+    /// Replaces a password, also an expired one, like `setpass` of other clients. Returns why it is kept, if it is.
+    pub async fn change_password(
+        &self,
+        credentials: Credentials,
+        new_password: Secret,
+        client: IpAddr,
+    ) -> Result<Option<WhyKept>, WhyDenied> {
+        let backend = self.backend(&self.settings())?;
+        let request = Request {
+            task: Task::SetPassword,
+            new_password,
+            ..Request::log_in("setpass", credentials)
+        };
+        match self.broker.answer(&backend, &request, client).await?.answer {
+            Answer::PasswordKept(why) => Ok(Some(why)),
+            _ => Ok(None),
+        }
     }
 
     /// Checks a password, or the AUTHID of an earlier login at this page.

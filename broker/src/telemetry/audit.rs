@@ -1,8 +1,8 @@
 //! The audit log of a replica, which is one running daemon: which clients were authenticated or denied,
 //! what they were given, and why.
 //!
-//! It has one line of JSON per authentication and one per decision about a task. Lines contain
-//! names and results, but no secrets. They pass through a bounded queue to a single writer, so
+//! It has one line of JSON per authentication, per decision about a task, and per suspended or ended session. Lines
+//! contain names and results, but no secrets. They pass through a bounded queue to a single writer, so
 //! a full or slow disk never delays clients. Records that do not fit into the queue, or can't be
 //! written to their file, are counted, and the number is logged as soon as writing works again.
 

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use proto::notice::Cause;
 use proto::{AtDeadline, Deadline, Drain, SessionProfileId, Username};
 use runtime::{Clock, ManualClock, UnixTime};
 use tokio::task::JoinSet;
@@ -153,12 +154,29 @@ async fn session_that_starts_late_keeps_the_exemption_of_its_profile() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn user_is_told_before_the_session_ends() {
-    let fixture = Fixture::new(limits()).await;
-    fixture.server.session_on(50, "alice", "S");
-    fixture.server.session_on(51, "alice", "R");
-    fixture.wait(19, &[]).await;
-    fixture.wait_until_ran(&["alice showmessage"]).await;
+async fn user_is_warned_of_both_limits_until_the_session_is_resumed() {
+    let mut limits = limits();
+    limits.if_full = Some(15 * HOUR);
+    let fixture = Fixture::new(limits).await;
+    fixture.server.session("alice", "S");
+    let warnings = || {
+        let snapshot = fixture.server.inventory.snapshot();
+        Vec::from_iter(snapshot.notices.values().map(|it| (it.cause, it.time)))
+    };
+    fixture.wait(14, &[]).await;
+    assert_eq!(warnings(), []);
+    fixture.wait(4, &[]).await;
+    let if_full = (Cause::FullServer, (SUSPENDED + 10 * HOUR).as_secs());
+    assert_eq!(warnings(), [if_full]);
+    fixture.set_clock(20 * HOUR);
+    fixture.wait(5, &[]).await;
+    assert_eq!(
+        warnings(),
+        [if_full, (Cause::Limit, (SUSPENDED + 30 * HOUR).as_secs())]
+    );
+    fixture.server.set("alice", "R");
+    fixture.wait(0, &[]).await;
+    assert_eq!(warnings(), []);
 }
 
 #[tokio::test(start_paused = true)]

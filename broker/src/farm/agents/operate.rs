@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use proto::v1::{
     AddKeyRequest, ListDesktopsRequest, ListSessionsRequest, ListXpraSessionsRequest, LoginProof,
-    MissingProgramsRequest, SetDrainRequest, SuspendRequest, TerminateRequest, XpraServer,
+    MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest, SuspendRequest,
+    TerminateRequest, XpraServer,
 };
 use proto::{
     Desktop, Drain, KEY_LIMIT, KeyGrant, KeyOutcome, NodeState, SessionId, SessionRecord, Username,
@@ -16,19 +17,47 @@ use super::admit::ADMIT_DEADLINE;
 use super::link::{AgentLink, AskError};
 
 impl AgentLink {
-    /// Returns when the session is suspended.
+    /// Suspends a session for another client of its user. Returns when it is suspended.
     pub async fn suspend(
         &self,
         user: &Username,
         session: &SessionId,
         proof: Option<&LoginProof>,
     ) -> Result<(), AskError> {
-        let request = SuspendRequest {
+        self.suspend_session(self.suspend_request(user, session, proof))
+            .await
+    }
+
+    /// Like [`Self::suspend`], because the user has asked for it on the page.
+    pub async fn suspend_on_page(
+        &self,
+        user: &Username,
+        session: &SessionId,
+        proof: Option<&LoginProof>,
+    ) -> Result<(), AskError> {
+        self.suspend_session(SuspendRequest {
+            on_page: true,
+            ..self.suspend_request(user, session, proof)
+        })
+        .await
+    }
+
+    fn suspend_request(
+        &self,
+        user: &Username,
+        session: &SessionId,
+        proof: Option<&LoginProof>,
+    ) -> SuspendRequest {
+        SuspendRequest {
             node: self.node.as_str().to_owned(),
             user: user.as_str().to_owned(),
             session_id: session.as_str().to_owned(),
             proof: proof.cloned(),
-        };
+            on_page: false,
+        }
+    }
+
+    async fn suspend_session(&self, request: SuspendRequest) -> Result<(), AskError> {
         self.answer(SUSPEND_DEADLINE, self.client().suspend(request))
             .await
             .map(drop)
@@ -95,16 +124,14 @@ impl AgentLink {
         self.valid(state.and_then(TryInto::try_into))
     }
 
-    /// Returns those of the commands that can't be started on this server.
+    /// Returns those of the commands that can't be started on this server, and the profiles that its limits name.
     pub(crate) async fn missing_programs(
         &self,
         commands: Vec<String>,
-    ) -> Result<Vec<String>, AskError> {
+    ) -> Result<MissingProgramsResponse, AskError> {
         let request = MissingProgramsRequest { commands };
-        let response = self
-            .answer(ADMIT_DEADLINE, self.client().missing_programs(request))
-            .await?;
-        Ok(response.missing)
+        self.answer(ADMIT_DEADLINE, self.client().missing_programs(request))
+            .await
     }
 
     /// Installs a temporary key for the user's account.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Member;
+use proto::notice::Notice;
 use proto::{NodeId, NodeState, Problem, Revision, Session, SessionId, SessionProfileId, Username};
 use tokio::sync::oneshot;
 
@@ -99,6 +100,14 @@ pub(crate) struct WatchUpdate {
     pub(crate) is_snapshot: bool,
     pub(crate) changes: Changes,
     pub(crate) failed_starts: Vec<FailedStart>,
+    pub(crate) notices: NoticeChanges,
+}
+
+/// Changes of the notices of a server. With a snapshot, `upserted` has all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NoticeChanges {
+    pub(crate) upserted: Vec<Notice>,
+    pub(crate) withdrawn: Vec<u64>,
 }
 
 /// A user whom a server admitted, but who got no session that lasted.

@@ -28,6 +28,7 @@ use crate::placement::CapacityBounds;
 
 mod hearsay;
 mod lost;
+mod notices;
 mod reports;
 mod watched;
 
@@ -64,7 +65,7 @@ struct NodeRecord {
     warned_at: Option<Instant>,
     /// When the server's full limit of log lines is available again.
     log_due: Option<Instant>,
-    /// The same for events about sessions that were suspended for too long.
+    /// The same for events about sessions that it has suspended or ended.
     ended_due: Option<Instant>,
     /// The task that follows the server ends when this is dropped.
     follower: Option<DropGuard>,
@@ -222,6 +223,7 @@ impl FarmState {
             changed_at: None,
             profiles: Arc::default(),
             users: Arc::default(),
+            notices: Arc::default(),
             revision: Revision::default(),
             unconfirmed: Arc::default(),
         };

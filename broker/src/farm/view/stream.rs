@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::notice::Notice;
 use proto::v1::watch_event::What as WireWhat;
 use proto::v1::{self, WatchEvent};
 use proto::{NodeId, NodeState, Session, SessionId, SessionProfileId, Username};
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 use tracing::warn;
 
-use super::event::{Changes, FailedStart, FarmEvent, WatchUpdate};
+use super::event::{Changes, FailedStart, FarmEvent, NoticeChanges, WatchUpdate};
 
 /// Reads until the stream ends, and returns the reason. So that no server sends too much, each message costs
 /// it some time: until `spent_until`, its time is spent.
@@ -86,7 +87,8 @@ fn cost_of(event: &WatchEvent) -> Duration {
     let n_problems = event.problems.as_ref().map_or(0, |all| all.problems.len());
     // Each message lists the profiles of all sessions, and they are cheap.
     let n_profiles = event.profiles.len() / 16;
-    let n_entries = n_changed + event.failed_starts.len() + n_problems + n_profiles;
+    let n_notices = event.notices.len() + event.withdrawn_notices.len();
+    let n_entries = n_changed + event.failed_starts.len() + n_problems + n_profiles + n_notices;
     PER_MESSAGE + PER_ENTRY * u32::try_from(n_entries).unwrap_or(u32::MAX)
 }
 
@@ -156,6 +158,10 @@ pub(in crate::farm) fn read_event(
         is_snapshot,
         changes,
         failed_starts,
+        notices: NoticeChanges {
+            upserted: event.notices.iter().filter_map(Notice::from_wire).collect(),
+            withdrawn: event.withdrawn_notices,
+        },
     };
     (Some(update), n_invalid)
 }

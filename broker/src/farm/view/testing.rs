@@ -17,7 +17,7 @@ use runtime::Clock;
 use tokio::time::Instant;
 
 use super::FarmView;
-use super::event::{Changes, WatchUpdate};
+use super::event::{Changes, NoticeChanges, WatchUpdate};
 use super::state::{FarmState, RECONNECT_LIMIT};
 use crate::farm::history::History;
 use crate::farm::network::{Endpoint, Network, Transport};
@@ -112,6 +112,7 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
         installs_keys: false,
         problems: None,
         failed_starts: Vec::new(),
+        notices: NoticeChanges::default(),
         clock_difference: 0,
         is_snapshot: true,
         changes: Changes {

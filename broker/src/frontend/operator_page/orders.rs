@@ -23,7 +23,13 @@ pub(super) async fn drain(
     form: Bytes,
 ) -> Response {
     match requested(&form, page.sources.farm.clock.since_epoch()) {
-        Some(drain) => page.set_drain(&operator, &node, Some(drain)).await,
+        Some(drain) => match drain.with_message(&field(&form, "message")) {
+            Ok(drain) => page.set_drain(&operator, &node, Some(drain)).await,
+            Err(error) => {
+                let problem = format!("{node} was not changed: {error}.");
+                page.problem(&operator, StatusCode::BAD_REQUEST, problem)
+            }
+        },
         None => {
             let problem = "Choose a time at which the sessions are to be suspended or terminated.";
             page.problem(&operator, StatusCode::BAD_REQUEST, problem.to_owned())

@@ -14,7 +14,7 @@ use tracing::info;
 
 use super::own_sessions::User;
 use super::state::{PageState, UserPage};
-use crate::auth::{Credentials, PasswordUse, Terms};
+use crate::auth::{Credentials, PasswordUse, Terms, WhyDenied};
 use crate::frontend::browser::{cookie_value, credentials_of, is_encrypted};
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
@@ -28,14 +28,22 @@ pub(super) async fn log_in(
     form: Bytes,
 ) -> Response {
     let _processing = permit.map(|Extension(permit)| permit.process());
-    let refuse = || (StatusCode::FORBIDDEN, page.login_form(REFUSED)).into_response();
     let credentials = credentials_of(&form);
     // As typed, since hook scripts get it again with each request.
     let name = credentials.user.clone();
-    let Ok(PageLogin { user, granted, .. }) =
-        page.gate.pass(credentials, client, Terms::USUAL).await
-    else {
-        return refuse();
+    let passed = page.gate.pass(credentials, client, Terms::USUAL).await;
+    let PageLogin { user, granted, .. } = match passed {
+        Ok(login) => login,
+        Err(why) => {
+            let form = match why {
+                WhyDenied::Expired if page.gate.can_change_passwords() => {
+                    page.password_form(&name, "")
+                }
+                WhyDenied::Expired => page.login_form(EXPIRED),
+                _ => page.login_form(REFUSED),
+            };
+            return (StatusCode::FORBIDDEN, form).into_response();
+        }
     };
     let Some(authid) = granted.authid else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
@@ -117,6 +125,7 @@ fn read_cookie(value: &str) -> Option<Credentials> {
 const COOKIE: &str = "x2go-sessions";
 
 const REFUSED: &str = "User or password is wrong.";
+const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
 
 #[cfg(test)]
 mod tests {

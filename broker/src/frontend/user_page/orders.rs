@@ -88,7 +88,7 @@ impl UserPage {
             .ok_or_else(|| OrderError::Down(node.clone()))?;
         let proof = user.proof.as_ref();
         match order.action.as_str() {
-            "suspend" => agent.suspend(account, &session.id, proof).await?,
+            "suspend" => agent.suspend_on_page(account, &session.id, proof).await?,
             "end" => agent.terminate(account, &session.id, proof).await?,
             _ => return Err(OrderError::UnknownAction),
         }

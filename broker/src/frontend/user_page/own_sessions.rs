@@ -1,5 +1,8 @@
-//! The sessions of one user on all servers.
+//! The sessions and notices of one user on all servers.
 
+use std::cmp::Reverse;
+
+use proto::notice::Notice;
 use proto::{NodeId, Session, Username, v1};
 
 use crate::farm::view::FarmView;
@@ -39,5 +42,19 @@ pub(super) fn own_sessions(view: &FarmView, user: &User) -> Vec<OwnSession> {
             });
         }
     }
+    own
+}
+
+/// Returns the notices for a user from the servers that are open to them, the latest first.
+pub(super) fn own_notices<'a>(view: &'a FarmView, user: &User) -> Vec<(&'a NodeId, &'a Notice)> {
+    let mut own = Vec::new();
+    for server in view
+        .nodes()
+        .filter(|it| user.servers.contains(it.node.as_str()))
+    {
+        let of_user = server.notices.values().filter(|it| it.user == user.account);
+        own.extend(of_user.map(|notice| (&server.node, notice)));
+    }
+    own.sort_by_key(|(_, notice)| Reverse(notice.id));
     own
 }

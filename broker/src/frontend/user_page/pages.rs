@@ -1,7 +1,8 @@
 //! The content of the page. Its template is in `broker/templates/user_page`.
 
 use askama::Template;
-use proto::{SessionKind, SessionState};
+use proto::notice::{Kind, Notice};
+use proto::{NodeId, SessionKind, SessionState};
 
 use super::own_sessions::OwnSession;
 use crate::operator_service::text::ago;
@@ -12,6 +13,10 @@ pub(super) struct SessionsPage {
     pub(super) title: &'static str,
     pub(super) account: String,
     pub(super) sessions: Vec<Shown>,
+    /// Messages and warnings.
+    pub(super) notices: Vec<String>,
+    /// Why sessions were suspended or ended.
+    pub(super) outcomes: Vec<String>,
     /// Why the last order failed.
     pub(super) problem: &'static str,
 }
@@ -28,10 +33,10 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    /// `now` is the Unix time in seconds.
-    pub(super) fn new(own: &OwnSession, now: u64) -> Self {
+    /// `profile` is the name of its profile, if that is known. `now` is the Unix time in seconds.
+    pub(super) fn new(own: &OwnSession, profile: Option<&str>, now: u64) -> Self {
         let session = &own.session;
-        let name = match session.kind() {
+        let by_program = match session.kind() {
             Some(SessionKind::Desktop) => format!("Desktop {}", session.program()),
             Some(SessionKind::Rootless) => title_of(session.program()).to_owned(),
             Some(SessionKind::Shadow) => "View of a desktop".to_owned(),
@@ -47,13 +52,24 @@ impl Shown {
             since => format!("{state} for {}", ago(since, now)),
         };
         Self {
-            name,
+            name: profile.map_or(by_program, str::to_owned),
             state,
             server: own.node.to_string(),
             id: session.id.to_string(),
             can_suspend: session.state == SessionState::Running && session.is_resumable(),
             server_down: own.server_down,
         }
+    }
+}
+
+/// Returns a notice as a line of the page. `profile` is the name of the profile of its session, if that is known.
+pub(super) fn line_of(node: &NodeId, notice: &Notice, profile: Option<&str>) -> String {
+    let time = runtime::local_time(notice.time);
+    let text = notice.text(node.short(), &time);
+    match profile {
+        _ if notice.kind == Kind::Message => format!("Message of {time}: {text}"),
+        Some(name) if notice.is_outcome() || notice.is_of_limit() => format!("{name}: {text}"),
+        _ => text,
     }
 }
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use proto::SessionProfileId;
 use runtime::Clock;
 
-use super::own_sessions::User;
-use super::own_sessions::own_sessions;
-use super::pages::{SessionsPage, Shown};
+use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
+use super::pages::{SessionsPage, Shown, line_of};
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::browser::{LoginPage, render};
 use crate::requests::PageGate;
@@ -36,14 +36,38 @@ impl UserPage {
     /// Shows the sessions of an account. `problem` tells why the last order failed.
     pub(super) fn list(&self, user: &User, problem: &'static str) -> Response {
         let now = self.clock.since_epoch().as_secs();
-        let own = own_sessions(&self.feed.view(), user);
+        let view = self.feed.view();
+        let settings = self.gate.settings();
+        let name_of = |id: Option<&SessionProfileId>| {
+            let profile = settings.backend("")?.profiles.get(id?.as_str())?;
+            Some(profile.name.as_str()).filter(|name| !name.is_empty())
+        };
+        let mut notices = Vec::new();
+        let mut outcomes = Vec::new();
+        for (node, notice) in own_notices(&view, user) {
+            let lines = if notice.is_outcome() {
+                &mut outcomes
+            } else {
+                &mut notices
+            };
+            let line = line_of(node, notice, name_of(notice.profile.as_ref()));
+            // Each session of the user has a copy of a message.
+            if lines.len() < MAX_LINES && !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+        let shown = |own: &OwnSession| Shown::new(own, name_of(own.session.profile.as_ref()), now);
         render(&SessionsPage {
             title: TITLE,
             account: user.account.to_string(),
-            sessions: own.iter().map(|own| Shown::new(own, now)).collect(),
+            sessions: own_sessions(&view, user).iter().map(shown).collect(),
+            notices,
+            outcomes,
             problem,
         })
     }
 }
 
-const TITLE: &str = "My X2Go sessions";
+pub(super) const TITLE: &str = "My X2Go sessions";
+/// More notices of a kind than anybody reads.
+const MAX_LINES: usize = 20;

@@ -3,6 +3,7 @@
 //! Legacy agents can't admit sessions. Instead, they are asked for the user's sessions during the
 //! login, all at once. A server that answers counts as accepting the session.
 
+use proto::notice::{Cause, Kind, Notice};
 use proto::{SessionRecord, Username};
 use tracing::{info, warn};
 
@@ -83,6 +84,15 @@ async fn suspend_if_running(
             return offered;
         }
     };
+    if let Some(taken) = offered.first() {
+        let now = selection.services.clock.since_epoch().as_secs();
+        let notice = Notice::new(&taken.summary(), Kind::Suspended, Cause::TakeOver, now);
+        selection
+            .services
+            .feed
+            .history()
+            .legacy_session_changed(node, &notice);
+    }
     // With a shared database, an agent lists the sessions of all servers.
     let is_here = |record: &SessionRecord| offered.iter().any(|known| known.id == record.id);
     let sessions: Vec<SessionRecord> = listed.into_iter().filter(is_here).collect();

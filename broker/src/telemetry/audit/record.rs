@@ -22,6 +22,11 @@ impl Record {
             .with("client", client.to_canonical().to_string())
     }
 
+    /// Creates a record about a session that was suspended or ended.
+    pub(crate) fn of_session() -> Self {
+        Self(Vec::with_capacity(N_FIELDS)).with("record", "session")
+    }
+
     /// Creates a record that reports the number of lost records.
     pub(super) fn lost(n_records: u64) -> Self {
         Self(Vec::new())

@@ -25,11 +25,32 @@ impl Desktop<'_> {
         title.with_context(|| self.diagnostics())
     }
 
-    /// Saves a picture of the middle of the screen as PNG.
-    pub fn save_picture(&self, file: &Path) -> anyhow::Result<()> {
-        let grab = "from PIL import ImageGrab; ImageGrab.grab((100, 200, 900, 420)).save('/tmp/screen.png', optimize=True)";
-        self.screen.run(&["python3", "-c", grab])?;
+    /// Saves a picture of a part of the screen as PNG. `area` has the left, upper, right and lower edge.
+    pub fn save_picture(&self, file: &Path, area: [u16; 4]) -> anyhow::Result<()> {
+        let grab = format!(
+            "from PIL import ImageGrab; ImageGrab.grab({area:?}).save('/tmp/screen.png', optimize=True)"
+        );
+        self.screen.run(&["python3", "-c", &grab])?;
         std::fs::copy(self.lab.outside_path(CLIENT_HOST, "/tmp/screen.png")?, file)?;
+        Ok(())
+    }
+
+    /// Saves a picture of the whole screen as PNG, once it has stopped changing.
+    pub fn save_still_picture(&self, file: &Path) -> anyhow::Result<()> {
+        let mut last = (Vec::new(), now());
+        wait_for(LIMIT, || {
+            let saved = self.save_picture(file, [0, 0, 1024, 768]);
+            let picture = saved
+                .ok()
+                .and_then(|()| std::fs::read(file).ok())
+                .unwrap_or_default();
+            if picture.is_empty() || picture != last.0 {
+                last = (picture, now());
+            }
+            Progress::when(last.1.elapsed() >= STILL, || {
+                "the screen changes".to_owned()
+            })
+        })?;
         Ok(())
     }
 
@@ -151,3 +172,6 @@ pub(super) fn main_window(windows: &[(String, String)]) -> Option<String> {
         .find(|(_, title)| title.ends_with("X2Go Client"))
         .map(|(id, _)| id.clone())
 }
+
+/// Longer than the animations of desktops.
+const STILL: Duration = Duration::from_secs(2);

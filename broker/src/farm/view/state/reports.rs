@@ -50,19 +50,19 @@ impl NodeRecord {
     /// Returns whether a log line and an event are allowed for a message of this server, and counts
     /// them. Without a limit, a hostile server could push all others out of the history.
     pub(super) fn claim_log_line(&mut self, now: Instant) -> bool {
-        claim(&mut self.log_due, LOG_EVERY, now)
+        claim(&mut self.log_due, LOG_EVERY, LOG_BURST, now)
     }
 
-    /// The same for an event about a session that was suspended for too long. A server can end many at once.
+    /// The same for an event about a session that was suspended or ended. A server can end many at once.
     pub(super) fn claim_ended_session(&mut self, now: Instant) -> bool {
-        claim(&mut self.ended_due, ENDED_EVERY, now)
+        claim(&mut self.ended_due, ENDED_EVERY, ENDED_BURST, now)
     }
 }
 
 /// Returns whether another event is allowed, and counts it. `due` is when the full limit is available again.
-fn claim(due: &mut Option<Instant>, every: Duration, now: Instant) -> bool {
+fn claim(due: &mut Option<Instant>, every: Duration, burst: u32, now: Instant) -> bool {
     let next_due = due.map_or(now, |due| due.max(now)) + every;
-    let is_allowed = next_due <= now + BURST;
+    let is_allowed = next_due <= now + every * burst;
     if is_allowed {
         *due = Some(next_due);
     }
@@ -78,5 +78,8 @@ const LOG_EVERY: Duration = Duration::from_secs(30);
 /// At this rate, a server alone fills the history in 16 hours.
 const ENDED_EVERY: Duration = Duration::from_secs(3);
 
-/// Allows 20 lines at once, since a restart needs a few, and 200 ended sessions.
-const BURST: Duration = Duration::from_secs(600);
+/// A restart needs a few lines.
+const LOG_BURST: u32 = 20;
+
+/// More than the sessions of a server, all of which a drain can end.
+const ENDED_BURST: u32 = 1000;

@@ -17,7 +17,7 @@ impl FarmState {
     pub(in crate::farm::view) fn watched(
         &mut self,
         node: &NodeId,
-        update: WatchUpdate,
+        mut update: WatchUpdate,
         now: Instant,
     ) -> bool {
         let Some(mut next) = self.node(node) else {
@@ -52,7 +52,9 @@ impl FarmState {
             next.state.generation = Generation::default();
         }
         let has_changes = update.changes != Changes::default();
+        let has_notices = self.apply_notices(&mut next, &mut update, now);
         let has_news = update.is_snapshot
+            || has_notices
             || has_changes
             || !next.unconfirmed.is_empty()
             || *next.profiles != update.profiles
@@ -77,7 +79,6 @@ impl FarmState {
             next.problems = problems;
         }
         if has_changes {
-            self.report_forgotten(&next, &update.changes.forgotten, now);
             let n_more = next.apply(update.changes, now);
             next.date_reservations(earlier.0, &earlier.1);
             if n_more > 0 && self.record(node).claim_log_line(now) {
@@ -99,22 +100,6 @@ impl FarmState {
             Some(seconds) => format!("on {node}: the session ended after {seconds} s"),
         };
         self.history.login(&failed.user, node.as_str(), what);
-    }
-
-    /// Adds to the history that these sessions have ended because they were suspended for too long.
-    fn report_forgotten(&mut self, server: &NodeView, forgotten: &[SessionId], now: Instant) {
-        for id in forgotten {
-            if !self.record(&server.node).claim_ended_session(now) {
-                return;
-            }
-            let of_user = server
-                .users
-                .iter()
-                .find(|(_, here)| here.sessions.iter().any(|session| session.id == *id));
-            if let Some((user, _)) = of_user {
-                self.history.forgotten_session(user, &server.node);
-            }
-        }
     }
 
     /// Logs that a server has joined or returned, once.

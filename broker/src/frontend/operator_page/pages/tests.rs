@@ -153,7 +153,7 @@ fn farm_page_names_servers_that_are_not_ready() {
             "error s3 no connection to agent/s3 at 10.0.0.23:7464: timeout; check on s3 that",
             "s1 ready 23 4 41 % 52 % 9 d 9 days",
             "s3 down had 8 running and 2 suspended sessions - - - - 9 d 16 minutes",
-            "s5 draining &#34;new disks&#34;, suspends in 2 hours 4 1 11 % 24 %",
+            "s5 draining &#34;new disks&#34;, suspends in 2 hours (2026-11-28 19:01 UTC) 4 1 11 % 24 %",
             "broker2 ready 20 d 0.1.0",
             "alice on s4, which has a suspended session 12 seconds ago broker1",
         ],

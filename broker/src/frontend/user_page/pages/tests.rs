@@ -23,7 +23,7 @@ fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> Shown {
         },
         server_down: server == "s3",
     };
-    Shown::new(&own, NOW)
+    Shown::new(&own, None, NOW)
 }
 
 #[test]
@@ -46,6 +46,8 @@ fn sessions_are_named_as_users_know_them() {
             ),
             shown("xpra:50:2001", "s2", SessionState::Running, 0),
         ],
+        notices: Vec::new(),
+        outcomes: Vec::new(),
         problem: "",
     };
     let html = page.render().unwrap();

@@ -41,7 +41,7 @@ fn server_can_not_fill_the_history_with_ended_sessions() {
     let history = History::new(Clock::system());
     let mut farm = FarmState::new(now, CapacityBounds::default(), history.clone());
     gossip(&mut farm, true, now);
-    let sessions: Vec<_> = (0..1000)
+    let sessions: Vec<_> = (0..1200)
         .map(|n| session("alice", &format!("alice-{n}")))
         .collect();
     let ids: Vec<SessionId> = sessions.iter().map(|session| session.id.clone()).collect();
@@ -52,9 +52,6 @@ fn server_can_not_fill_the_history_with_ended_sessions() {
         ..Changes::default()
     };
     farm.watched(&node("s1"), update(2, changes), now);
-    let of_alice = EventsRequest {
-        user: "alice".to_owned(),
-        ..EventsRequest::default()
-    };
-    assert_eq!(history.find(&of_alice).len(), 200);
+    let events = history.find(&EventsRequest::default());
+    assert_eq!(history.len() - 1, 1000, "{:?}", events.first());
 }

@@ -1,0 +1,20 @@
+//! Delivers the notices of the inventory to their users.
+//!
+//! [`desktops`] shows them in running sessions, [`program`] passes them to a program of the administrator, and
+//! [`file`](mod@file) keeps them across restarts. Replicas get them with the sessions, and show them on the page for users and
+//! in the list of profiles.
+
+pub mod desktops;
+pub mod file;
+pub mod program;
+
+use proto::NodeId;
+use proto::notice::Notice;
+
+/// Returns the text for the user, with the date in the time zone of this server.
+fn text_of(notice: &Notice, node: &NodeId) -> String {
+    notice.text(node.short(), &runtime::local_time(notice.time))
+}
+
+#[cfg(test)]
+mod tests;

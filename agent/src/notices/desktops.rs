@@ -1,0 +1,242 @@
+//! Shows messages and warnings in the running sessions of their users, also in those that are resumed later.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use proto::notice::{Cause, Kind, MAX_MESSAGE_BYTES, Notice};
+use proto::{NodeId, Session, SessionId, SessionKind, SessionState, Username};
+use runtime::Clock;
+use shim::request::Message;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::text_of;
+use crate::host;
+use crate::inventory::{Inventory, Snapshot};
+use crate::shim_client::{ShimClient, ShimError};
+
+/// Shows notices on desktops. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Desktops {
+    node: NodeId,
+    inventory: Inventory,
+    shim: ShimClient,
+    clock: Clock,
+    attempts: Arc<Mutex<Attempts>>,
+}
+
+/// The numbers of sessions in which a message was and was not shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Shown {
+    pub shown: u32,
+    pub failed: u32,
+}
+
+/// The attempts to show each notice in each session.
+type Attempts = BTreeMap<(u64, SessionId), Tried>;
+
+#[derive(Clone, Copy, Debug)]
+struct Tried {
+    n_times: u32,
+    last: Instant,
+}
+
+/// A text for one session.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Showing {
+    user: Username,
+    session: SessionId,
+    text: String,
+}
+
+impl Desktops {
+    pub fn new(node: NodeId, inventory: Inventory, shim: ShimClient, clock: Clock) -> Self {
+        Self {
+            node,
+            inventory,
+            shim,
+            clock,
+            attempts: Arc::default(),
+        }
+    }
+
+    /// Shows the notices that no desktop has shown yet, until `stop`.
+    pub async fn run(self, stop: CancellationToken) {
+        let mut snapshots = self.inventory.snapshots();
+        let mut running = JoinSet::new();
+        loop {
+            self.start(&mut self.attempts(), |_| true, &mut running);
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                Some(_shown_or_logged) = running.join_next() => {}
+                changed = snapshots.changed() => if changed.is_err() {
+                    return;
+                },
+                () = sleep(RETRY_PAUSE) => {}
+            }
+        }
+    }
+
+    /// Gives a message to all users with sessions, or to one. Returns in how many running sessions it is shown.
+    pub async fn show_message(&self, text: &Message, only: Option<&Username>) -> Shown {
+        let snapshot = self.inventory.snapshot();
+        let mut users: BTreeSet<&Username> =
+            snapshot.sessions.values().map(|it| &it.user).collect();
+        if let Some(name) = only {
+            users = meant_by(name, users).await;
+        }
+        let now = self.clock.since_epoch().as_secs();
+        let sessions = snapshot.sessions.values();
+        let notices = sessions
+            .filter(|it| users.contains(&it.user))
+            .map(|session| Notice {
+                message: text.as_str().to_owned(),
+                ..Notice::new(session, Kind::Message, Cause::Operator, now)
+            });
+        let mut running = JoinSet::new();
+        {
+            // Locked, so that `run` does not show them first.
+            let mut attempts = self.attempts();
+            let ids = BTreeSet::from_iter(self.inventory.issue(notices.collect()));
+            self.start(
+                &mut attempts,
+                |notice| ids.contains(&notice.id),
+                &mut running,
+            );
+        }
+        let mut sum = Shown::default();
+        for is_shown in running.join_all().await {
+            if is_shown {
+                sum.shown += 1;
+            } else {
+                sum.failed += 1;
+            }
+        }
+        sum
+    }
+
+    /// Starts to show the selected notices wherever an attempt is due. A session shows equal texts only once.
+    fn start(
+        &self,
+        attempts: &mut Attempts,
+        is_selected: impl Fn(&Notice) -> bool,
+        running: &mut JoinSet<bool>,
+    ) {
+        let snapshot = self.inventory.snapshot();
+        attempts.retain(|(id, session), _| {
+            snapshot.notices.contains_key(id)
+                && snapshot.sessions.get(session).is_some_and(can_show)
+        });
+        let now = Instant::now();
+        let mut due = BTreeMap::<Showing, Vec<u64>>::new();
+        let unseen = snapshot
+            .notices
+            .values()
+            .filter(|it| !it.is_shown && !it.is_outcome());
+        for notice in unseen.filter(|notice| is_selected(notice)) {
+            for session in desktops_of(&snapshot, &notice.user) {
+                let first = Tried {
+                    n_times: 0,
+                    last: now,
+                };
+                let tried = attempts
+                    .entry((notice.id, session.id.clone()))
+                    .or_insert(first);
+                if tried.n_times >= MAX_ATTEMPTS
+                    || (tried.n_times > 0 && now < tried.last + RETRY_PAUSE)
+                {
+                    continue;
+                }
+                tried.n_times += 1;
+                tried.last = now;
+                let showing = Showing {
+                    user: notice.user.clone(),
+                    session: session.id.clone(),
+                    text: self.dated_text(notice),
+                };
+                due.entry(showing).or_default().push(notice.id);
+            }
+        }
+        for (showing, ids) in due {
+            running.spawn(self.clone().show(showing, ids));
+        }
+    }
+
+    /// Returns the text of a notice. A message that has waited for its user begins with its date.
+    fn dated_text(&self, notice: &Notice) -> String {
+        let text = text_of(notice, &self.node);
+        let age = self
+            .clock
+            .since_epoch()
+            .as_secs()
+            .saturating_sub(notice.time);
+        let dated = format!("{}: {text}", runtime::local_time(notice.time));
+        let is_late = notice.kind == Kind::Message && age >= LATE.as_secs();
+        if is_late && dated.len() <= MAX_MESSAGE_BYTES {
+            dated
+        } else {
+            text
+        }
+    }
+
+    /// Returns whether the session has confirmed that it shows the text.
+    async fn show(self, showing: Showing, ids: Vec<u64>) -> bool {
+        let Showing {
+            user,
+            session,
+            text,
+        } = showing;
+        let shown = timeout(SHOW_LIMIT, self.shim.show_message(&user, &session, &text)).await;
+        if let Err(error) = shown.unwrap_or(Err(ShimError::TimedOut)) {
+            let error = runtime::chain_text(&error);
+            tracing::warn!(%user, %session, error, "a message was not shown");
+            return false;
+        }
+        self.inventory.set_shown(&ids);
+        true
+    }
+
+    fn attempts(&self) -> MutexGuard<'_, Attempts> {
+        self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn desktops_of<'a>(
+    snapshot: &'a Snapshot,
+    user: &'a Username,
+) -> impl Iterator<Item = &'a Session> {
+    snapshot
+        .x2go_sessions()
+        .filter(move |it| it.user == *user && can_show(it))
+}
+
+fn can_show(session: &Session) -> bool {
+    session.state == SessionState::Running && session.kind() != Some(SessionKind::Shadow)
+}
+
+/// Returns the users whom an operator means by a name: the account that it spells, or else those in another case.
+async fn meant_by<'a>(
+    name: &Username,
+    mut users: BTreeSet<&'a Username>,
+) -> BTreeSet<&'a Username> {
+    let account = if users.contains(name) {
+        Some(name.clone())
+    } else {
+        host::account_name(name).await
+    };
+    match account {
+        Some(account) => users.retain(|user| **user == account),
+        None => users.retain(|user| user.as_str().to_lowercase() == name.as_str().to_lowercase()),
+    }
+    users
+}
+
+/// With the lookup of a name, less than the limit of a request.
+const SHOW_LIMIT: Duration = Duration::from_secs(15);
+/// By then, the window of an earlier message has closed.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+const MAX_ATTEMPTS: u32 = 5;
+const LATE: Duration = Duration::from_secs(10 * 60);

@@ -1,0 +1,156 @@
+use std::fs;
+
+use proto::notice::{Cause, Kind};
+use proto::{NodeId, Username};
+use runtime::{Board, Clock};
+use shim::request::Message;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::desktops::{Desktops, Shown};
+use super::file::NoticeFile;
+use super::program::NoticeProgram;
+use crate::operations::Operations;
+use crate::shim_client::Act;
+use crate::testing::{LIMIT, Server, write_program};
+
+/// The desktop of bob hangs, and that of carol opens a window, which stays.
+const PROGRAM: &str = r#"echo "$1 $4" >>"${0%/*}/ran"
+case $1 in
+bob) exec sleep 30;;
+carol) echo shown >&0; exec sleep 30;;
+esac"#;
+
+fn node() -> NodeId {
+    NodeId::parse("s1").unwrap()
+}
+
+async fn server_with(sessions: &[(&str, &str)]) -> (Server, Desktops) {
+    let server = Server::start(Clock::system(), PROGRAM).await;
+    for (display, (user, state)) in (50..).zip(sessions) {
+        server.session_on(display, user, state);
+    }
+    let mut snapshots = server.inventory.snapshots();
+    let known = snapshots.wait_for(|now| now.sessions.len() == sessions.len());
+    timeout(LIMIT, known).await.unwrap().unwrap();
+    let desktops = Desktops::new(
+        node(),
+        server.inventory.clone(),
+        server.shim.clone(),
+        Clock::system(),
+    );
+    (server, desktops)
+}
+
+async fn send(desktops: &Desktops, only: Option<&str>) -> Shown {
+    let only = only.map(|user| Username::parse(user).unwrap());
+    let text = Message::parse("Grüße".as_bytes()).unwrap();
+    desktops.show_message(&text, only.as_ref()).await
+}
+
+#[tokio::test]
+async fn only_a_confirmed_message_counts_as_shown() {
+    let (server, desktops) = server_with(&[("alice", "R"), ("bob", "R"), ("carol", "R")]).await;
+    assert_eq!(
+        send(&desktops, None).await,
+        Shown {
+            shown: 2,
+            failed: 1
+        }
+    );
+    let snapshot = server.inventory.snapshot();
+    let unseen = snapshot.notices.values().filter(|it| !it.is_shown);
+    assert_eq!(Vec::from_iter(unseen.map(|it| it.user.as_str())), ["bob"]);
+}
+
+#[tokio::test]
+async fn message_reaches_a_user_in_any_case_and_waits_for_a_suspended_session() {
+    let (server, desktops) = server_with(&[("ann.meier", "S"), ("dave", "R")]).await;
+    let mut tasks = JoinSet::new();
+    tasks.spawn(desktops.clone().run(server.stop.clone()));
+    assert_eq!(send(&desktops, Some("Ann.Meier")).await, Shown::default());
+    server.assert_ran(&[]).await;
+    server.set("ann.meier", "R");
+    server.wait_until_ran(&["ann.meier Grüße"]).await;
+    server.assert_ran(&["ann.meier Grüße"]).await;
+}
+
+#[tokio::test]
+async fn reason_of_an_end_survives_a_restart_and_reaches_the_program_once() {
+    let (server, desktops) = server_with(&[("alice", "S"), ("alice", "S")]).await;
+    let path = server.path("mail");
+    write_program(
+        &path,
+        r#"echo "$X2GO_USER $X2GO_NOTICE $X2GO_CAUSE $(cut -c 1-28)" >>"$0.out""#,
+    );
+    let folder = server.folder.path();
+    let start = |server: &Server, stop: &CancellationToken| {
+        let (file, passed_on) = NoticeFile::open(folder, server.inventory.clone());
+        let program = NoticeProgram {
+            path: Some(path.clone()),
+            node: node(),
+            inventory: server.inventory.clone(),
+            board: Board::new("s1", Clock::system()),
+            passed_on: passed_on.clone(),
+        };
+        let mut tasks = JoinSet::new();
+        tasks.spawn(file.run(stop.clone()));
+        tasks.spawn(program.run(stop.clone()));
+        (tasks, passed_on.subscribe())
+    };
+    let all_passed_on =
+        async |server: &Server, mut passed_on: tokio::sync::watch::Receiver<u64>| {
+            let last = *server
+                .inventory
+                .snapshot()
+                .notices
+                .keys()
+                .next_back()
+                .unwrap();
+            timeout(LIMIT, passed_on.wait_for(|id| *id == last))
+                .await
+                .unwrap()
+                .unwrap();
+        };
+    let stop = CancellationToken::new();
+    let (tasks, passed_on) = start(&server, &stop);
+    send(&desktops, None).await;
+    all_passed_on(&server, passed_on.clone()).await;
+
+    let session = server
+        .inventory
+        .snapshot()
+        .sessions
+        .values()
+        .next()
+        .unwrap()
+        .clone();
+    let operations = Operations::new(server.inventory.clone(), server.shim.clone());
+    let ending = operations.perform(
+        Act::Terminate,
+        &session.user,
+        &session.id,
+        Cause::Drain.into(),
+    );
+    let (ended, ()) = tokio::join!(ending, async {
+        server.wait_until_ran(&["alice "]).await;
+        server.end_all("alice");
+    });
+    ended.unwrap();
+    all_passed_on(&server, passed_on).await;
+    stop.cancel();
+    tasks.join_all().await;
+
+    let (restarted, _) = server_with(&[]).await;
+    let (_tasks, passed_on) = start(&restarted, &restarted.stop);
+    all_passed_on(&restarted, passed_on).await;
+    let snapshot = restarted.inventory.snapshot();
+    let kept = snapshot.notices.values().map(|it| (it.kind, it.cause));
+    assert_eq!(Vec::from_iter(kept), [(Kind::Ended, Cause::Drain)]);
+    let mails = fs::read_to_string(server.path("mail.out")).unwrap();
+    assert_eq!(
+        mails,
+        "alice message operator Grüße\nalice ended drain Your session on s1 was ended\n"
+    );
+}

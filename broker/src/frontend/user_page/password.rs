@@ -1,0 +1,71 @@
+//! The form that replaces an expired password.
+
+use askama::Template;
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use http::StatusCode;
+use proto::Secret;
+
+use super::state::{PageState, TITLE, UserPage};
+use crate::auth::{WhyDenied, WhyKept};
+use crate::frontend::browser::{credentials_of, render};
+use crate::frontend::form::field;
+use crate::frontend::https::ClientAddress;
+use crate::net::connection_limits::ConnectionPermit;
+
+#[derive(Debug, Template)]
+#[template(path = "user_page/password.html")]
+struct PasswordPage<'a> {
+    title: &'static str,
+    user: &'a str,
+    /// Why the last attempt failed.
+    problem: &'static str,
+    /// Whether the form asks for the preset AUTHID.
+    needs_cookie: bool,
+}
+
+impl UserPage {
+    /// The form asks for the old password again, so that no page and no cookie contains it.
+    pub(super) fn password_form(&self, user: &str, problem: &'static str) -> Response {
+        render(&PasswordPage {
+            title: TITLE,
+            user,
+            problem,
+            needs_cookie: self.gate.needs_cookie(),
+        })
+    }
+}
+
+pub(super) async fn change(
+    State(page): PageState,
+    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    permit: Option<Extension<ConnectionPermit>>,
+    form: Bytes,
+) -> Response {
+    let _processing = permit.map(|Extension(permit)| permit.process());
+    let credentials = credentials_of(&form);
+    let user = credentials.user.clone();
+    let refuse =
+        |status: StatusCode, problem| (status, page.password_form(&user, problem)).into_response();
+    let new = Secret::new(field(&form, "new"));
+    let repeated = Secret::new(field(&form, "repeated"));
+    if new.expose().is_empty() || new.expose() != repeated.expose() {
+        return refuse(StatusCode::BAD_REQUEST, "Type the same new password twice.");
+    }
+    let problem = match page.gate.change_password(credentials, new, client).await {
+        Ok(None) => {
+            return page.login_form(
+                "Your password was changed. Log in with the new one, here or in X2Go Client.",
+            );
+        }
+        Ok(Some(WhyKept::Rejected)) => {
+            "The new password was not accepted. It may be too short, too simple, or one that you have used before."
+        }
+        Ok(Some(WhyKept::Off | WhyKept::NotByPam)) => "Passwords can't be changed here.",
+        Err(WhyDenied::Unavailable) => "Passwords can't be changed now. Try again later.",
+        Ok(Some(WhyKept::Unproven)) | Err(_) => "The current password is wrong.",
+    };
+    refuse(StatusCode::FORBIDDEN, problem)
+}

@@ -1,0 +1,53 @@
+//! Remarks beside the names of profiles, about notices that no desktop has shown.
+//!
+//! The protocol has no field for messages, and X2Go Client has room for a few words only. They are the broker's own,
+//! so that no server can put a text into the answer.
+
+use proto::Username;
+use proto::notice::{Cause, Kind, Notice};
+
+use super::list_sessions::Listed;
+use crate::farm::view::FarmView;
+use crate::operator_service::text::span;
+
+/// Gives each profile a remark about the most urgent notice for the user's sessions. `now` is in seconds since 1970.
+pub(super) fn add_remarks(profiles: &mut [Listed<'_>], view: &FarmView, user: &Username, now: u64) {
+    let mut unseen = Vec::new();
+    for (server, _) in view.servers_with(user).filter(|(server, _)| server.live) {
+        let is_unseen = |it: &&Notice| {
+            it.user == *user && !it.is_shown && !it.is_outcome() && !it.session.is_xpra()
+        };
+        unseen.extend(
+            server
+                .notices
+                .values()
+                .filter(is_unseen)
+                .map(|it| (&server.node, it)),
+        );
+    }
+    unseen.sort_by_key(|(_, notice)| (notice.kind == Kind::Message, notice.time));
+    for listed in profiles
+        .iter_mut()
+        .filter(|listed| listed.session.is_some())
+    {
+        let profile = listed.profile;
+        let first = unseen.iter().find(|(node, notice)| {
+            notice.profile.as_ref().is_none_or(|id| *id == profile.id)
+                && view.servers_of(profile).position(node).is_some()
+        });
+        listed.remark = first.map(|(_, notice)| remark(notice, now));
+    }
+}
+
+fn remark(notice: &Notice, now: u64) -> String {
+    let what = match (notice.kind, notice.cause) {
+        (Kind::WillEnd, Cause::FullServer) => "may end",
+        (Kind::WillEnd, _) => "ends",
+        (Kind::WillSuspend, _) => "closes",
+        _ => return "new message".to_owned(),
+    };
+    match notice.time.saturating_sub(now) {
+        0..120 => format!("{what} soon"),
+        left => format!("{what} in {}", span(left)),
+    }
+}

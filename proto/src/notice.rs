@@ -1,0 +1,216 @@
+//! Notices: what users are told about their sessions. Agents issue them, and desktops, pages and mail show them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prost::Message as _;
+
+pub use crate::v1::notice::{Cause, Kind};
+use crate::{Session, SessionId, SessionProfileId, Username, controls_display, reason_line, v1};
+
+/// Something that the user of a session is told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// When it was issued, in milliseconds since 1970. Higher than all earlier IDs of its server.
+    pub id: u64,
+    pub user: Username,
+    pub session: SessionId,
+    pub profile: Option<SessionProfileId>,
+    pub kind: Kind,
+    pub cause: Cause,
+    /// When it happens or has happened, in seconds since 1970.
+    pub time: u64,
+    /// The words of an operator; may be empty.
+    pub message: String,
+    /// The operator who has caused it; may be empty.
+    pub by: String,
+    /// Whether a desktop of the user has shown it.
+    pub is_shown: bool,
+}
+
+/// The notices of one server, by ID.
+pub type Notices = Arc<BTreeMap<u64, Notice>>;
+
+/// Far more than the sessions of a server. Beyond that, agents drop the oldest.
+pub const MAX_NOTICES: usize = 2000;
+/// The limit of the setuid program.
+pub const MAX_MESSAGE_BYTES: usize = 500;
+
+impl Notice {
+    /// Creates a notice that is not issued yet.
+    pub fn new(session: &Session, kind: Kind, cause: Cause, time: u64) -> Self {
+        Self {
+            id: 0,
+            user: session.user.clone(),
+            session: session.id.clone(),
+            profile: session.profile.clone(),
+            kind,
+            cause,
+            time,
+            message: String::new(),
+            by: String::new(),
+            is_shown: false,
+        }
+    }
+
+    /// Returns whether it reports that a session was suspended or ended.
+    pub fn is_outcome(&self) -> bool {
+        matches!(self.kind, Kind::Suspended | Kind::Ended)
+    }
+
+    /// Returns whether it is about a limit for suspended sessions.
+    pub fn is_of_limit(&self) -> bool {
+        matches!(self.cause, Cause::Limit | Cause::FullServer)
+    }
+
+    /// Returns the text for the user. `time` is [`Self::time`] as a date.
+    pub fn text(&self, server: &str, time: &str) -> String {
+        let because = match self.cause {
+            Cause::Operator => " by an administrator",
+            Cause::Drain => ", because the server was taken out of service",
+            Cause::Limit => ", because you had not used it for a long time",
+            Cause::FullServer => {
+                ", because the server was full and you had not used it for a long time"
+            }
+            Cause::User => " at your request",
+            Cause::TakeOver => ", because you logged in with another client",
+            Cause::Unspecified => "",
+        };
+        let text = match (self.kind, self.cause) {
+            (Kind::Message | Kind::Unspecified, _) => String::new(),
+            (Kind::WillEnd, Cause::Limit) => format!(
+                "Your suspended session on {server} will be ended on {time}, because you have not used it for a \
+                 long time. Resume it before then to keep it."
+            ),
+            (Kind::WillEnd, Cause::FullServer) => format!(
+                "Your suspended session on {server} may be ended after {time} if that server is full. Resume it \
+                 before then to keep it."
+            ),
+            (Kind::WillEnd, _) => format!(
+                "Your sessions on {server} will be ended on {time}. Save your work and log out before then."
+            ),
+            (Kind::WillSuspend, _) => format!(
+                "Your sessions on {server} will be suspended on {time}, until the server is back in service. \
+                 Save your work before then."
+            ),
+            (Kind::Suspended, _) => {
+                format!("Your session on {server} was suspended on {time}{because}.")
+            }
+            (Kind::Ended, _) => format!("Your session on {server} was ended on {time}{because}."),
+        };
+        format!("{} {text}", self.message).trim().to_owned()
+    }
+
+    /// Returns the cause, for operators.
+    pub fn reason(&self) -> String {
+        match self.cause {
+            Cause::Operator => return format!("ordered by the operator {}", self.by),
+            Cause::Drain => "the deadline of a drain has passed",
+            Cause::Limit => "it was suspended for too long",
+            Cause::FullServer => "it was suspended for too long, and the server was full",
+            Cause::User => "ordered by the user",
+            Cause::TakeOver => "another client of the user has taken it over",
+            Cause::Unspecified => "unknown",
+        }
+        .to_owned()
+    }
+
+    /// Parses a notice. None if it is invalid, or of a kind that only later versions know.
+    pub fn from_wire(wire: &v1::Notice) -> Option<Self> {
+        if wire.kind() == Kind::Unspecified || wire.message.len() > MAX_MESSAGE_BYTES {
+            return None;
+        }
+        Some(Self {
+            id: wire.id,
+            user: Username::parse(&wire.user).ok()?,
+            session: SessionId::parse(&wire.session_id).ok()?,
+            profile: SessionProfileId::parse(&wire.profile).ok(),
+            kind: wire.kind(),
+            cause: wire.cause(),
+            time: wire.time,
+            message: wire.message.replace(controls_display, " "),
+            by: reason_line(&wire.by),
+            is_shown: wire.is_shown,
+        })
+    }
+}
+
+impl From<&Notice> for v1::Notice {
+    fn from(notice: &Notice) -> Self {
+        let profile = notice.profile.as_ref();
+        Self {
+            id: notice.id,
+            user: notice.user.to_string(),
+            session_id: notice.session.to_string(),
+            profile: profile.map(ToString::to_string).unwrap_or_default(),
+            kind: notice.kind.into(),
+            cause: notice.cause.into(),
+            time: notice.time,
+            message: notice.message.clone(),
+            by: notice.by.clone(),
+            is_shown: notice.is_shown,
+        }
+    }
+}
+
+impl Kind {
+    /// Returns its name in the audit log and for scripts, such as `will-end`.
+    pub fn name(self) -> String {
+        self.as_str_name().to_lowercase().replace('_', "-")
+    }
+}
+
+impl Cause {
+    /// Returns its name in the audit log and for scripts, such as `take-over`.
+    pub fn name(self) -> String {
+        self.as_str_name().to_lowercase().replace('_', "-")
+    }
+}
+
+impl v1::StoredNotices {
+    /// Returns the content of the file.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+
+    /// Parses the file. None if it is damaged.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        Self::decode(bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cause, Kind, MAX_MESSAGE_BYTES, Notice};
+    use crate::{MAX_DRAIN_MESSAGE_BYTES, v1};
+
+    fn wire(kind: i32, message: &str) -> v1::Notice {
+        v1::Notice {
+            user: "alice".to_owned(),
+            session_id: "alice-50".to_owned(),
+            kind,
+            cause: Cause::Drain.into(),
+            message: message.to_owned(),
+            ..v1::Notice::default()
+        }
+    }
+
+    #[test]
+    fn longest_warning_of_a_drain_can_be_shown() {
+        for kind in [Kind::WillEnd, Kind::WillSuspend] {
+            let sent = wire(kind.into(), &"x".repeat(MAX_DRAIN_MESSAGE_BYTES));
+            let notice = Notice::from_wire(&sent).unwrap();
+            assert_eq!(v1::Notice::from(&notice), sent);
+            let text = notice.text(&"s".repeat(63), "2026-12-28 18:00 UTC+05:45");
+            assert!(text.len() <= MAX_MESSAGE_BYTES, "{text}");
+        }
+    }
+
+    #[test]
+    fn unknown_kinds_and_long_messages_are_skipped_and_marks_removed() {
+        assert_eq!(Notice::from_wire(&wire(99, "")), None);
+        assert_eq!(Notice::from_wire(&wire(1, &"x".repeat(501))), None);
+        let notice = Notice::from_wire(&wire(1, "a\u{202e}b\nc")).unwrap();
+        assert_eq!(notice.text("s1", "now"), "a b c");
+    }
+}

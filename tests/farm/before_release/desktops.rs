@@ -1,0 +1,55 @@
+//! Messages in real XFCE and MATE sessions, on a host where all logins of a user share a D-Bus.
+
+use tests::lab::{Desktop, HostName, Login};
+
+use crate::notices::{assert_notified, save_screen};
+use crate::packaged_hosts::{boot, debian, join_command, set_up, share, shell, up};
+use crate::versions::build;
+
+#[test]
+#[ignore = "creates a Debian system with two desktops"]
+fn messages_appear_as_notifications_of_xfce_and_mate() {
+    let lab = up(1, 1);
+    let packages = share(&lab, "new", &build());
+    let system = debian("desktops-system", "bookworm", WITH_DESKTOPS);
+    let broker = boot(&lab, HostName::broker(1), &system);
+    let server = boot(&lab, HostName::server(1), &system);
+    set_up(&packages, &[&broker], &[&server]);
+    shell(
+        &broker,
+        &join_command(&broker, "--role operator --node broker1"),
+    );
+    shell(&broker, ADD_PROFILES);
+
+    for (user, profile, daemon) in [
+        ("alice", "XFCE", "xfce4-notifyd"),
+        ("bob", "MATE", "mate-notification-daemon"),
+    ] {
+        // Otherwise D-Bus could start the daemon of the other desktop.
+        shell(
+            &server,
+            &format!(
+                "cd /usr/share/dbus-1/services; mv /root/*.service . || :; mv $(grep -l freedesktop.Notifications * | xargs grep -L {daemon}) /root"
+            ),
+        );
+        let mut desktop = Desktop::log_in(&lab, Login::new(user, profile)).unwrap();
+        desktop.wait_until_seen(&format!("X2GO-{user}")).unwrap();
+        shell(&server, &format!("test -S /run/user/$(id -u {user})/bus"));
+        assert_notified(&broker, &server, user, daemon);
+        save_screen(&desktop, profile);
+    }
+}
+
+/// Returns when the broker offers them.
+const ADD_PROFILES: &str = r#"
+    for desktop in XFCE MATE; do
+        printf '[%s]\nname=%s\ncommand=%s\nhost=@all\nusebrokerpass=true\nwidth=1000\nheight=700\n' $desktop $desktop $desktop
+    done >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf
+    systemctl restart x2gobroker-daemon"#;
+
+const WITH_DESKTOPS: &str = r#"
+    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
+    packages=$packages,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
+    packages=$packages,xfce4,xfce4-notifyd,mate-desktop-environment-core,mate-notification-daemon
+    mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
+        --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

@@ -1,0 +1,43 @@
+"""Replaces the expired password of alice, and reads why her session has ended.
+
+Arguments: URL, the new password, optional folder for pictures."""
+
+import sys
+
+from browser import Browser
+
+PHONE = 390, 760
+
+
+def change(browser, old, new, repeated):
+    for name, text in (("password", old), ("new", new), ("repeated", repeated)):
+        browser.type(name, text)
+    browser.click("Change the password")
+
+
+def main(url, new, folder=None):
+    browser = Browser(folder)
+    browser.driver.get(url)
+    browser.log_in("alice")
+    browser.wait_for("Your password has expired")
+    change(browser, "pw-alice", new, "other")
+    browser.wait_for("Type the same new password twice")
+    change(browser, "guess", new, new)
+    browser.wait_for("The current password is wrong")
+    change(browser, "pw-alice", "a", "a")
+    browser.wait_for("The new password was not accepted")
+    browser.picture("expired", *PHONE)
+    change(browser, "pw-alice", new, new)
+    browser.wait_for("Your password was changed")
+
+    browser.type("user", "alice")
+    browser.type("password", new)
+    browser.click("Log in")
+    browser.wait_for("Farm: Your session on s1 was ended")
+    assert "because the server was taken out of service" in browser.text(), browser.text()
+    browser.picture("outcomes", *PHONE)
+    browser.driver.quit()
+    print("done", flush=True)
+
+
+main(*sys.argv[1:])
