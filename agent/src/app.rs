@@ -111,13 +111,13 @@ impl App {
             rest.stop_token(),
         );
         let accounts = Accounts::new(config.file.check_session_owners);
-        let mut checks = check::of_agent(&Server {
-            config: config.clone(),
-            clock: clock.clone(),
-            shim: shim.clone(),
-            keys: Some(keys.clone()),
-            runtime: Handle::current(),
-        });
+        let mut checks = check::of_agent(&Server::new(
+            config.clone(),
+            clock.clone(),
+            shim.clone(),
+            Some(keys.clone()),
+            Handle::current(),
+        ));
         let checked_accounts = accounts.clone();
         checks.add("accounts", move || {
             checked_accounts.problem().into_iter().collect()
@@ -326,7 +326,7 @@ fn mesh_setup(config: &Config) -> MeshSetup {
         node: config.node.clone(),
         identity: config.file.identity.clone(),
         listen: config.listen,
-        advertise: Some(config.advertise),
+        advertise: config.advertise,
         seeds: config.seeds.clone(),
         state_directory: config.file.state_directory.clone(),
         // Replicas get everything else from `Watch`.

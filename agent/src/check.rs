@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use gossip::unreachable_seeds;
+use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
@@ -33,6 +33,31 @@ pub(crate) struct Server {
     /// The temporary keys of a running agent.
     pub(crate) keys: Option<Keys>,
     pub(crate) runtime: Handle,
+    seeds: SeedCheck,
+}
+
+impl Server {
+    pub(crate) fn new(
+        config: Config,
+        clock: Clock,
+        shim: ShimClient,
+        keys: Option<Keys>,
+        runtime: Handle,
+    ) -> Self {
+        let seeds = SeedCheck::new(
+            config.seeds.clone(),
+            config.file.identity.clone(),
+            clock.clone(),
+        );
+        Self {
+            config,
+            clock,
+            shim,
+            keys,
+            runtime,
+            seeds,
+        }
+    }
 }
 
 /// Finds problems of one kind. Blocks.
@@ -206,12 +231,11 @@ fn unusable_program(server: &Server) -> Option<Problem> {
 }
 
 fn brokers(server: &Server) -> Vec<Problem> {
-    let seeds = &server.config.seeds;
-    if seeds.is_empty() {
+    if server.config.seeds.is_empty() {
         let problem = Problem::error("broker-unknown", "no broker is known");
         return vec![problem.with_usual_remedy()];
     }
-    server.runtime.block_on(unreachable_seeds(seeds.clone()))
+    server.runtime.block_on(server.seeds.run())
 }
 
 /// Checks that xpra is installed, if users may start it here.

@@ -32,8 +32,9 @@ pub struct Config {
     pub node: NodeId,
     /// Address to listen on. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// Address that other members connect to. Port 0 stands for the port of `listen`.
-    pub advertise: SocketAddr,
+    /// Address that other members connect to. Port 0 stands for the port of `listen`. None: the gossip
+    /// finds it.
+    pub advertise: Option<SocketAddr>,
     /// The brokers, as `HOST:PORT`.
     pub seeds: Vec<String>,
     pub names: Vec<NodeId>,
@@ -77,8 +78,6 @@ pub struct Problems(Vec<String>);
 pub struct HostDefaults {
     /// Host name.
     pub node: Option<NodeId>,
-    /// Addresses, the preferred one first.
-    pub addresses: Vec<IpAddr>,
     /// x2goserver's session database.
     pub session_database: Option<PathBuf>,
 }
@@ -99,7 +98,6 @@ impl HostDefaults {
     pub fn of_this_host() -> Self {
         Self {
             node: host::name(),
-            addresses: host::addresses(),
             session_database: host::session_database(),
         }
     }
@@ -172,16 +170,9 @@ impl RawConfig {
                 .parse::<SocketAddr>()
                 .map_err(|_invalid| format!("{:?} is not ADDRESS:PORT", self.listen)),
         );
-        let advertise = match (self.advertise.as_deref(), listen) {
-            (Some(text), _) if !text.is_empty() => {
-                problems.catch("advertise", parse_advertise(text))
-            }
-            (_, Some(listen)) => {
-                problems.catch("advertise", default_advertise(listen, &host.addresses))
-            }
-            // The default depends on `listen`, which is invalid.
-            (_, None) => None,
-        };
+        let advertise = self.advertise.as_deref().filter(|text| !text.is_empty());
+        let advertise =
+            advertise.and_then(|text| problems.catch("advertise", parse_advertise(text)));
         let seeds = problems.parse_list("seeds", &self.seeds, with_port, MAX_SEEDS);
         let names = problems.parse_list("names", &self.names, NodeId::parse, MAX_NAMES);
         for (key, path) in [
@@ -254,7 +245,7 @@ impl RawConfig {
             file: self,
             node: node?,
             listen: listen?,
-            advertise: advertise?,
+            advertise,
             seeds,
             names,
             labels,
@@ -320,22 +311,6 @@ fn parse_advertise(text: &str) -> Result<SocketAddr, String> {
         Ok(address) if !address.ip().is_unspecified() => Ok(address),
         _ => Err(format!("{text:?} is not ADDRESS:PORT of this host")),
     }
-}
-
-/// Returns the address that other members connect to, if the configuration has none.
-fn default_advertise(
-    listen: SocketAddr,
-    host_addresses: &[IpAddr],
-) -> Result<SocketAddr, &'static str> {
-    if !listen.ip().is_unspecified() {
-        return Ok(listen);
-    }
-    // `[::]` also accepts IPv4, but `0.0.0.0` no IPv6.
-    let ip = host_addresses
-        .iter()
-        .find(|ip| listen.is_ipv6() || ip.is_ipv4())
-        .ok_or("this host has no address that others can reach, so it must be set")?;
-    Ok(SocketAddr::new(*ip, listen.port()))
 }
 
 /// Adds the default port to `HOST`. Keeps the port of `HOST:PORT` and `[ADDRESS]:PORT`.

@@ -47,7 +47,7 @@ pub fn names(node: &NodeId, more: &[NodeId]) -> HostNames {
 }
 
 /// Returns the addresses of all active interfaces that other hosts can reach.
-pub fn addresses() -> Vec<IpAddr> {
+fn addresses() -> Vec<IpAddr> {
     let mut found = Vec::new();
     for interface in getifaddrs().into_iter().flatten() {
         let Some(address) = interface.address.as_ref().and_then(ip_of) else {

@@ -8,7 +8,7 @@ use std::os::unix::net::UnixListener;
 use std::process::Output;
 
 use agent::shim_client::ShimClient;
-use tests::site::Site;
+use tests::site::{PROFILES_FILE, Site};
 
 fn with_config(site: &Site, config: &str, option: &str) -> Output {
     let mut agentd = site.agentd("agentd", config);
@@ -30,7 +30,7 @@ fn version_and_configuration_are_printed() {
     let shown = text(&output.stdout);
     for line in [
         "seeds = [\"b1\"]",
-        "listen = \"0.0.0.0:7464\"",
+        "listen = \"[::]:7464\"",
         "gossip = \"lan\"",
     ] {
         assert!(shown.lines().any(|shown| shown == line), "{shown}");
@@ -83,7 +83,9 @@ fn check_reports_all_problems_and_fails() {
     let site = Site::create();
     let settings = site.write("sql", "backend=sqlite\n");
     std::fs::write(site.session_database("s1"), "").unwrap();
-    let broker = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    site.write(PROFILES_FILE, "[a]\nhost=s1\n");
+    let config = site.write("broker.conf", &site.replica("broker1", &[]));
+    let broker = site.start_replica("broker", &mut site.daemon(&config));
     let tasks = "#!/bin/sh\nprintf 'OK\\naddauthkey\\ndelauthkey\\n'\n";
     let program = site.write("program", tasks);
     let set_mode = |mode| {
@@ -92,7 +94,7 @@ fn check_reports_all_problems_and_fails() {
     set_mode(0o755);
     let database = &format!(
         "{}advertise = '10.0.0.1:1'\nx2gosql = {settings:?}\nagent_program = {program:?}\n",
-        site.agent("s1", &[broker.local_addr().unwrap()])
+        site.agent("s1", &[broker.mesh])
     );
     let output = with_config(&site, database, "--check");
     assert!(output.status.success(), "{output:?}");

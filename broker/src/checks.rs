@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use gossip::unreachable_seeds;
+use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, eaccess};
@@ -97,11 +97,11 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
     checks.add("units", hidden_units);
     let state = host.config.mesh.state_directory.clone();
     checks.add("disk", move || Vec::from_iter(runtime::full_disk(&state)));
-    let seeds = host.config.mesh.seeds.clone();
+    let mesh = &host.config.mesh;
+    let seeds = mesh.seeds.iter().map(ToString::to_string).collect();
+    let seeds = SeedCheck::new(seeds, mesh.identity.clone(), host.clock.clone());
     let runtime = host.runtime.clone();
-    checks.add("seeds", move || {
-        runtime.block_on(unreachable_seeds(seeds.iter().map(ToString::to_string)))
-    });
+    checks.add("seeds", move || runtime.block_on(seeds.run()));
     checks
 }
 

@@ -29,7 +29,7 @@ use issued::REVOKED;
 use trusted::write_ca;
 
 pub use absent::absent_member;
-pub use address::own_address;
+pub(crate) use address::own_address;
 pub(crate) use address::{own_name, with_port};
 pub use authority::IssueRequest;
 pub use issue::{Issued, issue};

@@ -44,7 +44,7 @@ enum Command {
     /// Runs the CA service, which new hosts and members call for their certificates.
     Serve {
         /// Address to listen on.
-        #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7467")]
+        #[arg(long, value_name = "ADDRESS:PORT", default_value = "[::]:7467")]
         listen: SocketAddr,
         /// How long the certificates of agents and brokers are valid. They are renewed after two
         /// thirds of this time.
@@ -158,7 +158,7 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
         Command::Token(arguments) => {
             let address = match arguments.address {
                 Some(address) => address,
-                None => with_port(&own_address([]).context(NO_ADDRESS)?.to_string()),
+                None => with_port(&own_address().context(NO_ADDRESS)?.to_string()),
             };
             let request = TokenRequest {
                 role: arguments.role,

@@ -6,7 +6,7 @@ mod publisher;
 mod reload;
 
 pub use member::{certificate_problem, open_member};
-pub use own::{Identity, load_identity};
-pub(crate) use own::{load_identity_as_root, load_renewable_identity};
+pub(crate) use own::load_renewable_identity;
+pub use own::{Identity, load_identity, load_identity_as_root};
 pub use publisher::{IdentityPublisher, IdentityWatch};
 pub use reload::Reloader;

@@ -44,12 +44,13 @@ mod store;
 mod tls;
 mod tls_config;
 
-pub use ca::{IssueRequest, Issued, absent_member, init_ca, issue, own_address};
+pub use ca::MAX_ISSUED_BYTES;
+pub use ca::{IssueRequest, Issued, absent_member, init_ca, issue};
 pub use certificate::FactsError;
 pub use certificate::create::{MEMBER_DNS_NAME, requested_key};
 pub use identity::{
     Identity, IdentityPublisher, IdentityWatch, Reloader, certificate_problem, load_identity,
-    open_member,
+    load_identity_as_root, open_member,
 };
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
 pub use signature::{
@@ -58,7 +59,7 @@ pub use signature::{
 pub use store::{LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
 pub use tls::{
     ChannelLimits, ConnectError, Expect, HandshakeFailure, ListenerLimits, MeshIncoming,
-    MeshListener, MeshStream, PeerIdentity, channel_binding_client_config,
+    MeshListener, MeshStream, PeerIdentity, channel_binding_client_config, connect_until_accepted,
     https_certificate_validity, https_client_config, https_server_config, keep_alive, mesh_channel,
     mesh_channel_over, mesh_connect, mesh_server,
 };

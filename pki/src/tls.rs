@@ -11,7 +11,7 @@ mod problem;
 mod server_trust;
 mod stream;
 
-pub(crate) use client::connect_until_accepted;
+pub use client::connect_until_accepted;
 pub use client::{
     ChannelLimits, ConnectError, Expect, mesh_channel, mesh_channel_over, mesh_connect, mesh_server,
 };

@@ -69,6 +69,12 @@ fn only_one(code: &str) -> &'static str {
         "certificate-expires" => "see: journalctl -eu x2gobroker-renew",
         "check-hangs" => FIND_HANG,
         "disk-full" => "free some space there; see: df; df --inodes",
+        "handshake-fails" => {
+            "check that this is the port of a broker of this farm, and run x2gobrokerctl doctor there"
+        }
+        "handshake-stalls" => {
+            "check the MTU of the path, since large packets may get lost, and whether that broker hangs"
+        }
         "keys-account" => {
             "set AuthorizedKeysCommandUser x2gobroker-keys, or run: x2gobroker-agentd --set-up-sshd"
         }

@@ -5,6 +5,7 @@ mod broken_servers;
 mod clocks;
 mod desktops;
 mod faults;
+mod ipv6;
 mod logins;
 mod packages;
 mod rolling_update;

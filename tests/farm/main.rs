@@ -33,6 +33,7 @@ macro_rules! terminal_profiles {
 
 mod access;
 mod accounts;
+mod addresses;
 mod all_servers;
 mod authids;
 mod autologin;

@@ -9,11 +9,15 @@ use crate::versions::build;
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
 fn commands_of_the_readme_give_a_user_a_desktop() {
-    let lab = up(1, 1);
-    let packages = share(&lab, "new", &build());
+    follow_the_readme(&up(1, 1));
+}
+
+/// Sets up the hosts broker1 and s1, and logs a user in.
+pub(crate) fn follow_the_readme(lab: &Lab) {
+    let packages = share(lab, "new", &build());
     let system = debian("readme-system", "trixie", NEW_SYSTEM);
-    let broker = boot(&lab, HostName::broker(1), &system);
-    let server = boot(&lab, HostName::server(1), &system);
+    let broker = boot(lab, HostName::broker(1), &system);
+    let server = boot(lab, HostName::server(1), &system);
 
     let printed = shell(&broker, &format!("cd {packages}\n{}", commands_of_step(2)));
     let join = printed
@@ -25,7 +29,7 @@ fn commands_of_the_readme_give_a_user_a_desktop() {
 
     let on_client = commands_of_step(4);
     let (tunnel, client) = on_client.split_once("\nx2goclient --broker-url=").unwrap();
-    allow_ssh(&lab, &broker);
+    allow_ssh(lab, &broker);
     let tunnel = format!("{tunnel} >/dev/null 2>&1");
     lab.exec(CLIENT_HOST, "desk", &["sh", "-ec", &tunnel])
         .unwrap();
@@ -33,7 +37,7 @@ fn commands_of_the_readme_give_a_user_a_desktop() {
         broker_url: client.trim(),
         ..Login::new("alice", "Desktop")
     };
-    let mut desktop = Desktop::log_in(&lab, login).unwrap();
+    let mut desktop = Desktop::log_in(lab, login).unwrap();
     desktop.wait_until_seen("X2GO-alice").unwrap();
     assert_notified(&broker, &server, "alice", "mate-notification-daemon");
     assert_eq!(

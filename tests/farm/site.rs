@@ -41,6 +41,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) web: Option<&'a WebCa>,
     /// Whether the replicas also serve x2gobroker-ssh.
     pub(crate) ssh: bool,
+    /// Whether the configurations have no `advertise`.
+    pub(crate) finds_addresses: bool,
     /// Clock offsets of replicas, in seconds.
     pub(crate) clocks: &'a [(HostName, i32)],
     /// `RUST_LOG` of the replicas.
@@ -61,6 +63,7 @@ impl Default for Setup<'_> {
             profiles: PROFILES,
             web: None,
             ssh: false,
+            finds_addresses: false,
             clocks: &[],
             log: "info,access=debug,broker=debug",
         }

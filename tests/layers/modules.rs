@@ -141,6 +141,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "agent/gossip/src",
         &[
+            "address",
             "advert",
             "cell",
             "config",
@@ -214,6 +215,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "displays",
             "units",
             "shell",
+            "network",
             "socket",
             "program",
             "process",

@@ -2,6 +2,7 @@
 
 mod contacts;
 mod duplicates;
+mod relocation;
 mod run;
 pub(crate) mod seeds;
 mod shared;
@@ -40,13 +41,16 @@ impl Cluster {
         transport: impl Transport,
     ) -> (Self, watch::Receiver<Arc<Members>>) {
         let config = Arc::new(config);
+        let address = Arc::new(watch::Sender::new(config.advertise));
         let transport: Arc<dyn Transport> = Arc::new(transport);
         let replicas: Arc<watch::Sender<BTreeSet<_>>> = Arc::default();
         let changed: Arc<Notify> = Arc::default();
+        let (members, receiver) = watch::channel(Arc::default());
         let cells = Cell::all(config.role(), config.node.as_str(), config.settings.cells)
             .into_iter()
             .map(|cell| Shared {
                 config: Arc::clone(&config),
+                address: Arc::clone(&address),
                 transport: Arc::clone(&transport),
                 filter: Arc::new(Filter::new(
                     cell,
@@ -54,11 +58,11 @@ impl Cluster {
                     config.clock.clone(),
                 )),
                 members: Arc::default(),
+                all_members: receiver.clone(),
                 changed: Arc::clone(&changed),
                 replicas: Arc::clone(&replicas),
             })
             .collect();
-        let (members, receiver) = watch::channel(Arc::default());
         let cluster = Self {
             cells,
             changed,

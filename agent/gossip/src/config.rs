@@ -8,6 +8,7 @@ use pki::{IdentityWatch, Role};
 use proto::{Advert, Generation, NodeId};
 use runtime::Clock;
 
+use crate::address::Wildcard;
 use crate::cell::Cell;
 
 /// The identity of this member, and the addresses of others.
@@ -25,6 +26,8 @@ pub struct ClusterConfig {
     pub generation: Generation,
     /// The address of our gossip service, for the other members.
     pub advertise: SocketAddr,
+    /// Set if that is only the first address, and the gossip is to follow the routes of this host.
+    pub wildcard: Option<Wildcard>,
     /// Brokers, as `HOST:PORT`, where HOST is a DNS name or an IP address. All addresses of a name are
     /// contacted: several brokers can share it, and some addresses may not be reachable.
     pub seeds: Vec<String>,

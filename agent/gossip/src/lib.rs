@@ -17,8 +17,8 @@
 //! data is only a hint, and callers must confirm it with the agent itself, over a connection that checks
 //! its certificate.
 //!
-//! When chitchat fails, it is restarted with a new generation: a number that increases with each start, and
-//! is stored on disk first. For ten rounds of gossip, the members of the previous run are still shown.
+//! When chitchat fails, or this host gets another address, it is restarted with a new generation: a number that
+//! increases with each start, and is stored on disk first. For ten rounds of gossip, the members of the previous run are still shown.
 //!
 //! Sessions and secrets are never gossiped. No other crate uses chitchat directly.
 //!
@@ -29,7 +29,7 @@
 //!     role: pki::Role::Agent,
 //!     node: proto::NodeId::parse("s1")?,
 //!     identity: "/etc/x2go/pki/agent".into(),
-//!     listen: "0.0.0.0:7464".parse()?,
+//!     listen: "[::]:7464".parse()?,
 //!     advertise: None,
 //!     seeds: vec!["brokers.example.org:7465".to_owned()],
 //!     state_directory: "/var/lib/x2gobroker-agent".into(),
@@ -46,6 +46,7 @@
 //! # }
 //! ```
 
+mod address;
 mod advert;
 mod cell;
 mod cluster;
@@ -59,6 +60,7 @@ mod mtls;
 mod reach;
 mod transport;
 
+pub use address::Wildcard;
 pub use advert::{ADVERT_KEY, signed_advert};
 pub use cluster::Cluster;
 pub use config::{ClusterConfig, Settings};
@@ -67,5 +69,5 @@ pub use frame::FrameError;
 pub use member::{Member, Members};
 pub use mesh::{Mesh, MeshSetup};
 pub use mtls::MtlsTransport;
-pub use reach::unreachable_seeds;
+pub use reach::SeedCheck;
 pub use transport::Transport;

@@ -91,6 +91,13 @@ impl Members {
         self.list_percent
     }
 
+    /// Changes the address of a member, if it is known.
+    pub(crate) fn set_address(&mut self, role: Role, node: &NodeId, address: SocketAddr) {
+        if let Some(member) = self.members.get_mut(&(role, node.clone())) {
+            Arc::make_mut(member).address = address;
+        }
+    }
+
     /// Selects one host for each member, and of its generations the highest one. Keeps at most
     /// [`MAX_MEMBERS`], live ones first. `seen` has all generations, `before` is the previous result.
     pub(crate) fn of_generations(seen: &[Arc<Member>], before: &Self) -> Self {

@@ -11,7 +11,10 @@ use proto::{Advert, Generation, NodeId};
 use runtime::Clock;
 use runtime::process::Parts;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
+use crate::address::Wildcard;
 use crate::cluster::seeds::look_up;
 use crate::generation::{next_generation, rest_of_pause};
 use crate::{Cluster, ClusterConfig, Members, MtlsTransport, Settings};
@@ -27,8 +30,8 @@ pub struct MeshSetup {
     pub identity: PathBuf,
     /// The address to listen on for other members.
     pub listen: SocketAddr,
-    /// The address that other members use, if it differs from `listen`. Port 0 stands for that of
-    /// `listen`.
+    /// The address that other members use. Port 0 stands for the port of `listen`. None: `listen`, or if that is a
+    /// wildcard, the current address on the route to them.
     pub advertise: Option<SocketAddr>,
     /// See [`ClusterConfig::seeds`].
     pub seeds: Vec<String>,
@@ -50,7 +53,7 @@ pub struct Mesh {
     pub members: watch::Receiver<Arc<Members>>,
     /// The generation of this start.
     pub generation: Generation,
-    /// The address that other members use.
+    /// The address that other members use at first.
     pub advertise: SocketAddr,
     /// Time between two gossip rounds.
     pub round: Duration,
@@ -74,12 +77,12 @@ impl Mesh {
         }
         let limits = ListenerLimits::default();
         let listener = MeshListener::bind(setup.listen, identity.clone(), limits)
-            .await
             .context("the port for other members can't be opened")?;
         let bound = listener.local_addr();
-        let mut advertise = match setup.advertise {
-            Some(address) => address,
-            None => reachable_address(bound, &setup.seeds).await?,
+        let wildcard = Wildcard::of(bound.ip()).filter(|_| setup.advertise.is_none());
+        let mut advertise = match wildcard {
+            Some(wildcard) => first_address(wildcard, bound, &setup.seeds).await?,
+            None => setup.advertise.unwrap_or(bound),
         };
         if advertise.port() == 0 {
             advertise.set_port(bound.port());
@@ -94,6 +97,7 @@ impl Mesh {
             state_directory: setup.state_directory,
             generation,
             advertise,
+            wildcard,
             seeds: setup.seeds,
             advert: setup.advert,
             settings: setup.settings,
@@ -113,20 +117,21 @@ impl Mesh {
     }
 }
 
-/// Returns the address at which members can reach this host: the one it listens on. If it listens on all,
-/// returns the source address of the route to its seeds.
-async fn reachable_address(bound: SocketAddr, seeds: &[String]) -> anyhow::Result<SocketAddr> {
-    if !bound.ip().is_unspecified() {
-        return Ok(bound);
-    }
-    let mut targets = Vec::new();
+/// Returns the address with which a member starts that listens on all. The gossip corrects it if necessary.
+async fn first_address(
+    wildcard: Wildcard,
+    bound: SocketAddr,
+    seeds: &[String],
+) -> anyhow::Result<SocketAddr> {
+    let mut lookups = JoinSet::new();
     for seed in seeds {
-        match look_up(seed).await {
-            Ok(found) => targets.extend(found),
-            Err(error) => tracing::warn!(%seed, %error, "can't resolve a seed"),
-        }
+        let seed = seed.clone();
+        lookups.spawn(async move { timeout(FIRST_LOOKUP_LIMIT, look_up(&seed)).await });
     }
-    let address = pki::own_address(targets).with_context(|| {
+    let found = lookups.join_all().await.into_iter();
+    let mut targets: Vec<SocketAddr> = found.flatten().flatten().flatten().collect();
+    targets.sort_unstable();
+    let address = wildcard.select(None, &[targets]).with_context(|| {
         format!(
             "no address is known at which members can reach this host (it listens on {bound}); \
              set advertise to ADDRESS:PORT, in [mesh] of x2gobroker.conf or in x2gobroker-agentd.toml"
@@ -137,3 +142,5 @@ async fn reachable_address(bound: SocketAddr, seeds: &[String]) -> anyhow::Resul
 
 /// An agent that crashes again and again must not fill the lists of members.
 const ROUNDS_BETWEEN_STARTS: u32 = 5;
+/// Users wait for an agent that restarts, also while DNS is down.
+const FIRST_LOOKUP_LIMIT: Duration = Duration::from_secs(1);

@@ -1,62 +1,151 @@
 //! Whether the seeds can be reached, for administrators who look for a fault.
 
 use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pki::{Expect, HandshakeFailure, IdentityPublisher, IdentityWatch, Role};
 use proto::Problem;
+use runtime::Clock;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::cluster::seeds::look_up;
 
-/// Connects to all seeds at once, which have the form `HOST:PORT`. Returns a problem for each that can't be
-/// reached, in the order of their names.
-pub async fn unreachable_seeds(seeds: impl IntoIterator<Item = String>) -> Vec<Problem> {
-    let checks: JoinSet<Option<Problem>> = seeds.into_iter().map(problem).collect();
-    let mut problems: Vec<Problem> = checks.join_all().await.into_iter().flatten().collect();
-    problems.sort_by(|a, b| a.key.cmp(&b.key));
-    problems
+/// The check of the seeds of a member. Clones share their state.
+#[derive(Clone, Debug)]
+pub struct SeedCheck {
+    /// Each as `HOST:PORT`.
+    seeds: Vec<String>,
+    /// The directory with our certificate.
+    identity: PathBuf,
+    clock: Clock,
+    /// When the handshakes with all seeds last succeeded.
+    passed_at: Arc<Mutex<Option<Instant>>>,
 }
 
-async fn problem(seed: String) -> Option<Problem> {
-    let of_seed = |code: &str, text: String| Problem {
-        key: Some(format!("seeds {seed}")),
-        ..Problem::error(code, text)
-    };
-    let addresses = match look_up(&seed).await {
-        Ok(addresses) => addresses,
-        Err(error) => {
-            let problem = of_seed("name-unknown", format!("can't be resolved: {error}"));
-            return Some(problem.with_usual_remedy());
+impl SeedCheck {
+    /// `identity` is the directory with our certificate. If that is unusable, only the ports are checked.
+    pub fn new(seeds: Vec<String>, identity: PathBuf, clock: Clock) -> Self {
+        let passed_at = Arc::default();
+        Self {
+            seeds,
+            identity,
+            clock,
+            passed_at,
+        }
+    }
+
+    /// Connects to all seeds at once, and completes a TLS handshake with each. Returns a problem for each that fails, in
+    /// the order of their names.
+    pub async fn run(&self) -> Vec<Problem> {
+        let passed_at = || {
+            self.passed_at
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let is_due = passed_at().is_none_or(|at| at.elapsed() >= HANDSHAKE_PAUSE);
+        let loaded = is_due.then(|| pki::load_identity_as_root(&self.identity, &self.clock).ok());
+        let published = loaded.flatten().map(IdentityPublisher::new);
+        let identity = published.as_ref().map(|(_, identity)| identity);
+        let checks: JoinSet<_> = self
+            .seeds
+            .iter()
+            .map(|seed| problem(seed.clone(), identity.cloned()))
+            .collect();
+        let mut problems: Vec<Problem> = checks.join_all().await.into_iter().flatten().collect();
+        problems.sort_by(|a, b| a.key.cmp(&b.key));
+        let has_failed = problems.iter().any(|it| it.code.starts_with("handshake"));
+        if identity.is_some() && !has_failed {
+            *passed_at() = Some(Instant::now());
+        }
+        problems
+    }
+}
+
+/// A name can have several addresses, of which one is enough.
+async fn problem(seed: String, identity: Option<IdentityWatch>) -> Option<Problem> {
+    let addresses = look_up(&seed).await;
+    let mut found = match addresses {
+        Err(error) => Problem::error("name-unknown", format!("can't be resolved: {error}")),
+        Ok(addresses) => {
+            let mut checks: JoinSet<_> = addresses
+                .into_iter()
+                .map(|it| check(it, identity.clone()))
+                .collect();
+            let mut failed = Vec::new();
+            while let Some(Ok(result)) = checks.join_next().await {
+                failed.push(result.err()?);
+            }
+            // A failed handshake says more than a closed port.
+            failed.into_iter().min_by(|a, b| a.code.cmp(&b.code))?
         }
     };
+    found.key = Some(format!("seeds {seed}"));
+    Some(found.with_usual_remedy())
+}
+
+async fn check(address: SocketAddr, identity: Option<IdentityWatch>) -> Result<(), Problem> {
+    connect(address)
+        .await
+        .map_err(|error| Problem::error("port-closed", format!("no connection: {error}")))?;
+    let Some(identity) = identity else {
+        return Ok(());
+    };
+    let connecting =
+        pki::connect_until_accepted(address, &Expect::AnyOf(&[Role::Broker]), &identity);
+    let stalled = HandshakeFailure::TimedOut {
+        after: HANDSHAKE_LIMIT,
+    };
+    let Err(failure) = timeout(HANDSHAKE_LIMIT, connecting)
+        .await
+        .unwrap_or(Err(stalled))
+    else {
+        return Ok(());
+    };
+    let code = match failure {
+        HandshakeFailure::TimedOut { .. } => "handshake-stalls",
+        _ => "handshake-fails",
+    };
+    let cause = runtime::chain_text(&failure);
+    Err(Problem::error(
+        code,
+        format!("its port is open, but {cause}"),
+    ))
+}
+
+async fn connect(address: SocketAddr) -> io::Result<()> {
     let end = Instant::now() + LIMIT;
-    let error = loop {
-        let error = match timeout_at(end, TcpStream::connect(&*addresses)).await {
-            Ok(Ok(_connection)) => return None,
+    loop {
+        let error = match timeout_at(end, TcpStream::connect(address)).await {
+            Ok(Ok(_connection)) => return Ok(()),
             Ok(Err(error)) => error,
             Err(_elapsed) => io::ErrorKind::TimedOut.into(),
         };
         // The port of a service that is restarted is closed for a moment.
         if Instant::now() + PAUSE >= end {
-            break error;
+            return Err(error);
         }
         sleep(PAUSE).await;
-    };
-    let problem = of_seed("port-closed", format!("no connection: {error}"));
-    Some(problem.with_usual_remedy())
+    }
 }
 
 /// Timeout of a connection. Members are in one network.
 const LIMIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(500);
+/// As for all connections of members.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+/// Between successful handshakes, only the ports are checked: all servers of a large farm call the same few brokers.
+const HANDSHAKE_PAUSE: Duration = Duration::from_secs(10 * 60);
 
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpListener;
 
-    use super::unreachable_seeds;
+    use super::SeedCheck;
 
     #[tokio::test]
     async fn unknown_names_and_closed_ports_are_told_apart() {
@@ -67,7 +156,13 @@ mod tests {
         let open_address = open.local_addr().unwrap().to_string();
         let unknown = "nowhere.invalid:7465".to_owned();
         let seeds = [unknown, open_address, address.clone()];
-        let problems = unreachable_seeds(seeds).await;
+        let problems = SeedCheck::new(
+            seeds.into(),
+            "/nonexistent".into(),
+            runtime::Clock::system(),
+        )
+        .run()
+        .await;
         let expected = [
             format!("seeds {address}: no connection: "),
             "seeds nowhere.invalid:7465: can't be resolved: ".to_owned(),

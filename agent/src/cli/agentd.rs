@@ -109,13 +109,14 @@ fn check(
     runtime: &Runtime,
 ) -> anyhow::Result<()> {
     if !cli.files_only {
-        let server = Server {
-            shim: ShimClient::new(&config.file.agent_program),
-            keys: None,
+        let shim = ShimClient::new(&config.file.agent_program);
+        let server = Server::new(
             config,
-            clock: Clock::system(),
-            runtime: runtime.handle().clone(),
-        };
+            Clock::system(),
+            shim,
+            None,
+            runtime.handle().clone(),
+        );
         problems.extend(check::on_request(&server, cli.times));
         // Notes, not problems: servers can share a file that names accounts of other servers.
         for note in missing_accounts(&server.config) {

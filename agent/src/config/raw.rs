@@ -56,10 +56,12 @@ keys! {
     pub node: Option<String> = None,
     /// Directory with leaf.crt, leaf.key and roots.pem.
     pub identity: PathBuf = PathBuf::from("/etc/x2go/pki/agent"),
-    /// Address to listen on for brokers, operators and other members: `ADDRESS:PORT`.
-    pub listen: String = "0.0.0.0:7464".to_owned(),
+    /// Address to listen on for brokers, operators and other members: `ADDRESS:PORT`. `[::]` stands for all
+    /// addresses, `0.0.0.0` for those of IPv4.
+    pub listen: String = "[::]:7464".to_owned(),
     /// Address that other members connect to: `ADDRESS:PORT`. Default: the address of
-    /// `listen`, or the first address of the host if that is `0.0.0.0` or `[::]`.
+    /// `listen`, or else the source address of the route to the seeds; the agent then follows changes without a
+    /// restart. Set it behind NAT.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String> = None,
     /// Brokers of the farm: `HOST` or `HOST:PORT`. The default port is 7465. All addresses of a

@@ -6,7 +6,6 @@ use crate::keys::KeysMode;
 fn host() -> HostDefaults {
     HostDefaults {
         node: Some(proto::NodeId::parse("s1").unwrap()),
-        addresses: vec!["10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap()],
         session_database: Some(PathBuf::from("/var/lib/x2go/x2go_sessions")),
     }
 }
@@ -19,8 +18,8 @@ fn config(toml: &str) -> Result<Config, ConfigError> {
 fn empty_file_gives_defaults() {
     let config = config("").unwrap();
     assert_eq!(config.node.as_str(), "s1");
-    assert_eq!(config.listen, "0.0.0.0:7464".parse().unwrap());
-    assert_eq!(config.advertise, "10.0.0.1:7464".parse().unwrap());
+    assert_eq!(config.listen, "[::]:7464".parse().unwrap());
+    assert_eq!(config.advertise, None);
     assert_eq!(
         config.session_database,
         PathBuf::from("/var/lib/x2go/x2go_sessions")
@@ -29,21 +28,14 @@ fn empty_file_gives_defaults() {
 }
 
 #[test]
-fn advertise_defaults_to_listen_address() {
-    let rows = [
-        ("listen = '127.0.0.1:0'", "127.0.0.1:0"),
-        ("listen = '[::]:7000'", "10.0.0.1:7000"),
-        ("node = ''\nadvertise = ''", "10.0.0.1:7464"),
-        ("listen = '[::1]:7000'", "[::1]:7000"),
-        (
-            "listen = '0.0.0.0:7000'\nadvertise = '192.0.2.1:7001'",
-            "192.0.2.1:7001",
-        ),
-    ];
-    for (toml, expected) in rows {
+fn advertise_is_optional() {
+    for (toml, expected) in [
+        ("node = ''\nadvertise = ''", ""),
+        ("advertise = '192.0.2.1:7001'", "192.0.2.1:7001"),
+    ] {
         assert_eq!(
             config(toml).unwrap().advertise,
-            expected.parse().unwrap(),
+            expected.parse().ok(),
             "{toml}"
         );
     }
@@ -115,7 +107,7 @@ fn keys_without_host_default_must_be_set() {
         .check(HostDefaults::default())
         .unwrap_err()
         .to_string();
-    for key in ["node", "advertise", "session_database"] {
+    for key in ["node", "session_database"] {
         assert!(error.contains(&format!("\n  {key}: ")), "{error}");
     }
 }

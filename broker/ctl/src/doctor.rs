@@ -14,7 +14,7 @@ use broker::cli::sources::{host_name, origin};
 use broker::cli::terminal::print;
 use broker::operator_service::ServerState;
 use broker::operator_service::text::by_hosts;
-use gossip::unreachable_seeds;
+use gossip::SeedCheck;
 use proto::Problem;
 use proto::operator::Server;
 use tokio::time::{Instant, sleep, timeout};
@@ -47,13 +47,20 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
         );
     }
     // x2gobroker.conf names the brokers. Hosts of operators may have it, too.
-    let seeds: Vec<String> = match origin.read() {
-        Ok((config, _)) => config.mesh.seeds.iter().map(ToString::to_string).collect(),
-        Err(_) => Vec::new(),
-    };
+    let seeds = origin.read().ok().map(|(config, _)| {
+        let identity = if is_broker {
+            config.mesh.identity
+        } else {
+            options.identity.clone()
+        };
+        let seeds = config.mesh.seeds.iter().map(ToString::to_string).collect();
+        SeedCheck::new(seeds, identity, runtime::Clock::system())
+    });
     let mut notes = String::new();
     block_on(async {
-        problems.extend(unreachable_seeds(seeds).await);
+        if let Some(seeds) = seeds {
+            problems.extend(seeds.run().await);
+        }
         let checked = timeout(DEADLINE, farm_problems(options))
             .await
             .context("the replicas did not answer in time")

@@ -47,7 +47,7 @@ fn missing_keys_have_defaults() {
     assert_eq!(problems, Vec::<String>::new());
     let mesh = &config.mesh;
     assert_eq!(mesh.node.as_str(), "broker1");
-    assert_eq!(mesh.listen.to_string(), "0.0.0.0:7465");
+    assert_eq!(mesh.listen.to_string(), "[::]:7465");
     assert_eq!((mesh.advertise, mesh.seeds.len()), (None, 0));
     assert_eq!(mesh.gossip, GossipTiming::Lan);
     let http = config.http.http.map(|address| address.to_string());

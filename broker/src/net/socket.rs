@@ -48,18 +48,7 @@ pub type Stream = Either<TcpStream, UnixStream>;
 impl Socket {
     /// Binds an address without listening yet. Only this step needs privileges.
     pub fn reserve_tcp(address: SocketAddr) -> Result<TcpSocket, BindError> {
-        let bind = || -> io::Result<TcpSocket> {
-            let socket = match address {
-                SocketAddr::V4(_) => TcpSocket::new_v4()?,
-                SocketAddr::V6(_) => TcpSocket::new_v6()?,
-            };
-            // Otherwise a restart fails while connections of the old process are in state
-            // TIME_WAIT.
-            socket.set_reuseaddr(true)?;
-            socket.bind(address)?;
-            Ok(socket)
-        };
-        bind()
+        runtime::network::bind_tcp(address)
             .map_err(|error| match error.kind() {
                 io::ErrorKind::PermissionDenied if address.port() < 1024 => {
                     io::Error::new(error.kind(), LOW_PORT)

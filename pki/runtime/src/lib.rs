@@ -12,6 +12,7 @@ pub mod files;
 mod local_time;
 mod log_limit;
 mod lookup_schedule;
+pub mod network;
 mod owner;
 pub mod process;
 pub mod program;

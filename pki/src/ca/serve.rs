@@ -45,7 +45,7 @@ pub(crate) async fn serve(
         ..ListenerLimits::default()
     };
     let listener =
-        MeshListener::bind_with(options.listen, identity.clone(), limits, Caller::admit).await?;
+        MeshListener::bind_with(options.listen, identity.clone(), limits, Caller::admit)?;
     tracing::info!(address = %listener.local_addr(), "the CA service is ready");
     notify_ready();
     let ca = CaService {

@@ -36,7 +36,7 @@ pub fn load_identity(dir: &Path, clock: &Clock) -> Result<Identity, FileError> {
 }
 
 /// Like [`load_identity`], but root can also load the identity of a service with another account.
-pub(crate) fn load_identity_as_root(dir: &Path, clock: &Clock) -> Result<Identity, FileError> {
+pub fn load_identity_as_root(dir: &Path, clock: &Clock) -> Result<Identity, FileError> {
     load(dir, KeyAccess::ForRoot, clock, Duration::ZERO)
 }
 

@@ -196,7 +196,7 @@ async fn with_timeout<T>(
 }
 
 /// Connects, and waits until the server has accepted our certificate.
-pub(crate) async fn connect_until_accepted(
+pub async fn connect_until_accepted(
     address: SocketAddr,
     expect: &Expect,
     identity: &IdentityWatch,

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use runtime::network::bind_tcp;
 use runtime::socket::{BindError, pause_after};
 use runtime::{LogLimit, chain_text};
 use rustls::server::Acceptor;
@@ -74,27 +75,27 @@ impl Default for ListenerLimits {
 
 impl MeshListener {
     /// Binds `address`. Port 0 selects a free port.
-    pub async fn bind(
+    pub fn bind(
         address: SocketAddr,
         identity: IdentityWatch,
         limits: ListenerLimits,
     ) -> Result<Self, BindError> {
         let members_only =
             |member: Option<PeerIdentity>, _| member.ok_or(HandshakeFailure::NoCertificate);
-        Self::bind_with(address, identity, limits, members_only).await
+        Self::bind_with(address, identity, limits, members_only)
     }
 }
 
 impl<P: fmt::Debug + Send + 'static> MeshListener<P> {
     /// Binds `address` for the peers that `admit` accepts.
-    pub(crate) async fn bind_with(
+    pub(crate) fn bind_with(
         address: SocketAddr,
         identity: IdentityWatch,
         limits: ListenerLimits,
         admit: Admit<P>,
     ) -> Result<Self, BindError> {
-        let tcp = TcpListener::bind(address)
-            .await
+        let tcp = bind_tcp(address)
+            .and_then(|socket| socket.listen(BACKLOG))
             .map_err(BindError::at(address))?;
         let address = tcp.local_addr().map_err(BindError::at(address))?;
         Ok(Self {
@@ -199,7 +200,10 @@ impl<P: fmt::Debug + Send + 'static> Accepting<P> {
                     Err(error) => tracing::error!(%error, "a handshake panicked"),
                 },
                 accepted = self.tcp.accept(), if has_capacity => match accepted {
-                    Ok((tcp, address)) => self.start_handshake(tcp, address),
+                    Ok((tcp, address)) => {
+                        // On a socket for both families, IPv4 addresses look like `::ffff:10.0.0.1`.
+                        self.start_handshake(tcp, (address.ip().to_canonical(), address.port()).into());
+                    }
                     Err(error) => pause_after(&error).await,
                 },
             }
@@ -379,6 +383,8 @@ fn n_connections(semaphore: &Arc<Semaphore>) -> usize {
     Arc::strong_count(semaphore) - 1
 }
 
+/// Connections that the kernel queues. All members connect at once when a farm starts.
+const BACKLOG: u32 = 1024;
 /// When a farm starts, some hundred members connect at once. An unfinished connection takes a file
 /// descriptor and a few hundred bytes.
 const UNFINISHED: usize = 256;

@@ -70,9 +70,11 @@ fn advice(failure: &HandshakeFailure, role: Role, node: &str) -> (&'static str, 
         HandshakeFailure::Network(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             ("port-closed", port())
         }
-        HandshakeFailure::Network(_) | HandshakeFailure::TimedOut { .. } => {
-            ("host-unreachable", port())
-        }
+        HandshakeFailure::Network(_) => ("host-unreachable", port()),
+        HandshakeFailure::TimedOut { .. } => (
+            "host-unreachable",
+            port() + ", also packets of the full MTU",
+        ),
         HandshakeFailure::Tls(_)
         | HandshakeFailure::NoCertificate
         | HandshakeFailure::Nameless(_)

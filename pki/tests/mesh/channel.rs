@@ -58,21 +58,17 @@ struct Grpc {
 }
 
 impl Grpc {
-    async fn start(identity: IdentityWatch) -> Self {
-        Self::start_at(([127, 0, 0, 1], 0).into(), identity).await
+    fn start(identity: IdentityWatch) -> Self {
+        Self::start_at(([127, 0, 0, 1], 0).into(), identity)
     }
 
-    async fn start_at(address: SocketAddr, identity: IdentityWatch) -> Self {
-        Self::start_with(address, identity, short_keepalive()).await
+    fn start_at(address: SocketAddr, identity: IdentityWatch) -> Self {
+        Self::start_with(address, identity, short_keepalive())
     }
 
-    async fn start_with(
-        address: SocketAddr,
-        identity: IdentityWatch,
-        keepalive: ChannelLimits,
-    ) -> Self {
+    fn start_with(address: SocketAddr, identity: IdentityWatch, keepalive: ChannelLimits) -> Self {
         let limits = ListenerLimits::default();
-        let listener = MeshListener::bind(address, identity, limits).await.unwrap();
+        let listener = MeshListener::bind(address, identity, limits).unwrap();
         let address = listener.local_addr();
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
@@ -131,7 +127,7 @@ fn reason(error: &tonic::transport::Error) -> String {
 #[tokio::test]
 async fn failed_call_has_the_connection_error() {
     let farm = Farm::new("office");
-    let server = Grpc::start(farm.member(Role::Agent, "web1")).await;
+    let server = Grpc::start(farm.member(Role::Agent, "web1"));
     let client = farm.member_for(Role::Broker, "replica", DAY);
     let address = server.address;
 
@@ -167,7 +163,7 @@ async fn failed_call_has_the_connection_error() {
 async fn channel_reconnects_with_the_current_identity() {
     let farm = Farm::new("office");
     let identity = farm.member(Role::Agent, "web1");
-    let mut server = Grpc::start(identity.clone()).await;
+    let mut server = Grpc::start(identity.clone());
     let load = |name| {
         let dir = farm.issue(Role::Broker, name, DAY).directory;
         pki::load_identity(&dir, &farm.clock).unwrap()
@@ -180,7 +176,7 @@ async fn channel_reconnects_with_the_current_identity() {
         publisher.publish(load("second"));
     }
     server.end().await;
-    let server = Grpc::start_at(server.address, identity).await;
+    let server = Grpc::start_at(server.address, identity);
     let end = tokio::time::Instant::now() + LIMIT;
     let who = loop {
         // The first call may fail because the old connection has ended.
@@ -235,7 +231,7 @@ fn short_keepalive() -> ChannelLimits {
 #[tokio::test]
 async fn both_sides_close_a_dead_connection_without_any_call() {
     let farm = Farm::new("office");
-    let server = Grpc::start(farm.member(Role::Agent, "web1")).await;
+    let server = Grpc::start(farm.member(Role::Agent, "web1"));
     let client = farm.member(Role::Broker, "replica");
     for (end, limits) in [
         (End::Client, short_keepalive()),
@@ -268,7 +264,7 @@ async fn calls_that_time_out_while_the_server_stalls_leave_the_others() {
     let server = std::thread::spawn(move || {
         runtime.block_on(async {
             let local = ([127, 0, 0, 1], 0).into();
-            let server = Grpc::start_with(local, identity, ChannelLimits::default()).await;
+            let server = Grpc::start_with(local, identity, ChannelLimits::default());
             send_address.send(server.address).unwrap();
             must_stall.await.unwrap();
             has_stalled.send(()).unwrap();

@@ -160,15 +160,13 @@ pub(crate) struct Echo {
 }
 
 impl Echo {
-    pub(crate) async fn start(identity: IdentityWatch) -> Self {
-        Self::start_with(identity, ListenerLimits::default()).await
+    pub(crate) fn start(identity: IdentityWatch) -> Self {
+        Self::start_with(identity, ListenerLimits::default())
     }
 
-    pub(crate) async fn start_with(identity: IdentityWatch, limits: ListenerLimits) -> Self {
+    pub(crate) fn start_with(identity: IdentityWatch, limits: ListenerLimits) -> Self {
         let any_port = ([127, 0, 0, 1], 0).into();
-        let listener = MeshListener::bind(any_port, identity, limits)
-            .await
-            .unwrap();
+        let listener = MeshListener::bind(any_port, identity, limits).unwrap();
         let address = listener.local_addr();
         let mut incoming = listener.incoming();
         let mut tasks = JoinSet::new();

@@ -22,10 +22,10 @@ struct Site {
 }
 
 impl Site {
-    async fn new(limits: ListenerLimits) -> Self {
+    fn new(limits: ListenerLimits) -> Self {
         let farm = Farm::new("office");
         Self {
-            echo: Echo::start_with(farm.member(Role::Broker, "srv"), limits).await,
+            echo: Echo::start_with(farm.member(Role::Broker, "srv"), limits),
             good: farm.member(Role::Agent, "good"),
             farm,
         }
@@ -63,7 +63,7 @@ async fn reads_until_closed(tcp: &mut TcpStream) -> Vec<u8> {
 
 #[tokio::test]
 async fn non_tls_data_is_refused_and_logged() {
-    let site = Site::new(ListenerLimits::default()).await;
+    let site = Site::new(ListenerLimits::default());
     let table: [&[u8]; 5] = [
         b"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
         b"SSH-2.0-OpenSSH_9.2\r\n",
@@ -86,7 +86,7 @@ async fn non_tls_data_is_refused_and_logged() {
 #[tokio::test]
 async fn port_check_causes_no_warning() {
     let logs = Logs::capture();
-    let site = Site::new(ListenerLimits::default()).await;
+    let site = Site::new(ListenerLimits::default());
     drop(site.connect().await);
     logs.wait_for("it closed the connection during the handshake")
         .await;
@@ -99,8 +99,7 @@ async fn silent_client_is_disconnected_after_the_timeout() {
     let site = Site::new(ListenerLimits {
         handshake_timeout: Duration::from_millis(100),
         ..ListenerLimits::default()
-    })
-    .await;
+    });
     let mut silent = site.connect().await;
     site.talk().await.unwrap();
     assert_eq!(reads_until_closed(&mut silent).await, b"");
@@ -129,8 +128,7 @@ async fn silent_connections_of_one_source_use_at_most_half_of_the_limit() {
         unfinished: 64,
         handshake_timeout: 3 * LIMIT,
         ..ListenerLimits::default()
-    })
-    .await;
+    });
     let mut flood = Vec::new();
     for _ in 0..400 {
         flood.push(connect_from([127, 0, 0, 2], site.echo.address).await);
@@ -152,8 +150,7 @@ async fn stalled_handshakes_of_one_source_do_not_block_others() {
         handshakes: 4,
         handshake_timeout: 3 * LIMIT,
         ..ListenerLimits::default()
-    })
-    .await;
+    });
     let mut stalled = Vec::new();
     for _ in 0..20 {
         stalled.push(site.stall([127, 0, 0, 2]).await);
@@ -177,8 +174,7 @@ async fn several_sources_do_not_block_others() {
         handshakes: 4,
         handshake_timeout: 3 * LIMIT,
         ..ListenerLimits::default()
-    })
-    .await;
+    });
     let mut stalled = Vec::new();
     for source in [2, 2, 3, 3] {
         let tcp = site.stall([127, 0, 0, source]).await;
@@ -201,8 +197,7 @@ async fn many_simultaneous_members_are_all_accepted() {
     let site = Site::new(ListenerLimits {
         handshakes: 4,
         ..ListenerLimits::default()
-    })
-    .await;
+    });
     let mut storm = JoinSet::new();
     for _ in 0..100 {
         let (address, good) = (site.echo.address, site.good.clone());
@@ -221,8 +216,7 @@ async fn finished_and_failed_handshakes_release_their_permits() {
         unfinished: 4,
         handshakes: 2,
         ..ListenerLimits::default()
-    })
-    .await;
+    });
     let mut open = Vec::new();
     for _ in 0..10 {
         let mut tcp = site.connect().await;
@@ -239,8 +233,7 @@ async fn connections_above_the_limits_are_closed() {
     let site = Site::new(ListenerLimits {
         connections: 6,
         ..ListenerLimits::default()
-    })
-    .await;
+    });
     let other = site.farm.member(Role::Agent, "other");
     let third = site.farm.member(Role::Agent, "third");
     let talk_as = async |member: &IdentityWatch| {
@@ -271,7 +264,7 @@ async fn connections_above_the_limits_are_closed() {
 
 #[tokio::test]
 async fn stopped_listener_refuses_connections() {
-    let mut site = Site::new(ListenerLimits::default()).await;
+    let mut site = Site::new(ListenerLimits::default());
     let mut open = site.talk().await.unwrap();
     site.echo.stop();
     let end = Instant::now() + LIMIT;

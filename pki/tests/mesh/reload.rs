@@ -67,7 +67,7 @@ async fn new_connections_use_the_new_certificate_and_open_ones_continue() {
     let client = farm.issue(Role::Agent, "cli", DAY);
     let server_files = Watched::start(&farm, &server.directory);
     let client_files = Watched::start(&farm, &client.directory);
-    let echo = Echo::start(server_files.identity.clone()).await;
+    let echo = Echo::start(server_files.identity.clone());
 
     let any_member = any_member();
     let begin = || Talk::begin(echo.address, &any_member, &client_files.identity);

@@ -23,7 +23,7 @@ async fn all_roles_can_connect_and_know_the_identity_of_the_peer() {
     let farm = Farm::new("office");
     for role in Role::ALL {
         let server = farm.member(role, "srv.example.org");
-        let echo = Echo::start(server.clone()).await;
+        let echo = Echo::start(server.clone());
         let client = farm.member(role, "cli");
         let expect = node(role, "srv.example.org");
         let (mut talk, hello) = Talk::begin(echo.address, &expect, &client).await.unwrap();
@@ -101,7 +101,7 @@ async fn clients_without_a_certificate_of_a_member_are_refused() {
 async fn clients_are_refused_before_and_after_the_validity_of_their_certificate() {
     let farm = Farm::new("office");
     let old = farm.member_for(Role::Agent, "old", DAY);
-    let echo = Echo::start(farm.member(Role::Broker, "srv")).await;
+    let echo = Echo::start(farm.member(Role::Broker, "srv"));
     let open = Talk::begin(echo.address, &any_member(), &old).await;
     farm.manual_clock.advance(2 * DAY);
     let early = farm.issue(Role::Agent, "early", DAY).directory;
@@ -130,7 +130,7 @@ async fn errors_that_differ_only_in_a_date_cause_one_warning() {
     let older = farm.issue(Role::Agent, "older", 2 * DAY).directory;
     farm.manual_clock.advance(3 * DAY);
     let logs = Logs::capture();
-    let echo = Echo::start(farm.member(Role::Broker, "srv")).await;
+    let echo = Echo::start(farm.member(Role::Broker, "srv"));
     for (dir, end) in [(old, "2026-11-23"), (older, "2026-11-24")] {
         let connector = TlsConnector::from(Arc::new(raw_client(&farm, Some(&dir), &TLS13)));
         let tcp = TcpStream::connect(echo.address).await.unwrap();
@@ -153,7 +153,7 @@ fn member_of_another_farm(farm: &Farm) -> PathBuf {
 /// accepts a valid client.
 async fn refused(farm: &Farm, config: ClientConfig, reason: &str) -> String {
     let logs = Logs::capture();
-    let echo = Echo::start(farm.member(Role::Broker, "srv")).await;
+    let echo = Echo::start(farm.member(Role::Broker, "srv"));
     let tcp = TcpStream::connect(echo.address).await.unwrap();
     let name = pki::MEMBER_DNS_NAME.try_into().unwrap();
     let connector = TlsConnector::from(Arc::new(config));
@@ -215,7 +215,7 @@ fn raw_client(
 #[tokio::test]
 async fn server_does_not_support_resumption() {
     let farm = Farm::new("office");
-    let echo = Echo::start(farm.member(Role::Broker, "srv")).await;
+    let echo = Echo::start(farm.member(Role::Broker, "srv"));
     farm.issue(Role::Agent, "cli", DAY);
     // This client would resume, which is the default of rustls.
     let config = raw_client(&farm, Some(&farm.member_dir(Role::Agent, "cli")), &TLS13);
@@ -268,7 +268,7 @@ async fn client_never_resumes() {
 #[tokio::test]
 async fn connection_to_another_member_is_refused() {
     let farm = Farm::new("office");
-    let echo = Echo::start(farm.member(Role::Agent, "web1")).await;
+    let echo = Echo::start(farm.member(Role::Agent, "web1"));
     let client = farm.member(Role::Broker, "replica");
     let address = echo.address;
     let found = "x2gofarm://office/agent/web1";
@@ -315,7 +315,7 @@ async fn server_with_an_invalid_certificate_is_refused() {
             "it is x2gofarm://office/agent/web1, not a member of our farm lab",
         ),
     ] {
-        let echo = Echo::start(server).await;
+        let echo = Echo::start(server);
         let wanted = node(Role::Agent, "web1");
         let result = pki::mesh_connect(echo.address, &wanted, client, LIMIT).await;
         let start = format!("no TLS connection to agent web1 at {}", echo.address);
@@ -375,7 +375,7 @@ async fn revocation_ends_open_connections_and_refuses_new_ones() {
     let dir = farm.issue(Role::Broker, "srv", DAY).directory;
     let load = || pki::load_identity(&dir, &farm.clock).unwrap();
     let (publisher, server) = IdentityPublisher::new(load());
-    let echo = Echo::start(server).await;
+    let echo = Echo::start(server);
     let begin = async |who| Talk::begin(echo.address, &any_member(), who).await;
     let (mut talk, _) = begin(&revoked).await.unwrap();
     let (mut others, _) = begin(&other).await.unwrap();
@@ -395,7 +395,7 @@ async fn revocation_ends_open_connections_and_refuses_new_ones() {
         .unwrap_err()
         .to_string();
     assert!(error.contains("leaf.crt was revoked"), "{error}");
-    let echo = Echo::start(revoked).await;
+    let echo = Echo::start(revoked);
     let (_, server) = IdentityPublisher::new(load());
     let error = Talk::begin(echo.address, &any_member(), &server).await;
     let error = error.unwrap_err();

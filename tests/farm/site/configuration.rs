@@ -20,13 +20,13 @@ pub(super) fn configure(lab: &Lab, broker: HostName, setup: Setup<'_>) {
          session-profiles = {PROFILES_PATH}\n\
          [mesh]\n\
          identity = {IDENTITY}\n\
-         advertise = {}:7465\n\
+         {}\n\
          seeds = {}\n\
          state-directory = {STATE}\n",
         if setup.open { "none" } else { "pam" },
         setup.global,
         setup.http,
-        Lab::address(broker),
+        advertise(setup, format_args!("{}:7465", Lab::address(broker))),
         seeds.join(", "),
     );
     let servers = (1..=setup.servers.max(1)).map(HostName::server);
@@ -44,6 +44,15 @@ pub(super) fn configure(lab: &Lab, broker: HostName, setup: Setup<'_>) {
     // Lets the service account bind port 443, as systemd does for the unit.
     let ports = "echo 443 >/proc/sys/net/ipv4/ip_unprivileged_port_start";
     lab.exec(broker, "root", &["sh", "-c", ports]).unwrap();
+}
+
+/// Returns the line that sets the address of a member, unless members are to find it.
+fn advertise(setup: Setup<'_>, value: std::fmt::Arguments<'_>) -> String {
+    if setup.finds_addresses {
+        String::new()
+    } else {
+        format!("advertise = {value}")
+    }
 }
 
 /// Returns the command line of a replica, after its environment variables.
@@ -100,12 +109,12 @@ pub(super) fn configure_agent(lab: &Lab, server: HostName, setup: Setup<'_>) {
         "identity = \"{IDENTITY}\"\n\
          labels = {{ rack = \"{rack}\" }}\n\
          xpra_starters = \"team-b\"\n\
-         advertise = \"{}:7464\"\n\
+         {}\n\
          seeds = [{}]\n\
          state_directory = \"{STATE}\"\n\
          require_login_proof = {}\n\
          {}\n",
-        Lab::address(server),
+        advertise(setup, format_args!("\"{}:7464\"", Lab::address(server))),
         seeds.join(", "),
         !setup.open,
         setup.agent.replace("NODE", &server.to_string()),

@@ -52,8 +52,8 @@ impl SimulatedAgents {
         for server in servers {
             let identity = site.identity("agent", server.node.as_str());
             let any = ([127, 0, 0, 1], 0).into();
-            let bound = MeshListener::bind(any, identity.clone(), ListenerLimits::default());
-            let listener = runtime.block_on(bound)?;
+            let _entered = runtime.enter();
+            let listener = MeshListener::bind(any, identity.clone(), ListenerLimits::default())?;
             listening.push((server, identity, listener));
         }
         let members: Vec<_> = listening

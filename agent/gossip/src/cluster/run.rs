@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::contacts::Contacts;
 use super::duplicates::DuplicateLog;
+use super::relocation::{Relocation, moved_advert};
 use super::seeds::Seeds;
 use super::shared::Shared;
 use super::tap::Tap;
@@ -29,6 +30,9 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// The state of a run, owned by its task.
 struct Run {
     shared: Shared,
+    /// Our address in this run.
+    address: SocketAddr,
+    relocation: Relocation,
     chitchat: ChitchatHandle,
     seeds: Seeds,
     contacts: watch::Sender<Contacts>,
@@ -44,8 +48,8 @@ struct Run {
     shows_previous: bool,
 }
 
-/// Runs chitchat until `stop`. Each run is a generation, with a number that increases: otherwise, other
-/// members would keep the state of the previous run. Without `generation`, takes the next one.
+/// Runs chitchat until `stop`, or until our address changes. Each run is a generation, with a number that increases:
+/// otherwise, other members would keep the state of the previous run. Without `generation`, takes the next one.
 pub(super) async fn run(
     shared: Shared,
     generation: Option<Generation>,
@@ -66,11 +70,14 @@ pub(super) async fn run(
         }
     };
     let (contacts, receiver) = watch::channel(Contacts::default());
+    let relocation = Relocation::default();
     let tap = Tap {
+        answered: relocation.answered.clone(),
         shared: shared.clone(),
         contacts: receiver,
     };
-    let config = chitchat_config(&shared.config, generation);
+    let address = *shared.address.borrow();
+    let config = chitchat_config(&shared.config, generation, address);
     // Starts without values. The first round adds our advert.
     let chitchat = chitchat::spawn_chitchat(config, Vec::new(), &tap).await?;
     // In a cell of agents, a replica calls the replicas that it has found in its own cell.
@@ -81,6 +88,8 @@ pub(super) async fn run(
     };
     let shows_previous = !shared.members.borrow().is_empty();
     let mut run = Run {
+        address,
+        relocation,
         chitchat,
         seeds: Seeds::new(seeds),
         contacts,
@@ -102,6 +111,9 @@ impl Run {
         let mut chitchat_end = std::pin::pin!(self.chitchat.termination_watcher());
         let watch_live = |chitchat: &mut Chitchat| chitchat.live_nodes_watcher();
         let mut live = self.chitchat.with_chitchat(watch_live).await;
+        let mut addresses = self.shared.address.subscribe();
+        addresses.mark_changed();
+        let mut all_members = self.shared.all_members.clone();
         let mut rounds = interval(self.shared.config.settings.interval);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -112,6 +124,11 @@ impl Run {
                     result?;
                     return Err("chitchat has ended unexpectedly".into());
                 }
+                Ok(()) = addresses.changed() => if *addresses.borrow() != self.address {
+                    self.publish_new_address();
+                    return Ok(());
+                },
+                Ok(()) = all_members.changed(), if self.relocation.is_guessing() => self.check_address(),
                 _ = rounds.tick() => self.start_round().await?,
                 // Notified only if the live members or an advert have changed.
                 Ok(()) = live.changed() => self.publish_members().await,
@@ -139,9 +156,27 @@ impl Run {
             self.seeds.look_up();
         }
         self.n_rounds = self.n_rounds.saturating_add(1);
+        self.check_address();
         self.share_replicas();
         self.call_contacts();
         Ok(())
+    }
+
+    fn check_address(&mut self) {
+        let seeds = self.seeds.were_looked_up().then(|| self.seeds.addresses());
+        let members = Arc::clone(&self.shared.all_members.borrow());
+        self.relocation
+            .check(&self.shared, seeds.as_ref(), &members);
+    }
+
+    /// Corrects our entry in the members, which stay published while the next run warms up.
+    fn publish_new_address(&self) {
+        let shared = &self.shared;
+        let address = *shared.address.borrow();
+        shared.members.send_modify(|members| {
+            Arc::make_mut(members).set_address(shared.config.role(), &shared.config.node, address);
+        });
+        shared.changed.notify_one();
     }
 
     fn is_warming_up(&self) -> bool {
@@ -151,22 +186,27 @@ impl Run {
     /// Signs our advert with the current certificate, and sets it in chitchat.
     async fn advertise(&self, identity: &Identity) -> Result<(), SignStatementError> {
         let Shared { config, filter, .. } = &self.shared;
+        let advert = if self.address == config.advertise {
+            config.advert.clone()
+        } else {
+            moved_advert(&config.advert, self.address.ip())
+        };
         let advertise = |chitchat: &mut Chitchat| -> Result<(), SignStatementError> {
             let id = chitchat.self_chitchat_id().clone();
             let state = chitchat.self_node_state();
             // chitchat assigns this version to the next change.
             let version = state.max_version() + 1;
             let id_bytes = id.serialize_to_vec();
-            let signed = signed_advert(identity, &id_bytes, version, &config.advert)?;
+            let signed = signed_advert(identity, &id_bytes, version, &advert)?;
             state.set(ADVERT_KEY, &signed);
             let us = Member {
                 node: config.node.clone(),
                 role: identity.subject().role,
                 generation: Generation(id.generation_id),
-                address: config.advertise,
+                address: self.address,
                 live: true,
                 certificate_end: Some(identity.not_after()),
-                advert: config.advert.clone(),
+                advert: advert.clone(),
             };
             filter.add_own(&id, version, signed, us);
             Ok(())
@@ -218,12 +258,11 @@ impl Run {
 
     /// Returns the addresses of the other live replicas that this cell knows.
     fn live_replicas(&self) -> BTreeSet<SocketAddr> {
-        let own_address = self.shared.config.advertise;
         let members = Arc::clone(&self.shared.members.borrow());
         members
             .live(Role::Broker)
             .map(|replica| replica.address)
-            .filter(|address| *address != own_address)
+            .filter(|address| *address != self.address)
             .take(MAX_REPLICAS)
             .collect()
     }
@@ -232,7 +271,7 @@ impl Run {
         let mut addresses = self.live_replicas();
         addresses.extend(self.seeds.addresses());
         // This member can be a seed, too.
-        addresses.remove(&self.shared.config.advertise);
+        addresses.remove(&self.address);
         addresses
     }
 
@@ -284,14 +323,18 @@ impl Run {
     }
 }
 
-fn chitchat_config(config: &ClusterConfig, generation: Generation) -> ChitchatConfig {
+fn chitchat_config(
+    config: &ClusterConfig,
+    generation: Generation,
+    address: SocketAddr,
+) -> ChitchatConfig {
     let interval = config.settings.interval;
     let name = format!("{}/{}", config.role(), config.node);
     ChitchatConfig {
-        chitchat_id: ChitchatId::new(name, generation.0, config.advertise),
+        chitchat_id: ChitchatId::new(name, generation.0, address),
         cluster_id: config.identity.borrow().subject().farm.to_string(),
         gossip_interval: interval,
-        listen_addr: config.advertise,
+        listen_addr: address,
         // We resolve and contact seeds ourselves: chitchat retries only after 60 s.
         seed_nodes: Vec::new(),
         failure_detector_config: FailureDetectorConfig {

@@ -60,6 +60,12 @@ impl Seeds {
         }
     }
 
+    /// Returns whether each name was resolved, or has failed.
+    pub(super) fn were_looked_up(&self) -> bool {
+        let mut all = self.addresses.iter();
+        all.all(|(seed, found)| !found.is_empty() || self.failing.contains(seed))
+    }
+
     /// Returns all known addresses.
     pub(super) fn addresses(&self) -> BTreeSet<SocketAddr> {
         self.addresses

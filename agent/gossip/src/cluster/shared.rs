@@ -12,10 +12,14 @@ use crate::{ClusterConfig, Filter, Members, Transport};
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) config: Arc<ClusterConfig>,
+    /// The address that this member advertises now. Its own cell selects it.
+    pub(super) address: Arc<watch::Sender<SocketAddr>>,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) filter: Arc<Filter>,
     /// The members of this cell.
     pub(super) members: Arc<watch::Sender<Arc<Members>>>,
+    /// The members of all cells together.
+    pub(super) all_members: watch::Receiver<Arc<Members>>,
     /// Notified after each change of `members`, in any cell.
     pub(super) changed: Arc<Notify>,
     /// The addresses of the other live replicas, and at first also of the seeds. A replica learns them in

@@ -1,4 +1,4 @@
-//! Restarts the gossip in a cell with a new generation after failures.
+//! Restarts the gossip in a cell with a new generation after failures, and after a change of our address.
 
 use std::error::Error;
 use std::time::Duration;
@@ -22,6 +22,8 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) {
         let mut runs = JoinSet::new();
         runs.spawn(run::run(shared.clone(), generation, stop.clone()));
         let error: Box<dyn Error + Send + Sync> = match runs.join_next().await {
+            // Our address has changed.
+            Some(Ok(Ok(()))) if !stop.is_cancelled() => continue,
             None | Some(Ok(Ok(()))) => return,
             Some(Ok(Err(error))) => error,
             Some(Err(panic)) => panic.into(),

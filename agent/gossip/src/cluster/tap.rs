@@ -9,12 +9,14 @@ use chitchat::transport::{Socket, Transport};
 use tokio::sync::watch;
 
 use super::contacts::Contacts;
+use super::relocation::Answered;
 use super::shared::Shared;
 
 /// The transport that chitchat gets.
 pub(super) struct Tap {
     pub(super) shared: Shared,
     pub(super) contacts: watch::Receiver<Contacts>,
+    pub(super) answered: Answered,
 }
 
 #[async_trait]
@@ -24,6 +26,7 @@ impl Transport for Tap {
         Ok(Box::new(TappedSocket {
             socket: self.shared.transport.open(listen_addr, filter),
             contacts: self.contacts.clone(),
+            answered: self.answered.clone(),
         }))
     }
 }
@@ -31,6 +34,7 @@ impl Transport for Tap {
 struct TappedSocket {
     socket: Box<dyn Socket>,
     contacts: watch::Receiver<Contacts>,
+    answered: Answered,
 }
 
 #[async_trait]
@@ -49,6 +53,10 @@ impl Socket for TappedSocket {
     }
 
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
-        self.socket.recv().await
+        let (from, message) = self.socket.recv().await?;
+        if matches!(message, ChitchatMessage::SynAck { .. }) {
+            self.answered.add(from);
+        }
+        Ok((from, message))
     }
 }

@@ -191,9 +191,7 @@ async fn member_that_never_reads_does_not_delay_others() {
     let mut farm = Farm::mtls();
     let any = ([127, 0, 0, 1], 0).into();
     let identity = farm.pki.identity(Broker, "stalled");
-    let listener = MeshListener::bind(any, identity, ListenerLimits::default())
-        .await
-        .unwrap();
+    let listener = MeshListener::bind(any, identity, ListenerLimits::default()).unwrap();
     let address = listener.local_addr();
     let (stalled, mut tasks) = (Stalled::default(), JoinSet::new());
     let streams = stalled.streams.clone();

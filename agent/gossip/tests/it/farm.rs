@@ -162,6 +162,7 @@ impl Farm {
             state_directory: self.pki.dir.path().to_owned(),
             generation: Generation(generation),
             advertise: address,
+            wildcard: None,
             seeds: seeds.to_vec(),
             settings: self.settings.clone(),
         };
@@ -256,7 +257,7 @@ async fn bind(address: SocketAddr, identity: &IdentityWatch) -> MeshListener {
     let limit = Instant::now() + SOON;
     loop {
         let limits = ListenerLimits::default();
-        match MeshListener::bind(address, identity.clone(), limits).await {
+        match MeshListener::bind(address, identity.clone(), limits) {
             Ok(listener) => return listener,
             Err(error) if Instant::now() > limit => panic!("can't bind {address}: {error}"),
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,

@@ -39,12 +39,11 @@ struct Leader {
 }
 
 impl Leader {
-    async fn start(farm: &Farm) -> Self {
+    fn start(farm: &Farm) -> Self {
         let (_, identity) = IdentityPublisher::new(farm.member(Role::Broker, "broker1"));
         let authenticator = farm.replica("broker1");
         let address = "127.0.0.1:0".parse().unwrap();
-        let listener = MeshListener::bind(address, identity, ListenerLimits::default());
-        let listener = listener.await.unwrap();
+        let listener = MeshListener::bind(address, identity, ListenerLimits::default()).unwrap();
         let address = listener.local_addr();
         let stop = CancellationToken::new();
         let service =
@@ -81,7 +80,7 @@ impl Leader {
 #[tokio::test]
 async fn follower_receives_old_authids_at_once_and_new_ones_after_a_second() {
     let farm = Farm::new("office");
-    let leader = Leader::start(&farm).await;
+    let leader = Leader::start(&farm);
     let shared = leader.authenticator.shared();
     shared.used_authids().learn(used(1), shared.now());
     let mut client = leader.client(&farm, Role::Broker, "broker2");
@@ -103,7 +102,7 @@ async fn follower_receives_old_authids_at_once_and_new_ones_after_a_second() {
 #[tokio::test]
 async fn stopping_replica_sends_recent_authids_at_once() {
     let farm = Farm::new("office");
-    let leader = Leader::start(&farm).await;
+    let leader = Leader::start(&farm);
     let shared = leader.authenticator.shared();
     shared.used_authids().learn(used(1), shared.now());
     let mut client = leader.client(&farm, Role::Broker, "broker2");
@@ -130,7 +129,7 @@ async fn stopping_replica_sends_recent_authids_at_once() {
 #[tokio::test]
 async fn authid_used_at_one_replica_is_refused_at_another() {
     let farm = Farm::new("office");
-    let leader = Leader::start(&farm).await;
+    let leader = Leader::start(&farm);
     let other = farm.replica("broker2");
     let mut following = JoinSet::new();
     let node = proto::NodeId::parse("broker1").unwrap();
@@ -159,7 +158,7 @@ async fn authid_used_at_one_replica_is_refused_at_another() {
 #[tokio::test]
 async fn wrong_and_right_passwords_count_at_other_replicas() {
     let farm = Farm::new("office");
-    let leader = Leader::start(&farm).await;
+    let leader = Leader::start(&farm);
     let other = farm.replica("broker2");
     let mut following = JoinSet::new();
     following.spawn(follow::follow(
@@ -211,7 +210,7 @@ async fn wrong_and_right_passwords_count_at_other_replicas() {
 #[tokio::test]
 async fn wrong_passwords_at_a_gateway_count_at_all_members() {
     let farm = Farm::new("office");
-    let leader = Leader::start(&farm).await;
+    let leader = Leader::start(&farm);
     let mut gateway = leader.client(&farm, Role::Gateway, "broker1");
     let mut other_gateway = gateway.clone();
     let asked = other_gateway.follow_logins(FollowLoginsRequest {});
@@ -241,7 +240,7 @@ async fn wrong_passwords_at_a_gateway_count_at_all_members() {
 #[tokio::test]
 async fn only_replicas_may_follow() {
     let farm = Farm::new("office");
-    let leader = Leader::start(&farm).await;
+    let leader = Leader::start(&farm);
     for role in [Role::Agent, Role::Operator] {
         let mut client = leader.client(&farm, role, "s1");
         let spent = client.follow_spent(FollowSpentRequest {}).await.err();

@@ -80,7 +80,7 @@ impl SimulatedAgent {
             let identity = self.identity.clone();
             let bound = MeshListener::bind(address, identity, ListenerLimits::default());
             // The bench notices a missing server.
-            let Ok(bound) = bound.await else { return };
+            let Ok(bound) = bound else { return };
             listener = bound;
         }
     }
