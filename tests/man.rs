@@ -16,6 +16,10 @@ mod calls;
 mod config;
 #[path = "man/documents.rs"]
 mod documents;
+#[path = "man/examples.rs"]
+mod examples;
+#[path = "man/limits.rs"]
+mod limits;
 #[path = "man/notes.rs"]
 mod notes;
 

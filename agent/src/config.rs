@@ -7,6 +7,7 @@ mod raw;
 mod suspended_limits;
 
 use std::fmt;
+use std::io::Read as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use gossip::Settings;
 use proto::logins::{LoginRule, LoginRules};
 use proto::{Labels, NodeId, Problem, parse_duration};
+use runtime::files::MAX_FILE_BYTES;
 use serde::Deserialize as _;
 use tokio::runtime::Handle;
 use toml::de::DeTable;
@@ -55,6 +57,8 @@ pub enum ConfigError {
         path: PathBuf,
         source: std::io::Error,
     },
+    #[error("the configuration {} is larger than {} MB", path.display(), MAX_FILE_BYTES >> 20)]
+    TooLarge { path: PathBuf },
     #[error("the configuration {} is not UTF-8; save it as UTF-8", path.display())]
     Encoding {
         path: PathBuf,
@@ -107,10 +111,15 @@ impl RawConfig {
     /// Reads the configuration file. Also returns a warning for each unknown key, which has no effect: a
     /// file for another version must not stop the agent.
     pub fn read(path: &Path) -> Result<(Self, Vec<Problem>), ConfigError> {
-        let bytes = std::fs::read(path).map_err(|source| ConfigError::Unreadable {
+        let bytes = read_limited(path).map_err(|source| ConfigError::Unreadable {
             path: path.to_owned(),
             source,
         })?;
+        if bytes.len() > MAX_FILE_BYTES {
+            return Err(ConfigError::TooLarge {
+                path: path.to_owned(),
+            });
+        }
         let text = std::str::from_utf8(&bytes).map_err(|source| ConfigError::Encoding {
             path: path.to_owned(),
             source,
@@ -127,11 +136,11 @@ impl RawConfig {
         };
         let table = DeTable::parse(&text).map_err(syntax_error)?;
         let mut warnings = Vec::new();
+        let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
         for key in table.get_ref().keys() {
             let name = key.get_ref();
             if !is_config_key(name) {
-                let before = text.get(..key.span().start).unwrap_or_default();
-                let line = 1 + before.matches('\n').count();
+                let line = 1 + line_ends.partition_point(|end| *end < key.span().start);
                 let text =
                     format!("{name} is not known, so it has no effect; correct or remove it");
                 let problem = Problem {
@@ -288,6 +297,15 @@ impl RawConfig {
     }
 }
 
+/// Reads at most one byte more than a file may have.
+fn read_limited(path: &Path) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?
+        .take(MAX_FILE_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// Parses a limit of suspended sessions. None for `off`.
 fn parse_limit(text: &str) -> Result<Option<Duration>, String> {
     if text == "off" {
@@ -371,9 +389,9 @@ impl Problems {
 /// Default port of brokers.
 const BROKER_PORT: u16 = 7465;
 /// The gossip contacts at most this many.
-const MAX_SEEDS: usize = 32;
+pub const MAX_SEEDS: usize = 32;
 /// What the agent gossips about itself has room for 32 names and addresses in all.
-const MAX_NAMES: usize = 4;
+pub const MAX_NAMES: usize = 4;
 
 #[cfg(test)]
 mod tests;

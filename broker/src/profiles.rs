@@ -24,6 +24,7 @@ mod written;
 mod zeroconf;
 
 pub use file::SessionProfiles;
+pub use file::{MAX_ANSWER_BYTES, MAX_INHERITED_KEYS};
 pub(crate) use host::HostKey;
 pub use host::{DEFAULT_SSH_PORT, HostError, ProfileHost};
 pub use keys::{ProfileKeys, SshProxy};

@@ -34,6 +34,7 @@ pub(crate) use address::{own_name, with_port};
 pub use authority::IssueRequest;
 pub use issue::{Issued, issue};
 pub(crate) use issued::IssuedLeaf;
+pub use lines::MAX_ISSUED_BYTES;
 pub(crate) use member_files::{next_key, write_member};
 pub(crate) use rotation::rotate;
 pub(crate) use serve::{ServeOptions, serve};

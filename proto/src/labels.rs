@@ -18,7 +18,9 @@ pub struct LabelCondition {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
     /// The text has another form.
-    #[error("{0:?} is not a label such as rack=b: use letters, digits, '-', '_' and '.'")]
+    #[error(
+        "{0:?} is not a label such as rack=b: use letters, digits, '-', '_' and '.', at most {MAX_WORD_BYTES} on each side"
+    )]
     Invalid(String),
     /// There are too many labels.
     #[error("more than {MAX_LABELS} labels")]
@@ -57,6 +59,15 @@ impl Labels {
             None => found.is_some() || condition.key == "all",
         }
     }
+
+    /// Returns the label, if it fulfils a condition without a value although it says no, as `gpu=no` does for `gpu`.
+    pub fn saying_no(&self, condition: &LabelCondition) -> Option<(&str, &str)> {
+        let (key, value) = self.0.get_key_value(&condition.key)?;
+        let is_no = ["no", "n", "false", "off", "none", "0"]
+            .iter()
+            .any(|no| value.eq_ignore_ascii_case(no));
+        (is_no && condition.value.is_none()).then_some((key, value))
+    }
 }
 
 impl LabelCondition {
@@ -92,8 +103,8 @@ fn is_word(text: &str) -> bool {
     (1..=MAX_WORD_BYTES).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
-const MAX_LABELS: usize = 16;
-const MAX_WORD_BYTES: usize = 32;
+pub const MAX_LABELS: usize = 16;
+pub const MAX_WORD_BYTES: usize = 32;
 
 /// The longest text: all labels with their equals signs and spaces.
 pub(crate) const MAX_LABELS_BYTES: usize = MAX_LABELS * (2 * MAX_WORD_BYTES + 2);

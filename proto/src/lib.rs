@@ -61,6 +61,15 @@ pub use spelling::spellings_of;
 pub use tunnel::{ANY_DISPLAY, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, gateway_audience};
 pub use user::{BrokerUser, Username, UsernameError, is_same_user};
 
+/// The limits of size that the manual lists.
+pub mod limits {
+    pub use crate::labels::{MAX_LABELS, MAX_WORD_BYTES as MAX_LABEL_BYTES};
+    pub use crate::node::MAX_NAME_BYTES as MAX_HOST_NAME_BYTES;
+    pub use crate::profile::MAX_BYTES as MAX_PROFILE_ID_BYTES;
+    pub use crate::reason::MAX_REASON_CHARS;
+    pub use crate::user::MAX_BYTES as MAX_USER_NAME_BYTES;
+}
+
 pub use generated::broker::v1;
 pub use generated::operator::v1 as operator;
 

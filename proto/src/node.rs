@@ -15,7 +15,7 @@ pub struct NodeId(Arc<str>);
 
 /// A text that is not a valid host name, or its first 64 characters.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a host name")]
+#[error("{0:?} is not a host name{limits}", limits = if .0.len() > 63 { LIMITS } else { "" })]
 pub struct NodeIdError(pub String);
 
 impl NodeId {
@@ -271,7 +271,8 @@ impl TryFrom<v1::NodeState> for NodeState {
     }
 }
 
-const MAX_NAME_BYTES: usize = 253;
+pub const MAX_NAME_BYTES: usize = 253;
+const LIMITS: &str = " of at most 253 characters, with at most 63 between two dots";
 const LATER_STATE: &str = "its agent has a later version than this program; update this program";
 
 #[cfg(test)]

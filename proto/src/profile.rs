@@ -40,7 +40,7 @@ impl fmt::Display for SessionProfileId {
     }
 }
 
-const MAX_BYTES: usize = 256;
+pub const MAX_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {

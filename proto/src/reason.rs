@@ -16,7 +16,7 @@ pub fn controls_display(c: char) -> bool {
 }
 
 /// Longer texts belong in the agent's log.
-const MAX_REASON_CHARS: usize = 160;
+pub const MAX_REASON_CHARS: usize = 160;
 
 #[cfg(test)]
 mod tests {

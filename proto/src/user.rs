@@ -162,7 +162,7 @@ pub(crate) fn split_domain(text: &str) -> Option<(&str, &str)> {
 const DOMAIN_SEPARATOR: char = '\\';
 
 /// A domain of 63 bytes and a name of 64.
-const MAX_BYTES: usize = 128;
+pub const MAX_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {

@@ -6,6 +6,7 @@ use agent::config::{CONFIG_KEYS, RawConfig};
 use broker::config::reference::{KeyDoc, SECTIONS, SETTINGS};
 use broker::profiles::reference::{BROKER_KEYS, CLIENT_KEYS};
 
+use super::limits::{self, Limit};
 use super::notes::{self, Note};
 
 /// Returns the pages with their file names.
@@ -37,6 +38,20 @@ fn broker_page() -> String {
              section [daemon] or [common]. Environment variables of the same names come first.\n";
     SETTINGS.iter().for_each(|key| add_key(&mut page, key));
     add_notes(&mut page, notes::BROKER);
+    page += ".SH SIZE LIMITS\nEach input has a maximum size. The second line says what happens beyond it.\n";
+    for Limit {
+        input,
+        most,
+        beyond,
+    } in limits::all()
+    {
+        let _ = writeln!(
+            page,
+            ".TP\n{}: \\fB{most}\\fR\n{}",
+            escaped(input),
+            escaped(beyond)
+        );
+    }
     page
 }
 
@@ -45,7 +60,7 @@ fn profiles_page() -> String {
         "x2gobroker-sessionprofiles.conf",
         "session profiles of the X2Go session broker",
         "Each section is a session profile, and has lines KEY = VALUE. Profiles inherit the keys of \
-         the section [DEFAULT]; the value not-set removes one.",
+         the section [DEFAULT]; the value not-set removes one. x2gobroker.conf(5) lists the size limits.",
     );
     page += ".SH KEYS FOR THE BROKER\nClients do not get these keys.\n";
     BROKER_KEYS.iter().for_each(|key| add_key(&mut page, key));
@@ -60,7 +75,8 @@ fn agent_page() -> String {
         "x2gobroker-agentd.toml",
         "configuration of the agent on an X2Go server",
         "/etc/x2go/x2gobroker-agentd.toml is a TOML file. Every key is optional. x2gobroker-agentd \
-         --check reports errors, and keys that it does not know. Restart x2gobroker-agentd after a change.",
+         --check reports errors, and keys that it does not know. Restart x2gobroker-agentd after a change. \
+         x2gobroker.conf(5) lists the size limits.",
     );
     page += ".SH KEYS\n";
     let defaults = toml::Table::try_from(RawConfig::default()).unwrap();

@@ -122,7 +122,7 @@ pub(crate) const PROFILES: &[Note] = &[
          acl-users-allow = ALL makes acl-groups-deny useless; write acl-groups-allow = ALL instead. x2gobroker \
          check-config reports each entry without which all users would get the same result: with a warning and the \
          line that works if a denial is overridden, and otherwise with a note. It does not analyse profiles that \
-         are hidden from all, or have more than 2,000 client entries.\n\
+         are hidden from all, or have more than 2,000 client entries, and stops after a million entries in all.\n\
          It also warns if a denied group is, or in a directory may be, the primary group of users, and \
          ignore-primary-group-memberships leaves them out. A key that only looks like a rule, such as users-deny, \
          hides its profile.",

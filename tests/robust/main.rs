@@ -39,6 +39,7 @@ mod session_database;
 mod session_limits;
 mod signals;
 mod silent_gossip;
+mod size_limits;
 mod slow_clients;
 mod slow_networks;
 mod small_farm;

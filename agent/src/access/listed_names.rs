@@ -199,7 +199,6 @@ mod tests {
         let host = HostDefaults {
             node: proto::NodeId::parse("s1").ok(),
             session_database: Some("/x2go_sessions".into()),
-            ..HostDefaults::default()
         };
         let file = RawConfig {
             advertise: Some("10.0.0.1:7464".to_owned()),

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use broker::cli::terminal::print;
+use broker::cli::terminal::{note, print};
 use clap::{Args, ValueEnum};
+use proto::limits::MAX_REASON_CHARS;
 use proto::v1::SetDrainRequest;
 use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness};
 use runtime::Clock;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::agent::{Agent, explain, for_each};
 use crate::farm::Selection;
-use crate::output::{Answer, summary};
+use crate::output::{Answer, PROGRAM, summary};
 use crate::{report, when};
 
 #[derive(Clone, Debug, Args)]
@@ -169,6 +170,12 @@ impl Options {
             Then::Suspend => AtDeadline::Suspend,
             Then::Terminate => AtDeadline::Terminate,
         };
+        if self.reason.chars().count() > MAX_REASON_CHARS {
+            note(
+                PROGRAM,
+                &format!("--reason is cut to {MAX_REASON_CHARS} characters"),
+            );
+        }
         let mut drain = Drain::new(&self.reason).with_message(&self.message)?;
         if let Some(text) = &self.deadline {
             let at = when::deadline(text, now).context(

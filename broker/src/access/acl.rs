@@ -16,14 +16,18 @@ mod idle;
 mod matching;
 mod name;
 
+use std::collections::HashSet;
+use std::sync::Arc;
+
 pub use asker::Asker;
-pub use client::{ClientName, ClientNames, ClientPattern, ClientPatternError};
+pub use client::{ClientList, ClientName, ClientNames, ClientPattern, ClientPatternError};
 pub use idle::{IdleEntry, Subject};
 pub use matching::List;
 use matching::Match;
 pub use name::{NameList, NamePattern};
 
 use super::names::{Entry, Matching};
+use super::system::Kind;
 
 /// Which of two lists wins when both match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,7 +52,7 @@ pub struct Rules<L> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acl {
     /// Set when there is a client list, even an empty one.
-    pub clients: Option<Rules<Vec<ClientPattern>>>,
+    pub clients: Option<Rules<ClientList>>,
     /// Set when there is a user list, even an empty one.
     pub users: Option<Rules<NameList>>,
     /// Set when there is a group list, even an empty one.
@@ -104,22 +108,38 @@ impl Acl {
             && !self.decide(asker, Doubt::Against)
     }
 
-    /// Returns the entries of the user lists.
-    pub fn user_names(&self) -> impl Iterator<Item = &Entry> {
-        self.users.iter().flat_map(Rules::names)
-    }
-
-    /// Returns the entries of the group lists.
-    pub fn group_names(&self) -> impl Iterator<Item = &Entry> {
-        self.groups.iter().flat_map(Rules::names)
-    }
-
-    /// Returns all client names in the ACL.
-    pub fn client_names(&self) -> impl Iterator<Item = &ClientName> {
-        self.clients
+    /// Returns the number of entries in all lists.
+    pub fn n_entries(&self) -> usize {
+        let of_names = self
+            .users
             .iter()
-            .flat_map(|rules| rules.allow.iter().chain(&rules.deny))
-            .filter_map(ClientPattern::name)
+            .chain(&self.groups)
+            .map(|it| it.allow.names.len() + it.deny.names.len());
+        let of_clients = self.clients.iter().map(|it| it.allow.len() + it.deny.len());
+        of_names.chain(of_clients).sum()
+    }
+
+    /// Returns the entries of the user and group lists of ACLs. A list that they share is read once.
+    pub fn names_in<'a>(
+        acls: impl Iterator<Item = &'a Self>,
+    ) -> impl Iterator<Item = (Kind, &'a Entry)> {
+        let mut seen = HashSet::new();
+        acls.flat_map(|acl| [(Kind::User, &acl.users), (Kind::Group, &acl.groups)])
+            .filter_map(|(kind, rules)| Some((kind, rules.as_ref()?)))
+            .flat_map(|(kind, rules)| [(kind, &rules.allow), (kind, &rules.deny)])
+            .filter(move |(_, list)| seen.insert(Arc::as_ptr(&list.names)))
+            .flat_map(|(kind, list)| list.names().map(move |name| (kind, name)))
+    }
+
+    /// Like [`Self::names_in`], for the names of clients.
+    pub fn client_names_in<'a>(
+        acls: impl Iterator<Item = &'a Self>,
+    ) -> impl Iterator<Item = &'a ClientName> {
+        let mut seen = HashSet::new();
+        acls.flat_map(|acl| &acl.clients)
+            .flat_map(|rules| [&rules.allow, &rules.deny])
+            .filter(move |list| seen.insert(list.as_ptr()))
+            .flat_map(|list| list.iter().filter_map(ClientPattern::name))
     }
 
     fn allows_client(&self, asker: &Asker<'_>) -> bool {
@@ -157,12 +177,6 @@ impl Acl {
                 rules.verdict(doubt, |list| list.matches(groups)) == Verdict::Allowed
             }),
         }
-    }
-}
-
-impl Rules<NameList> {
-    fn names(&self) -> impl Iterator<Item = &Entry> {
-        self.allow.names().chain(self.deny.names())
     }
 }
 

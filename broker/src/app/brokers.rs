@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use gossip::Members;
+use proto::Problem;
 use runtime::process::Parts;
 use runtime::{Board, Checks};
 use tokio::sync::watch;
@@ -16,14 +17,15 @@ use crate::auth::Authenticator;
 use crate::checks::{profile_hosts, sessions};
 use crate::config::load::Origin;
 use crate::config::{Config, NamedBroker};
+use crate::farm::view::FarmView;
 use crate::frontend::https::sites::Site;
 use crate::frontend::https::{BodyReader, Frontend, router};
 use crate::frontend::user_page::{self, UserPage};
-use crate::live_config::SettingsWatch;
 use crate::live_config::client_names::ClientNamesResolver;
 use crate::live_config::labelled_hosts::LabelledHosts;
 use crate::live_config::listed_names::ListedNamesResolver;
 use crate::live_config::reload::SettingsReloader;
+use crate::live_config::{Settings, SettingsWatch};
 use crate::requests::access::Directory;
 use crate::requests::{Broker, FarmServices, PageGate};
 
@@ -73,7 +75,7 @@ impl BrokerSet {
         let (resolver, client_names) = ClientNamesResolver::new(settings.clone());
         parts.add("client names", resolver.run(parts.stop_token()));
         self.settings.push(settings.clone());
-        self.add_farm_checks(name, config, settings.clone());
+        self.add_farm_checks(name, config, &settings);
         if config.inifile.enabled {
             let path = config.inifile.session_profiles.clone();
             self.profile_files.push(path);
@@ -109,7 +111,7 @@ impl BrokerSet {
         AddedBroker { broker, settings }
     }
 
-    fn add_farm_checks(&mut self, name: &str, config: &Config, settings: SettingsWatch) {
+    fn add_farm_checks(&mut self, name: &str, config: &Config, settings: &SettingsWatch) {
         // Without a farm, all hosts are unknown.
         if config.mesh.is_standalone() {
             return;
@@ -126,12 +128,22 @@ impl BrokerSet {
                 services.clock.since_epoch(),
             )
         });
-        self.checks
-            .add_cheap(format!("servers of profiles {name}"), move || {
+        let of_profiles = |find: fn(&str, &Settings, &FarmView) -> Vec<Problem>| {
+            let (file, settings, feed) = (file.clone(), settings.clone(), feed.clone());
+            move || {
                 // Cloned: during a borrow, new settings must wait, and all requests wait for them.
                 let settings = Arc::clone(&settings.borrow());
-                profile_hosts::unknown(&file, &settings, &feed.view())
-            });
+                find(&file, &settings, &feed.view())
+            }
+        };
+        self.checks.add_cheap(
+            format!("servers of profiles {name}"),
+            of_profiles(profile_hosts::unknown),
+        );
+        self.checks.add_instant(
+            format!("labels of profiles {name}"),
+            of_profiles(profile_hosts::wrong_labels),
+        );
     }
 
     /// Reads the configuration of a named broker and adds the broker.

@@ -1,8 +1,8 @@
 //! Hosts and labels in session profiles that are not those of servers of the farm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
-use proto::Problem;
+use proto::{Labels, Problem};
 
 use crate::farm::view::FarmView;
 use crate::ini::nearest;
@@ -10,7 +10,7 @@ use crate::live_config::Settings;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
 
 /// Returns a warning for each host that has never been a member of the farm, and for each profile whose labels
-/// no server has. `file` is the name of the profiles file.
+/// select no server. `file` is the name of the profiles file.
 pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let Some(backend) = settings.backend("inifile") else {
         return Vec::new();
@@ -34,6 +34,44 @@ pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<P
         }
     }
     problems
+}
+
+/// Returns a warning for each list of labels that selects a server whose label says no.
+pub(crate) fn wrong_labels(file: &str, settings: &Settings, view: &FarmView) -> Vec<Problem> {
+    let Some(backend) = settings.backend("inifile") else {
+        return Vec::new();
+    };
+    let mut problems = Vec::new();
+    let mut seen = HashSet::new();
+    let labelled = backend
+        .profiles
+        .iter()
+        .filter(|it| !it.host_labels.is_empty());
+    for profile in labelled.filter(|it| seen.insert(it.host_labels.as_ptr())) {
+        let members = view.nodes().filter_map(|server| server.member.as_ref());
+        let labels = members.map(|member| (member.node.as_str(), &member.advert.labels));
+        problems.extend(label_says_no(file, profile, labels));
+    }
+    problems
+}
+
+/// Returns a warning if a profile selects a server by the name of a label whose value says no.
+fn label_says_no<'a>(
+    file: &str,
+    profile: &SessionProfile,
+    mut servers: impl Iterator<Item = (&'a str, &'a Labels)>,
+) -> Option<Problem> {
+    let conditions = &profile.host_labels;
+    let (node, (key, value)) = servers.find_map(|(node, labels)| {
+        Some((node, conditions.iter().find_map(|it| labels.saying_no(it))?))
+    })?;
+    let problem = of_host(
+        file,
+        profile,
+        format!("@{key} also selects {node}, which has {key}={value}"),
+    );
+    let remedy = format!("write a value, as in @{key}=yes, or remove the label there");
+    Some(problem.with_code("label-says-no").with_remedy(remedy))
 }
 
 /// Returns the hosts whose agents are asked through the mesh, each with its first profile.
@@ -81,8 +119,29 @@ const MAX_UNKNOWN: usize = 100;
 
 #[cfg(test)]
 mod tests {
-    use super::{mesh_hosts, unknown_host};
+    use proto::Labels;
+
+    use super::{label_says_no, mesh_hosts, unknown_host};
     use crate::profiles::{AgentQueryMode, SessionProfiles};
+
+    #[test]
+    fn label_without_a_value_that_selects_a_no_is_reported() {
+        for (host, label, is_reported) in [
+            ("@gpu", "gpu=No", true),
+            ("@gpu", "gpu=a100", false),
+            ("@gpu=no", "gpu=no", false),
+        ] {
+            let (profiles, _) =
+                SessionProfiles::parse("profiles", &format!("[a]\nhost={host}")).unwrap();
+            let labels = Labels::parse(label).unwrap();
+            let found = label_says_no(
+                "profiles",
+                profiles.get("a").unwrap(),
+                [("s1", &labels)].into_iter(),
+            );
+            assert_eq!(found.is_some(), is_reported, "{host} {label}");
+        }
+    }
 
     #[test]
     fn only_hosts_of_the_mesh_must_be_members() {

@@ -48,6 +48,8 @@ pub fn problems(origin: &Origin, default_files: &Path, is_draft: bool) -> Result
 }
 
 fn in_files(origin: &Origin, default_files: &Path, runtime: &Handle) -> Vec<Problem> {
+    // Each lookup of a name has its own thread.
+    runtime::process::use_one_heap();
     let (brokers, mut problems) = origin.inspect(default_files);
     for (config, profiles) in &brokers {
         problems.extend(runtime.block_on(listed_names::problems(config, profiles)));

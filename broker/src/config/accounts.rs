@@ -79,7 +79,7 @@ const DATABASES: [(&str, &str); 6] = [
 ];
 
 /// Each request searches all rules.
-const MAX_RULES: usize = 10_000;
+pub const MAX_RULES: usize = 10_000;
 
 #[cfg(test)]
 mod tests {

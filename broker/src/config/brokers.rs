@@ -36,4 +36,4 @@ pub(super) fn named(raw: &mut RawConfig<'_>) -> Vec<NamedBroker> {
 }
 
 /// Each broker checks its files every second.
-const MAX_BROKERS: usize = 100;
+pub const MAX_BROKERS: usize = 100;

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use crate::access::acl::{ClientName, ClientNames};
+use crate::access::acl::{Acl, ClientName, ClientNames};
 use crate::keyed_limiter::KeyedLimiter;
 use crate::live_config::{Settings, SettingsWatch};
 
@@ -154,12 +154,8 @@ impl ClientNamesResolver {
 
 /// Returns the client names in the ACLs of all profiles.
 fn mentioned(settings: &Settings) -> BTreeSet<ClientName> {
-    settings
-        .profiles()
-        .into_iter()
-        .flat_map(|profiles| profiles.iter())
-        .flat_map(|profile| profile.acl.client_names().cloned())
-        .collect()
+    let acls = settings.profiles().into_iter().flat_map(|it| it.acls());
+    Acl::client_names_in(acls).cloned().collect()
 }
 
 /// Short enough for clients that change their address, long enough for the name server.
@@ -173,7 +169,7 @@ const MAX_AGE: Duration = Duration::from_secs(15 * 60);
 const MAX_AT_ONCE: usize = 8;
 
 /// All of them can be resolved within a minute. For more clients, ACLs should use networks.
-const MAX_NAMES: usize = 1024;
+pub const MAX_NAMES: usize = 1024;
 
 /// More addresses than any client has.
 const MAX_ADDRESSES: usize = 64;

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::primary_groups;
+use crate::access::acl::Acl;
 use crate::access::names::{Entry, Identity, ListedNames, Meaning};
 use crate::access::system::{self, Answer, Kind};
 use crate::config::{AccountsConfig, AuthConfig, Config, Mechanism};
@@ -138,22 +139,9 @@ impl Names {
             let entries = list.entries.iter();
             entries.map(|entry| (list.kind, Arc::clone(entry)))
         });
-        self.wanted = profiles
-            .into_iter()
-            .flat_map(SessionProfiles::iter)
-            .flat_map(|profile| {
-                let users = profile
-                    .acl
-                    .user_names()
-                    .map(|name| (Kind::User, Arc::clone(name)));
-                let groups = profile
-                    .acl
-                    .group_names()
-                    .map(|name| (Kind::Group, Arc::clone(name)));
-                users.chain(groups)
-            })
-            .chain(others)
-            .collect();
+        let in_acls = Acl::names_in(profiles.into_iter().flat_map(SessionProfiles::acls));
+        let in_acls = in_acls.map(|(kind, name)| (kind, Arc::clone(name)));
+        self.wanted = in_acls.chain(others).collect();
         self.found.retain(|name, _| self.wanted.contains(name));
         self.answered_at
             .retain(|name, _| self.wanted.contains(name));

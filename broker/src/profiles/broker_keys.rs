@@ -15,20 +15,26 @@ use crate::ini::{Entry, nearest};
 /// an invalid entry matches nothing in an allow list and everything in a deny list.
 pub(super) fn acl(reader: &mut SectionReader<'_>) -> Acl {
     for entry in reader.entries() {
-        if looks_like_rule(&entry.key) && !is_known(&entry.key) {
-            let with_prefix = did_you_mean(&format!("acl-{}", entry.key), "acl-");
-            let meant = Some(did_you_mean(&entry.key, "acl-")).filter(|it| !it.is_empty());
-            let meant = meant.unwrap_or(with_prefix);
-            reader.error(
-                entry,
-                format!("unknown ACL key; the profile is left out{meant}"),
-            );
-        }
+        reader.parse_once(entry, "unknown rule", |reader| {
+            refuse_unknown_rule(reader, entry);
+        });
     }
     Acl {
         clients: read_rules(reader, "clients", ClientPattern::parse, &ClientPattern::Any),
         users: name_rules(reader, Kind::User, "users", parse_user),
         groups: name_rules(reader, Kind::Group, "groups", parse_group),
+    }
+}
+
+fn refuse_unknown_rule(reader: &mut SectionReader<'_>, entry: &Entry) {
+    if looks_like_rule(&entry.key) && !is_known(&entry.key) {
+        let with_prefix = did_you_mean(&format!("acl-{}", entry.key), "acl-");
+        let meant = Some(did_you_mean(&entry.key, "acl-")).filter(|it| !it.is_empty());
+        let meant = meant.unwrap_or(with_prefix);
+        reader.error(
+            entry,
+            format!("unknown ACL key; the profile is left out{meant}"),
+        );
     }
 }
 
@@ -55,7 +61,7 @@ pub(super) fn warn_about_keys_without_effect(reader: &mut SectionReader<'_>) {
         {
             continue;
         }
-        match entry.key.as_str() {
+        reader.parse_once(entry, "no effect", |reader| match entry.key.as_str() {
             "broker-portscan-x2goservers" | "broker-use-load-checker" => {
                 reader.warning(entry, "this has no effect: the mesh asks its agents");
             }
@@ -64,7 +70,7 @@ pub(super) fn warn_about_keys_without_effect(reader: &mut SectionReader<'_>) {
                 let text = format!("this key is not known and has no effect{meant}");
                 reader.warning(entry, text);
             }
-        }
+        });
     }
 }
 
@@ -118,8 +124,13 @@ fn name_rules(
     parse: fn(&str) -> Result<NamePattern, String>,
 ) -> Option<Rules<NameList>> {
     let rules: Rules<NameList> = read_rules(reader, kind_in_keys, parse, &NamePattern::Any)?;
-    reader.remember_names(&format!("acl-{kind_in_keys}-allow"), kind, &rules.allow);
-    reader.remember_names(&format!("acl-{kind_in_keys}-deny"), kind, &rules.deny);
+    for (which, list) in [("allow", &rules.allow), ("deny", &rules.deny)] {
+        if let Some(entry) = reader.entry(&format!("acl-{kind_in_keys}-{which}")) {
+            reader.parse_once(entry, "names", |reader| {
+                reader.remember_names(&entry.key, kind, list);
+            });
+        }
+    }
     Some(rules)
 }
 
@@ -144,14 +155,18 @@ fn parse_group(text: &str) -> Result<NamePattern, String> {
 }
 
 /// Reads the lists and the order of one kind. `all` is the entry `ALL`.
-fn read_rules<P: Clone, L: Default + FromIterator<P>, E: ToString>(
+fn read_rules<P: Clone, L: Clone + Default + FromIterator<P> + 'static, E: ToString>(
     reader: &mut SectionReader<'_>,
     kind: &str,
     parse: impl Fn(&str) -> Result<P, E>,
     all: &P,
 ) -> Option<Rules<L>> {
-    let allow = read_list(reader, &format!("acl-{kind}-allow"), &parse, None);
-    let deny = read_list(reader, &format!("acl-{kind}-deny"), &parse, Some(all));
+    let [allow, deny] = [("allow", None), ("deny", Some(all))].map(|(which, instead)| {
+        let entry = reader.entry(&format!("acl-{kind}-{which}"))?;
+        Some(reader.parse_once(entry, "list", |reader| {
+            read_list(reader, entry, &parse, instead)
+        }))
+    });
     let order = order(reader, kind);
     if allow.is_none() && deny.is_none() {
         return None;
@@ -166,11 +181,11 @@ fn read_rules<P: Clone, L: Default + FromIterator<P>, E: ToString>(
 /// Parses a list. `instead` replaces invalid entries; without it, they are left out.
 fn read_list<P: Clone, L: FromIterator<P>, E: ToString>(
     reader: &mut SectionReader<'_>,
-    key: &str,
+    entry: &Entry,
     parse: impl Fn(&str) -> Result<P, E>,
     instead: Option<&P>,
-) -> Option<L> {
-    let (entry, items) = list(reader, key)?;
+) -> L {
+    let items = items_of(reader, entry);
     let counts_as = match instead {
         None => "it matches nobody",
         Some(_) => "it counts as ALL, so that no client gets access by mistake",
@@ -191,11 +206,10 @@ fn read_list<P: Clone, L: FromIterator<P>, E: ToString>(
             }
         }
     }
-    Some(patterns.into_iter().collect())
+    patterns.into_iter().collect()
 }
 
-fn list<'a>(reader: &mut SectionReader<'a>, key: &str) -> Option<(&'a Entry, Vec<String>)> {
-    let entry = reader.entry(key)?;
+fn items_of(reader: &mut SectionReader<'_>, entry: &Entry) -> Vec<String> {
     if !is_plain_list(&entry.value) {
         let text = "this is not a list; write names with commas between them, without brackets";
         reader.error(entry, format!("{text}; the profile is left out"));
@@ -205,7 +219,7 @@ fn list<'a>(reader: &mut SectionReader<'a>, key: &str) -> Option<(&'a Entry, Vec
         let text = "a list of commas matches nobody; fill it, or remove the key";
         reader.warning(entry, text);
     }
-    Some((entry, items))
+    items
 }
 
 /// Returns the order for this kind, else `acl-any-order`, else deny-allow.

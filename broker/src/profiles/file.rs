@@ -10,8 +10,9 @@ use super::name_lists::NamesOfKey;
 use super::options::Inherited;
 use super::profile::SessionProfile;
 use super::qt::PlainValues;
-use super::section_reader::SectionReader;
+use super::section_reader::{ParsedDefaults, SectionReader};
 use super::written;
+use crate::access::acl::Acl;
 use crate::ini::{DEFAULT_SECTION, Ini, Problem, Section};
 
 /// Session profiles, sorted by ID.
@@ -49,6 +50,14 @@ impl SessionProfiles {
         if problems.iter().any(is_about_all) {
             return Err(problems);
         }
+        let n_inherited = ini.defaults().entries().count() * ini.sections().count();
+        if n_inherited > MAX_INHERITED_KEYS {
+            let text = format!(
+                "all profiles together inherit more than {MAX_INHERITED_KEYS} keys; remove some from [DEFAULT]"
+            );
+            problems.push(Problem::of_file(file, text));
+            return Err(problems);
+        }
         // A copy, since more problems are added below.
         let errors = problems.clone();
         let mut errors_of = HashMap::<&str, Vec<&Problem>>::new();
@@ -63,6 +72,7 @@ impl SessionProfiles {
         let mut name_lists = Vec::new();
         let mut invalid = BTreeMap::new();
         let inherited = Inherited::of(&ini, values);
+        let mut parsed_defaults = ParsedDefaults::default();
         let mut n_bytes = 0;
         let mut idle_rules = IdleRules::default();
         for section in ini.sections() {
@@ -78,6 +88,7 @@ impl SessionProfiles {
                 name_lists: Vec::new(),
                 values,
                 file,
+                parsed_defaults: &mut parsed_defaults,
             };
             let read = match errors_of.get(section.name.as_str()) {
                 None => SessionProfile::read(&mut reader, &inherited),
@@ -169,6 +180,11 @@ impl SessionProfiles {
         self.invalid.values().map(InvalidProfile::effect)
     }
 
+    /// The ACLs of all profiles.
+    pub(crate) fn acls(&self) -> impl Iterator<Item = &Acl> {
+        self.iter().map(|profile| &profile.acl)
+    }
+
     /// The user and group lists of all profiles.
     pub fn name_lists(&self) -> &[NamesOfKey] {
         &self.name_lists
@@ -237,4 +253,7 @@ fn name_remark(file: &str, section: &Section) -> Option<Problem> {
 
 /// Every profile repeats inherited values, so a small file could otherwise use up the memory.
 /// 10,000 profiles of 6 KB fit.
-const MAX_ANSWER_BYTES: usize = 64 << 20;
+pub const MAX_ANSWER_BYTES: usize = 64 << 20;
+
+/// 10,000 profiles fit, each with twice as many keys as X2Go Client knows.
+pub const MAX_INHERITED_KEYS: usize = 2_000_000;

@@ -1,56 +1,56 @@
 //! Remarks about rules that never decide, with the lines that would work.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
 use super::name_lists::shortened;
 use super::reference::BROKER_KEYS;
 use super::section_reader::SectionReader;
-use crate::access::acl::{Acl, IdleEntry, List as _, Order, Subject};
+use crate::access::acl::{Acl, List as _, Order, Subject};
 use crate::ini::IGNORED_SETTING;
 
 /// Reports the idle rules of the profiles of one file.
 #[derive(Default)]
 pub(super) struct IdleRules {
-    /// By the lines of the `acl-*` keys. Many profiles can inherit the same long lists.
-    known: HashMap<Vec<u32>, Arc<[IdleEntry]>>,
+    /// By the `acl-*` keys, which many profiles have in common.
+    known: HashMap<Vec<Option<Written>>, Findings>,
+    /// The entries that were analysed so far.
+    n_entries: usize,
 }
+
+/// Identifies the value of a key, without reading an inherited one again.
+#[derive(PartialEq, Eq, Hash)]
+enum Written {
+    Own(String),
+    Inherited,
+}
+
+/// The first idle entries by subject, by whether they are denials, and by whether these are overridden.
+type Findings = BTreeMap<(Subject, bool, bool), String>;
 
 impl IdleRules {
     /// A denial that is overridden gets a warning, and a rule that is not needed a note.
     pub(super) fn report(&mut self, reader: &mut SectionReader<'_>, acl: &Acl) {
-        let n_clients = acl.clients.iter().map(|it| it.allow.len() + it.deny.len());
-        // A closed profile has a warning of its own.
-        if acl.is_closed() || n_clients.sum::<usize>() > MAX_CLIENTS {
-            return;
-        }
         let keys = BROKER_KEYS
             .iter()
             .filter(|key| key.name.starts_with("acl-"));
-        let lines = keys
-            .filter_map(|key| Some(reader.entry(key.name)?.line))
-            .collect();
-        let idle = self
-            .known
-            .entry(lines)
-            .or_insert_with(|| acl.idle_entries().into());
-        let mut by_key = BTreeMap::<_, Vec<&str>>::new();
-        for entry in idle.iter() {
-            let key = (entry.subject, entry.is_denial, entry.is_overridden);
-            by_key.entry(key).or_default().push(&entry.text);
-        }
-        for ((subject, is_denial, is_overridden), entries) in by_key {
+        let written = keys.map(|key| match reader.section.get(key.name) {
+            Some(own) => Some(Written::Own(own.value.clone())),
+            None => reader.entry(key.name).map(|_| Written::Inherited),
+        });
+        let findings = self.known.entry(written.collect()).or_insert_with(|| {
+            // Inherited lists are analysed again with each different rule of a profile.
+            self.n_entries += acl.n_entries();
+            if self.n_entries > MAX_ENTRIES {
+                Findings::new()
+            } else {
+                findings(acl)
+            }
+        });
+        for (&(subject, is_denial, is_overridden), shown) in findings.iter() {
             let list = if is_denial { "deny" } else { "allow" };
             let Some(key) = reader.entry(&format!("acl-{}-{list}", word(subject))) else {
                 continue;
             };
-            let mut shown: Vec<String> = entries
-                .iter()
-                .take(MAX_SHOWN)
-                .map(|it| shortened(it))
-                .collect();
-            shown.extend((entries.len() > MAX_SHOWN).then(|| "…".to_owned()));
-            let shown = shown.join(", ");
             if is_overridden {
                 let remedy = remedy(acl, subject);
                 let id = &reader.section.name;
@@ -66,6 +66,29 @@ impl IdleRules {
             }
         }
     }
+}
+
+fn findings(acl: &Acl) -> Findings {
+    let n_clients = acl.clients.iter().map(|it| it.allow.len() + it.deny.len());
+    // A closed profile has a warning of its own.
+    if acl.is_closed() || n_clients.sum::<usize>() > MAX_CLIENTS {
+        return Findings::new();
+    }
+    let mut by_key = BTreeMap::<_, Vec<String>>::new();
+    for entry in acl.idle_entries() {
+        let shown = by_key
+            .entry((entry.subject, entry.is_denial, entry.is_overridden))
+            .or_default();
+        match shown.len() {
+            ..MAX_SHOWN => shown.push(shortened(&entry.text)),
+            MAX_SHOWN => shown.push("…".to_owned()),
+            _ => {}
+        }
+    }
+    by_key
+        .into_iter()
+        .map(|(key, shown)| (key, shown.join(", ")))
+        .collect()
 }
 
 /// Returns why a denial is overridden, and what to write.
@@ -105,5 +128,8 @@ fn word(subject: Subject) -> &'static str {
 
 /// The cost grows with the square of this number.
 const MAX_CLIENTS: usize = 2000;
+
+/// More than fit into a file. Their analysis takes about a second.
+const MAX_ENTRIES: usize = 1_000_000;
 
 const MAX_SHOWN: usize = 5;

@@ -1,10 +1,12 @@
 //! Servers that a profile selects by label, such as `host = @gpu`.
 
+use std::collections::HashMap;
+
 use proto::{HostNames, Labels, NodeId};
 
 use super::file::SessionProfiles;
 use super::host::ProfileHost;
-use super::profile::{SessionProfile, join_names};
+use super::profile::{Hosts, SessionProfile};
 
 /// A server with labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,16 +49,32 @@ impl SessionProfiles {
     /// Returns the profiles with the servers that their labels select.
     pub(crate) fn with_labelled(&self, servers: &[LabelledServer]) -> Self {
         let mut all = self.clone();
-        for profile in &mut all.profiles {
-            let mut hosts = profile.hosts.to_vec();
-            for server in servers {
-                let mut conditions = profile.host_labels.iter();
-                if conditions.any(|condition| server.labels.fulfil(condition)) {
-                    hosts.push(server.host.clone());
-                }
+        // Profiles that inherit their hosts go on sharing them.
+        let mut known = HashMap::new();
+        for (profile, written) in all.profiles.iter_mut().zip(&self.profiles) {
+            if written.host_labels.is_empty() {
+                continue;
             }
-            profile.host_names = join_names(&hosts);
-            profile.hosts = hosts.into();
+            let hosts = known
+                .entry(written.host_labels.as_ptr())
+                .or_insert_with(|| {
+                    let is_selected = |server: &&LabelledServer| {
+                        written
+                            .host_labels
+                            .iter()
+                            .any(|it| server.labels.fulfil(it))
+                    };
+                    let selected = servers.iter().filter(is_selected).map(|it| &it.host);
+                    Hosts::new(
+                        written.hosts.iter().chain(selected).cloned().collect(),
+                        Vec::new(),
+                    )
+                });
+            Hosts {
+                list: profile.hosts,
+                names: profile.host_names,
+                ..
+            } = hosts.clone();
         }
         all
     }
@@ -89,7 +107,7 @@ mod tests {
             server("s3", "s3", "rack=c"),
         ];
         let profiles = profiles.with_labelled(&servers);
-        let hosts = |id: &str| profiles.get(id).unwrap().host_names.clone();
+        let hosts = |id: &str| profiles.get(id).unwrap().host_names.to_string();
         assert_eq!(
             [hosts("gpu"), hosts("room"), hosts("other")],
             ["s9,s1,s2", "", "s1"]

@@ -120,8 +120,10 @@ pub(super) fn client_options(
         if is_omitted(&entry.key, &entry.value) {
             continue;
         }
-        warn_about_misread_text(reader, entry);
-        warn_about_mistyped_key(reader, entry);
+        reader.parse_once(entry, "warnings for clients", |reader| {
+            warn_about_misread_text(reader, entry);
+            warn_about_mistyped_key(reader, entry);
+        });
         let option = match inherited.defaults.get(&entry.key) {
             Some(option) if reader.section.get(&entry.key).is_none() => option.clone(),
             _ => ClientOption::read(reader.values, &entry.key, &entry.value).map(Arc::new),

@@ -13,7 +13,7 @@ use super::query_mode::{AgentQueryMode, HostKeyPolicy};
 use super::section_reader::SectionReader;
 use super::{broker_keys, literal};
 use crate::access::acl::Acl;
-use crate::ini::flag;
+use crate::ini::{Entry, flag};
 
 #[derive(Clone, Debug)]
 pub struct SessionProfile {
@@ -25,7 +25,7 @@ pub struct SessionProfile {
     /// empty.
     pub hosts: Arc<[ProfileHost]>,
     /// Labels that select more servers (`@gpu`).
-    pub(super) host_labels: Vec<LabelCondition>,
+    pub(crate) host_labels: Arc<[LabelCondition]>,
     /// The SSH port of hosts for which the profile sets no port.
     pub sshport: u16,
     /// The command to start. Names of desktops are spelled as X2Go Client spells them.
@@ -34,7 +34,7 @@ pub struct SessionProfile {
     pub acl: Acl,
     pub keys: ProfileKeys,
     /// The names of its hosts, separated by commas, as sent to clients.
-    pub host_names: String,
+    pub host_names: Arc<str>,
     /// How agents are queried; `None` for the backend's mode.
     pub query_mode: Option<AgentQueryMode>,
     /// Policy for legacy servers with an unknown host key; `None` for the backend's policy.
@@ -124,7 +124,10 @@ impl SessionProfile {
         let options = options::client_options(reader, inherited);
         broker_keys::warn_about_keys_without_effect(reader);
         let keys = keys::profile_keys(reader, &options);
-        let (hosts, host_labels) = read_hosts(reader);
+        let hosts = match reader.ini.get(&reader.section.name, "host") {
+            Some(entry) => reader.parse_once(entry, "hosts", |reader| read_hosts(reader, entry)),
+            None => Hosts::new(Vec::from_iter(ProfileHost::parse("localhost")), Vec::new()),
+        };
         let sshport = read_sshport(reader, &options);
         let max_sessions = broker_keys::max_sessions(reader);
         let id = match id {
@@ -135,9 +138,9 @@ impl SessionProfile {
         Ok(Self {
             id,
             name: text_of("name").unwrap_or_default(),
-            host_names: join_names(&hosts),
-            hosts: hosts.into(),
-            host_labels,
+            host_names: hosts.names,
+            hosts: hosts.list,
+            host_labels: hosts.labels,
             sshport,
             command: text_of("command").unwrap_or_else(|| "TERMINAL".to_owned()),
             acl,
@@ -167,22 +170,32 @@ fn read_sshport(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>]) -
     }
 }
 
-/// Returns the names of hosts, as sent to clients.
-pub(super) fn join_names(hosts: &[ProfileHost]) -> String {
-    let names: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
-    names.join(",")
+/// The value of the key `host`. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Hosts {
+    pub(super) list: Arc<[ProfileHost]>,
+    /// As sent to clients.
+    pub(super) names: Arc<str>,
+    pub(super) labels: Arc<[LabelCondition]>,
+}
+
+impl Hosts {
+    pub(super) fn new(hosts: Vec<ProfileHost>, labels: Vec<LabelCondition>) -> Self {
+        let names: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+        Self {
+            names: names.join(",").into(),
+            list: hosts.into(),
+            labels: labels.into(),
+        }
+    }
 }
 
 /// Returns the hosts and labels of a profile. Invalid entries are skipped and reported.
-fn read_hosts(reader: &mut SectionReader<'_>) -> (Vec<ProfileHost>, Vec<LabelCondition>) {
-    let Some(entry) = reader.ini.get(&reader.section.name, "host") else {
-        let localhost = ProfileHost::parse("localhost");
-        return (localhost.into_iter().collect(), Vec::new());
-    };
+fn read_hosts(reader: &mut SectionReader<'_>, entry: &Entry) -> Hosts {
     let mut hosts = Vec::new();
     let mut labels = Vec::new();
     if entry.value == NOT_SET {
-        return (hosts, labels);
+        return Hosts::new(hosts, labels);
     }
     for item in literal::list_items(&entry.value) {
         if let Some(label) = item.strip_prefix('@') {
@@ -213,5 +226,5 @@ fn read_hosts(reader: &mut SectionReader<'_>) -> (Vec<ProfileHost>, Vec<LabelCon
     if hosts.is_empty() && labels.is_empty() {
         reader.warning(entry, "the profile has no host, so nobody can use it");
     }
-    (hosts, labels)
+    Hosts::new(hosts, labels)
 }

@@ -1,5 +1,8 @@
 //! Access to one section of the profiles file while it is parsed.
 
+use std::any::Any;
+use std::collections::HashMap;
+
 use super::key_types::NOT_SET;
 use super::name_lists::{Home, NamesOfKey};
 use super::qt::PlainValues;
@@ -17,6 +20,16 @@ pub(super) struct SectionReader<'a> {
     pub(super) values: PlainValues,
     /// The name of the file in problems.
     pub(super) file: &'a str,
+    pub(super) parsed_defaults: &'a mut ParsedDefaults,
+}
+
+/// What the first profile has made of each key of `[DEFAULT]`, by line and purpose.
+#[derive(Default)]
+pub(super) struct ParsedDefaults(HashMap<(u32, &'static str), Parsed>);
+
+struct Parsed {
+    value: Box<dyn Any>,
+    error: Option<Problem>,
 }
 
 impl<'a> SectionReader<'a> {
@@ -31,6 +44,37 @@ impl<'a> SectionReader<'a> {
     /// Returns all keys, the section's own first.
     pub(super) fn entries(&self) -> impl Iterator<Item = &'a Entry> + use<'a> {
         self.ini.with_defaults(self.section)
+    }
+
+    /// Returns what `parse` makes of a key. An inherited one is parsed only for the first profile, so that the cost of a
+    /// file grows with its size. The others get a clone, which must be cheap, and its error.
+    pub(super) fn parse_once<T: Clone + 'static>(
+        &mut self,
+        entry: &Entry,
+        purpose: &'static str,
+        parse: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        if self.section.get(&entry.key).is_some() {
+            return parse(self);
+        }
+        let key = (entry.line, purpose);
+        if let Some(Parsed { value, error }) = self.parsed_defaults.0.get(&key)
+            && let Some(parsed) = value.downcast_ref::<T>()
+        {
+            self.problems.extend(error.clone());
+            return parsed.clone();
+        }
+        let n_before = self.problems.len();
+        let parsed = parse(self);
+        let error = self
+            .problems
+            .iter()
+            .skip(n_before)
+            .find(|it| it.is_error())
+            .cloned();
+        let value = Box::new(parsed.clone());
+        self.parsed_defaults.0.insert(key, Parsed { value, error });
+        parsed
     }
 
     /// Reports an error in this key, which disables the profile.

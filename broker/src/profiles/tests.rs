@@ -338,7 +338,7 @@ fn lists_of_users_are_read_as_meant() {
 fn invalid_hosts_are_skipped_and_reported() {
     let text = "[a]\nhost=s1, s 2, s3 (fd77::3), ,s4\n[b]\nhost=\n[c]\nhost=not-set\n";
     let (profiles, problems) = parse(text);
-    assert_eq!(profiles.get("a").unwrap().host_names, "s1,s3,s4");
+    assert_eq!(&*profiles.get("a").unwrap().host_names, "s1,s3,s4");
     for id in ["b", "c"] {
         assert!(profiles.get(id).unwrap().hosts.is_empty());
     }

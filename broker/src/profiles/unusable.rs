@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 
 use super::broker_keys::{self, looks_like_rule};
-use super::section_reader::SectionReader;
+use super::section_reader::{ParsedDefaults, SectionReader};
 use super::{PlainValues, SessionProfiles, written};
 use crate::ini::{DEFAULT_SECTION, Ini};
 
@@ -33,6 +33,7 @@ impl SessionProfiles {
             })
             .map(|error| error.section.as_deref().unwrap_or(DEFAULT_SECTION))
             .collect();
+        let mut parsed_defaults = ParsedDefaults::default();
         let mut unchanged = HashSet::new();
         for section in ini.sections() {
             let mut reader = SectionReader {
@@ -42,6 +43,7 @@ impl SessionProfiles {
                 name_lists: Vec::new(),
                 values: PlainValues::default(),
                 file: "",
+                parsed_defaults: &mut parsed_defaults,
             };
             let acl = broker_keys::acl(&mut reader);
             let is_unreadable = |name| with_unreadable_rules.contains(name);

@@ -36,7 +36,7 @@ mod tests {
         let profile = profiles.iter().next().unwrap();
         assert_eq!(profiles.len(), 1);
         assert_eq!((profile.command.as_str(), profile.sshport), ("MATE", 22));
-        assert_eq!(profile.host_names, "localhost");
+        assert_eq!(&*profile.host_names, "localhost");
         assert_eq!(profile.options().len(), 36);
     }
 }

@@ -82,6 +82,21 @@ impl Checks {
         });
     }
 
+    /// Like [`Self::add`], for a check that takes microseconds, and finds mistakes that do not end by themselves. So it
+    /// runs often, and they are reported at once.
+    pub fn add_instant(
+        &mut self,
+        name: impl Into<String>,
+        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
+    ) {
+        self.0.push(Check {
+            patience: 0,
+            usual_pause: FIRST_PAUSE,
+            problem_pause: FIRST_PAUSE,
+            ..Check::new(name, run)
+        });
+    }
+
     /// Runs the checks until `stop`, one at a time.
     pub async fn run(mut self, board: Board, round: Duration, stop: CancellationToken) {
         let repeating = async {

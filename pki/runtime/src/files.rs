@@ -64,6 +64,11 @@ pub const PRIVATE: u32 = 0o600;
 /// Reads a text of limited size. In a directory of another user, root refuses links: they could lead to a
 /// secret, and root would copy it.
 pub fn read_text(path: &Path) -> Result<String, FileError> {
+    read_text_up_to(path, MAX_FILE_BYTES)
+}
+
+/// Like [`read_text`], with another limit.
+pub fn read_text_up_to(path: &Path, max_bytes: usize) -> Result<String, FileError> {
     let owner_of_directory = directory_of(path)
         .metadata()
         .map_err(cannot("read", path))?
@@ -73,7 +78,7 @@ pub fn read_text(path: &Path) -> Result<String, FileError> {
     } else {
         OFlag::empty()
     };
-    let bytes = read_with(path, flags, |_| Ok(()))?;
+    let bytes = read_with(path, flags, max_bytes, |_| Ok(()))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -117,12 +122,13 @@ pub fn read(
     path: &Path,
     check: impl FnOnce(&Metadata) -> Result<(), FileError>,
 ) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    read_with(path, OFlag::empty(), check)
+    read_with(path, OFlag::empty(), MAX_FILE_BYTES, check)
 }
 
 fn read_with(
     path: &Path,
     flags: OFlag,
+    max_bytes: usize,
     check: impl FnOnce(&Metadata) -> Result<(), FileError>,
 ) -> Result<Zeroizing<Vec<u8>>, FileError> {
     // Without O_NONBLOCK, opening a pipe would wait for a writer.
@@ -139,14 +145,17 @@ fn read_with(
     }
     check(&metadata)?;
     // Large enough for the whole file: a reallocation would leave a copy of a key in memory.
-    let capacity = usize::try_from(metadata.len().min(MAX_FILE)).unwrap_or_default() + 1;
+    let capacity = usize::try_from(metadata.len())
+        .unwrap_or(max_bytes)
+        .min(max_bytes)
+        + 1;
     let mut bytes = Zeroizing::new(Vec::with_capacity(capacity));
     let n_read = file
-        .take(MAX_FILE + 1)
+        .take(max_bytes as u64 + 1)
         .read_to_end(&mut bytes)
         .map_err(cannot("read", path))?;
-    if n_read as u64 > MAX_FILE {
-        return wrong("larger than 4 MB");
+    if n_read > max_bytes {
+        return wrong(&format!("larger than {} MB", max_bytes >> 20));
     }
     Ok(bytes)
 }
@@ -200,9 +209,8 @@ pub fn make_directory(path: &Path) -> Result<(), FileError> {
         .map_err(cannot("write", path))
 }
 
-/// Usual files have a few kilobytes, the root bundle of an operating system about 250, and the lists of a
-/// CA with 7,000 members more than a megabyte.
-const MAX_FILE: u64 = 4 * 1024 * 1024;
+/// Usual files have a few kilobytes, the root bundle of an operating system about 250.
+pub const MAX_FILE_BYTES: usize = 4 << 20;
 
 #[cfg(test)]
 mod tests {

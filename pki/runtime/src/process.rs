@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Level;
 use tracing_subscriber::EnvFilter;
 
+pub use memory::use_one_heap;
 pub use messages::{Messages, MessagesOfLevel};
 pub use parts::Parts;
 

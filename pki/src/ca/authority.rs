@@ -14,7 +14,7 @@ use runtime::files::{self, FileError};
 use rustls_pki_types::UnixTime;
 
 use super::issued::{IssuedLeaf, REVOKED};
-use super::lines::{List, write_lines};
+use super::lines::{List, MAX_ISSUED_BYTES, write_lines};
 use super::trusted::TrustedCas;
 use crate::certificate::create::{serial_of, sign_leaf};
 use crate::name::{NodeName, Role, Subject};
@@ -156,6 +156,12 @@ impl Authority {
         let subject = self.subject(request);
         let not_after = after(self.now, request.validity).min(self.cas.leaf_limit());
         let serial = serial_of(key);
+        // The service must be able to start, so that members learn of revocations.
+        ensure!(
+            subject.role == Role::Ca || !self.is_full(),
+            "{ISSUED} has reached its limit of {} MB; certificates leave it some time after they expire",
+            MAX_ISSUED_BYTES >> 20
+        );
         // The serial number belongs to the key, which a repeated request has again. So the certificates for a
         // key share a line of the list, which must stay until the last of them expires.
         let mut last_end = not_after;
@@ -193,6 +199,14 @@ impl Authority {
         // Stored before it is handed out, so that every existing leaf is in the list.
         self.save()?;
         Ok((leaf, IssuedCertificate { chain, roots }))
+    }
+
+    fn is_full(&self) -> bool {
+        let lines = self.leaves.iter().map(|leaf| leaf.to_string().len() + 1);
+        let file = self.dir.join(ISSUED).metadata();
+        // The file also has leaves that were dropped since it was read.
+        file.is_ok_and(|file| file.len() >= MAX_ISSUED_BYTES as u64)
+            && lines.sum::<usize>() >= MAX_ISSUED_BYTES
     }
 
     /// Stores the list of leaves, and that of revoked ones, which the service sends to all members.
@@ -241,7 +255,7 @@ fn serial_in(line: &str) -> Option<&str> {
 
 const KNOWN_KEY: &str =
     "the key is that of another member or of a revoked certificate; create a new key";
-/// Expired leaves that stay in the list. Each takes about 80 bytes of a file of at most 4 MB.
+/// Expired leaves that stay in the list. Each takes about 80 bytes.
 const MAX_EXPIRED: usize = 10_000;
 /// The list of issued leaves.
 pub(super) const ISSUED: &str = "issued.log";

@@ -28,7 +28,11 @@ pub(super) struct List<T> {
 impl<T: Entry> List<T> {
     /// Reads a list, and warns of lines that are not understood.
     pub(super) fn read(path: &Path) -> Result<Self, FileError> {
-        let text = files::read_optional(path)?;
+        let text = if files::exists(path)? {
+            files::read_text_up_to(path, MAX_LIST_BYTES)?
+        } else {
+            String::new()
+        };
         let mut list = Self {
             entries: Vec::new(),
             unclear: Vec::new(),
@@ -51,7 +55,7 @@ impl<T: Entry> List<T> {
     }
 }
 
-/// Replaces a list.
+/// Replaces a list, unless it could not be read afterwards.
 pub(super) fn write_lines(
     path: &Path,
     entries: &[impl Entry],
@@ -59,8 +63,20 @@ pub(super) fn write_lines(
 ) -> Result<(), FileError> {
     let unclear = unclear.iter().map(|line| format!("{line}\n"));
     let entries = entries.iter().map(|entry| format!("{entry}\n"));
-    files::write_file(path, unclear.chain(entries).collect::<String>(), PRIVATE)
+    let text: String = unclear.chain(entries).collect();
+    if text.len() > MAX_LIST_BYTES {
+        let (path, limit) = (path.display(), MAX_LIST_BYTES >> 20);
+        return Err(FileError::new(format!(
+            "{path} would be larger than {limit} MB"
+        )));
+    }
+    files::write_file(path, text, PRIVATE)
 }
+
+/// The size of the list of leaves at which no more are issued: about 90,000 members, each with two.
+pub const MAX_ISSUED_BYTES: usize = 16 << 20;
+/// Leaves room to revoke all of them.
+const MAX_LIST_BYTES: usize = 4 * MAX_ISSUED_BYTES;
 
 /// Warns at most once an hour, since the CA service reads its lists with each call.
 fn warn(path: &Path, line: usize) {

@@ -65,7 +65,8 @@ fn with_one_more_deny(acl: &Acl, kind: u8, entry: &str) -> Option<Acl> {
     match kind % 3 {
         0 => {
             let pattern = ClientPattern::parse(entry).ok()?;
-            stricter.clients.as_mut()?.deny.push(pattern);
+            let deny = &mut stricter.clients.as_mut()?.deny;
+            *deny = deny.iter().cloned().chain([pattern]).collect();
         }
         1 => stricter
             .users

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 use super::matching::{ALL, List, Match};
 
@@ -132,9 +133,12 @@ impl ClientPattern {
     }
 }
 
-impl List for Vec<ClientPattern> {
+/// A list of clients. Cheap to clone.
+pub type ClientList = Arc<[ClientPattern]>;
+
+impl List for ClientList {
     fn is_empty(&self) -> bool {
-        self.as_slice().is_empty()
+        self.as_ref().is_empty()
     }
 
     fn has_all(&self) -> bool {

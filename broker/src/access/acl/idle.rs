@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::matching::{ALL, List as _};
-use super::{Acl, ClientPattern, NameList, Order, Rules, Verdict};
+use super::{Acl, ClientList, ClientPattern, NameList, Order, Rules, Verdict};
 use crate::access::names::normal_form;
 
 /// What a pair of lists is about.
@@ -243,13 +243,13 @@ fn of_names(rules: &Rules<NameList>, has_several: bool) -> Lists {
 }
 
 /// A client has one address, which any number of names can have.
-fn of_clients(rules: &Rules<Vec<ClientPattern>>) -> Lists {
+fn of_clients(rules: &Rules<ClientList>) -> Lists {
     let names_in = |list: &[ClientPattern]| {
         let names = list.iter().filter_map(ClientPattern::name);
         names.map(ToString::to_string).collect()
     };
     let names = Names::new(names_in(&rules.allow), names_in(&rules.deny));
-    let addresses = sample_addresses(rules.allow.iter().chain(&rules.deny));
+    let addresses = sample_addresses(rules.allow.iter().chain(rules.deny.iter()));
     let n_in =
         |list: &[ClientPattern], address| list.iter().filter(|it| it.contains(address)).count();
     let samples: Vec<_> = addresses

@@ -1,6 +1,7 @@
 //! Lists of users and groups, and how they match.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::matching::{ALL, List, Match};
 use crate::access::names::{Entry, Matching};
@@ -13,11 +14,11 @@ pub enum NamePattern {
     Name(Entry),
 }
 
-/// A user or group list.
+/// A user or group list. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NameList {
     has_all: bool,
-    names: BTreeSet<Entry>,
+    pub(super) names: Arc<BTreeSet<Entry>>,
 }
 
 impl NamePattern {
@@ -78,7 +79,7 @@ impl Extend<NamePattern> for NameList {
             match pattern {
                 NamePattern::Any => self.has_all = true,
                 NamePattern::Name(name) => {
-                    self.names.insert(name);
+                    Arc::make_mut(&mut self.names).insert(name);
                 }
             }
         }

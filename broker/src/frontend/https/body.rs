@@ -83,7 +83,7 @@ fn check_size(length: usize) -> Result<(), StatusCode> {
 }
 
 /// Maximum size of a body. Clients send a few KB. x2gobroker 0.0.4.3 accepts 100 MB.
-const MAX_BODY_BYTES: usize = 1 << 20;
+pub const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// Maximum size of a body without a permit. Clients send a few hundred bytes, or a few KB with a
 /// key. All connections together need up to 64 MB.

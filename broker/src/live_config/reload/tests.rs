@@ -298,7 +298,7 @@ fn header_without_a_bracket_changes_no_other_profile() {
         let profiles = settings.profiles().unwrap();
         assert!(settings.are_old && profiles.get("b").is_none(), "{header}");
         let acl = profiles.get("a").map(|profile| &profile.acl);
-        let allowed = acl.and_then(|acl| acl.user_names().next());
+        let allowed = acl.and_then(|acl| acl.users.as_ref()?.allow.names().next());
         assert_eq!(allowed.map(|name| &**name), expected, "{header}");
         assert!(acl.is_none_or(|acl| acl.groups.is_none()), "{header}");
     }

@@ -6,7 +6,7 @@ use proptest::prelude::{ProptestConfig, prop_assert, prop_assert_eq, proptest};
 
 use super::properties::any_acl;
 use crate::access::acl::{
-    Acl, Asker, ClientName, ClientNames, ClientPattern, List, NameList, NamePattern, Rules, Subject,
+    Acl, Asker, ClientName, ClientNames, List, NameList, NamePattern, Rules, Subject,
 };
 use crate::access::names::Matching;
 use crate::profiles::SessionProfiles;
@@ -108,7 +108,7 @@ proptest! {
     #[test]
     fn each_rule_decides_for_somebody_or_is_reported(acl in any_acl()) {
         let mut cases = Vec::new();
-        for (is_denial, idx, clients, only) in removals(acl.clients.as_ref(), Vec::<ClientPattern>::clone) {
+        for (is_denial, idx, clients, only) in removals(acl.clients.as_ref(), |list| list.to_vec()) {
             let only = Acl { clients: only, ..Acl::default() };
             cases.push(((Subject::Clients, is_denial, idx), Acl { clients, ..acl.clone() }, only));
         }

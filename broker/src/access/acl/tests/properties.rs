@@ -2,6 +2,7 @@
 
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
+use super::super::ClientList;
 use super::client;
 use crate::access::acl::{
     Acl, Asker, ClientName, ClientNames, ClientPattern, List, NamePattern, Order, Rules,
@@ -93,20 +94,35 @@ impl User {
 /// Adds an entry to the deny list, which is created if missing.
 fn with_deny<P, L>(rules: &Option<Rules<L>>, pattern: P) -> Option<Rules<L>>
 where
-    L: List + Clone + Extend<P>,
+    L: Default + Clone + Extend<P>,
 {
     let mut rules = rules.clone().unwrap_or_default();
     rules.deny.extend([pattern]);
     Some(rules)
 }
 
-fn reversed(rules: &Option<Rules<Vec<ClientPattern>>>) -> Option<Rules<Vec<ClientPattern>>> {
-    let mut rules = rules.clone()?;
-    rules.allow.reverse();
-    rules.deny.reverse();
+/// Copies rules into another kind of list.
+fn convert<A: AsRef<[ClientPattern]>, B: FromIterator<ClientPattern>>(
+    rules: &Rules<A>,
+) -> Rules<B> {
+    let [allow, deny] =
+        [&rules.allow, &rules.deny].map(|list| list.as_ref().iter().cloned().collect());
+    Rules {
+        allow,
+        deny,
+        order: rules.order,
+    }
+}
+
+fn reversed(rules: &Option<Rules<ClientList>>) -> Option<Rules<ClientList>> {
+    let rules = rules.as_ref()?;
     // A duplicate entry changes nothing.
-    rules.allow.extend(rules.allow.first().cloned());
-    Some(rules)
+    let allow = rules.allow.iter().rev().chain(rules.allow.last());
+    Some(Rules {
+        allow: allow.cloned().collect(),
+        deny: rules.deny.iter().rev().cloned().collect(),
+        order: rules.order,
+    })
 }
 
 proptest! {
@@ -121,7 +137,7 @@ proptest! {
         let stricter = [
             Acl { users: with_deny(&acl.users, name.clone()), ..acl.clone() },
             Acl { groups: with_deny(&acl.groups, name), ..acl.clone() },
-            Acl { clients: with_deny(&acl.clients, pattern), ..acl.clone() },
+            Acl { clients: with_deny(&acl.clients.clone().map(|it| convert::<_, Vec<_>>(&it)), pattern).map(|it| convert(&it)), ..acl.clone() },
         ];
         for stricter in &stricter {
             prop_assert!(before || !user.sees(stricter), "{acl:?} became {stricter:?}");

@@ -7,7 +7,13 @@ use crate::live_config::SettingsWatch;
 fn in_use(settings: &SettingsWatch) -> String {
     let profiles = settings.borrow().profiles().cloned().unwrap();
     let texts = profiles.iter().map(|profile| {
-        let users: Vec<&str> = profile.acl.user_names().map(|name| &**name).collect();
+        let users: Vec<&str> = profile
+            .acl
+            .users
+            .iter()
+            .flat_map(|it| it.allow.names().chain(it.deny.names()))
+            .map(|name| &**name)
+            .collect();
         format!("{} {} {}", profile.id, profile.host_names, users.join(","))
     });
     texts.collect::<Vec<_>>().join("; ")
