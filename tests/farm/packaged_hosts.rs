@@ -25,17 +25,23 @@ pub(crate) fn share(lab: &Lab, name: &str, packages: &[PathBuf]) -> String {
     format!("{}/{name}", Lab::SHARED)
 }
 
-/// Creates a Debian system, unless it exists. Returns its path in the hosts of a lab. The script `create` gets
-/// the name of the release and the new folder.
+/// Creates a Debian system, unless the same script has created it before. Returns its path in the hosts of a lab.
+/// The script `create` gets the name of the release and the new folder.
 pub(crate) fn debian(name: &str, release: &str, create: &str) -> String {
     let root = binaries::own_folder().unwrap().join(name);
-    if !root.exists() {
+    let recipe = root.with_extension("recipe");
+    if !root.exists() || fs::read_to_string(&recipe).ok().as_deref() != Some(create) {
         let new = root.with_extension("new");
+        run(command("rm")
+            .args(["-rf", "--one-file-system"])
+            .args([&root, &new]))
+        .unwrap();
         run(command("sh")
             .args(["-ec", create, "create", release])
             .arg(&new))
         .unwrap();
         fs::rename(&new, &root).unwrap();
+        fs::write(recipe, create).unwrap();
     }
     format!("{}/{name}", Lab::TOOLS)
 }
@@ -163,5 +169,5 @@ const ADD_USERS: &str = "
 /// Ansible needs Python there.
 const READY_SYSTEM: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,python3-apt,libencode-locale-perl,libnotify-bin
-    packages=$packages,nftables,postgresql,libdbd-pg-perl
+    packages=$packages,x11-utils,nftables,postgresql,libdbd-pg-perl
     mmdebstrap --quiet --variant=important --include=$packages "$1" "$2""#;

@@ -82,5 +82,5 @@ const NEW_SYSTEM: &str = r#"
     echo 'APT::Get::Assume-Yes "true";' >"$2/etc/apt/apt.conf.d/lab"
     chroot "$2" apt-get update
     chroot "$2" apt-get install --download-only x2goserver openssh-client libencode-locale-perl libnotify-bin \
-        mate-desktop-environment
+        x11-utils xterm mate-desktop-environment
 "#;
