@@ -25,7 +25,7 @@ impl Wildcard {
     }
 
     /// Returns the address to advertise. `peers` are groups of members, the most telling one first. The first group with
-    /// a route decides, and `current` stays if it leads to any of them.
+    /// a route decides, and `current` stays if it leads to any of them, unless IPv4 could replace IPv6.
     pub(crate) fn select(
         self,
         current: Option<IpAddr>,
@@ -54,14 +54,12 @@ impl Wildcard {
                 .take(MAX_PEERS)
             {
                 // A member on this host tells nothing about the network.
-                let source = source_for(*peer).filter(|source| *source != peer.ip());
-                if source.is_some() && source == current {
-                    return current;
-                }
-                sources.extend(source);
+                sources.extend(source_for(*peer).filter(|source| *source != peer.ip()));
             }
             // Every network with both families has working IPv4.
-            sources.into_iter().min_by_key(IpAddr::is_ipv6)
+            sources
+                .into_iter()
+                .min_by_key(|it| (it.is_ipv6(), Some(*it) != current))
         })
     }
 
@@ -96,7 +94,7 @@ mod tests {
             (BothFamilies, "10.9.0.5", "10.1.0.1; 10.9.0.1", "10.1.0.5"),
             (BothFamilies, "10.9.0.5", "10.1.0.1 10.9.0.1", "10.9.0.5"),
             (BothFamilies, "", "fd00::1 10.1.0.1", "10.1.0.5"),
-            (BothFamilies, "fd00::5", "fd00::1 10.1.0.1", "fd00::5"),
+            (BothFamilies, "fd00::5", "fd00::1 10.1.0.1", "10.1.0.5"),
             (BothFamilies, "10.1.0.5", "fd00::1; 10.1.0.1", "fd00::5"),
             (Ipv4, "", "fd00::1; 10.1.0.1", "10.1.0.5"),
             (

@@ -1,5 +1,6 @@
 //! Runs the gossip in all cells of this member, and shows the members of all of them together.
 
+mod answered;
 mod contacts;
 mod duplicates;
 mod relocation;
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cell::Cell;
 use crate::{ClusterConfig, Filter, Members, Transport};
+use answered::Answered;
 use shared::Shared;
 
 /// The cluster membership of this node. Gossips while [`Cluster::run`] runs.
@@ -51,6 +53,7 @@ impl Cluster {
             .map(|cell| Shared {
                 config: Arc::clone(&config),
                 address: Arc::clone(&address),
+                answered: Answered::default(),
                 transport: Arc::clone(&transport),
                 filter: Arc::new(Filter::new(
                     cell,

@@ -59,7 +59,7 @@ impl SeedCheck {
         let mut problems: Vec<Problem> = checks.join_all().await.into_iter().flatten().collect();
         problems.sort_by(|a, b| a.key.cmp(&b.key));
         let has_failed = problems.iter().any(|it| it.code.starts_with("handshake"));
-        if identity.is_some() && !has_failed {
+        if identity.is_some() && !has_failed && problems.len() < self.seeds.len() {
             *passed_at() = Some(Instant::now());
         }
         problems

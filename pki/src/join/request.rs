@@ -141,7 +141,10 @@ pub(crate) async fn resolve(address: &str) -> anyhow::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host(address)
         .await
         .with_context(unknown)?;
-    Ok(found.take(MAX_ADDRESSES).collect())
+    let mut addresses = Vec::from_iter(found.take(MAX_ADDRESSES));
+    // The CA gives a broker's address to new hosts as a seed, and some of these may have only IPv4.
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    Ok(addresses)
 }
 
 /// Replaces the IP address in `IP:PORT` of a CA service by the name of its host, if that leads to the same

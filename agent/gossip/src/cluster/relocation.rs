@@ -2,46 +2,32 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use pki::Role;
 use proto::Advert;
-use runtime::network::is_own_address;
+use runtime::network::{all_addresses, is_own_address};
 
 use super::shared::Shared;
 use crate::{Member, Members};
 
-/// The addresses from which replies have come. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Answered(Arc<Mutex<BTreeSet<SocketAddr>>>);
-
 /// Compares our address with the routes to the other members, once in each round.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Relocation {
-    pub(super) answered: Answered,
     /// A better address, and for how many rounds it has been that.
     better: Option<(IpAddr, u32)>,
     /// Whether there were other members at an earlier check. Until then, our address is a guess.
     had_company: bool,
 }
 
-impl Answered {
-    pub(super) fn add(&self, address: SocketAddr) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(address);
-    }
-
-    /// Returns the seeds that have answered, and forgets all other members.
-    fn of(&self, seeds: &BTreeSet<SocketAddr>) -> Vec<SocketAddr> {
-        let mut answered = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        answered.retain(|address| seeds.contains(address));
-        answered.iter().copied().collect()
-    }
-}
-
 impl Relocation {
+    /// `had_company` is whether an earlier run has known members.
+    pub(super) fn new(had_company: bool) -> Self {
+        Self {
+            better: None,
+            had_company,
+        }
+    }
+
     /// Returns whether no other member has been seen yet, so that the first one should be checked at once.
     pub(super) fn is_guessing(&self) -> bool {
         !self.had_company
@@ -57,7 +43,7 @@ impl Relocation {
     ) {
         let no_seeds = BTreeSet::new();
         let known_seeds = seeds.unwrap_or(&no_seeds);
-        let answered = self.answered.of(known_seeds);
+        let answered = seeds.map_or_else(Vec::new, |seeds| shared.answered.of(seeds));
         let Some(wildcard) = shared.config.wildcard.filter(|_| !shared.is_guest()) else {
             return;
         };
@@ -106,7 +92,9 @@ pub(super) fn moved_advert(first: &Advert, address: IpAddr) -> Advert {
     let mut advert = first.clone();
     let addresses = &mut advert.names.addresses;
     let n_at_first = addresses.len();
-    addresses.retain(|old| *old != address && is_own_address(*old));
+    // No route has a secondary address as its source.
+    let own = all_addresses();
+    addresses.retain(|old| *old != address && (own.contains(old) || is_own_address(*old)));
     addresses.insert(0, address);
     addresses.truncate(n_at_first);
     advert

@@ -70,9 +70,7 @@ pub(super) async fn run(
         }
     };
     let (contacts, receiver) = watch::channel(Contacts::default());
-    let relocation = Relocation::default();
     let tap = Tap {
-        answered: relocation.answered.clone(),
         shared: shared.clone(),
         contacts: receiver,
     };
@@ -89,7 +87,7 @@ pub(super) async fn run(
     let shows_previous = !shared.members.borrow().is_empty();
     let mut run = Run {
         address,
-        relocation,
+        relocation: Relocation::new(shows_previous),
         chitchat,
         seeds: Seeds::new(seeds),
         contacts,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, watch};
 
+use super::answered::Answered;
 use crate::{ClusterConfig, Filter, Members, Transport};
 
 /// State that all runs of the gossip in a cell share.
@@ -14,6 +15,8 @@ pub(super) struct Shared {
     pub(super) config: Arc<ClusterConfig>,
     /// The address that this member advertises now. Its own cell selects it.
     pub(super) address: Arc<watch::Sender<SocketAddr>>,
+    /// Outlasts a run, since a new one calls only some of the seeds.
+    pub(super) answered: Answered,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) filter: Arc<Filter>,
     /// The members of this cell.

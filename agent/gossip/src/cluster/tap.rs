@@ -8,15 +8,14 @@ use chitchat::ChitchatMessage;
 use chitchat::transport::{Socket, Transport};
 use tokio::sync::watch;
 
+use super::answered::Answered;
 use super::contacts::Contacts;
-use super::relocation::Answered;
 use super::shared::Shared;
 
 /// The transport that chitchat gets.
 pub(super) struct Tap {
     pub(super) shared: Shared,
     pub(super) contacts: watch::Receiver<Contacts>,
-    pub(super) answered: Answered,
 }
 
 #[async_trait]
@@ -26,7 +25,7 @@ impl Transport for Tap {
         Ok(Box::new(TappedSocket {
             socket: self.shared.transport.open(listen_addr, filter),
             contacts: self.contacts.clone(),
-            answered: self.answered.clone(),
+            answered: self.shared.answered.clone(),
         }))
     }
 }
