@@ -109,7 +109,7 @@ fn ca_with_a_full_list_issues_no_more_but_revokes() {
     assert!(issue("last-one").starts_with("exit 0"));
     let refused = issue("too-many");
     assert!(
-        refused.contains("has reached its limit of 16 MB"),
+        refused.contains("has reached its limit of 6 MB"),
         "{refused}"
     );
     let revoked = ca(&["revoke", &format!("s000001.{label}.{label}.{label}")]);

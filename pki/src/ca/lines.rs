@@ -73,8 +73,9 @@ pub(super) fn write_lines(
     files::write_file(path, text, PRIVATE)
 }
 
-/// The size of the list of leaves at which no more are issued: about 90,000 members, each with two.
-pub const MAX_ISSUED_BYTES: usize = 16 << 20;
+/// The size of the list of leaves at which no more are issued: about 30,000 members, each with two. If all are
+/// revoked, members can still read the list of revocations.
+pub const MAX_ISSUED_BYTES: usize = 6 << 20;
 /// Leaves room to revoke all of them.
 const MAX_LIST_BYTES: usize = 4 * MAX_ISSUED_BYTES;
 
