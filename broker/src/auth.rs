@@ -73,6 +73,9 @@ struct Parts {
     audit: Audit,
 }
 
+/// How the audience of a page for users begins.
+const USER_PAGE: &str = "user page ";
+
 impl Authenticator {
     /// Creates an authenticator that verifies AUTHIDs against the farm's root in `identity`,
     /// and asks PAM through the socket `authservice`.
@@ -109,9 +112,13 @@ impl Authenticator {
     pub(crate) fn at_user_page(&self) -> Self {
         Self {
             // Names of brokers have no spaces.
-            audience: format!("user page {}", self.site).into(),
+            audience: format!("{USER_PAGE}{}", self.site).into(),
             ..self.clone()
         }
+    }
+
+    pub(crate) fn is_at_user_page(&self) -> bool {
+        self.audience.starts_with(USER_PAGE)
     }
 
     /// Fails if a login from the time `first` no longer holds: an operator has ended it, or the account is closed.
@@ -249,10 +256,14 @@ impl Authenticator {
         let checked = checks
             .run(report, config.failures, user, client, check)
             .await;
-        if matches!(checked, Err(WhyDenied::Expired)) && attempt.replaces_password() {
-            // It counted as a failure, for which the change would have to wait.
-            self.parts.shared.forgive(user, client);
-            return Ok(Issued::default());
+        if matches!(checked, Err(WhyDenied::Expired)) {
+            if attempt.replaces_password() || self.is_at_user_page() {
+                // It counted as a failure, for which the change would have to wait.
+                self.parts.shared.forgive(user, client);
+            }
+            if attempt.replaces_password() {
+                return Ok(Issued::default());
+            }
         }
         let proof = checked?;
         authids.accounts.accept(user, client);

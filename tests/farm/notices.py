@@ -15,11 +15,22 @@ def change(browser, old, new, repeated):
     browser.click("Change the password")
 
 
+def set_user(browser, name):
+    browser.driver.execute_script("document.getElementById('user').value = arguments[0]", name)
+
+
 def main(url, new, folder=None):
     browser = Browser(folder)
     browser.driver.get(url)
     browser.log_in("alice")
     browser.wait_for("Your password has expired")
+    change(browser, "pw-alice", new, "other")
+    browser.wait_for("Type the same new password twice")
+    # The ACL leaves bob no profile, so this page is closed to him.
+    set_user(browser, "bob")
+    change(browser, "pw-bob", new, new)
+    browser.wait_for("The current password is wrong")
+    set_user(browser, "alice")
     change(browser, "pw-alice", new, "other")
     browser.wait_for("Type the same new password twice")
     change(browser, "guess", new, new)

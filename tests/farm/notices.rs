@@ -22,6 +22,9 @@ fn user_with_a_private_tmp_is_warned_of_a_drain_and_reads_afterwards_what_happen
         global: "allow-password-change = yes",
         http: "https-bind = 0.0.0.0:8443\nuser-page = yes",
         agent: "notice_program = \"/usr/local/bin/mail-notice\"",
+        profiles: terminal_profiles!(
+            "[farm]\nname=Farm\nhost=EACH_SERVER\nacl-users-allow=alice\n"
+        ),
         web: Some(&ca),
         ..Setup::default()
     });

@@ -12,7 +12,7 @@ use super::login::log_in;
 use super::open_servers::OpenServers;
 use super::request::{Request, Task};
 use super::{Answer, Broker};
-use crate::auth::{Credentials, Granted, Terms, WhyDenied, WhyKept};
+use crate::auth::{Authenticated, Credentials, Granted, Terms, WhyDenied, WhyKept};
 use crate::config::{AuthConfig, Mechanism};
 use crate::live_config::{Backend, Settings};
 use crate::telemetry::audit::Record;
@@ -38,6 +38,27 @@ pub struct PageLogin {
     /// How long the login lasts.
     pub timeout: Duration,
     pub servers: OpenServers,
+}
+
+impl Broker {
+    /// Fails at the page for users if its login would: the ACLs leave the user no profile at this address.
+    pub(super) async fn check_page_access(
+        &self,
+        backend: &Backend,
+        who: &Authenticated,
+    ) -> Result<(), WhyDenied> {
+        let Some(user) = who.user().filter(|_| self.authenticator.is_at_user_page()) else {
+            return Ok(());
+        };
+        let settings = self.settings();
+        let servers = self
+            .open_servers(&settings, backend, user, who.client())
+            .await;
+        if servers.are_all_profiles_closed {
+            return Err(WhyDenied::NoProfile);
+        }
+        Ok(())
+    }
 }
 
 impl PageGate {
@@ -91,6 +112,9 @@ impl PageGate {
         new_password: Secret,
         client: IpAddr,
     ) -> Result<Option<WhyKept>, WhyDenied> {
+        if !self.can_change_passwords() {
+            return Ok(Some(WhyKept::Off));
+        }
         let backend = self.backend(&self.settings())?;
         let request = Request {
             task: Task::SetPassword,

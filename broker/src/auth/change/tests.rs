@@ -115,6 +115,17 @@ async fn expired_password_is_only_good_for_a_change() {
 }
 
 #[tokio::test]
+async fn expired_password_at_the_page_for_users_causes_no_delay() {
+    let fixture = Fixture::new();
+    let (page, config) = (fixture.replica.at_user_page(), &fixture.config);
+    let (rules, expired) = (LoginRules::default(), credentials("expired", "first", ""));
+    for _ in 0..config.failures.free + 3 {
+        let login = page.authenticate(config, &rules, &expired, DESK, Terms::USUAL);
+        assert_eq!(login.await.unwrap_err(), WhyDenied::Expired);
+    }
+}
+
+#[tokio::test]
 async fn expired_password_can_be_changed_after_denied_logins() {
     let fixture = Fixture::new();
     let (replica, config) = (&fixture.replica, &fixture.config);

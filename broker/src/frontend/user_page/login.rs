@@ -124,7 +124,7 @@ fn read_cookie(value: &str) -> Option<Credentials> {
 
 const COOKIE: &str = "x2go-sessions";
 
-const REFUSED: &str = "User or password is wrong.";
+const REFUSED: &str = "User or password is wrong. After several failures, the right password is refused for a while, too.";
 const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
 
 #[cfg(test)]

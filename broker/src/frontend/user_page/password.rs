@@ -65,7 +65,9 @@ pub(super) async fn change(
         }
         Ok(Some(WhyKept::Off | WhyKept::NotByPam)) => "Passwords can't be changed here.",
         Err(WhyDenied::Unavailable) => "Passwords can't be changed now. Try again later.",
-        Ok(Some(WhyKept::Unproven)) | Err(_) => "The current password is wrong.",
+        Ok(Some(WhyKept::Unproven)) | Err(_) => {
+            "The current password is wrong. After several failures, the right one is refused for a while, too."
+        }
     };
     refuse(StatusCode::FORBIDDEN, problem)
 }
