@@ -296,7 +296,8 @@ impl JobPermit {
             .filter(|other| other.user() == job.user())
             .count();
         let limit = match job.kind {
-            Kind::Task | Kind::Message | Kind::Start => MAX_OF_USER,
+            Kind::Task | Kind::Start => MAX_OF_USER,
+            Kind::Message => MAX_MESSAGES_OF_USER,
             Kind::Connection => MAX_CONNECTIONS_OF_USER,
         };
         if n_of_user >= limit {
@@ -334,6 +335,8 @@ const MAX_STUCK_RUNNING: usize = 4;
 /// Runs for each user. A run becomes a process of the user, who can stop it. Two allow adding a key
 /// while a session is being suspended.
 const MAX_OF_USER: usize = 2;
+/// One for each running session. Further ones get their turn at the next attempt.
+const MAX_MESSAGES_OF_USER: usize = 8;
 /// Running and waiting runs of a [`Kind`]. More than the maximum number of temporary keys.
 const MAX_JOBS: usize = 2048;
 /// Each listing is a Perl program that runs for some tenths of a second. Clients can do without

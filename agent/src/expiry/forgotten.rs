@@ -154,10 +154,14 @@ impl Forgotten {
         }
         found
             .into_iter()
-            .map(|(session, age)| Suspended {
-                exceeded: self.exceeded(&session, age, users.get(&session.user)),
-                session,
-                age,
+            .filter_map(|(session, _)| {
+                // Read again: the time of the lookup must not count as notice.
+                let age = self.inventory.suspended_for(&session.id)?;
+                Some(Suspended {
+                    exceeded: self.exceeded(&session, age, users.get(&session.user)),
+                    session,
+                    age,
+                })
             })
             .collect()
     }

@@ -32,9 +32,7 @@ impl NoticeBook {
         self.last_id = id;
         let issued = Arc::make_mut(&mut self.issued);
         if issued.len() >= MAX_NOTICES {
-            // Warnings are few, and matter most.
-            let is_warning = |it: &Notice| matches!(it.kind, Kind::WillEnd | Kind::WillSuspend);
-            let oldest = issued.values().min_by_key(|it| is_warning(it));
+            let oldest = issued.values().min_by_key(|it| importance(it.kind));
             if let Some(oldest) = oldest.map(|it| it.id) {
                 issued.remove(&oldest);
             }
@@ -132,6 +130,16 @@ impl NoticeBook {
     }
 }
 
+/// Ranks notices for a full book. Warnings are few, and the reason of an end is kept longest.
+fn importance(kind: Kind) -> u8 {
+    match kind {
+        Kind::Unspecified | Kind::Message => 0,
+        Kind::Suspended => 1,
+        Kind::Ended => 2,
+        Kind::WillSuspend | Kind::WillEnd => 3,
+    }
+}
+
 /// A user who has forgotten a session may return weeks after its end.
 const ENDED_LIFE: Duration = DAY.saturating_mul(30);
 
@@ -191,13 +199,14 @@ mod tests {
     }
 
     #[test]
-    fn many_messages_displace_no_warning() {
+    fn many_messages_displace_no_warning_and_no_reason() {
         let mut book = NoticeBook::default();
+        book.issue(notice(Kind::Ended, Cause::Drain), NOW);
         book.issue(notice(Kind::WillEnd, Cause::Limit), NOW);
         for _ in 0..=MAX_NOTICES {
             book.issue(notice(Kind::Message, Cause::Operator), NOW);
         }
         assert_eq!(book.issued.len(), MAX_NOTICES);
-        assert_eq!(kinds(&book)[0], Kind::WillEnd);
+        assert_eq!(kinds(&book)[..2], [Kind::Ended, Kind::WillEnd]);
     }
 }

@@ -137,7 +137,7 @@ impl Desktops {
             .values()
             .filter(|it| !it.is_shown && !it.is_outcome());
         for notice in unseen.filter(|notice| is_selected(notice)) {
-            for session in desktops_of(&snapshot, &notice.user) {
+            for session in desktops_for(&snapshot, notice) {
                 let first = Tried {
                     n_times: 0,
                     last: now,
@@ -204,13 +204,16 @@ impl Desktops {
     }
 }
 
-fn desktops_of<'a>(
+/// Each session has its own messages and warnings of drains. A limit applies to suspended sessions, so the user's others
+/// show its warning.
+fn desktops_for<'a>(
     snapshot: &'a Snapshot,
-    user: &'a Username,
+    notice: &'a Notice,
 ) -> impl Iterator<Item = &'a Session> {
-    snapshot
-        .x2go_sessions()
-        .filter(move |it| it.user == *user && can_show(it))
+    snapshot.x2go_sessions().filter(move |it| {
+        let is_meant = it.id == notice.session || (notice.is_of_limit() && it.user == notice.user);
+        is_meant && can_show(it)
+    })
 }
 
 fn can_show(session: &Session) -> bool {

@@ -78,7 +78,8 @@ impl NoticeProgram {
 
     async fn call(&self, path: &Path, notice: &Notice, text: &str) -> anyhow::Result<()> {
         // It runs with the account that may use the setuid program.
-        for part in path.canonicalize()?.ancestors() {
+        let (named, real) = (std::path::absolute(path)?, path.canonicalize()?);
+        for part in named.ancestors().chain(real.ancestors()) {
             let found = part.metadata()?;
             let has_trusted_owner = [0, geteuid().as_raw()].contains(&found.uid());
             let is_sticky_folder = found.is_dir() && found.mode() & 0o1000 != 0;
@@ -89,7 +90,7 @@ impl NoticeProgram {
             );
         }
         let profile = notice.profile.as_ref();
-        let mut command = isolated(path);
+        let mut command = isolated(&real);
         command.envs([
             ("X2GO_USER", notice.user.as_str()),
             ("X2GO_SERVER", self.node.as_str()),

@@ -65,6 +65,22 @@ async fn only_a_confirmed_message_counts_as_shown() {
 }
 
 #[tokio::test]
+async fn each_session_of_a_user_shows_a_message_for_itself() {
+    let running = ("carol", "R");
+    let (server, desktops) = server_with(&[running, running, running, ("carol", "S")]).await;
+    assert_eq!(
+        send(&desktops, None).await,
+        Shown {
+            shown: 3,
+            failed: 0
+        }
+    );
+    let snapshot = server.inventory.snapshot();
+    let unseen = snapshot.notices.values().filter(|it| !it.is_shown);
+    assert_eq!(unseen.count(), 1);
+}
+
+#[tokio::test]
 async fn message_reaches_a_user_in_any_case_and_waits_for_a_suspended_session() {
     let (server, desktops) = server_with(&[("ann.meier", "S"), ("dave", "R")]).await;
     let mut tasks = JoinSet::new();

@@ -110,7 +110,8 @@ enum Command {
     },
     /// Show a message in the running sessions of X2Go servers.
     ///
-    /// For a day, it is also on the page for users, and suspended sessions show it when they are resumed. See
+    /// While a session exists, for up to a day, it is also on the page for users. Suspended sessions show it when they
+    /// are resumed. See
     /// NOTICES in x2gobroker-agentd.toml(5).
     Message(message::Options),
     /// Suspend a session, and wait until it is suspended.

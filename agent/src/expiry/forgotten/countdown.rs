@@ -63,6 +63,7 @@ impl Countdowns {
     pub(super) fn pause(&mut self, time: Duration) {
         for countdown in self.0.values_mut() {
             countdown.final_age = countdown.final_age.saturating_add(time);
+            countdown.date = countdown.date.saturating_add(time.as_secs());
         }
     }
 
