@@ -83,7 +83,7 @@ fn proxies_name_the_client_with_the_shipped_settings() {
     let mut farm = SmallFarm::up_at(site, plan);
     let https = farm.https();
     let defaults = include_str!("../../deploy/examples/defaults.conf");
-    assert!(defaults.contains("\nDAEMON_BIND_ADDRESS=0.0.0.0:8443\n"));
+    assert!(defaults.contains("\nDAEMON_BIND_ADDRESS=[::]:8443\n"));
     check_nginx(&farm, &tls, &format!("https://{https}"));
     // As the example says for brokers without that file.
     check_nginx(&farm, &tls, &format!("http://{}", farm.http));
