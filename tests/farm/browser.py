@@ -1,7 +1,7 @@
 """Chromium without a window, for tests of pages."""
 
 from selenium import webdriver
-from selenium.common.exceptions import NoSuchElementException, StaleElementReferenceException
+from selenium.common.exceptions import WebDriverException
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import WebDriverWait
 
@@ -24,22 +24,19 @@ class Browser:
         service = webdriver.chrome.service.Service("/usr/bin/chromedriver")
         self.driver = webdriver.Chrome(service=service, options=options)
         self.driver.set_page_load_timeout(LIMIT)
+        # The next page may be loading, or an update may replace an element. Chromium has no own error for some of that.
+        self.waiting = WebDriverWait(self.driver, LIMIT, ignored_exceptions=[WebDriverException])
 
     def text(self):
         return self.driver.find_element(By.TAG_NAME, "body").text
 
     def wait_for(self, expected):
-        missing = [NoSuchElementException, StaleElementReferenceException]
-        waiting = WebDriverWait(self.driver, LIMIT, ignored_exceptions=missing)
-        waiting.until(lambda _: expected in self.text(), f"no {expected!r}")
+        self.waiting.until(lambda _: expected in self.text(), f"no {expected!r}")
 
     def click(self, label):
         """Clicks a link, a button, or the title of a part that opens."""
         query = f"//*[(self::a or self::button or self::summary) and normalize-space()='{label}']"
-        # The next page may be loading, or an update may replace the link at this moment.
-        missing = [NoSuchElementException, StaleElementReferenceException]
-        waiting = WebDriverWait(self.driver, LIMIT, ignored_exceptions=missing)
-        waiting.until(lambda _: self.driver.find_element(By.XPATH, query).click() is None)
+        self.waiting.until(lambda _: self.driver.find_element(By.XPATH, query).click() is None)
 
     def type(self, name, text):
         self.driver.find_element(By.NAME, name).send_keys(text)
