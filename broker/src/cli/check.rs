@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use super::privileges::as_daemon;
-use super::program::with_runtime;
+use super::program::with_small_runtime;
 use crate::checks::{self, Host};
 use crate::config::load::Origin;
 use crate::ini::Problem;
@@ -16,7 +16,7 @@ use crate::live_config::listed_names;
 
 /// Returns all problems in the files of the configuration, also if they are for another host.
 pub(super) fn problems_in_files(origin: &Origin, default_files: &Path) -> Result<Vec<Problem>> {
-    with_runtime(|runtime| in_files(origin, default_files, runtime.handle()))
+    with_small_runtime(|runtime| in_files(origin, default_files, runtime.handle()))
 }
 
 /// Also returns all that would keep a replica on this host from starting or its users from logging in.
@@ -27,7 +27,7 @@ pub fn problems(origin: &Origin, default_files: &Path, is_draft: bool) -> Result
         return problems_in_files(origin, default_files);
     };
     let user = config.process.user.clone();
-    with_runtime(|runtime| {
+    with_small_runtime(|runtime| {
         let host = Host {
             origin: origin.clone(),
             config,
@@ -48,8 +48,6 @@ pub fn problems(origin: &Origin, default_files: &Path, is_draft: bool) -> Result
 }
 
 fn in_files(origin: &Origin, default_files: &Path, runtime: &Handle) -> Vec<Problem> {
-    // Each lookup of a name has its own thread.
-    runtime::process::use_one_heap();
     let (brokers, mut problems) = origin.inspect(default_files);
     for (config, profiles) in &brokers {
         problems.extend(runtime.block_on(listed_names::problems(config, profiles)));

@@ -19,12 +19,23 @@ pub fn parse<P: Parser>() -> P {
 
 /// Runs a task in a runtime of its own.
 pub fn block_on<T>(task: impl Future<Output = T>) -> Result<T> {
-    with_runtime(|runtime| runtime.block_on(task))
+    with_runtime(&mut Builder::new_multi_thread(), |runtime| {
+        runtime.block_on(task)
+    })
 }
 
-/// Calls `run` with a new runtime.
-pub(super) fn with_runtime<T>(run: impl FnOnce(&Runtime) -> T) -> Result<T> {
-    let mut threads = Builder::new_multi_thread();
+/// Calls `run` with a new runtime that needs little address space, so that a command works under `ulimit -v`.
+pub(super) fn with_small_runtime<T>(run: impl FnOnce(&Runtime) -> T) -> Result<T> {
+    // Enough for all lookups of names that run at once. A busy host would otherwise start hundreds.
+    const MAX_BLOCKING_THREADS: usize = 48;
+    process::use_one_heap();
+    with_runtime(
+        Builder::new_multi_thread().max_blocking_threads(MAX_BLOCKING_THREADS),
+        run,
+    )
+}
+
+fn with_runtime<T>(threads: &mut Builder, run: impl FnOnce(&Runtime) -> T) -> Result<T> {
     process::with_runtime(threads.worker_threads(WORKER_THREADS), SHUTDOWN, run)
         .context("the asynchronous runtime can't be started")
 }
