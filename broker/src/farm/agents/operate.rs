@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use proto::notice::Cause;
 use proto::v1::{
     AddKeyRequest, ListDesktopsRequest, ListSessionsRequest, ListXpraSessionsRequest, LoginProof,
     MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest, SuspendRequest,
@@ -17,47 +18,21 @@ use super::admit::ADMIT_DEADLINE;
 use super::link::{AgentLink, AskError};
 
 impl AgentLink {
-    /// Suspends a session for another client of its user. Returns when it is suspended.
+    /// Returns when the session is suspended. `cause` is the user's order on the page, or a take-over.
     pub async fn suspend(
         &self,
         user: &Username,
         session: &SessionId,
         proof: Option<&LoginProof>,
+        cause: Cause,
     ) -> Result<(), AskError> {
-        self.suspend_session(self.suspend_request(user, session, proof))
-            .await
-    }
-
-    /// Like [`Self::suspend`], because the user has asked for it on the page.
-    pub async fn suspend_on_page(
-        &self,
-        user: &Username,
-        session: &SessionId,
-        proof: Option<&LoginProof>,
-    ) -> Result<(), AskError> {
-        self.suspend_session(SuspendRequest {
-            on_page: true,
-            ..self.suspend_request(user, session, proof)
-        })
-        .await
-    }
-
-    fn suspend_request(
-        &self,
-        user: &Username,
-        session: &SessionId,
-        proof: Option<&LoginProof>,
-    ) -> SuspendRequest {
-        SuspendRequest {
+        let request = SuspendRequest {
             node: self.node.as_str().to_owned(),
             user: user.as_str().to_owned(),
             session_id: session.as_str().to_owned(),
             proof: proof.cloned(),
-            on_page: false,
-        }
-    }
-
-    async fn suspend_session(&self, request: SuspendRequest) -> Result<(), AskError> {
+            on_page: cause == Cause::User,
+        };
         self.answer(SUSPEND_DEADLINE, self.client().suspend(request))
             .await
             .map(drop)

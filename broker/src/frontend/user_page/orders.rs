@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
+use proto::notice::Cause;
 use proto::{NodeId, SessionState, Username};
 use runtime::LogLimit;
 use tokio::time::timeout;
@@ -88,7 +89,11 @@ impl UserPage {
             .ok_or_else(|| OrderError::Down(node.clone()))?;
         let proof = user.proof.as_ref();
         match order.action.as_str() {
-            "suspend" => agent.suspend_on_page(account, &session.id, proof).await?,
+            "suspend" => {
+                agent
+                    .suspend(account, &session.id, proof, Cause::User)
+                    .await?;
+            }
             "end" => agent.terminate(account, &session.id, proof).await?,
             _ => return Err(OrderError::UnknownAction),
         }

@@ -4,6 +4,7 @@
 //! then asked again. If suspending failed, the session is offered all the same: the command
 //! x2goresume-session suspends it, too.
 
+use proto::notice::Cause;
 use proto::{SessionId, SessionRecord, SessionState};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -31,7 +32,10 @@ pub(super) async fn suspend_if_running(
     };
     let user = selection.user;
     let node = &server.node;
-    match link.suspend(user, &session, selection.proof).await {
+    match link
+        .suspend(user, &session, selection.proof, Cause::TakeOver)
+        .await
+    {
         Ok(()) => info!(%user, %session, %node, "a running session is taken over"),
         Err(error) => {
             let error = runtime::chain_text(&error);
