@@ -96,19 +96,19 @@ pub(crate) fn uid_of(user: &Username) -> Option<u32> {
 /// Like [`uid_of`]. If the name service does not have the name as it is written, it may have it in small
 /// letters.
 pub(crate) fn uid_in_any_spelling(name: &str) -> Option<u32> {
+    account_in_any_spelling(name).map(|account| account.uid.as_raw())
+}
+
+fn account_in_any_spelling(name: &str) -> Option<User> {
     spellings_of(name)
         .iter()
-        .find_map(|name| Some(User::from_name(name).ok()??.uid.as_raw()))
+        .find_map(|name| User::from_name(name).ok()?)
 }
 
 /// Returns the name of the account that a name spells. None if there is none, or the name service does not answer in time.
 pub(crate) async fn account_name(spelled: &Username) -> Option<Username> {
-    let spellings = spellings_of(spelled.as_str());
-    let found = ask(move || {
-        spellings
-            .iter()
-            .find_map(|name| User::from_name(name).ok()?)
-    });
+    let spelled = spelled.clone();
+    let found = ask(move || account_in_any_spelling(spelled.as_str()));
     let account = tokio::time::timeout(LOOK_UP_LIMIT, found).await.ok()???;
     Username::parse(&account.name).ok()
 }

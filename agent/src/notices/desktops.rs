@@ -210,10 +210,14 @@ fn desktops_for<'a>(
     snapshot: &'a Snapshot,
     notice: &'a Notice,
 ) -> impl Iterator<Item = &'a Session> {
-    snapshot.x2go_sessions().filter(move |it| {
-        let is_meant = it.id == notice.session || (notice.is_of_limit() && it.user == notice.user);
-        is_meant && can_show(it)
-    })
+    let candidates = if notice.is_of_limit() {
+        snapshot.sessions.range::<SessionId, _>(..)
+    } else {
+        snapshot.sessions.range(&notice.session..=&notice.session)
+    };
+    candidates
+        .map(|(_, session)| session)
+        .filter(|it| it.user == notice.user && !it.id.is_xpra() && can_show(it))
 }
 
 fn can_show(session: &Session) -> bool {
