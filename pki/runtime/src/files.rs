@@ -67,8 +67,7 @@ pub fn read_text(path: &Path) -> Result<String, FileError> {
     read_text_up_to(path, MAX_FILE_BYTES)
 }
 
-/// Like [`read_text`], with another limit.
-pub fn read_text_up_to(path: &Path, max_bytes: usize) -> Result<String, FileError> {
+fn read_text_up_to(path: &Path, max_bytes: usize) -> Result<String, FileError> {
     let owner_of_directory = directory_of(path)
         .metadata()
         .map_err(cannot("read", path))?
@@ -84,8 +83,13 @@ pub fn read_text_up_to(path: &Path, max_bytes: usize) -> Result<String, FileErro
 
 /// Reads a text of limited size. A missing file is like an empty one.
 pub fn read_optional(path: &Path) -> Result<String, FileError> {
+    read_optional_up_to(path, MAX_FILE_BYTES)
+}
+
+/// Like [`read_optional`], with another limit.
+pub fn read_optional_up_to(path: &Path, max_bytes: usize) -> Result<String, FileError> {
     if exists(path)? {
-        read_text(path)
+        read_text_up_to(path, max_bytes)
     } else {
         Ok(String::new())
     }

@@ -28,11 +28,7 @@ pub(super) struct List<T> {
 impl<T: Entry> List<T> {
     /// Reads a list, and warns of lines that are not understood.
     pub(super) fn read(path: &Path) -> Result<Self, FileError> {
-        let text = if files::exists(path)? {
-            files::read_text_up_to(path, MAX_LIST_BYTES)?
-        } else {
-            String::new()
-        };
+        let text = files::read_optional_up_to(path, MAX_LIST_BYTES)?;
         let mut list = Self {
             entries: Vec::new(),
             unclear: Vec::new(),
