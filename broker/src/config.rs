@@ -34,14 +34,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use accounts::AccountsConfig;
-pub use accounts::MAX_RULES as MAX_LOGIN_RULES;
+pub use accounts::{AccountsConfig, MAX_RULES as MAX_LOGIN_RULES};
 pub use address::HostAndPort;
 pub use agents::LegacyAgentsConfig;
 pub use auth::{AuthConfig, AuthIdConfig, BackendAuth, FailureLimits, HttpsGetConfig, Mechanism};
 pub use autologin::AutologinConfig;
-pub use brokers::MAX_BROKERS;
-pub use brokers::NamedBroker;
+pub use brokers::{MAX_BROKERS, NamedBroker};
 pub use client_events::{ClientConfig, ClientEvents, Offered};
 pub use frontends::{FrontendConfig, PublicKeysConfig, Refusal};
 pub use gateway::{GatewayConfig, GatewayLogin, GatewayTls, SessionAddress, SessionUrl};

@@ -23,8 +23,7 @@ mod unusable;
 mod written;
 mod zeroconf;
 
-pub use file::SessionProfiles;
-pub use file::{MAX_ANSWER_BYTES, MAX_INHERITED_KEYS};
+pub use file::{MAX_ANSWER_BYTES, MAX_INHERITED_KEYS, SessionProfiles};
 pub(crate) use host::HostKey;
 pub use host::{DEFAULT_SSH_PORT, HostError, ProfileHost};
 pub use keys::{ProfileKeys, SshProxy};

@@ -44,8 +44,7 @@ mod store;
 mod tls;
 mod tls_config;
 
-pub use ca::MAX_ISSUED_BYTES;
-pub use ca::{IssueRequest, Issued, absent_member, init_ca, issue};
+pub use ca::{IssueRequest, Issued, MAX_ISSUED_BYTES, absent_member, init_ca, issue};
 pub use certificate::FactsError;
 pub use certificate::create::{MEMBER_DNS_NAME, requested_key};
 pub use identity::{

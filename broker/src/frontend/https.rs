@@ -19,8 +19,7 @@ use http::{Method, StatusCode, header};
 use tracing::debug;
 
 pub use crate::net::connection_limits::ConnectionLimits;
-pub use body::BodyReader;
-pub use body::MAX_BODY_BYTES;
+pub use body::{BodyReader, MAX_BODY_BYTES};
 pub use context::Frontend;
 pub use listen::{ClientAddress, HttpServer};
 pub(in crate::frontend) use respond::failure;

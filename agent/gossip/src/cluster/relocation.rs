@@ -41,8 +41,6 @@ impl Relocation {
         seeds: Option<&BTreeSet<SocketAddr>>,
         members: &Members,
     ) {
-        let no_seeds = BTreeSet::new();
-        let known_seeds = seeds.unwrap_or(&no_seeds);
         let answered = seeds.map_or_else(Vec::new, |seeds| shared.answered.of(seeds));
         let Some(wildcard) = shared.config.wildcard.filter(|_| !shared.is_guest()) else {
             return;
@@ -63,7 +61,7 @@ impl Relocation {
         // The administrator has chosen the seeds, whereas members can advertise a wrong address themselves.
         let peers = [
             answered,
-            known_seeds.iter().copied().collect(),
+            seeds.into_iter().flatten().copied().collect(),
             others(|it| it.live && it.role == Role::Broker),
             others(|it| it.live),
             anybody,
@@ -92,7 +90,7 @@ pub(super) fn moved_advert(first: &Advert, address: IpAddr) -> Advert {
     let mut advert = first.clone();
     let addresses = &mut advert.names.addresses;
     let n_at_first = addresses.len();
-    // No route has a secondary address as its source.
+    // Both tests go by routes, so a secondary IPv4 address stays only if it is the source of one.
     let own = all_addresses();
     addresses.retain(|old| *old != address && (own.contains(old) || is_own_address(*old)));
     addresses.insert(0, address);
