@@ -31,7 +31,7 @@ pub struct Notice {
 /// The notices of one server, by ID.
 pub type Notices = Arc<BTreeMap<u64, Notice>>;
 
-/// Far more than the sessions of a server. Beyond that, agents drop the oldest.
+/// Far more than the sessions of a server. Beyond that, agents drop old ones, messages first.
 pub const MAX_NOTICES: usize = 2000;
 /// The limit of the setuid program.
 pub const MAX_MESSAGE_BYTES: usize = 500;

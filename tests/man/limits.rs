@@ -97,7 +97,7 @@ pub(crate) fn all() -> Vec<Limit> {
         limit(
             "notices of a server",
             count(proto::notice::MAX_NOTICES),
-            "The oldest are dropped, warnings last.",
+            "Old notices are dropped: messages first, warnings last.",
         ),
         limit(
             "a file with certificates or a key",

@@ -164,8 +164,7 @@ pub(crate) const AGENT: &[Note] = &[(
      daemon. Otherwise it shows a window of xterm for 50 seconds, or of xmessage, which has only Latin letters. Windows need xwininfo. A suspended session shows it when it is resumed, \
      and X2Go Client mentions it beside the name of the profile until then. Sessions of xpra show nothing.\n\
      The page for users lists all notices: messages while their session exists and up to a day, suspensions for a day, \
-     warnings while they apply, and ended \
-     sessions for 30 days.\n\
+     warnings while they apply, and ended sessions for 30 days.\n\
      notice_program gets the text on standard input, once for each user and server, except for what users did \
      themselves. Its environment has X2GO_USER, X2GO_SERVER, X2GO_SESSION, X2GO_PROFILE, X2GO_NOTICE (message, \
      will-suspend, will-end, suspended or ended) and X2GO_CAUSE (operator, drain, limit or full-server). Only root may be \

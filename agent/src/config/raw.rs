@@ -57,7 +57,7 @@ keys! {
     /// Directory with leaf.crt, leaf.key and roots.pem.
     pub identity: PathBuf = PathBuf::from("/etc/x2go/pki/agent"),
     /// Address to listen on for brokers, operators and other members: `ADDRESS:PORT`. `[::]` stands for all
-    /// addresses, `0.0.0.0` for those of IPv4.
+    /// addresses, `0.0.0.0` for all IPv4 addresses.
     pub listen: String = "[::]:7464".to_owned(),
     /// Address that other members connect to: `ADDRESS:PORT`. Default: the address of
     /// `listen`, or else the source address of the route to the seeds; the agent then follows changes without a

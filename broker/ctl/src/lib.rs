@@ -111,8 +111,7 @@ enum Command {
     /// Show a message in the running sessions of X2Go servers.
     ///
     /// While a session exists, for up to a day, it is also on the page for users. Suspended sessions show it when they
-    /// are resumed. See
-    /// NOTICES in x2gobroker-agentd.toml(5).
+    /// are resumed. See NOTICES in x2gobroker-agentd.toml(5).
     Message(message::Options),
     /// Suspend a session, and wait until it is suspended.
     Suspend(operate::Target),

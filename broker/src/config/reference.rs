@@ -151,7 +151,7 @@ const SSH: &[KeyDoc] = &[
 const MESH: &[KeyDoc] = &[
     key("node", "host name", "the output of hostname", "The name of this replica, as in its certificate."),
     key("identity", "path", DEFAULT_IDENTITY, "The directory with leaf.crt, leaf.key and roots.pem."),
-    key("listen", "address[:port]", "[::]:7465", "The address for other members of the mesh. [::] stands for all addresses, 0.0.0.0 for those of IPv4."),
+    key("listen", "address[:port]", "[::]:7465", "The address for other members of the mesh. [::] stands for all addresses, 0.0.0.0 for all IPv4 addresses."),
     key("advertise", "address[:port]", "the address of listen, or else the current source address of the route to the seeds or other members", "The address that other members connect to."),
     key("seeds", "list of hosts", "", "Other brokers of the farm, to contact first."),
     key("max-server-cores", "number", "512", "The cores of the largest X2Go server; higher figures from an agent count as this value."),
