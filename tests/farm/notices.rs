@@ -124,8 +124,8 @@ fn wait_for_mail(site: &Site, start: &str) {
     });
 }
 
-/// Sends a message to a user whose desktop is starting, and checks that this notification daemon shows it there.
-pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &str, daemon: &str) {
+/// Sends a message to a user whose desktop is starting, and checks that a window of this class shows it there.
+pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &str, class: &str) {
     let on_display = format!(
         "session=$(x2golistsessions_root | grep -F '|{user}|'); display=$(echo \"$session\" | cut -d '|' -f 3)
         runuser -u {user} -- env DISPLAY=:$display xwininfo -root -tree"
@@ -146,11 +146,13 @@ pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &s
         &format!("x2gobrokerctl message --all --user {user} '{TEXT}'"),
     );
     assert_eq!(shown, "s1: shown in 1 session\n");
-    wait_for_window(daemon);
-    server
-        .exec(&["pgrep", "-f", "X2GoMessage|xmessage"])
-        .unwrap_err();
+    wait_for_window(class);
+    let window = server.exec(&["pgrep", "-u", user, "-f", "X2GoMessage|xmessage"]);
+    assert_eq!(window.is_ok(), class == OWN_WINDOW, "{window:?}");
 }
+
+/// The class of the window for desktops without usable notifications.
+pub(crate) const OWN_WINDOW: &str = "X2GoMessage";
 
 pub(crate) fn save_screen(desktop: &Desktop<'_>, name: &str) {
     if let Some(folder) = std::env::var_os("X2GOBROKER_PICTURES") {

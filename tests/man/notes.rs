@@ -161,7 +161,8 @@ pub(crate) const AGENT: &[Note] = &[(
      deadline of a drain affects their sessions, and after this agent has suspended or ended one. Dates are in the time \
      zone of this server, and on the page in the broker's.\n\
      A running X2Go session shows a message or warning as a notification, which needs notify-send and a notification \
-     daemon. Otherwise it shows a window of xterm for 50 seconds, or of xmessage, which has only Latin letters. Windows need xwininfo. A suspended session shows it when it is resumed, \
+     daemon. Otherwise, and under the compositor of XFCE, it shows a window of xterm for 50 seconds, or of xmessage, \
+     which has only Latin letters. Windows need xwininfo. A suspended session shows it when it is resumed, \
      and X2Go Client mentions it beside the name of the profile until then. Sessions of xpra show nothing.\n\
      The page for users lists all notices: messages while their session exists and up to a day, suspensions for a day, \
      warnings while they apply, and ended sessions for 30 days.\n\

@@ -2,13 +2,13 @@
 
 use tests::lab::{Desktop, HostName, Login};
 
-use crate::notices::{assert_notified, save_screen};
+use crate::notices::{OWN_WINDOW, assert_notified, save_screen};
 use crate::packaged_hosts::{boot, debian, join_command, set_up, share, shell, up};
 use crate::versions::build;
 
 #[test]
 #[ignore = "creates a Debian system with two desktops"]
-fn messages_appear_as_notifications_of_xfce_and_mate() {
+fn messages_appear_in_xfce_and_mate() {
     let lab = up(1, 1);
     let packages = share(&lab, "new", &build());
     let system = debian("desktops-system", "bookworm", WITH_DESKTOPS);
@@ -21,9 +21,13 @@ fn messages_appear_as_notifications_of_xfce_and_mate() {
     );
     shell(&broker, ADD_PROFILES);
 
-    for (user, profile, daemon) in [
-        ("alice", "XFCE", "xfce4-notifyd"),
-        ("bob", "MATE", "mate-notification-daemon"),
+    shell(&server, WITHOUT_COMPOSITOR);
+
+    let (xfce, mate) = ("xfce4-notifyd", "mate-notification-daemon");
+    for (user, profile, daemon, class, picture) in [
+        ("alice", "XFCE", xfce, OWN_WINDOW, "XFCE"),
+        ("carol", "XFCE", xfce, xfce, "XFCE-without-compositor"),
+        ("bob", "MATE", mate, mate, "MATE"),
     ] {
         // Otherwise D-Bus could start the daemon of the other desktop.
         shell(
@@ -35,8 +39,8 @@ fn messages_appear_as_notifications_of_xfce_and_mate() {
         let mut desktop = Desktop::log_in(&lab, Login::new(user, profile)).unwrap();
         desktop.wait_until_seen(&format!("X2GO-{user}")).unwrap();
         shell(&server, &format!("test -S /run/user/$(id -u {user})/bus"));
-        assert_notified(&broker, &server, user, daemon);
-        save_screen(&desktop, profile);
+        assert_notified(&broker, &server, user, class);
+        save_screen(&desktop, picture);
     }
 }
 
@@ -46,6 +50,9 @@ const ADD_PROFILES: &str = r#"
         printf '[%s]\nname=%s\ncommand=%s\nhost=@all\nusebrokerpass=true\nwidth=1000\nheight=700\n' $desktop $desktop $desktop
     done >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf
     systemctl restart x2gobroker-daemon"#;
+
+const WITHOUT_COMPOSITOR: &str = r#"
+    runuser -u carol -- dbus-run-session xfconf-query -c xfwm4 -p /general/use_compositing -n -t bool -s false"#;
 
 const WITH_DESKTOPS: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
