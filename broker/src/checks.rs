@@ -2,6 +2,7 @@
 //! checks it again and again, `x2gobroker check-config` once. Changes nothing.
 
 pub(crate) mod clocks;
+mod named;
 mod pam;
 pub(crate) mod profile_hosts;
 pub(crate) mod programs;
@@ -22,8 +23,6 @@ use runtime::files::FileError;
 use runtime::{Checks, Clock, chain_text, hidden_units, rfc3339};
 use tokio::runtime::Handle;
 
-use crate::access::names::Meaning;
-use crate::access::system::{self, Kind};
 use crate::auth::pam::{Pam, PamError};
 use crate::config::load::Origin;
 use crate::config::{Config, Mechanism, NamedBroker};
@@ -69,7 +68,7 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 11] = [
+const CHECKS: [(&str, Check); 12] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("certificate of the gateway", gateway_certificate),
@@ -78,7 +77,12 @@ const CHECKS: [(&str, Check); 11] = [
     ("key of the web certificate", public_https_key),
     ("authservice", authservice),
     ("PAM service", pam_service),
-    ("groups", groups),
+    ("groups", |host| {
+        named::groups(&host.config, &host.origin.config_file)
+    }),
+    ("folders of sockets", |host| {
+        named::socket_folders(&host.config, &host.origin.config_file)
+    }),
     ("hook scripts", hook_scripts),
     ("audit file", audit_file),
 ];
@@ -94,6 +98,8 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
             problems
         });
     }
+    let with_pam = host.clone();
+    checks.add_urgent("refused logins", move || refused_logins(&with_pam));
     checks.add("units", hidden_units);
     let state = host.config.mesh.state_directory.clone();
     checks.add("disk", move || Vec::from_iter(runtime::full_disk(&state)));
@@ -107,7 +113,8 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
 
 /// Returns all that would keep a replica on this host from starting, or its users or operators from logging in.
 pub(crate) fn problems(host: &Host) -> Vec<Problem> {
-    CHECKS.iter().filter_map(|(_, check)| check(host)).collect()
+    let found = CHECKS.iter().filter_map(|(_, check)| check(host));
+    found.chain(refused_logins(host)).collect()
 }
 
 fn mesh_certificate(host: &Host) -> Option<Problem> {
@@ -263,42 +270,17 @@ fn authservice(host: &Host) -> Option<Problem> {
     Some(problem.with_remedy("run: systemctl restart x2gobroker-authservice"))
 }
 
+/// Another check reports an authservice that does not answer.
+fn refused_logins(host: &Host) -> Vec<Problem> {
+    let pam = Pam::new(&host.config.authservice_socket);
+    host.runtime.block_on(pam.problems()).unwrap_or_default()
+}
+
 fn pam_service(host: &Host) -> Option<Problem> {
     if !needs_pam(host) {
         return None;
     }
     PamDirectories::of_system().problem()
-}
-
-/// Returns the first group in the configuration that does not exist.
-fn groups(host: &Host) -> Option<Problem> {
-    let config = &host.config;
-    let operators = config.operators.as_ref().map(|page| &page.group);
-    let named = [
-        ("operators", "group", operators, "use the operator page"),
-        (
-            "gateway",
-            "starters",
-            config.gateway.starters.as_ref(),
-            "start xpra sessions",
-        ),
-    ];
-    named.into_iter().find_map(|(section, key, group, right)| {
-        let group = group?.as_str();
-        let found = system::look_up(Kind::Group, group).ok()?;
-        // While a part of the name service does not run, it may have this group.
-        if !found.is_certain || matches!(found.meaning, Meaning::Known(_)) {
-            return None;
-        }
-        let text = format!("there is no group {group:?}, so nobody can {right}");
-        let problem = Problem {
-            section: Some(section.to_owned()),
-            key: Some(key.to_owned()),
-            ..Problem::of_file(&host.origin.config_file, text)
-        };
-        let problem = problem.as_warning().with_code("group-missing");
-        Some(problem.with_remedy(format!("run: groupadd --system {group}")))
-    })
 }
 
 /// Returns a problem for the first script that can't be run. One is enough to keep all users out.

@@ -6,7 +6,7 @@ use prost::Message as _;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::v1;
-pub use crate::v1::{AccountCheck, PamVerdict};
+pub use crate::v1::{AccountCheck, PamRefusal, PamVerdict};
 
 /// A request to check a password with PAM, or to change it.
 #[derive(Clone, Default, PartialEq)]
@@ -36,6 +36,10 @@ pub struct PamAnswer {
     pub proof: Option<v1::LoginProof>,
     /// The answer to a question about xpra sessions.
     pub xpra: Option<v1::XpraAnswer>,
+    /// Why the verdict is a refusal.
+    pub refusal: PamRefusal,
+    /// In the answer to a test: what keeps users from logging in.
+    pub problems: Vec<v1::Problem>,
 }
 
 /// Why a message can't be encoded or decoded.
@@ -107,6 +111,8 @@ impl PamAnswer {
             verdict: Some(self.verdict.into()),
             proof: self.proof.clone(),
             xpra: self.xpra.clone(),
+            refusal: self.refusal.into(),
+            problems: self.problems.clone(),
         };
         message.encode_to_vec()
     }
@@ -122,8 +128,10 @@ impl PamAnswer {
         };
         Ok(Self {
             verdict,
+            refusal: message.refusal(),
             proof: message.proof,
             xpra: message.xpra,
+            problems: message.problems,
         })
     }
 }
@@ -135,6 +143,18 @@ impl From<PamVerdict> for PamAnswer {
             verdict,
             proof: None,
             xpra: None,
+            refusal: PamRefusal::Unspecified,
+            problems: Vec::new(),
+        }
+    }
+}
+
+/// A refusal with its cause.
+impl From<PamRefusal> for PamAnswer {
+    fn from(refusal: PamRefusal) -> Self {
+        Self {
+            refusal,
+            ..PamVerdict::Refused.into()
         }
     }
 }

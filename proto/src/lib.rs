@@ -32,7 +32,7 @@ mod user;
 
 pub use advert::{Advert, HostNames, MAX_ADVERT_BYTES};
 pub use authservice::{
-    AccountCheck, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict,
+    AccountCheck, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamRefusal, PamVerdict,
 };
 pub use desktop::{Desktop, DesktopError, DesktopListing, MAX_DESKTOPS};
 pub use drain::{

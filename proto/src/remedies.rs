@@ -30,6 +30,10 @@ pub fn hidden_unit(path: impl Display) -> String {
 }
 
 pub const CREATE_DATABASE: &str = "if it is missing, run: x2godbadmin --createdb";
+pub const ALLOW_SERVICE: &str = "if sshd admits such users, allow the PAM service x2gobroker, too; with SSSD and Active \
+    Directory, add ad_gpo_map_remote_interactive = +x2gobroker to the domain in sssd.conf, and restart sssd";
+pub const FIND_OUTAGE: &str =
+    "check the directory servers, and on this host: systemctl status sssd nslcd winbind";
 pub const FIND_HANG: &str = "see whether a disk or the name service of this host hangs";
 pub const INSTALL_AGENT: &str = "install the package x2gobroker-agent";
 pub const RESTART_TASKS: &str = "run: systemctl restart x2gobroker-task.socket";

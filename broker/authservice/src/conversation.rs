@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use proto::{MAX_PAM_MESSAGE, PamQuestion, PamVerdict};
+use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use tracing::error;
@@ -31,14 +31,14 @@ pub struct Conversations {
 impl Conversations {
     /// Runs the request in `message`. Returns after the process has ended, so a permit held during
     /// the call limits the number of processes.
-    pub async fn ask(&self, message: &[u8]) -> PamVerdict {
+    pub async fn ask(&self, message: &[u8]) -> PamAnswer {
         self.converse(message).await.unwrap_or_else(|error| {
             error!("the PAM request failed: {error:#}");
-            PamVerdict::Unavailable
+            PamVerdict::Unavailable.into()
         })
     }
 
-    async fn converse(&self, message: &[u8]) -> Result<PamVerdict> {
+    async fn converse(&self, message: &[u8]) -> Result<PamAnswer> {
         let mut child = self.start().context("the PAM process can't be started")?;
         let answer = tokio::time::timeout(self.deadline, exchange(&mut child, message)).await;
         kill_all(child).await;
@@ -83,8 +83,10 @@ async fn exchange(child: &mut Child, message: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Parses the output. Anything that a PAM module prints makes it invalid.
-fn verdict_of(output: &[u8]) -> Option<PamVerdict> {
-    PamVerdict::from_str_name(std::str::from_utf8(output).ok()?)
+fn verdict_of(output: &[u8]) -> Option<PamAnswer> {
+    let name = std::str::from_utf8(output).ok()?;
+    let refusal = PamRefusal::from_str_name(name).map(PamAnswer::from);
+    refusal.or_else(|| PamVerdict::from_str_name(name).map(PamAnswer::from))
 }
 
 /// Kills the process and its descendants, such as helpers of PAM modules.
@@ -121,12 +123,16 @@ fn with_descendants(id: i32) -> Vec<i32> {
 }
 
 /// The child process: reads the request from standard input, runs PAM, and writes the name of the
-/// verdict to standard output.
+/// verdict, or of the cause of a refusal, to standard output.
 pub fn answer(options: &PamOptions) -> io::Result<()> {
     let question = read_question(&mut io::stdin().lock())?;
-    let verdict = pam::ask(options, &question);
+    let answer = pam::ask(options, &question);
+    let name = match answer.refusal {
+        PamRefusal::Unspecified => answer.verdict.as_str_name(),
+        known => known.as_str_name(),
+    };
     let mut output = io::stdout().lock();
-    output.write_all(verdict.as_str_name().as_bytes())?;
+    output.write_all(name.as_bytes())?;
     output.flush()
 }
 
@@ -157,7 +163,10 @@ mod tests {
     #[test]
     fn output_must_be_exactly_one_verdict() {
         let granted = PamVerdict::Granted.as_str_name();
-        assert_eq!(verdict_of(granted.as_bytes()), Some(PamVerdict::Granted));
+        assert_eq!(
+            verdict_of(granted.as_bytes()),
+            Some(PamVerdict::Granted.into())
+        );
         let printed = format!("You have mail.\n{granted}");
         let twice = granted.repeat(2);
         for output in [printed.as_str(), &twice, &granted[1..], ""] {

@@ -27,6 +27,7 @@ mod hardening;
 pub mod pam;
 mod peer;
 pub mod proofs;
+mod refusals;
 pub mod service;
 mod shadow;
 pub mod socket;

@@ -11,7 +11,7 @@ use nonstick::{
     AuthnFlags, AuthtokFlags, ConversationAdapter, ErrorCode, PamShared, Transaction,
     TransactionBuilder,
 };
-use proto::{AccountCheck, BrokerUser, PamQuestion, PamVerdict};
+use proto::{AccountCheck, BrokerUser, PamAnswer, PamQuestion, PamRefusal, PamVerdict};
 use tracing::{error, info, warn};
 
 use crate::answers::{Answers, Prompt};
@@ -27,7 +27,7 @@ pub struct PamOptions {
 }
 
 /// Checks the password and the account, and changes the password if the request says so.
-pub fn ask(options: &PamOptions, question: &PamQuestion) -> PamVerdict {
+pub fn ask(options: &PamOptions, question: &PamQuestion) -> PamAnswer {
     // PAM uses C strings, so no user or password contains a zero byte.
     let texts = [
         question.user.as_bytes(),
@@ -35,24 +35,24 @@ pub fn ask(options: &PamOptions, question: &PamQuestion) -> PamVerdict {
         question.client.as_bytes(),
     ];
     if texts.iter().any(|text| text.contains(&0)) {
-        return PamVerdict::Refused;
+        return PamVerdict::Refused.into();
     }
     if BrokerUser::parse(&question.user).is_err() {
-        return PamVerdict::Refused;
+        return PamVerdict::Refused.into();
     }
     let has_no_password = question.password.is_empty();
     match question.account_check {
-        AccountCheck::Unspecified if has_no_password => PamVerdict::Refused,
+        AccountCheck::Unspecified if has_no_password => PamVerdict::Refused.into(),
         AccountCheck::Broker | AccountCheck::Sshd if shadow::is_locked(&question.user) => {
             let user = &question.user;
             info!(%user, "the password is locked; if it is only unused, run: usermod -p '*' USER");
-            PamVerdict::Refused
+            PamVerdict::Refused.into()
         }
-        _ => converse(options, question).unwrap_or_else(verdict),
+        _ => converse(options, question).unwrap_or_else(|error| verdict(error).into()),
     }
 }
 
-fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<PamVerdict> {
+fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<PamAnswer> {
     let answers = Answers::new(question, options.code_separator);
     let conversation = PromptAnswers(&answers).into_conversation();
     let service = match question.account_check {
@@ -70,16 +70,19 @@ fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<Pa
     if question.account_check != AccountCheck::Unspecified {
         // An account without a password is not closed.
         transaction.account_management(AuthnFlags::SILENT)?;
-        return Ok(PamVerdict::Granted);
+        return Ok(PamVerdict::Granted.into());
     }
     transaction.authenticate(flags)?;
     let account = transaction.account_management(flags);
     match (account, &question.new_password) {
-        (Ok(()), None) => Ok(PamVerdict::Granted),
+        (Ok(()), None) => Ok(PamVerdict::Granted.into()),
         // An expired password can still be changed.
         (Ok(()) | Err(ErrorCode::NewAuthTokRequired), Some(new)) => {
             answers.begin_change();
-            Ok(change(&mut transaction, &question.user, new))
+            Ok(change(&mut transaction, &question.user, new).into())
+        }
+        (Err(error), _) if verdict(error) == PamVerdict::Refused => {
+            Ok(PamRefusal::AccountStep.into())
         }
         (Err(error), _) => Err(error),
     }
@@ -207,7 +210,11 @@ mod tests {
                 service: "x2gobroker".to_owned(),
                 code_separator: None,
             };
-            assert_eq!(ask(&options, &question), PamVerdict::Refused, "{user:?}");
+            assert_eq!(
+                ask(&options, &question).verdict,
+                PamVerdict::Refused,
+                "{user:?}"
+            );
         }
     }
 

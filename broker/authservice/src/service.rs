@@ -21,6 +21,7 @@ use crate::conversation::Conversations;
 use crate::gateway::{Gateway, Right};
 use crate::peer;
 use crate::proofs::{Proofs, Refusal};
+use crate::refusals::Refusals;
 use crate::socket::Socket;
 use crate::xpra::{self, XpraSessions};
 use proto::AccountCheck;
@@ -34,6 +35,7 @@ struct Service {
     proofs: Arc<OnceLock<Proofs>>,
     xpra: Arc<XpraSessions>,
     gateway: Arc<Gateway>,
+    refusals: Arc<Refusals>,
     /// Permits for requests to PAM, waiting or running.
     queued: Arc<Semaphore>,
     /// Permits for those that run, each in its own process.
@@ -59,6 +61,7 @@ pub async fn run(
         proofs,
         xpra: Arc::default(),
         gateway: Arc::new(gateway),
+        refusals: Arc::default(),
         queued: Arc::new(Semaphore::new(MAX_QUEUED)),
         active: Arc::new(Semaphore::new(at_once)),
         running: TaskTracker::new(),
@@ -146,9 +149,10 @@ impl Service {
         {
             return Some(self.without_password(request, passed_socket).await);
         }
-        let verdict = self.ask_pam(&question, message, client_stream).await?;
+        let of_pam = self.ask_pam(&question, message, client_stream).await?;
+        let verdict = of_pam.verdict;
         if question.account_check != AccountCheck::Unspecified {
-            return Some(verdict.into());
+            return Some(of_pam);
         }
         let proof = match (verdict, question.proof) {
             (PamVerdict::Granted | PamVerdict::Changed, Some(request)) => {
@@ -169,9 +173,9 @@ impl Service {
             _ => None,
         };
         Some(PamAnswer {
-            verdict,
             proof,
             xpra,
+            ..of_pam
         })
     }
 
@@ -181,19 +185,19 @@ impl Service {
         question: &PamQuestion,
         message: Zeroizing<Vec<u8>>,
         client_stream: &UnixStream,
-    ) -> Option<PamVerdict> {
+    ) -> Option<PamAnswer> {
         let is_change = question.new_password.is_some();
         let has_password = question.account_check == AccountCheck::Unspecified;
         let user = runtime::log_name(&question.user);
         let client = runtime::log_name(&question.client);
         let Ok(_queued) = self.queued.try_acquire() else {
             warn!(%user, %client, "too many logins at the same time; one was refused");
-            return Some(PamVerdict::Busy);
+            return Some(PamVerdict::Busy.into());
         };
         let waiting = Arc::clone(&self.active).acquire_owned();
         let permit = tokio::select! {
             biased;
-            () = self.stop.cancelled() => return Some(PamVerdict::Unavailable),
+            () = self.stop.cancelled() => return Some(PamVerdict::Unavailable.into()),
             () = disconnected(client_stream) => {
                 info!(%user, %client, "request dropped: the broker has disconnected");
                 return None;
@@ -202,29 +206,37 @@ impl Service {
         };
         // The semaphore is never closed, so this is a timeout.
         let Ok(Ok(active)) = permit else {
-            return Some(PamVerdict::Busy);
+            return Some(PamVerdict::Busy.into());
         };
         let conversations = Arc::clone(&self.conversations);
         let stop = self.stop.clone();
+        let (refusals, name) = (Arc::clone(&self.refusals), question.user.clone());
         // In its own task, so that the permit is held until the process has ended, even if the
         // connection is closed.
         let task = self.running.spawn(async move {
             let began = Instant::now();
-            let verdict = conversations.ask(&message).await;
+            let mut answer = conversations.ask(&message).await;
             drop(active);
+            if has_password {
+                refusals.examine(&name, &mut answer).await;
+            }
+            let verdict = answer.verdict;
             if has_password && matches!(verdict, PamVerdict::Refused | PamVerdict::Unavailable) {
                 let delay = tokio::time::sleep_until(began + refusal_delay(began.elapsed()));
                 let _stopping = stop.run_until_cancelled(delay).await;
             }
-            verdict
+            answer
         });
-        let verdict = task.await.unwrap_or(PamVerdict::Unavailable);
+        let answer = task
+            .await
+            .unwrap_or_else(|_ended| PamVerdict::Unavailable.into());
+        let verdict = answer.verdict;
         if has_password {
             info!(%user, %client, change = is_change, ?verdict, "PAM request finished");
         } else if verdict != PamVerdict::Granted {
             info!(%user, %client, ?verdict, "an account was checked again");
         }
-        Some(verdict)
+        Some(answer)
     }
 
     /// Connects to a session, or starts one, if the owner of the ticket may do that now.
@@ -248,7 +260,7 @@ impl Service {
             };
             let message = question.to_bytes().map_err(io::Error::other)?;
             match self.ask_pam(&question, message, client_stream).await {
-                Some(PamVerdict::Granted) => Ok(()),
+                Some(answer) if answer.verdict == PamVerdict::Granted => Ok(()),
                 _ => Err(io::Error::other("your account can't be used on this host")),
             }
         };
@@ -263,9 +275,13 @@ impl Service {
     ) -> PamAnswer {
         // A test whether logins can be proven; it never grants anything.
         if request.basis() == ProofBasis::Unspecified {
-            return match self.proofs.get() {
-                Some(_) => PamVerdict::Refused.into(),
-                None => PamVerdict::Unavailable.into(),
+            let verdict = match self.proofs.get() {
+                Some(_) => PamVerdict::Refused,
+                None => PamVerdict::Unavailable,
+            };
+            return PamAnswer {
+                problems: self.refusals.problems().await,
+                ..verdict.into()
             };
         }
         let proof = match (request.basis(), passed_socket) {

@@ -356,7 +356,7 @@ pub(crate) fn with_result(record: Record, refusal: Option<&Refusal>) -> Record {
 
 fn refusal_of_login(why: WhyDenied) -> Refusal {
     match why {
-        WhyDenied::Password | WhyDenied::Expired => Refusal::Password,
+        _ if why.is_of_password() => Refusal::Password,
         WhyDenied::Script => Refusal::Script,
         _ => Refusal::Unavailable,
     }

@@ -63,7 +63,7 @@ impl AccountChecks {
 
     async fn ask(&self, question: &Question) -> Option<bool> {
         let (user, client, how) = question;
-        let is_open = match self.pam.check_account(user, *client, *how).await {
+        let is_open = match self.pam.check_account(user, Some(*client), *how).await {
             // An expired password does not close an account.
             Ok(PamVerdict::Granted | PamVerdict::PasswordExpired) => true,
             Ok(PamVerdict::Refused) => false,

@@ -77,7 +77,7 @@ fn log_denial(user: &str, client: IpAddr, why: WhyDenied) {
     let user = runtime::log_name(user);
     match why {
         // At level info for operators and fail2ban.
-        WhyDenied::Password | WhyDenied::Expired | WhyDenied::TooSoon | WhyDenied::Closed => {
+        _ if why.is_of_password() || matches!(why, WhyDenied::TooSoon | WhyDenied::Closed) => {
             info!(%user, %client, %why, "access denied");
         }
         // Most likely caused by a hook script. It keeps all users out over SSH, so the operator must

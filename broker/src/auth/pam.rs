@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use proto::{
     AccountCheck, BrokerUser, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict,
-    Secret, v1,
+    Problem, Secret, v1,
 };
 use runtime::socket::{receive, send};
 use tokio::net::UnixStream;
@@ -79,12 +79,13 @@ impl Pam {
     pub(super) async fn check_account(
         &self,
         user: &BrokerUser,
-        client: IpAddr,
+        client: Option<IpAddr>,
         account_check: AccountCheck,
     ) -> Result<PamVerdict, PamError> {
+        let client = client.map_or_else(String::new, |it| it.to_canonical().to_string());
         let question = PamQuestion {
             account_check,
-            ..question_about(user, &Secret::default(), &client.to_canonical().to_string())
+            ..question_about(user, &Secret::default(), &client)
         };
         Ok(self.send(question, None).await?.verdict)
     }
@@ -139,17 +140,29 @@ impl Pam {
 
     /// Tests whether the authservice answers, and can prove logins.
     pub async fn test(&self) -> Result<(), PamError> {
+        // The request names no basis for a proof, so the authservice never grants it. A refusal counts as success:
+        // an authservice that can't issue proofs answers `Unavailable` instead.
+        match self.ask_for_nothing().await?.verdict {
+            PamVerdict::Unavailable => Err(PamError::NoProof),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns what the authservice has found to keep users from logging in.
+    pub(crate) async fn problems(&self) -> Result<Vec<Problem>, PamError> {
+        Ok(self.ask_for_nothing().await?.problems)
+    }
+
+    async fn ask_for_nothing(&self) -> Result<PamAnswer, PamError> {
         let question = PamQuestion {
             proof: Some(v1::ProofRequest::default()),
             ..PamQuestion::default()
         };
-        let pam = self.clone().within(PROOF_DEADLINE);
-        // The request names no basis for a proof, so the authservice never grants it. A refusal counts as success:
-        // an authservice that can't issue proofs answers `Unavailable` instead.
-        match pam.send(question, None).await?.verdict {
-            PamVerdict::Unavailable => Err(PamError::NoProof),
-            _ => Ok(()),
-        }
+        let message = question.to_bytes()?;
+        let (answer, _) = tokio::time::timeout(TEST_DEADLINE, self.exchange(&message, None))
+            .await
+            .unwrap_or(Err(PamError::TimedOut(TEST_DEADLINE)))?;
+        Ok(answer)
     }
 
     /// Asks PAM to change the password of this user from `old` to `new`. PAM may have changed the
@@ -179,10 +192,25 @@ impl Pam {
             Err(MessageError::TooLong { .. }) => return Ok(PamVerdict::Refused.into()),
             Err(error) => return Err(error.into()),
         };
-        let (answer, _) = tokio::time::timeout(self.deadline, self.exchange(&message, peer))
-            .await
-            .unwrap_or(Err(PamError::TimedOut(self.deadline)))?;
-        Ok(answer)
+        tokio::select! {
+            biased;
+            answered = self.exchange(&message, peer) => Ok(answered?.0),
+            waited = self.lose_patience() => Err(PamError::TimedOut(waited)),
+        }
+    }
+
+    /// Waits until the deadline, or until the authservice hangs. Returns the time that has passed.
+    async fn lose_patience(&self) -> Duration {
+        let mut waited = Duration::ZERO;
+        loop {
+            let pause = TEST_PAUSE.min(self.deadline - waited);
+            tokio::time::sleep(pause).await;
+            waited += pause;
+            // Boxed, because few requests need it.
+            if waited >= self.deadline || Box::pin(self.ask_for_nothing()).await.is_err() {
+                return waited;
+            }
+        }
     }
 
     /// Sends a message to the authservice, and returns the answer. If the authservice has opened an xpra session,
@@ -222,9 +250,15 @@ fn bytes(secret: &Secret) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(secret.expose().as_bytes().to_vec())
 }
 
-/// Longer than the authservice's own deadline for PAM, so that the authservice can still answer; shorter than
-/// the timeout of X2Go Client.
-const DEADLINE: Duration = Duration::from_secs(25);
+/// The authservice has its own deadline for PAM, which operators raise for a second factor: up to 300 s, after 20 s in
+/// its queue.
+const DEADLINE: Duration = Duration::from_secs(330);
+
+/// A login waits longer than this only while the authservice answers tests.
+const TEST_PAUSE: Duration = Duration::from_secs(22);
+
+/// In a test, the authservice waits for the name service for up to a second.
+const TEST_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Proofs without a password take less than a millisecond.
 const PROOF_DEADLINE: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use proto::{BrokerUser, MAX_PAM_MESSAGE, PamAnswer, PamVerdict, Secret, v1};
+use proto::{BrokerUser, MAX_PAM_MESSAGE, PamAnswer, PamRefusal, PamVerdict, Secret, v1};
 use tracing::{error, info, warn};
 
 use super::change::WhyKept;
@@ -115,7 +115,11 @@ fn unless_refused(
 ) -> Result<PamAnswer, WhyDenied> {
     let answer = answer.map_err(|error| unavailable(user, &error))?;
     match answer.verdict {
-        PamVerdict::Refused => Err(WhyDenied::Password),
+        PamVerdict::Refused => Err(match answer.refusal {
+            PamRefusal::Unspecified => WhyDenied::Password,
+            PamRefusal::AccountStep => WhyDenied::AccountStep,
+            PamRefusal::DirectoryDown => WhyDenied::DirectoryDown,
+        }),
         PamVerdict::PasswordExpired => Err(WhyDenied::Expired),
         _ => Ok(answer),
     }

@@ -99,6 +99,11 @@ pub enum WhyDenied {
     /// The password is wrong, or the account may not be used.
     #[error("user or password is wrong, or the account is closed")]
     Password,
+    /// Clients must not learn this or the next cause: both count as [`Self::Password`].
+    #[error("the password is right, but PAM's account step refuses the user")]
+    AccountStep,
+    #[error("the directory is down, or user or password is wrong")]
+    DirectoryDown,
     /// The account was locked or has expired after the login.
     #[error("the account is closed")]
     Closed,
@@ -122,6 +127,16 @@ pub enum WhyDenied {
     /// The user of the request is not the one that the kernel reports for the socket.
     #[error("the user is not the owner of the process at the socket")]
     Peer,
+}
+
+impl WhyDenied {
+    /// Returns whether a password was checked, and has not let the user in.
+    pub fn is_of_password(self) -> bool {
+        matches!(
+            self,
+            Self::Password | Self::AccountStep | Self::DirectoryDown | Self::Expired
+        )
+    }
 }
 
 impl Authenticated {

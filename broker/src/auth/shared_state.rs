@@ -74,7 +74,7 @@ impl FailureCounts for SharedState {
     type Denial = WhyDenied;
 
     fn is_wrong_password(denial: &WhyDenied) -> bool {
-        matches!(denial, WhyDenied::Password | WhyDenied::Expired)
+        denial.is_of_password()
     }
 
     /// Milliseconds since 1970.

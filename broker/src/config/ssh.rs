@@ -12,15 +12,19 @@ pub struct SshConfig {
     pub socket: PathBuf,
     /// Whether the operator configured the socket. Then it is an error if it can't be created.
     pub is_configured: bool,
+    /// Whether the operator has set any key of the section. Then a missing group or folder is a problem.
+    pub is_wanted: bool,
     /// `[ssh] group`: the group whose members may connect.
     pub group: String,
 }
 
 impl SshConfig {
     pub(super) fn build(raw: &mut RawConfig<'_>) -> Self {
+        let is_configured =
+            raw.entry("ssh", "socket").is_some() || raw.entry("ssh", "enable").is_some();
         Self {
-            is_configured: raw.entry("ssh", "socket").is_some()
-                || raw.entry("ssh", "enable").is_some(),
+            is_configured,
+            is_wanted: is_configured || raw.entry("ssh", "group").is_some(),
             enabled: raw.flag("ssh", "enable"),
             socket: raw.text("ssh", "socket").into(),
             group: raw.text("ssh", "group").to_owned(),

@@ -14,7 +14,7 @@ use broker::cli::terminal::{note, print};
 use broker::config::{Config, Mechanism};
 use broker::telemetry::log::Log;
 use clap::Parser;
-use proto::{BrokerUser, Secret};
+use proto::{BrokerUser, Secret, remedies};
 
 /// Tests whether the session broker accepts a user name and password.
 ///
@@ -83,6 +83,11 @@ fn run(options: &mut TestAuth) -> Result<ExitCode> {
         }
         Err(why) => {
             print(&format!("Authentication failed! ({why})\n"))?;
+            match why {
+                WhyDenied::AccountStep => note(PROGRAM, remedies::ALLOW_SERVICE),
+                WhyDenied::DirectoryDown => note(PROGRAM, remedies::FIND_OUTAGE),
+                _ => {}
+            }
             Ok(ExitCode::from(REFUSED))
         }
     }

@@ -97,6 +97,21 @@ impl Checks {
         });
     }
 
+    /// Like [`Self::add`], for a check of something that keeps users from logging in. So it runs often, and reports
+    /// what two runs in a row find.
+    pub fn add_urgent(
+        &mut self,
+        name: impl Into<String>,
+        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
+    ) {
+        self.0.push(Check {
+            patience: 1,
+            usual_pause: SHORT_PAUSE,
+            problem_pause: SHORT_PAUSE,
+            ..Check::new(name, run)
+        });
+    }
+
     /// Runs the checks until `stop`, one at a time.
     pub async fn run(mut self, board: Board, round: Duration, stop: CancellationToken) {
         let repeating = async {
@@ -191,6 +206,8 @@ impl fmt::Debug for Check {
 
 /// The time between two runs: operators learn of a problem soon, and the checks need no noticeable CPU time.
 const PAUSE: u32 = 60;
+/// The time between two runs of an urgent check.
+const SHORT_PAUSE: u32 = 10;
 /// The time between two runs of an expensive check that finds nothing.
 const LONG_PAUSE: u32 = 3600;
 /// The time until the second run after a new problem. It doubles with each further run.

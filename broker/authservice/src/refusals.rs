@@ -1,0 +1,97 @@
+//! Finds causes of refused logins that are not the fault of the users.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use proto::{PamAnswer, PamRefusal, PamVerdict, Problem, remedies};
+use runtime::NameService;
+use tokio::time::Instant;
+
+/// What the last checks of passwords have shown.
+#[derive(Debug, Default)]
+pub(crate) struct Refusals {
+    name_service: NameService,
+    /// Users with a right password whom the account step has refused since it last accepted anybody.
+    by_account_step: Mutex<BTreeMap<String, Instant>>,
+}
+
+impl Refusals {
+    /// Notes the answer to a password, and adds the cause of a refusal that PAM does not tell.
+    pub(crate) async fn examine(&self, user: &str, answer: &mut PamAnswer) {
+        match (answer.verdict, answer.refusal) {
+            (PamVerdict::Granted, _) => {
+                self.by_account_step().clear();
+                self.name_service.note(user);
+            }
+            (PamVerdict::Refused, PamRefusal::AccountStep) => {
+                let mut users = self.by_account_step();
+                if users.len() >= MAX_USERS {
+                    users.pop_first();
+                }
+                users.insert(
+                    runtime::log_name(&user.to_lowercase()).to_string(),
+                    Instant::now(),
+                );
+            }
+            (PamVerdict::Refused, _) if self.name_service.outage().await.is_some() => {
+                answer.refusal = PamRefusal::DirectoryDown;
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) async fn problems(&self) -> Vec<Problem> {
+        let outage = self.name_service.outage().await.map(|outage| {
+            Problem::error("directory-down", outage.to_string()).with_remedy(remedies::FIND_OUTAGE)
+        });
+        outage.into_iter().chain(self.of_account_step()).collect()
+    }
+
+    /// One user may have an account that was closed on purpose.
+    fn of_account_step(&self) -> Option<Problem> {
+        let mut users = self.by_account_step();
+        users.retain(|_, at| at.elapsed() < REMEMBERED);
+        if users.len() < 2 {
+            return None;
+        }
+        let names = Vec::from_iter(users.keys().map(String::as_str)).join(", ");
+        let text = format!(
+            "PAM's account step has refused all recent users with a right password: {names}"
+        );
+        Some(Problem::error("account-step-refuses", text).with_remedy(remedies::ALLOW_SERVICE))
+    }
+
+    fn by_account_step(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        let users = self.by_account_step.lock();
+        users.unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Enough for one line.
+const MAX_USERS: usize = 5;
+/// Until the operators are back.
+const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
+
+#[cfg(test)]
+mod tests {
+    use proto::{PamRefusal, PamVerdict};
+
+    use super::Refusals;
+
+    #[tokio::test]
+    async fn account_step_is_a_problem_while_it_refuses_several_users_and_accepts_none() {
+        let refusals = Refusals::default();
+        let refused = PamRefusal::AccountStep;
+        for (user, mut answer, is_problem) in [
+            ("ann", refused.into(), false),
+            ("Ann", refused.into(), false),
+            ("ben", PamVerdict::Refused.into(), false),
+            ("ben", refused.into(), true),
+            ("cid", PamVerdict::Granted.into(), false),
+        ] {
+            refusals.examine(user, &mut answer).await;
+            assert_eq!(refusals.of_account_step().is_some(), is_problem, "{user}");
+        }
+    }
+}
