@@ -70,7 +70,7 @@ pub(super) fn in_any_spelling<T>(
 }
 
 /// Looks up a group by name. Can block.
-pub(super) fn group(name: &str) -> nix::Result<Option<Identity>> {
+pub(crate) fn group(name: &str) -> nix::Result<Option<Identity>> {
     match Group::from_name(name) {
         // nix reads at most 1 MiB, which is too little for 70,000 members.
         Err(nix::Error::ERANGE) => {

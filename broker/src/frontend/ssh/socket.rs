@@ -1,15 +1,16 @@
 //! The Unix socket for x2gobroker-ssh, and its access rights.
 //!
-//! The file mode of the socket allows connections only from its owner and the members of one
-//! group.
+//! The kernel allows connections only from its owner and the members of one group.
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-use nix::unistd::Group;
 use runtime::socket::{BindError, LocalSocket};
+use rustix::fs::{XattrFlags, setxattr};
+
+use crate::access::system;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SshSocketError {
@@ -35,21 +36,48 @@ pub enum SshSocketError {
 /// # Panics
 /// Outside a tokio runtime.
 pub fn open_socket(path: &Path, group: &str) -> Result<LocalSocket, SshSocketError> {
-    let Ok(Some(found)) = Group::from_name(group) else {
+    let Ok(Some(found)) = system::group(group) else {
         return Err(SshSocketError::NoGroup(group.to_owned()));
     };
     // No access for the group until the file belongs to the right one.
     let socket = LocalSocket::bind(path, 0o600)?;
     let give_to_group = || {
-        chown(path, None, Some(found.gid.as_raw()))?;
+        chown(path, None, Some(found.id))?;
         fs::set_permissions(path, fs::Permissions::from_mode(SOCKET_MODE))
     };
-    give_to_group().map_err(|source| SshSocketError::NotAMember {
+    // Only members can give a file to a group, and a directory has no place for the account of the daemon.
+    let given = give_to_group().or_else(|error| allow_group(path, found.id).or(Err(error)));
+    given.map_err(|source| SshSocketError::NotAMember {
         path: path.to_owned(),
         group: group.to_owned(),
         source,
     })?;
     Ok(socket)
+}
+
+/// Sets an access control list that lets the owner and one more group connect, see acl(5).
+fn allow_group(path: &Path, gid: u32) -> io::Result<()> {
+    // The format of linux/posix_acl_xattr.h: a version, and entries with a tag, permissions and an ID.
+    let (read_write, no_id) = (0o6_u16, u32::MAX);
+    let (owner, own_group, group, mask, others) = (0x01_u16, 0x04, 0x08, 0x10, 0x20);
+    let mut list = Vec::from(2_u32.to_le_bytes());
+    for (tag, permissions, id) in [
+        (owner, read_write, no_id),
+        (own_group, 0, no_id),
+        (group, read_write, gid),
+        (mask, read_write, no_id),
+        (others, 0, no_id),
+    ] {
+        list.extend(tag.to_le_bytes());
+        list.extend(permissions.to_le_bytes());
+        list.extend(id.to_le_bytes());
+    }
+    Ok(setxattr(
+        path,
+        "system.posix_acl_access",
+        &list,
+        XattrFlags::empty(),
+    )?)
 }
 
 /// Access for the owner and the members of the group.
