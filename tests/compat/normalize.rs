@@ -190,8 +190,8 @@ fn is_session_time(field: &str) -> bool {
     form == "0000-00-00T00:00:00"
 }
 
-/// RFC 7468: lines of 64 characters, the last one may be shorter. A private RSA key of 2048 bits
-/// has about 1190 bytes.
+/// RFC 7468: lines of 64 characters, the last one may be shorter. The recorded RSA keys have 2048 bits and
+/// about 1190 bytes, ours 3072 bits and about 1770 bytes.
 fn is_pem_body(text: &str) -> bool {
     let Some(lines) = text.strip_prefix('\n').and_then(|t| t.strip_suffix('\n')) else {
         return false;
@@ -199,7 +199,7 @@ fn is_pem_body(text: &str) -> bool {
     let base64 = |c: char| c.is_ascii_alphanumeric() || "+/=".contains(c);
     let lines: Vec<&str> = lines.split('\n').collect();
     let is_whole = |line: &&str| line.len() == 64;
-    (24..=26).contains(&lines.len())
+    matches!(lines.len(), 24..=26 | 36..=38)
         && lines.iter().rev().skip(1).all(is_whole)
         && lines
             .iter()

@@ -24,9 +24,10 @@ pub struct KeyPair {
 pub struct PairError;
 
 impl KeyPair {
-    /// Creates a key pair. Takes 60 ms of CPU time, so call it on a blocking thread.
+    /// Creates a key pair that sshd also accepts with `RequiredRSASize 3072`. Takes 0.2 s of CPU time, so
+    /// call it on a blocking thread.
     pub fn generate() -> Result<Self, PairError> {
-        let pair = rsa::KeyPair::generate(KeySize::Rsa2048).or(Err(PairError))?;
+        let pair = rsa::KeyPair::generate(KeySize::Rsa3072).or(Err(PairError))?;
         let pkcs8: Pkcs8V1Der<'_> = pair.as_der().or(Err(PairError))?;
         let pkcs1 = pkcs8.as_ref().get(PKCS8_HEAD_BYTES..).unwrap_or_default();
         // Refuses anything else than an RSAPrivateKey.
@@ -70,7 +71,7 @@ fn pem(pkcs1: &[u8]) -> String {
 }
 
 /// RFC 5958, 2: the fields before the RSAPrivateKey of RFC 8017, A.1.2, which is the last one. Their
-/// length is the same for all keys of 2048 bits.
+/// length is the same for all keys of 3072 bits.
 const PKCS8_HEAD_BYTES: usize = 26;
 
 const ALGORITHM: &str = "ssh-rsa";
@@ -97,12 +98,11 @@ mod tests {
         let public = PublicKeyComponents::<Vec<u8>>::from(key.public());
         let data = pair.public.as_str().strip_prefix("ssh-rsa ").unwrap();
         let blob = STANDARD.decode(data).unwrap();
-        assert_eq!(public.n.len(), 256);
-        assert!(blob.starts_with(b"\0\0\0\x07ssh-rsa\0\0\0\x03\x01\0\x01\0\0\x01\x01\0"));
+        assert_eq!(public.n.len(), 384);
+        assert!(blob.starts_with(b"\0\0\0\x07ssh-rsa\0\0\0\x03\x01\0\x01\0\0\x01\x81\0"));
         assert!(blob.ends_with(&public.n));
-        // golden/ssh-auto-select: 27 lines, none longer than 64.
+        // As in golden/ssh-auto-select, no line is longer than 64.
         let lines: Vec<&str> = pem.lines().collect();
-        assert!(lines.len() == 27 || lines.len() == 28, "{}", lines.len());
         let body = &lines[1..lines.len() - 2];
         assert!(body.iter().all(|line| line.len() == 64));
     }

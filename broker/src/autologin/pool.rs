@@ -136,11 +136,11 @@ impl KeyPairsOwner {
 /// How long a login waits for a key pair. Without one, the user types the password, which takes longer.
 pub const KEY_WAIT: Duration = Duration::from_secs(5);
 
-/// Pairs kept ready for simultaneous logins. Creating them takes two seconds of CPU time; they
-/// need 50 KB.
+/// Pairs kept ready for simultaneous logins. Creating them takes six seconds of CPU time; they
+/// need 100 KB.
 const MAX_READY: usize = 32;
 
-/// One core creates as many in two seconds. Further logins might wait longer than [`KEY_WAIT`].
+/// One core creates about as many within [`KEY_WAIT`].
 const MAX_WAITING: usize = 32;
 
 /// Waiting logins per user, so that one user can't use up the pool.

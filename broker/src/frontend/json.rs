@@ -6,6 +6,7 @@ use serde_json::ser::{PrettyFormatter, Serializer};
 use serde_json::{Value, json};
 
 use crate::frontend::plain::{KEY_PROMISE, NO_SUCH_PROFILE};
+use crate::ini::flag;
 use crate::profiles::{DEFAULT_SSH_PORT, OptionValue};
 use crate::requests::list_sessions::Listed;
 use crate::requests::request::{Request, Task};
@@ -76,7 +77,10 @@ fn profile(listed: &Listed<'_>, user: &str) -> Value {
             OptionValue::Flag(flag) => (*flag).into(),
             OptionValue::Number(number) => (*number).into(),
             OptionValue::List(items) => items.as_slice().into(),
-            OptionValue::Text(text) => text.as_str().into(),
+            OptionValue::Text(text) => match flag(text) {
+                Some(flag) if FLAGS_UNKNOWN_TO_PYTHON.contains(&key) => flag.into(),
+                _ => text.as_str().into(),
+            },
             OptionValue::User => user.into(),
             OptionValue::Hosts => match listed.only_host() {
                 Some(host) => json!([host]),
@@ -121,6 +125,17 @@ fn selected_session(selected: &Selected) -> Value {
 fn no_server(name: &str, port: u16) -> Value {
     json!({"server": name, "port": port.to_string()})
 }
+
+/// python-x2go 0.6 crashes if a key that it does not know has a text, which x2gobroker 0.0.4.3 sends for these.
+const FLAGS_UNKNOWN_TO_PYTHON: [&str; 7] = [
+    "directxdmcp",
+    "krbdelegation",
+    "sshproxykrblogin",
+    "sshproxysamekey",
+    "usebrokerpass",
+    "usebrokerpassforproxy",
+    "usebrokeruserforproxy",
+];
 
 const SELECTED: &str = "selected_session";
 /// Server name in the answer if no X2Go server of the profile is available.
