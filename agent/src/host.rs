@@ -175,6 +175,7 @@ fn account(user: &Username) -> Option<Account> {
         user: found.uid.as_raw(),
         group: found.gid.as_raw(),
         home: found.dir,
+        shell: found.shell,
     })
 }
 
@@ -252,13 +253,18 @@ fn full_name(hosts: &str, node: &NodeId) -> Option<NodeId> {
             // The line can also have names of other purposes, such as web sites.
             let full = names
                 .into_iter()
-                .find(|name| name.as_str().contains('.') && name.short() == node.short());
+                .find(|name| has_domain(name) && name.short() == node.short());
             if full.is_some() {
                 return full;
             }
         }
     }
     None
+}
+
+/// Installers make up `localdomain` for hosts without a domain. No other host knows such a name.
+fn has_domain(name: &NodeId) -> bool {
+    name.as_str().contains('.') && !name.as_str().ends_with(".localdomain")
 }
 
 fn is_reachable_by_others(address: IpAddr) -> bool {
@@ -294,12 +300,13 @@ mod tests {
     #[test]
     fn full_name_is_found_by_short_name() {
         let hosts = "127.0.0.1 localhost\n# 10.0.0.9 s1.old.test s1\n10.0.0.1\ts1.lab.test s1 # x\n\
-                     10.0.0.2 s2.lab.test s2\n10.0.0.3 s3\n127.0.1.1 www.other.test s4\n";
+                     10.0.0.2 s2.lab.test s2\n10.0.0.3 s3\n127.0.1.1 www.other.test s4\n127.0.1.1 s5.localdomain s5\n";
         let rows = [
             ("s1", Some("s1.lab.test")),
             ("s2.lab.test", Some("s2.lab.test")),
             ("s3", None),
             ("s4", None),
+            ("s5", None),
             ("localhost", None),
         ];
         for (node, expected) in rows {

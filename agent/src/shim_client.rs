@@ -8,6 +8,7 @@
 mod child;
 mod error;
 mod job;
+mod probes;
 mod run;
 mod unit;
 
@@ -49,6 +50,7 @@ pub struct ShimClient {
     messages: Arc<Semaphore>,
     connections: Arc<Semaphore>,
     starts: Arc<Semaphore>,
+    probes: Arc<Semaphore>,
     /// Permits for runs that take longer than [`RUN_LIMIT`](error::RUN_LIMIT), so that others can start.
     unfinished: Arc<Semaphore>,
     running_jobs: Arc<Mutex<Vec<Job>>>,
@@ -70,6 +72,7 @@ impl ShimClient {
             messages: permits(MAX_MESSAGES_RUNNING),
             connections: permits(MAX_CONNECTIONS_RUNNING),
             starts: permits(MAX_STARTS_RUNNING),
+            probes: permits(MAX_PROBES_RUNNING),
             unfinished: permits(MAX_UNFINISHED),
             running_jobs: Arc::default(),
             runs: TaskTracker::new(),
@@ -107,9 +110,14 @@ impl ShimClient {
             .map(drop)
     }
 
-    /// Adds a line to a user's key file.
+    /// Adds a line to a user's key file. Before the first login, PAM may have to create the home.
     pub async fn add_key(&self, edit: KeyEdit) -> Result<(), ShimError> {
-        self.edit_file(&self.additions, "addauthkey", &edit).await
+        match self.edit_file(&self.additions, "addauthkey", &edit).await {
+            Err(error) if error.is_about_key_file() && self.creates_home(&edit.user).await => {
+                self.edit_file(&self.additions, "addauthkey", &edit).await
+            }
+            added => added,
+        }
     }
 
     /// Removes a line from a user's key file.
@@ -298,6 +306,7 @@ impl JobPermit {
         let limit = match job.kind {
             Kind::Task | Kind::Start => MAX_OF_USER,
             Kind::Message => MAX_MESSAGES_OF_USER,
+            Kind::Probe => MAX_PROBES_RUNNING,
             Kind::Connection => MAX_CONNECTIONS_OF_USER,
         };
         if n_of_user >= limit {
@@ -348,6 +357,8 @@ const MAX_MESSAGES_RUNNING: usize = 128;
 const MAX_CONNECTIONS_RUNNING: usize = 32;
 /// Each run waits for seconds until its xpra session listens. Enough for a class that begins.
 const MAX_STARTS_RUNNING: usize = 32;
+/// One for each folder that hangs, and some for users.
+const MAX_PROBES_RUNNING: usize = 12;
 /// Clients of one user that connect at the same moment.
 const MAX_CONNECTIONS_OF_USER: usize = 4;
 /// Runs that go on after their timeout without a permit of their kind. Enough for a hundred users whose

@@ -29,5 +29,6 @@ fn account(user: User) -> Account {
         user: user.uid.as_raw(),
         group: user.gid.as_raw(),
         home: user.dir,
+        shell: user.shell,
     }
 }

@@ -24,6 +24,7 @@ pub mod answer;
 pub mod authorized_keys;
 pub mod caller;
 pub mod error;
+pub mod folder_state;
 pub mod installation;
 pub mod location;
 pub mod request;

@@ -102,6 +102,7 @@ mod tests {
             user: 2001,
             group: 100,
             home: home.into(),
+            shell: "/bin/sh".into(),
         };
         let file = KeyFile::parse(template.as_bytes()).unwrap();
         Location::of(&file, &account)

@@ -1,4 +1,4 @@
-//! Start of an xpra session as a login of its user.
+//! Logins of a user: for an xpra session, or so that PAM creates the home.
 //!
 //! Only root can open a PAM session, and this program loads no PAM modules. So systemd starts xpra in a
 //! transient unit with `User=` and `PAMName=`. There `pam_systemd` creates the session of logind, with
@@ -23,7 +23,7 @@ use crate::{accounts, connect};
 
 /// Asks systemd to start the session. Returns once its unit runs.
 pub(crate) fn start(
-    _: AllowedCaller,
+    allowed: AllowedCaller,
     target: &Target,
     display: Display,
     commands: &[Message],
@@ -31,6 +31,35 @@ pub(crate) fn start(
     if !Program::Xpra.is_installed() {
         return Err(Refusal::new(UNAVAILABLE, "xpra is not installed"));
     }
+    let account = target.account();
+    let mut arguments = Vec::from(OPTIONS.map(str::to_owned));
+    arguments.push(format!("--setenv=PATH={LOGIN_PATH}"));
+    arguments.extend(["--", Program::Xpra.path()].map(str::to_owned));
+    // systemd would replace variables.
+    let of_xpra = start_arguments(account, display, commands).into_iter();
+    arguments.extend(of_xpra.map(|argument| argument.replace('$', "$$")));
+    arguments.push("--daemon=no".to_owned());
+    run_unit(
+        allowed,
+        target,
+        &unit_name(account.user, display),
+        &arguments,
+    )
+}
+
+/// Opens a session with the PAM service of sshd, and returns once it has ended. So the home is created only if, and
+/// exactly as, the user's first login with a password would create it.
+pub(crate) fn without_program(allowed: AllowedCaller, target: &Target) -> Result<(), Refusal> {
+    let unit = format!("x2gobroker-home-{}.service", target.account().user);
+    run_unit(allowed, target, &unit, &HOME_ARGUMENTS.map(str::to_owned))
+}
+
+fn run_unit(
+    _: AllowedCaller,
+    target: &Target,
+    unit: &str,
+    arguments: &[String],
+) -> Result<(), Refusal> {
     let account = target.account();
     // systemd gets the user ID, because it would take a name of digits for one. It must find this account.
     if accounts::by_uid(account.user)
@@ -41,23 +70,15 @@ pub(crate) fn start(
             "another account has the same user ID",
         ));
     }
-    let unit = unit_name(account.user, display);
-    // systemd would replace variables.
-    let arguments = start_arguments(account, display, commands)
-        .into_iter()
-        .map(|argument| argument.replace('$', "$$"));
     #[expect(
         clippy::disallowed_methods,
         reason = "the shim exists to start these few programs"
     )]
     let status = Command::new(SYSTEMD_RUN)
-        .args(OPTIONS)
+        .args(["--quiet", "--collect"])
         .arg(format!("--unit={unit}"))
         .arg(format!("--uid={}", account.user))
-        .arg(format!("--setenv=PATH={LOGIN_PATH}"))
-        .args(["--", Program::Xpra.path()])
         .args(arguments)
-        .arg("--daemon=no")
         // Also the real IDs, so that the caller has no control over the process.
         .uid(0)
         .gid(0)
@@ -101,9 +122,7 @@ const SYSTEMD_RUN: &str = "/usr/bin/systemd-run";
 /// Has a file for each unit of systemd-run until that has ended, see systemd.unit(5).
 const TRANSIENT_UNITS: &str = "/run/systemd/transient";
 /// Without `Type=exec`, which would report a refusal of PAM: with it, systemd 252 waits for the end of the session.
-const OPTIONS: [&str; 9] = [
-    "--quiet",
-    "--collect",
+const OPTIONS: [&str; 7] = [
     // The default is the command line, which can contain secrets of the user.
     "--description=X2Go session broker: an xpra session",
     "--property=PAMName=x2gobroker-xpra",
@@ -113,6 +132,13 @@ const OPTIONS: [&str; 9] = [
     "--setenv=XDG_SESSION_CLASS=user",
     "--setenv=XDG_SESSION_TYPE=x11",
     "--setenv=XDG_SESSION_DESKTOP=xpra",
+];
+const HOME_ARGUMENTS: [&str; 5] = [
+    "--description=X2Go session broker: the first login of a user",
+    "--property=Type=oneshot",
+    "--property=PAMName=sshd",
+    "--",
+    "/bin/true",
 ];
 /// xpra needs seconds to start.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

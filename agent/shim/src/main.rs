@@ -10,7 +10,8 @@
 //! 4. Check that the real user is root or the broker's account ([`shim::caller`]).
 //! 5. Look up the target account by name and by user ID. Refuse root and system accounts
 //!    ([`shim::target`]).
-//!    Only for an xpra session that is a login: ask systemd to start it as the target user ([`login`]).
+//!    Only for an xpra session that is a login, or to create a home: ask systemd for a login of the target user
+//!    ([`login`]).
 //! 6. Drop root privileges permanently, and verify that ([`privileges`]). For tasks without a
 //!    target user, go back to the caller's own privileges, which may be root's.
 //! 7. Do the task as the target user: run a program of x2goserver ([`exec`]), edit a key file
@@ -40,6 +41,7 @@ use std::io::Write as _;
 use nix::libc;
 use shim::answer::{self, KernelFiles, OK};
 use shim::error::{IO_ERROR, NO_PERMISSION};
+use shim::folder_state::FolderState;
 use shim::location::Location;
 use shim::request::{KeyFile, Task};
 use shim::target::Target;
@@ -92,8 +94,12 @@ fn run() -> Result<(), Refusal> {
             let first_uid = accounts::first_ordinary_uid();
             let target = Target::accept(found, first_uid, accounts::by_uid)
                 .ok_or_else(|| Refusal::invalid("no ordinary user of that name"))?;
-            if let Task::StartXpraLogin(display, commands) = &task {
-                login::start(allowed, &target, *display, commands)?;
+            match &task {
+                Task::StartXpraLogin(display, commands) => {
+                    login::start(allowed, &target, *display, commands)?
+                }
+                Task::CreateHome => login::without_program(allowed, &target)?,
+                _ => {}
             }
             let dropped = privileges::switch_to_target(allowed, &target)?;
             do_task(&dropped, &target, &task)
@@ -106,6 +112,11 @@ fn run() -> Result<(), Refusal> {
             privileges::switch_to_caller(allowed)?;
             let tasks = answer::available_tasks(Program::ListSessions.is_installed());
             print(&[OK, &tasks])
+        }
+        Request::CheckFolders(folders) => {
+            privileges::switch_to_caller(allowed)?;
+            let states = folders.iter().map(|folder| FolderState::of(folder).line());
+            print(&[OK, &String::from_iter(states)])
         }
         Request::CheckLoad => {
             privileges::switch_to_caller(allowed)?;
@@ -161,6 +172,10 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
         Task::StartXpraLogin(display, _) => {
             login::wait_for_session(dropped, target, *display)?;
             print(&[OK])
+        }
+        Task::CheckAccount => run(Program::ShowAge, &["--list", "--", &target.account().name]),
+        Task::CheckHome | Task::CreateHome => {
+            print(&[OK, FolderState::of(&target.account().home).line()])
         }
         // As x2gobroker 0.0.4.3 does.
         Task::Unknown => Ok(()),

@@ -8,6 +8,7 @@ mod operand;
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
 
 use crate::Refusal;
 pub use key_line::KeyLine;
@@ -22,6 +23,8 @@ pub enum Request {
     AvailableTasks,
     /// Prints the load of this server.
     CheckLoad,
+    /// Prints the state of each folder, as the caller sees it. x2gobroker does not have this task.
+    CheckFolders(Vec<PathBuf>),
     /// Does a task as a user of this server.
     AsUser(UserName, Task),
 }
@@ -62,6 +65,13 @@ pub enum Task {
     StartXpra(Display, Vec<Message>),
     /// Like [`Self::StartXpra`], as a login of the user with PAM and logind.
     StartXpraLogin(Display, Vec<Message>),
+    /// Prints when the user's account expires, as chage(1) tells each user. x2gobroker does not have this task.
+    CheckAccount,
+    /// Prints the state of the user's home. x2gobroker does not have this task.
+    CheckHome,
+    /// Opens and closes a PAM session of sshd, which may create the home, and prints the state of that. x2gobroker does
+    /// not have this task.
+    CreateHome,
     /// An unknown task name. Prints nothing and succeeds if the user exists, as x2gobroker does.
     Unknown,
 }
@@ -91,6 +101,7 @@ impl Request {
             b"ping" => without_operands(Self::Ping, rest)?,
             b"availabletasks" => without_operands(Self::AvailableTasks, rest)?,
             b"checkload" => without_operands(Self::CheckLoad, rest)?,
+            b"checkfolders" => Self::CheckFolders(folders(rest)?),
             _ => {
                 let task = Task::parse(&user, task, rest)?;
                 Self::AsUser(user, task)
@@ -150,9 +161,23 @@ impl Task {
             }
             b"startxpra" => new_session(Self::StartXpra, rest),
             b"startxpralogin" => new_session(Self::StartXpraLogin, rest),
+            b"checkaccount" => without_operands(Self::CheckAccount, rest),
+            b"checkhome" => without_operands(Self::CheckHome, rest),
+            b"createhome" => without_operands(Self::CreateHome, rest),
             _ => Ok(Self::Unknown),
         }
     }
+}
+
+fn folders(rest: &[&[u8]]) -> Result<Vec<PathBuf>, Refusal> {
+    let folder = |path: &&[u8]| {
+        if path.starts_with(b"/") && !path.contains(&0) {
+            Ok(OsStr::from_bytes(path).into())
+        } else {
+            Err(Refusal::invalid("a folder must have an absolute path"))
+        }
+    };
+    rest.iter().map(folder).collect()
 }
 
 /// Parses the operands of a task that starts an xpra session.

@@ -17,6 +17,8 @@ pub struct Account {
     pub group: u32,
     /// The home directory.
     pub home: PathBuf,
+    /// The login shell.
+    pub shell: PathBuf,
 }
 
 /// An account that the program may act as.
@@ -53,11 +55,17 @@ impl Target {
 pub fn is_ordinary(account: &Account, first_uid: u32) -> bool {
     // The group can have a lower ID ("users" is 100), but root's group has privileges.
     account.user >= first_uid.max(LOWEST_FIRST)
-        && !RESERVED.contains(&account.user)
+        && !NOBODY.contains(&account.user)
+        && (!RESERVED.contains(&account.user) || has_login_shell(account))
         && account.user != NO_CHANGE
         && account.group != 0
         && account.group != NO_CHANGE
         && account.name != caller::ACCOUNT
+}
+
+fn has_login_shell(account: &Account) -> bool {
+    let shell = &account.shell;
+    shell.is_absolute() && !shell.ends_with("nologin") && !shell.ends_with("false")
 }
 
 /// Returns the lowest user ID of ordinary users, which is `UID_MIN` in the text of
@@ -80,9 +88,11 @@ pub const LOGIN_DEFS: &str = "/etc/login.defs";
 const DEFAULT_FIRST: u32 = 1000;
 /// All lower IDs are system accounts, even if `UID_MIN` is lower.
 const LOWEST_FIRST: u32 = 100;
-/// IDs that Debian reserves for packages (60000 to 64999), that systemd uses for dynamic users
-/// (61184 to 65519), and of the account `nobody` (65534 and 65535).
-const RESERVED: RangeInclusive<u32> = 60000..=65535;
+/// IDs that Debian reserves for packages (60000 to 64999), and that systemd uses for dynamic users
+/// (61184 to 65519). These accounts have no login shell, unlike the people to whom large directories give such IDs.
+const RESERVED: RangeInclusive<u32> = 60000..=65533;
+/// The account `nobody`, and -1 in 16 bits.
+const NOBODY: RangeInclusive<u32> = 65534..=65535;
 /// The ID that means "no change" to setresuid(2) and setresgid(2).
 const NO_CHANGE: u32 = u32::MAX;
 
@@ -96,6 +106,18 @@ mod tests {
             user,
             group,
             home: home.into(),
+            shell: "/usr/sbin/nologin".into(),
+        }
+    }
+
+    #[test]
+    fn reserved_ids_with_a_login_shell_are_those_of_people() {
+        for (user, is_accepted) in [(60000, true), (65533, true), (65534, false), (65535, false)] {
+            let account = Account {
+                shell: "/bin/bash".into(),
+                ..account("alice", user, 100, "/home/alice")
+            };
+            assert_eq!(super::is_ordinary(&account, 1000), is_accepted, "{user}");
         }
     }
 

@@ -97,6 +97,7 @@ mod tests {
             user: 2001,
             group: 100,
             home: "/home/alice".into(),
+            shell: "/bin/sh".into(),
         };
         let display = Display::parse(b"50").unwrap();
         // As found with xpra 3.1.3 and 6.5.5.

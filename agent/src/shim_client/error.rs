@@ -36,6 +36,12 @@ impl ShimError {
         matches!(self, Self::Failed { status, .. } if status.code() == Some(REFUSED))
     }
 
+    /// Returns whether the key file or its folder could not be opened or created.
+    pub(super) fn is_about_key_file(&self) -> bool {
+        let code = Some(i32::from(shim::error::CANT_CREATE));
+        matches!(self, Self::Failed { status, .. } if status.code() == code)
+    }
+
     /// Returns whether the run certainly did not change the key file, and will not change it
     /// later. A retry may help.
     pub fn is_without_effect(&self) -> bool {

@@ -44,6 +44,8 @@ pub(super) enum Kind {
     Start,
     /// Several clients can connect to the same session.
     Connection,
+    /// A look at a folder can hang, and must not prevent a login.
+    Probe,
 }
 
 impl Job {

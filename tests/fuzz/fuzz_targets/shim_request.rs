@@ -132,6 +132,9 @@ fn check_request(request: &Request, content: &[u8]) {
         }
         // These have no operands.
         Task::ListSessions
+        | Task::CheckAccount
+        | Task::CheckHome
+        | Task::CreateHome
         | Task::ListDesktops
         | Task::FindBusyServers
         | Task::GetServers
@@ -162,6 +165,7 @@ fn alice() -> Account {
         user: 2001,
         group: 2001,
         home: "/home/alice".into(),
+        shell: "/bin/sh".into(),
     }
 }
 
