@@ -111,13 +111,15 @@ impl App {
             rest.stop_token(),
         );
         let accounts = Accounts::new(config.file.check_session_owners);
-        let mut checks = check::of_agent(&Server::new(
+        let server = Server::new(
             config.clone(),
             clock.clone(),
             shim.clone(),
             Some(keys.clone()),
             Handle::current(),
-        ));
+        );
+        let (found_host_key, browser_host_key) = tokio::sync::watch::channel(None);
+        let mut checks = check::of_agent(&server, found_host_key);
         let checked_accounts = accounts.clone();
         checks.add("accounts", move || {
             checked_accounts.problem().into_iter().collect()
@@ -185,6 +187,7 @@ impl App {
             desktops,
             limited_profiles: config.suspended_limits.profiles(),
             keys,
+            browser_host_key,
             members: mesh.members.clone(),
             board,
             proofs,

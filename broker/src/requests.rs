@@ -3,6 +3,7 @@
 
 pub mod access;
 mod audit;
+mod browser_wish;
 mod client_event;
 mod farm_service;
 mod list_profiles;
@@ -31,6 +32,7 @@ use crate::placement::PlacementKey;
 use crate::scripts::Scripts;
 use access::Directory;
 use audit::Decision;
+pub use browser_wish::BrowserWish;
 use client_event::log_client_event;
 pub(crate) use farm_service::FarmService;
 use list_profiles::list_profiles;

@@ -247,6 +247,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "logins",
             "session",
             "notice",
+            "screen",
             "desktop",
             "authservice",
             "tunnel",
