@@ -9,7 +9,7 @@ use std::{env, fs};
 use protox::Compiler;
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "x2go/broker/v1/agent.proto",
     "x2go/broker/v1/authservice.proto",
     "x2go/broker/v1/ca.proto",
@@ -20,6 +20,7 @@ const FILES: [&str; 12] = [
     "x2go/broker/v1/problem.proto",
     "x2go/broker/v1/replica.proto",
     "x2go/broker/v1/screen.proto",
+    "x2go/broker/v1/step.proto",
     "x2go/broker/v1/tunnel.proto",
     "x2go/operator/v1/operator.proto",
 ];
@@ -49,6 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // For `x2gobrokerctl --json`.
         .type_attribute(".x2go.operator.v1", "#[derive(serde::Serialize)]")
         .type_attribute(".x2go.broker.v1.Problem", "#[derive(serde::Serialize)]")
+        .type_attribute(".x2go.broker.v1.StepResult", "#[derive(serde::Serialize)]")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

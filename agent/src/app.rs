@@ -24,7 +24,6 @@ use tokio_stream::Stream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::access::accounts::Accounts;
 use crate::access::listed_names::ListedNames;
 use crate::access::login_proof::LoginProofs;
 use crate::check::{self, Server};
@@ -44,6 +43,7 @@ use crate::service::tunnel::Tunnels;
 use crate::service::xpra::{XpraStarter, report_sessions};
 use crate::service::{AgentService, MAX_WATCHES};
 use crate::shim_client::ShimClient;
+use crate::steps::Steps;
 use crate::{host, keys};
 
 /// An agent that is ready to run.
@@ -110,7 +110,11 @@ impl App {
             clock.clone(),
             rest.stop_token(),
         );
-        let accounts = Accounts::new(config.file.check_session_owners);
+        let steps = Steps::new(&config, shim.clone());
+        let watching = steps
+            .clone()
+            .watch(inventory.clone(), board.clone(), rest.stop_token());
+        rest.add("steps of a login", watching);
         let server = Server::new(
             config.clone(),
             clock.clone(),
@@ -119,11 +123,7 @@ impl App {
             Handle::current(),
         );
         let (found_host_key, browser_host_key) = tokio::sync::watch::channel(None);
-        let mut checks = check::of_agent(&server, found_host_key);
-        let checked_accounts = accounts.clone();
-        checks.add("accounts", move || {
-            checked_accounts.problem().into_iter().collect()
-        });
+        let checks = check::of_agent(&server, found_host_key);
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());
         rest.add("checks", checking);
         rest.add(
@@ -182,7 +182,7 @@ impl App {
         let service = AgentService {
             node: node.clone(),
             inventory: inventory.clone(),
-            accounts,
+            steps,
             operations,
             desktops,
             limited_profiles: config.suspended_limits.profiles(),

@@ -11,7 +11,7 @@ use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
-use proto::{Problem, PublicKey, remedies};
+use proto::{Problem, PublicKey, StepResult, remedies};
 use runtime::{Board, Checks, Clock, OwnerGroups, become_owner, chain_text, hidden_units};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -24,6 +24,7 @@ use crate::inventory::{Backend, Inventory, PostgresDatabase, PostgresError};
 use crate::keys::Keys;
 use crate::keys::sshd_settings;
 use crate::shim_client::{ShimClient, ShimError};
+use crate::steps::Steps;
 
 /// What the checks need to know.
 #[derive(Clone, Debug)]
@@ -106,6 +107,8 @@ pub(crate) fn on_request(server: &Server, times: u32) -> Vec<Problem> {
     // some settings of sshd can be in files that only root can read.
     let mut problems = x2goserver::missing_modules(&server.runtime);
     problems.extend((0..times).flat_map(|_| sshd(server)));
+    let steps = Steps::new(&server.config, server.shim.clone());
+    server.runtime.block_on(steps.prepare());
     // The agent runs as the owner of its certificate, whatever the name is: it refuses the keys of others.
     if let Err(error) = become_owner(&server.config.file.identity, OwnerGroups::OfAccount) {
         let text = format!("the rights of the agent were not checked: {error:#}");
@@ -115,6 +118,8 @@ pub(crate) fn on_request(server: &Server, times: u32) -> Vec<Problem> {
         for (_, check) in CHECKS {
             problems.extend(check(server));
         }
+        let results = server.runtime.block_on(steps.of_server());
+        problems.extend(results.iter().filter_map(StepResult::problem));
     }
     problems
 }

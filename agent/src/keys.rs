@@ -15,7 +15,7 @@
 mod journal;
 mod life;
 mod line;
-mod requested;
+pub(crate) mod requested;
 pub mod socket;
 mod sshd;
 pub(crate) mod sshd_settings;

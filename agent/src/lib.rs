@@ -32,5 +32,6 @@ pub mod notices;
 pub mod operations;
 pub mod service;
 pub mod shim_client;
+mod steps;
 #[cfg(test)]
 mod testing;

@@ -10,6 +10,7 @@ mod drain;
 pub mod farm_sessions;
 mod operate;
 mod status;
+mod steps;
 pub mod tunnel;
 pub mod watch;
 pub mod xpra;
@@ -26,13 +27,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status};
 
-use crate::access::accounts::Accounts;
 use crate::access::authorise::{Rpc, authorise};
 use crate::access::login_proof::LoginProofs;
 use crate::inventory::{self, Inventory, Refusal, Verdict};
 use crate::keys::Keys;
 use crate::notices::desktops::Desktops;
 use crate::operations::Operations;
+use crate::steps::{Steps, lacks_account};
 use runtime::{Board, Clock};
 use status::ServiceError;
 use watch::{Sources, sessions_to_wire, users_to_wire};
@@ -43,7 +44,7 @@ use xpra::XpraStarter;
 pub struct AgentService {
     pub(crate) node: NodeId,
     pub(crate) inventory: Inventory,
-    pub(crate) accounts: Accounts,
+    pub(crate) steps: Steps,
     pub(crate) operations: Operations,
     pub(crate) desktops: Desktops,
     /// The profiles that `suspended_session_limits` names. Only brokers know whether they exist.
@@ -90,25 +91,28 @@ impl AgentService {
             limited,
             only_new,
             only_existing,
+            target,
         } = request.into_inner();
         let node = NodeId::parse(&node)?;
         let user = Username::parse(&user)?;
-        self.check_login(&caller, &user, proof.as_ref()).await?;
+        self.check_proof(&caller, &user, proof.as_ref()).await?;
         // The profile is only for the log and for limits, so an invalid one is not an error.
         let profile = SessionProfileId::parse(&profile).ok();
-        let request = inventory::Request {
-            user: user.clone(),
-            forced,
-            only_new,
-            profile: profile.clone(),
-            is_limited: limited,
-        };
+        let mut stopped_by = None;
         let verdict = if node == self.node {
-            let (can_log_in, ()) = tokio::join!(
-                self.accounts.can_log_in(&user),
+            (stopped_by, ()) = tokio::join!(
+                self.steps.at_admission(&user, target.into()),
                 self.inventory.refresh_user(&user)
             );
-            if !can_log_in {
+            let request = inventory::Request {
+                user: user.clone(),
+                forced,
+                only_new,
+                profile: profile.clone(),
+                is_limited: limited,
+                would_fail: stopped_by.is_some(),
+            };
+            if stopped_by.as_ref().is_some_and(lacks_account) {
                 Verdict::Refused(Refusal::NoAccount)
             } else if only_existing {
                 self.inventory.confirm(&request)
@@ -127,6 +131,7 @@ impl AgentService {
             only_new,
             by = %caller.node,
             verdict = %label(&verdict),
+            why = stopped_by.as_ref().map(|step| step.text.as_str()),
             "admission decided"
         );
         Ok(v1::AdmitResponse {
@@ -136,7 +141,7 @@ impl AgentService {
     }
 
     /// Checks that the user has logged in, if the caller is a broker.
-    async fn check_login(
+    async fn check_proof(
         &self,
         caller: &Subject,
         user: &Username,
@@ -284,6 +289,13 @@ impl v1::agent_server::Agent for AgentService {
         Ok(Response::new(self.try_missing_programs(request).await?))
     }
 
+    async fn check_login(
+        &self,
+        request: Request<v1::CheckLoginRequest>,
+    ) -> Result<Response<v1::CheckLoginResponse>, Status> {
+        Ok(Response::new(self.try_check_login(request).await?))
+    }
+
     async fn status(
         &self,
         request: Request<v1::StatusRequest>,
@@ -316,7 +328,7 @@ fn known_to_all_replicas(why: Refusal) -> Refusal {
         // They ask only other servers.
         Refusal::NoAccount | Refusal::NoSession => Refusal::WrongNode,
         // They ask again if the other servers refuse, too.
-        Refusal::StartFailed => Refusal::Crowded,
+        Refusal::StartFailed | Refusal::WouldFail => Refusal::Crowded,
         known => known,
     }
 }

@@ -167,6 +167,7 @@ impl Replica {
             profiles: self.profile_files.clone(),
             ended_logins: self.authenticator.shared().ended.clone(),
             audit: self.authenticator.audit().clone(),
+            logins: Arc::new(broker.clone()),
         };
         let farm = FarmService {
             broker,

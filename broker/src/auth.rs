@@ -24,6 +24,7 @@ mod proof;
 mod running_checks;
 mod shared_state;
 pub mod sharing;
+mod steps;
 pub mod used_authids;
 
 use std::fmt;

@@ -4,6 +4,7 @@
 pub(crate) mod browsers;
 pub(crate) mod clocks;
 mod named;
+mod names;
 mod pam;
 pub(crate) mod profile_hosts;
 pub(crate) mod programs;

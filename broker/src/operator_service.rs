@@ -1,6 +1,7 @@
 //! What operators see of the farm, for the metrics, the operator page, and `x2gobrokerctl` through a
 //! gRPC service.
 
+mod check_login;
 pub mod events;
 pub(crate) mod health;
 mod overview;
@@ -16,13 +17,13 @@ use std::time::Duration;
 
 use pki::{PeerIdentity, Role};
 use proto::BrokerUser;
-use proto::Problem;
 use proto::operator::operator_server::Operator;
 use proto::operator::{
-    EndLoginsRequest, EndLoginsResponse, EventsRequest, EventsResponse, ForgetRequest,
-    ForgetResponse, HealthRequest, HealthResponse, SessionsRequest, SessionsResponse,
-    SimulateRequest, SimulateResponse, StatusRequest, StatusResponse,
+    CheckLoginRequest, CheckLoginResponse, EndLoginsRequest, EndLoginsResponse, EventsRequest,
+    EventsResponse, ForgetRequest, ForgetResponse, HealthRequest, HealthResponse, SessionsRequest,
+    SessionsResponse, SimulateRequest, SimulateResponse, StatusRequest, StatusResponse,
 };
+use proto::{Problem, Readiness};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -35,6 +36,7 @@ use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::telemetry::audit::{Audit, Record};
+pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows};
 use health::ProfileFiles;
 pub use overview::Overview;
 use report::UnknownServer;
@@ -51,6 +53,7 @@ pub(crate) struct OperatorService {
     pub(crate) profiles: ProfileFiles,
     pub(crate) ended_logins: EndedLogins,
     pub(crate) audit: Audit,
+    pub(crate) logins: Arc<dyn LoginChecker>,
 }
 
 impl OperatorService {
@@ -162,6 +165,17 @@ impl Operator for OperatorService {
         Ok(Response::new(EndLoginsResponse { has_account }))
     }
 
+    async fn check_login(
+        &self,
+        request: Request<CheckLoginRequest>,
+    ) -> Result<Response<CheckLoginResponse>, Status> {
+        self.check(&request, &[Role::Operator])?;
+        let checked = self.logins.check_login(request.get_ref()).await;
+        checked
+            .map(Response::new)
+            .map_err(|error| Status::invalid_argument(error.to_string()))
+    }
+
     async fn forget(
         &self,
         request: Request<ForgetRequest>,
@@ -170,8 +184,12 @@ impl Operator for OperatorService {
         let feed = &self.farm.feed;
         let view = feed.view();
         let node = report::resolve(&view, &request.get_ref().server)?;
-        if view.node(node).is_some_and(|server| server.live) {
-            let text = format!("{node} is up; stop x2gobroker-agentd there first");
+        if let Some(server) = view.node(node).filter(|server| server.live) {
+            let text = if server.state.readiness == Readiness::Leaving {
+                format!("the agent of {node} has only just stopped; try again in half a minute")
+            } else {
+                format!("{node} is up; stop x2gobroker-agentd there first")
+            };
             return Err(Status::failed_precondition(text));
         }
         info!(%node, "an operator has removed a server that is down");

@@ -3,6 +3,7 @@
 //! The set is immutable and parsed once. Invalid profiles are skipped and reported; they don't
 //! affect the others.
 
+mod acl_lines;
 mod broker_keys;
 mod browser;
 mod file;

@@ -4,6 +4,7 @@
 pub mod access;
 mod audit;
 mod browser_wish;
+mod check_login;
 mod client_event;
 mod farm_service;
 mod list_profiles;

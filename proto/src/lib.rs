@@ -28,6 +28,7 @@ pub mod screen;
 mod secret;
 mod session;
 mod spelling;
+mod step;
 mod tunnel;
 mod user;
 
@@ -59,6 +60,7 @@ pub use session::{
     RecordError, Session, SessionId, SessionIdError, SessionKind, SessionRecord, SessionState,
 };
 pub use spelling::spellings_of;
+pub use step::{Step, StepResult};
 pub use tunnel::{ANY_DISPLAY, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, gateway_audience};
 pub use user::{BrokerUser, Username, UsernameError, is_same_user};
 

@@ -115,6 +115,7 @@ impl Load {
             .chain(self.predicted)
             .chain(self.pressure_cpu)
             .chain(self.pressure_memory)
+            .chain(self.busy)
             .all(|number| number.is_finite() && number >= 0.0)
     }
 }
@@ -313,6 +314,7 @@ mod tests {
                 recently_started: 3,
                 reserved: 4,
                 failed_starts: 5,
+                unused_places: 6,
             },
             load: Some(Load {
                 cores: 4,

@@ -63,6 +63,9 @@ pub(crate) fn of_server(code: &str, proposed: &str) -> String {
 
 fn only_one(code: &str) -> &'static str {
     match code {
+        "account-expired" => {
+            "extend the accounts with chage --expiredate, or let other users only see these profiles"
+        }
         "account-missing" => "create the accounts, or let other users only see these profiles",
         "broker-unknown" => {
             "write the name of one into the key seeds, and restart x2gobroker-agentd"
@@ -72,12 +75,19 @@ fn only_one(code: &str) -> &'static str {
         }
         "certificate-expires" => "see: journalctl -eu x2gobroker-renew",
         "check-hangs" => FIND_HANG,
-        "disk-full" => "free some space there; see: df; df --inodes",
+        "cleaner-stopped" => "run: systemctl start x2goserver",
+        "directory-down" => FIND_OUTAGE,
+        "disk-full" | "no-room" => "free some space there; see: df; df --inodes",
         "handshake-fails" => {
             "check that this is the port of a broker of this farm, and run x2gobrokerctl doctor there"
         }
         "handshake-stalls" => {
             "check the MTU of the path, since large packets may get lost, and whether that broker hangs"
+        }
+        "home-missing" => "create it, unless PAM does so at the first login",
+        "home-unusable" => "check the file server and the mount, or free some space",
+        "keys-refused" | "sshd-forbids-sessions" => {
+            "change this in /etc/ssh/sshd_config or sshd_config.d, and reload sshd"
         }
         "keys-account" => {
             "set AuthorizedKeysCommandUser x2gobroker-keys, or run: x2gobroker-agentd --set-up-sshd"
@@ -88,14 +98,22 @@ fn only_one(code: &str) -> &'static str {
         "keys-harmful" | "keys-hidden" | "keys-unread" => "run: x2gobroker-agentd --set-up-sshd",
         "keys-unmatched" => "add the key file or command of 01-x2gobroker.conf to this block",
         "name-unknown" => "correct the name in the configuration, or add it to DNS or /etc/hosts",
+        "name-unresolved" => {
+            "add it to DNS; if only clients can resolve it, add \"name\" to skip_steps of this agent"
+        }
         "notice-program-fails" => "correct the program; the next notice shows whether it works",
         "port-closed" => "check that its service runs, and that firewalls let this port pass",
+        "program-missing" => "install them, or correct command or host of these profiles",
         "sessions-do-not-start" => {
-            "log in as one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \
+            "try x2gobrokerctl check-login with one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \
              brokers prefer other servers until a session starts"
         }
         "socket-missing" => {
             "set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd"
+        }
+        "ssh-port-closed" => "start sshd, or correct sshport of the session profiles",
+        "sshd-refuses" => {
+            "change this in the settings of sshd, or let other users only see these profiles"
         }
         "user-missing" => "check the spelling, and write commas between names",
         "x2goserver-incomplete" => {

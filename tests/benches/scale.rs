@@ -286,6 +286,7 @@ const LOAD: Load = Load {
     load5: 10.0,
     pressure_cpu: Some(0.0),
     pressure_memory: Some(0.0),
+    busy: None,
 };
 const N_LOGINS: usize = 1000;
 const N_CLIENTS: usize = 24;

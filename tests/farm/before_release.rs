@@ -1,10 +1,12 @@
 //! Tests that run only on request, because they need more than the other farm tests. CONTRIBUTING.md says how.
 
+mod active_directory;
 mod ansible;
 mod broken_servers;
 mod clocks;
 mod desktops;
 mod faults;
+mod healthy_farm;
 mod ipv6;
 mod logins;
 mod packages;

@@ -65,6 +65,7 @@ mod packaged_hosts;
 mod problems;
 mod pyhoca;
 mod readme;
+mod ready;
 mod renamed_server;
 mod replicas_restarted;
 mod requests;

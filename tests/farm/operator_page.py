@@ -22,6 +22,13 @@ def main(url, folder=None):
     browser.picture("farm")
     print("logged in", flush=True)
 
+    browser.driver.get(f"{url}user?name=Bob")
+    browser.click("Check whether a login would work")
+    browser.wait_for("No step stops Bob on 2 of 2 servers")
+    browser.wait_for("PAM's account step accepts the user")
+    browser.picture("check")
+    browser.click("X2Go farm")
+
     browser.click("s1")
     browser.click("Drain…")
     browser.type("reason", "new disks")

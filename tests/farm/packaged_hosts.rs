@@ -164,7 +164,8 @@ const ADD_USERS: &str = "
         useradd --create-home --shell /bin/bash $user
         echo $user:pw-$user | chpasswd
     done
-    systemctl start ssh systemd-user-sessions";
+    systemctl start ssh systemd-user-sessions
+    if [ -e /usr/sbin/x2gocleansessions ]; then systemctl start x2goserver; fi";
 
 /// Ansible needs Python there.
 const READY_SYSTEM: &str = r#"

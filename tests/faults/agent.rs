@@ -113,6 +113,7 @@ impl Agent for Service {
                 only_new: request.only_new,
                 profile: SessionProfileId::parse(&request.profile).ok(),
                 is_limited: request.limited,
+                would_fail: false,
             },
         );
         // The poller does this before the agent answers.
@@ -170,6 +171,13 @@ impl Agent for Service {
         &self,
         _: Request<v1::ListXpraSessionsRequest>,
     ) -> Answer<v1::ListXpraSessionsResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn check_login(
+        &self,
+        _: Request<v1::CheckLoginRequest>,
+    ) -> Answer<v1::CheckLoginResponse> {
         Err(Status::unimplemented("logins do not call this"))
     }
 

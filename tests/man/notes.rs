@@ -155,9 +155,34 @@ pub(crate) const PROFILES: &[Note] = &[
     ),
 ];
 
-pub(crate) const AGENT: &[Note] = &[(
-    "NOTICES",
-    "Users get a notice for x2gobrokerctl message, for a drain with a message, before suspended_session_limit or the \
+pub(crate) const AGENT: &[Note] = &[
+    (
+        "STEPS OF A LOGIN",
+        "The agent checks these steps every 5 to 15 seconds. If one fails for all users, the server is not ready: it still \
+     resumes sessions, but gets new ones only if no other server of the profile is left. If one fails for a user or a \
+     profile, that login goes to another server if there is one. A step that can't be carried out counts as passed. \
+     skip_steps turns steps off. None of them connects to sshd.\n\
+     name: the brokers can resolve the name that clients get. It is not checked if they can resolve no server's name, \
+     or if the profile has an SSH proxy or another address in brackets.\n\
+     port: something listens on the SSH port of the profile. Firewalls are not checked.\n\
+     account: it exists and has a shell; a user without one is never sent here. It has not expired in /etc/shadow, which \
+     is checked once a user has got no session. For the server: sssd, nslcd or winbind has not stopped, and the accounts \
+     of recent users still resolve.\n\
+     sshd: AllowUsers, AllowGroups, DenyUsers and DenyGroups admit the user, and TCP forwarding is allowed. It is not \
+     checked if only root can read a file of sshd, if a Match block depends on the connection, or if files outside \
+     sshd_config.d are included. PAM of sshd is not checked.\n\
+     keys: sshd accepts temporary keys. This is only a warning, since users can type their passwords.\n\
+     home: the folder that contains the homes answers within 3 seconds and has room. A user's own home is checked once the \
+     user has got no session. Quotas are not checked.\n\
+     room: /tmp and the SQLite session database have 256 KB and 16 inodes left, and can be written.\n\
+     cleaner: x2gocleansessions runs. This is only a warning.\n\
+     desktop: the command of the profile is installed.\n\
+     Other faults show as failed starts. The server is not ready after two users in a row whose sessions ended within 15 \
+     seconds, three who asked again within a minute, or twelve who never connected.",
+    ),
+    (
+        "NOTICES",
+        "Users get a notice for x2gobrokerctl message, for a drain with a message, before suspended_session_limit or the \
      deadline of a drain affects their sessions, and after this agent has suspended or ended one. Dates are in the time \
      zone of this server, and on the page in the broker's.\n\
      A running X2Go session shows a message or warning as a notification, which needs notify-send and a notification \
@@ -172,4 +197,5 @@ pub(crate) const AGENT: &[Note] = &[(
      able to change it. It has 30 seconds, and is not run again after a failure, which x2gobrokerctl doctor reports. It \
      runs in the sandbox of x2gobroker-agentd.service, where sendmail has no privileges, so send mail by SMTP, as \
      /usr/share/doc/x2gobroker-agent/examples/mail-notice does.",
-)];
+    ),
+];

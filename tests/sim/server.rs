@@ -194,6 +194,7 @@ impl SimServer {
             load5: run,
             pressure_cpu: Some(self.pressure),
             pressure_memory: Some(((fullness - 0.9) / 0.1).clamp(0.0, 1.0)),
+            busy: None,
         };
         NodeState {
             generation: Generation(1),
@@ -237,6 +238,7 @@ impl SimServer {
             recently_started: self.recent_starts.len() as u32,
             reserved: self.reservations.len() as u32,
             failed_starts: 0,
+            unused_places: 0,
         }
     }
 

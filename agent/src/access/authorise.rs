@@ -18,6 +18,7 @@ pub enum Rpc {
     ShowMessage,
     ListXpraSessions,
     MissingPrograms,
+    CheckLogin,
     Status,
 }
 
@@ -46,9 +47,11 @@ pub fn authorise(extensions: &tonic::Extensions, rpc: Rpc) -> Result<Subject, De
 /// Access rules as documented in `agent.proto`.
 fn is_allowed(role: Role, rpc: Rpc) -> bool {
     let allowed: &[Role] = match rpc {
-        Rpc::Admit | Rpc::ListSessions | Rpc::ListXpraSessions | Rpc::MissingPrograms => {
-            &[Role::Broker]
-        }
+        Rpc::Admit
+        | Rpc::ListSessions
+        | Rpc::ListXpraSessions
+        | Rpc::MissingPrograms
+        | Rpc::CheckLogin => &[Role::Broker],
         Rpc::ShowMessage => &[Role::Operator],
         Rpc::Watch
         | Rpc::Status

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use proto::Step;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::KeysMode;
@@ -81,10 +82,13 @@ keys! {
     /// File with the password of the database role `x2gobroker`, with `backend=postgres`: only the
     /// password, or lines as in PostgreSQL's `.pgpass`. Only the agent's user may read it.
     pub postgres_password_file: PathBuf = PathBuf::from("/etc/x2go/x2gobroker-agentd.pgpass"),
-    /// Whether the process of a session must belong to the user of the session, and users need an account on
-    /// this server. `false` is only for tests and demos without accounts: local users could then forge
+    /// Whether the process of a session must belong to the user of the session, and the steps of a login
+    /// are checked. `false` is only for tests and demos without accounts: local users could then forge
     /// sessions of others.
     pub check_session_owners: bool = true,
+    /// Steps of a login that the agent does not check, because they give false alarms at this site: `name`, `port`,
+    /// `account`, `sshd`, `keys`, `home`, `room`, `cleaner` or `desktop`. See STEPS OF A LOGIN.
+    pub skip_steps: Vec<Step> = Vec::new(),
     /// Setuid program that suspends and terminates sessions and installs temporary keys, as the
     /// user concerned.
     pub agent_program: PathBuf = PathBuf::from("/usr/lib/x2go/x2gobroker-agent"),

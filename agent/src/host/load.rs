@@ -28,6 +28,7 @@ pub struct LoadReader {
     mhz: Option<u32>,
     prediction: Prediction,
     uids: BTreeMap<Username, Option<u32>>,
+    last_times: Option<procfs::CpuTimes>,
 }
 
 impl LoadReader {
@@ -39,6 +40,7 @@ impl LoadReader {
             mhz: capacity_mhz,
             prediction: Prediction::default(),
             uids: BTreeMap::new(),
+            last_times: None,
         }
     }
 
@@ -59,7 +61,15 @@ impl LoadReader {
             load5,
             pressure_cpu: self.pressure("cpu"),
             pressure_memory: self.pressure("memory"),
+            busy: self.busy(),
         })
+    }
+
+    fn busy(&mut self) -> Option<f64> {
+        let times = procfs::cpu_times(&self.text("proc/stat")?)?;
+        let last = self.last_times.replace(times)?;
+        let total = times.total - last.total;
+        (total > 0.0).then(|| (1.0 - (times.idle - last.idle) / total).clamp(0.0, 1.0))
     }
 
     fn cores(&self) -> Option<u32> {

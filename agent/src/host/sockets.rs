@@ -1,5 +1,6 @@
-//! Listening Unix sockets of this host with their users, from the kernel (sock_diag(7)).
+//! Listening sockets of this host, from the kernel (sock_diag(7)).
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -7,9 +8,10 @@ use netlink_packet_core::{
     NLM_F_DUMP, NLM_F_REQUEST, NLMSG_ALIGNTO, NetlinkHeader, NetlinkMessage, NetlinkPayload,
     Nla as _,
 };
-use netlink_packet_sock_diag::SockDiagMessage;
+use netlink_packet_sock_diag::inet::{self, ExtensionFlags, InetRequest, SocketId};
 use netlink_packet_sock_diag::unix::nlas::UnixDiagName;
 use netlink_packet_sock_diag::unix::{ShowFlags, StateFlags, UnixRequest, UnixResponse};
+use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
 /// Passes the path of each listening Unix socket to `found`, with the ID of its user. Linux before
@@ -29,6 +31,33 @@ pub(crate) fn unix_listeners(mut found: impl FnMut(&Path, u32)) -> io::Result<()
             found(Path::new(path), uid);
         }
     })
+}
+
+/// Returns the TCP ports on which anything listens.
+pub(crate) fn tcp_ports() -> io::Result<BTreeSet<u16>> {
+    let mut ports = BTreeSet::new();
+    for (family, socket_id) in [
+        (AF_INET, SocketId::new_v4()),
+        (AF_INET6, SocketId::new_v6()),
+    ] {
+        let request = SockDiagMessage::InetRequest(InetRequest {
+            family,
+            protocol: IPPROTO_TCP,
+            extensions: ExtensionFlags::empty(),
+            states: inet::StateFlags::LISTEN,
+            socket_id,
+        });
+        query(request, |socket| {
+            if let SockDiagMessage::InetResponse(socket) = socket {
+                ports.insert(socket.header.socket_id.source_port);
+            }
+        })?;
+    }
+    // The agent itself listens. A kernel without the module tcp_diag lists nothing, and reports no error.
+    if ports.is_empty() {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    Ok(ports)
 }
 
 fn uid_of(socket: &UnixResponse) -> Option<u32> {
@@ -93,6 +122,13 @@ mod tests {
     use nix::unistd::geteuid;
 
     use super::unix_listeners;
+
+    #[test]
+    fn listening_port_is_found() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        assert!(super::tcp_ports().unwrap().contains(&port));
+    }
 
     #[test]
     fn unix_sockets_are_found_with_their_user() {

@@ -287,6 +287,14 @@ impl Inventory {
         self.lock().0.notices.cancel(session, kind);
     }
 
+    /// Makes this server the last choice for new sessions, or ends that.
+    pub(crate) fn set_logins_would_fail(&self, would_fail: bool) {
+        let (mut state, now) = self.lock();
+        if std::mem::replace(&mut state.logins_would_fail, would_fail) != would_fail {
+            self.publish(&state, now);
+        }
+    }
+
     /// Sets the current load.
     pub fn set_load(&self, load: Load) {
         self.change(|state, _| state.load = Some(load));

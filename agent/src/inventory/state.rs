@@ -55,6 +55,8 @@ pub(super) struct State {
     pub(super) read_error: Option<String>,
     /// The file that keeps users from logging in, if there is one.
     pub(super) barrier: Option<&'static str>,
+    /// Whether a step of the login fails for all users.
+    pub(super) logins_would_fail: bool,
     pub(super) is_leaving: bool,
 }
 
@@ -241,7 +243,8 @@ impl State {
             if reservation.until <= now
                 && let Some(since) = reservation.awaited_since
             {
-                self.starts.miss(user.clone(), since);
+                self.starts
+                    .miss(user.clone(), since, starts::Sign::NeverCame);
             }
         }
         self.reservations
@@ -398,7 +401,11 @@ impl State {
         let mut counts = Counts {
             active: saturate(self.xpra.len()),
             reserved: saturate(self.reservations.len()),
-            failed_starts: self.starts.n_failed(is_tried, now),
+            failed_starts: self
+                .starts
+                .n_failed(is_tried, now)
+                .max(self.logins_would_fail.into()),
+            unused_places: self.starts.n_unused(now),
             ..Counts::default()
         };
         for entry in self.sessions.values() {

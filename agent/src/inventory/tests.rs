@@ -27,6 +27,7 @@ fn start(state_directory: &Path, clock: &Clock) -> Inventory {
 fn request(name: &str) -> Request {
     Request {
         is_limited: false,
+        would_fail: false,
         user: Username::parse(name).unwrap(),
         forced: true,
         only_new: false,

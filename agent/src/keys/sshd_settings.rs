@@ -22,6 +22,7 @@ use runtime::program::run;
 use super::KeysMode;
 use super::requested::requested_files;
 use super::socket::HELPER_ACCOUNT;
+pub(crate) use printed::print;
 use printed::{HELPER, RUN_LIMIT, Settings, added_files, can_be_named};
 use written::Written;
 
@@ -163,19 +164,37 @@ pub(crate) async fn check(
 }
 
 async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -> Option<Problem> {
-    let settings = match Settings::read(Some(own_key)).await {
-        Ok(settings) => settings,
-        Err(error) if geteuid().is_root() => {
-            return Some(Problem::error("sshd-unknown", format!("{error:#}")));
+    match print(Some(own_key), None).await {
+        Ok(printed) => unfound_keys(&printed, mode, requested),
+        // Without its directory, sshd does not run, which the steps of a login report.
+        Err(error)
+            if geteuid().is_root()
+                && !format!("{error:#}").contains("privilege separation directory") =>
+        {
+            Some(Problem::error("sshd-unknown", format!("{error:#}")))
         }
         // Some settings can be in files that only root can read, such as those of cloud-init. Then only
         // `--check` finds the problem.
         Err(error) => {
             let error = format!("{error:#}");
             tracing::debug!(error, "sshd does not tell its settings");
-            return None;
+            None
         }
-    };
+    }
+}
+
+/// Returns the content of the files of sshd that this process can read.
+pub(crate) fn as_written() -> String {
+    Written::read(Path::new(OWN_FILE)).all_text()
+}
+
+/// Returns a problem if sshd does not find the requested keys with the settings that it has printed.
+pub(crate) fn unfound_keys(
+    printed: &str,
+    mode: KeysMode,
+    requested: &[KeyFile],
+) -> Option<Problem> {
+    let settings = Settings::parse(printed);
     let cause = match mode {
         KeysMode::Files => {
             let unread = requested.iter().find(|file| !settings.reads(file))?;

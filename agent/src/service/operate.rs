@@ -6,7 +6,6 @@ use pki::{Role, Subject};
 use proto::notice::Cause;
 use proto::{KeyGrant, KeyOutcome, NodeId, SessionId, Username, v1};
 use shim::request::Message;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Request;
 
@@ -14,7 +13,7 @@ use super::AgentService;
 use super::status::ServiceError;
 use super::xpra;
 use crate::access::authorise::{Rpc, authorise};
-use crate::host::programs;
+use crate::host;
 use crate::notices::desktops::Shown;
 use crate::operations::Reason;
 use crate::shim_client::Act;
@@ -100,6 +99,11 @@ impl AgentService {
         let user = self
             .checked_user(&caller, &node, &user, proof.as_ref())
             .await?;
+        // Operators type the name.
+        let user = match caller.role {
+            Role::Operator => host::account_name(&user).await.unwrap_or(user),
+            _ => user,
+        };
         let desktops = self.operations.desktops(&user).await?;
         let by = caller.node;
         tracing::debug!(%user, %by, n_desktops = desktops.len(), "desktops listed");
@@ -178,26 +182,6 @@ impl AgentService {
         })
     }
 
-    pub(super) async fn try_missing_programs(
-        &self,
-        request: Request<v1::MissingProgramsRequest>,
-    ) -> Result<v1::MissingProgramsResponse, ServiceError> {
-        authorise(request.extensions(), Rpc::MissingPrograms)?;
-        let mut commands = request.into_inner().commands;
-        commands.truncate(MAX_COMMANDS);
-        // Looks for files, on disks that may hang. Then further requests wait here, and block no thread.
-        let permit = LOOKING.acquire().await;
-        let looking = tokio::task::spawn_blocking(move || {
-            let _held_until_the_answer = permit;
-            commands.retain(|command| programs::is_missing(command));
-            commands
-        });
-        Ok(v1::MissingProgramsResponse {
-            missing: looking.await.unwrap_or_default(),
-            limited_profiles: self.limited_profiles.clone(),
-        })
-    }
-
     async fn perform(
         &self,
         act: Act,
@@ -234,7 +218,7 @@ impl AgentService {
     ) -> Result<Username, ServiceError> {
         self.check_node(&NodeId::parse(node)?)?;
         let user = Username::parse(user)?;
-        self.check_login(caller, &user, proof).await?;
+        self.check_proof(caller, &user, proof).await?;
         Ok(user)
     }
 
@@ -260,10 +244,5 @@ fn reason_of(caller: &Subject, of_broker: Cause) -> Reason {
     }
 }
 
-/// The permit to look for programs.
-static LOOKING: Semaphore = Semaphore::const_new(1);
-
-/// More than the profiles of a broker start.
-const MAX_COMMANDS: usize = 1000;
 /// Brokers wait 250 ms for the answer. A slow lookup of groups must not hide the running sessions.
 const GROUP_LIMIT: Duration = Duration::from_millis(100);

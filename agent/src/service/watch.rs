@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::inventory::Snapshot;
+use crate::inventory::{FailedStart, Snapshot};
 use crate::keys::KeysState;
 
 /// What the events contain.
@@ -138,17 +138,29 @@ fn new_notices<'a>(
         .filter(move |notice| known(notice.id) != Some(notice))
 }
 
-/// Returns the starts that have failed since the last snapshot.
+/// Returns the starts that have failed since the last snapshot, and those that were only slow.
 fn new_failures(before: &Snapshot, now: &Snapshot) -> Vec<v1::FailedStart> {
-    now.failed_starts
+    let to_wire = |failed: &FailedStart, is_revoked| v1::FailedStart {
+        user: failed.user.to_string(),
+        lasted_seconds: failed
+            .lasted
+            .map(|lasted| u32::try_from(lasted.as_secs()).unwrap_or(u32::MAX)),
+        is_revoked,
+    };
+    let has_started = |failed: &&FailedStart| {
+        let is_new = |it: &Session| it.user == failed.user && !before.sessions.contains_key(&it.id);
+        failed.lasted.is_none()
+            && !before.reserved.contains(&failed.user)
+            && !now.failed_starts.contains(failed)
+            && now.sessions.values().any(is_new)
+    };
+    let new = now
+        .failed_starts
         .iter()
-        .filter(|failed| !before.failed_starts.contains(failed))
-        .map(|failed| v1::FailedStart {
-            user: failed.user.to_string(),
-            lasted_seconds: failed
-                .lasted
-                .map(|lasted| u32::try_from(lasted.as_secs()).unwrap_or(u32::MAX)),
-        })
+        .filter(|failed| !before.failed_starts.contains(failed));
+    let slow = before.failed_starts.iter().filter(has_started);
+    new.map(|it| to_wire(it, false))
+        .chain(slow.map(|it| to_wire(it, true)))
         .collect()
 }
 

@@ -88,6 +88,7 @@ impl XpraStarter {
             only_new: true,
             profile: None,
             is_limited: false,
+            would_fail: false,
         };
         if let Verdict::Refused(why) = self.inventory.admit(&request).await {
             return Err(StartError::Refused(why));

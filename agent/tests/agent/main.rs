@@ -47,6 +47,7 @@ fn with_program(site: &Site, script: &str) -> String {
 fn admit(user: &str) -> v1::AdmitRequest {
     v1::AdmitRequest {
         only_existing: false,
+        target: None,
         node: "s1".to_owned(),
         user: user.to_owned(),
         profile: "farm".to_owned(),

@@ -13,10 +13,10 @@ use broker::cli::program::block_on;
 use broker::cli::sources::{host_name, origin};
 use broker::cli::terminal::print;
 use broker::operator_service::ServerState;
-use broker::operator_service::text::by_hosts;
+use broker::operator_service::text::{by_hosts, without_consequences};
 use gossip::SeedCheck;
 use proto::Problem;
-use proto::operator::Server;
+use proto::operator::{Replica, Server};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::farm::{FarmStatus, Selection};
@@ -57,6 +57,7 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
         SeedCheck::new(seeds, identity, runtime::Clock::system())
     });
     let mut notes = String::new();
+    let mut replicas = Vec::new();
     block_on(async {
         if let Some(seeds) = seeds {
             problems.extend(seeds.run().await);
@@ -66,7 +67,10 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
             .context("the replicas did not answer in time")
             .flatten();
         match checked {
-            Ok(found) => problems.extend(found),
+            Ok((found, known)) => {
+                problems.extend(found);
+                replicas = known;
+            }
             Err(error) if !options.identity.exists() => {
                 notes = format!(
                     "The farm was not checked: {error:#}\n\
@@ -85,6 +89,7 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
             problem.host.clone_from(&this_host);
         }
     }
+    let problems = without_consequences(problems, &replicas);
     // Merges duplicates: the programs of this host report its problems to the farm, too.
     let lines: Vec<String> = by_hosts(&problems)
         .into_iter()
@@ -178,8 +183,8 @@ fn agent_problems() -> Result<Vec<Problem>> {
         .collect())
 }
 
-/// Returns what the replicas know, and which of them do not answer.
-async fn farm_problems(options: &MemberOptions) -> Result<Vec<Problem>> {
+/// Returns what the replicas know, and which of them do not answer. Also returns the replicas.
+async fn farm_problems(options: &MemberOptions) -> Result<(Vec<Problem>, Vec<Replica>)> {
     let replicas = options.replicas(&options.load_identity()?)?;
     let begun = Instant::now();
     let mut status = replicas.farm_status(&Selection::default()).await?;
@@ -193,7 +198,8 @@ async fn farm_problems(options: &MemberOptions) -> Result<Vec<Problem>> {
         problems.extend(status.servers.iter().filter_map(server_problem));
     }
     problems.extend(status.problems);
-    Ok(problems)
+    let replicas = status.replicas.into_iter().map(|status| status.replica);
+    Ok((problems, replicas.collect()))
 }
 
 /// Returns the problem of a server, as far as replicas of the first version tell it.

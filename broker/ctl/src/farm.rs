@@ -1,5 +1,7 @@
 //! Requests to the replicas.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::options::SourceOptions;
 use broker::cli::sources::configuration;
@@ -215,6 +217,15 @@ impl Replicas {
         &self,
         call: impl AsyncFn(Client) -> Result<Response<T>, Status>,
     ) -> Result<T> {
+        self.ask_within(ANSWER_LIMIT, call).await
+    }
+
+    /// Like [`Self::ask`], for a call that takes longer.
+    pub(crate) async fn ask_within<T>(
+        &self,
+        limit: Duration,
+        call: impl AsyncFn(Client) -> Result<Response<T>, Status>,
+    ) -> Result<T> {
         let mut failures = Vec::new();
         for host in &self.hosts {
             let addresses = match tokio::net::lookup_host((host.host.as_str(), host.port)).await {
@@ -225,7 +236,7 @@ impl Replicas {
                 }
             };
             for address in addresses.take(MAX_ADDRESSES) {
-                match timeout(ANSWER_LIMIT, call(self.clients.at(address))).await {
+                match timeout(limit, call(self.clients.at(address))).await {
                     Ok(Ok(answer)) => return Ok(answer.into_inner()),
                     Ok(Err(status)) if another_may_answer(&status) => {
                         failures.push(explain(status).to_string());

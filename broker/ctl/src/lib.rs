@@ -4,6 +4,7 @@
 //! of sessions go to the agents. All requests use the certificate of the operator.
 
 mod agent;
+mod check_login;
 mod desktops;
 mod doctor;
 mod drain;
@@ -58,13 +59,22 @@ pub struct Ctl {
 enum Command {
     /// Show what is wrong in the farm and on this host, and say what to do. Run it as root.
     ///
-    /// All members check themselves every minute, and report problems that last for half a minute. With the
+    /// All members check themselves every minute, and report problems that last for half a minute; what keeps users
+    /// from logging in, within half a minute. With the
     /// certificate of an operator, this command shows them, and members that can't be reached. It also checks
     /// this host at once: services that do not run; on a broker host, the same as x2gobroker check-config and
     /// the connections to the other replicas; on an X2Go server, the same as x2gobroker-agentd --check.
     ///
     /// Exit codes: 0 no problems; 1 at least one problem; 2 wrong options.
     Doctor,
+    /// Follow the steps of a login for one user, without a password, and show where it would stop.
+    ///
+    /// One replica checks the account, PAM's account step and the ACL of each session profile. The agent of each server
+    /// in these profiles checks the rest, see STEPS OF A LOGIN in x2gobroker-agentd.toml(5). Hook scripts do not run, and
+    /// limits on sessions are not checked. It uses the main broker, not those of `[brokers]`.
+    ///
+    /// Exit codes: 0 no step stops the login on at least one server; 1 otherwise; 2 wrong options.
+    CheckLogin(check_login::Options),
     /// Show the servers and replicas of the farm, or with --node one server in detail.
     Status(Selection),
     /// List sessions, also the last known ones of servers that are down.
@@ -197,6 +207,9 @@ impl Ctl {
                 render(json, &options.select(found, now), |found| {
                     report::sessions(found, now)
                 })
+            }
+            Command::CheckLogin(options) => {
+                check_login::run(&members.replicas(identity)?, options, json).await
             }
             Command::Explain(options) => {
                 events::explain(&members.replicas(identity)?, options, json).await

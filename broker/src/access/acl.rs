@@ -67,6 +67,27 @@ enum Verdict {
     NoMatch,
 }
 
+/// The lists that have decided about a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// There are no lists of users or groups.
+    Open,
+    ClientDenied,
+    ClientNotListed,
+    UserAllowed,
+    UserDenied,
+    GroupAllowed,
+    GroupDenied,
+    /// No list has the user, or a group of the user.
+    NotListed,
+}
+
+impl Reason {
+    pub fn allows(self) -> bool {
+        matches!(self, Self::Open | Self::UserAllowed | Self::GroupAllowed)
+    }
+}
+
 /// How to treat entries for which it is unknown whether they match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Doubt {
@@ -142,23 +163,31 @@ impl Acl {
             .flat_map(|list| list.iter().filter_map(ClientPattern::name))
     }
 
-    fn allows_client(&self, asker: &Asker<'_>) -> bool {
-        let Some(rules) = &self.clients else {
-            return true;
-        };
-        let verdict = rules.verdict(Doubt::Against, |list| {
-            client::matches(list, asker.client, asker.client_names)
-        });
-        verdict == Verdict::Allowed
+    /// Returns why the ACL allows or denies the user. Without `knows_client`, it ignores the lists of clients.
+    pub fn reason(&self, asker: &Asker<'_>, knows_client: bool) -> Reason {
+        let of_client = self.against_client(asker).filter(|_| knows_client);
+        of_client.unwrap_or_else(|| self.about_user(asker, Doubt::Against))
     }
 
     /// Returns whether the ACL allows the user. `doubt` is about the user and the groups only.
     fn decide(&self, asker: &Asker<'_>, doubt: Doubt) -> bool {
-        if !self.allows_client(asker) {
-            return false;
+        self.against_client(asker).is_none() && self.about_user(asker, doubt).allows()
+    }
+
+    fn against_client(&self, asker: &Asker<'_>) -> Option<Reason> {
+        let verdict = self.clients.as_ref()?.verdict(Doubt::Against, |list| {
+            client::matches(list, asker.client, asker.client_names)
+        });
+        match verdict {
+            Verdict::Allowed => None,
+            Verdict::Denied => Some(Reason::ClientDenied),
+            Verdict::NoMatch => Some(Reason::ClientNotListed),
         }
+    }
+
+    fn about_user(&self, asker: &Asker<'_>, doubt: Doubt) -> Reason {
         if self.users.is_none() && self.groups.is_none() {
-            return true;
+            return Reason::Open;
         }
         let nobody = Matching::default();
         let unknown = Matching::of_unknown_groups();
@@ -167,15 +196,19 @@ impl Acl {
             // An anonymous client has no name and no groups.
             None => (&nobody, &nobody),
         };
-        let by_name = self.users.as_ref().map_or(Verdict::NoMatch, |rules| {
-            rules.verdict(doubt, |list| list.matches(user))
-        });
-        match by_name {
-            Verdict::Allowed => true,
-            Verdict::Denied => false,
-            Verdict::NoMatch => self.groups.as_ref().is_some_and(|rules| {
-                rules.verdict(doubt, |list| list.matches(groups)) == Verdict::Allowed
-            }),
+        let verdict = |rules: &Option<Rules<NameList>>, names| {
+            let verdict =
+                |rules: &Rules<NameList>| rules.verdict(doubt, |list| list.matches(names));
+            rules.as_ref().map_or(Verdict::NoMatch, verdict)
+        };
+        match verdict(&self.users, user) {
+            Verdict::Allowed => Reason::UserAllowed,
+            Verdict::Denied => Reason::UserDenied,
+            Verdict::NoMatch => match verdict(&self.groups, groups) {
+                Verdict::Allowed => Reason::GroupAllowed,
+                Verdict::Denied => Reason::GroupDenied,
+                Verdict::NoMatch => Reason::NotListed,
+            },
         }
     }
 }

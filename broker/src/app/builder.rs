@@ -220,7 +220,7 @@ impl Builder<'_> {
     ) {
         let mut checks = std::mem::take(&mut brokers.checks);
         let programs = ProgramCheck::new(brokers.settings.clone(), farm.feed.clone());
-        checks.add("programs of profiles", move || programs.run());
+        checks.add_urgent("needs of profiles", move || programs.run());
         let replicas = Arc::new(Replicas {
             farm: Arc::clone(farm),
             profiles: profile_files.clone(),

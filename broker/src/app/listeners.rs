@@ -49,6 +49,7 @@ impl ClientSockets {
                 farm: Arc::clone(farm),
                 gate: PageGate::for_operators(&main.broker),
                 groups: brokers.groups.clone(),
+                logins: Arc::new(main.broker.clone()),
             };
             OperatorPage::new(operators, sources, tls.clone(), proxies.clone())
         });

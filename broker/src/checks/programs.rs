@@ -1,14 +1,16 @@
-//! Compares the session profiles with their servers: programs that these lack, and limits there for profiles that do
-//! not exist.
+//! Tells the servers what the session profiles need there, for the steps of a login. Also finds limits there for
+//! profiles that do not exist.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use proto::v1::MissingProgramsResponse;
+use proto::v1::{MissingProgramsRequest, MissingProgramsResponse};
 use proto::{NodeId, Problem};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
+use super::names;
 use crate::farm::agents::AgentLink;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
@@ -33,10 +35,13 @@ struct State {
     answers: BTreeMap<NodeId, MissingProgramsResponse>,
 }
 
-/// A server of session profiles, and what they start there.
+/// A server of session profiles, and what they need there.
 struct Server {
     link: AgentLink,
     commands: BTreeSet<String>,
+    ports: BTreeSet<u32>,
+    /// The names of the server itself that clients get.
+    names: BTreeSet<String>,
 }
 
 impl ProgramCheck {
@@ -67,11 +72,21 @@ impl ProgramCheck {
         state.answers.retain(|node, _| servers.contains_key(node));
         let next = next_servers(&servers, state.last.as_ref());
         state.last = next.last().cloned();
+        // Agents that run no steps have no use for this.
+        let wants_name = |node: &&NodeId| state.answers.get(*node).is_some_and(|it| it.runs_steps);
+        let named: Vec<&NodeId> = next.iter().filter(wants_name).collect();
+        let for_clients = named.iter().filter_map(|node| servers.get(*node));
+        let for_clients: Vec<&str> = for_clients
+            .flat_map(|it| &it.names)
+            .map(String::as_str)
+            .collect();
+        let own: Vec<&str> = named.iter().map(|node| node.as_str()).collect();
+        let resolved = self.runtime.block_on(names::resolve(&for_clients, &own));
         let mut calls = JoinSet::new();
         for node in next {
-            if let Some(Server { link, commands }) = servers.get(&node) {
-                let (link, commands) = (link.clone(), commands.iter().cloned().collect());
-                let call = async move { (node, link.missing_programs(commands).await) };
+            if let Some(server) = servers.get(&node) {
+                let (link, needs) = (server.link.clone(), server.needs(&resolved));
+                let call = async move { (node, link.missing_programs(needs).await) };
                 calls.spawn_on(call, &self.runtime);
             }
         }
@@ -98,11 +113,28 @@ impl ProgramCheck {
                 .filter(|command| server.commands.contains(*command))
                 .map(String::as_str)
                 .collect();
-            if !missing.is_empty() {
+            if !missing.is_empty() && !answer.runs_steps {
                 problems.push(problem(node, &missing));
             }
         }
         problems
+    }
+}
+
+impl Server {
+    fn needs(&self, resolved: &BTreeMap<String, bool>) -> MissingProgramsRequest {
+        // One that works keeps the server useful.
+        let names = self
+            .names
+            .iter()
+            .filter_map(|name| resolved.get_key_value(name));
+        let name = names.max_by_key(|(_, resolves)| **resolves);
+        MissingProgramsRequest {
+            commands: self.commands.iter().cloned().collect(),
+            ports: self.ports.iter().copied().collect(),
+            name: name.map(|(name, _)| name.clone()).unwrap_or_default(),
+            name_resolves: name.map(|(_, resolves)| *resolves),
+        }
     }
 }
 
@@ -115,9 +147,21 @@ fn servers_of(profiles: &[&SessionProfile], view: &FarmView) -> BTreeMap<NodeId,
                 let server = servers.entry(node.clone()).or_insert_with(|| Server {
                     link: link.clone(),
                     commands: BTreeSet::new(),
+                    ports: BTreeSet::new(),
+                    names: BTreeSet::new(),
                 });
-                if !profile.is_published() {
-                    server.commands.insert(profile.command.clone());
+                let target = view.target_of(profile, host);
+                server.commands.insert(target.command);
+                if target.port != 0 {
+                    server.ports.insert(target.port);
+                }
+                // An SSH proxy has its own resolver, and an address needs none.
+                let name = host.target();
+                if target.port != 0
+                    && profile.keys.proxy.is_none()
+                    && name.parse::<IpAddr>().is_err()
+                {
+                    server.names.insert(name.to_owned());
                 }
             }
         }
@@ -142,8 +186,7 @@ fn problem(node: &NodeId, commands: &[&str]) -> Problem {
         "session profiles start programs here that are not installed: {}",
         commands.join(", ")
     );
-    let remedy = "install them, or correct command or host of these profiles";
-    let problem = Problem::error("program-missing", text).with_remedy(remedy);
+    let problem = Problem::error("program-missing", text).with_usual_remedy();
     problem.on_host(node.as_str())
 }
 

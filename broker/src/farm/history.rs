@@ -65,6 +65,19 @@ impl History {
         self.add(user.as_str(), server, why, KnownTo::ThisReplica);
     }
 
+    /// Adds `text` if the last event of a user on a server is `wrong`.
+    pub(crate) fn correct(&self, user: &Username, node: &NodeId, wrong: &str, text: String) {
+        let last = self.find(&EventsRequest {
+            user: user.to_string(),
+            node: node.to_string(),
+            limit: 1,
+            ..EventsRequest::default()
+        });
+        if last.iter().any(|event| event.text == wrong) {
+            self.login(user, node.as_str(), text);
+        }
+    }
+
     /// Adds a change of a server, such as `stopped`.
     pub fn server_changed(&self, node: &NodeId, change: String) {
         self.add("", node.as_str(), change, KnownTo::AllReplicas);

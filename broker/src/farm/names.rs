@@ -117,6 +117,17 @@ impl HostIndex {
         }
     }
 
+    /// Returns whether clients connect to the server itself. The address in brackets can be that of a router, which may
+    /// forward another port.
+    pub fn is_direct(&self, host: &ProfileHost) -> bool {
+        match host.keys() {
+            (_, None) => true,
+            (_, Some(address)) => {
+                matches!(self.look_up_key(address), Resolved::Node(node) if Some(node) == self.resolve(host))
+            }
+        }
+    }
+
     fn look_up_key(&self, key: &HostKey) -> Resolved<'_> {
         let name = match key {
             HostKey::Address(address) => {

@@ -18,13 +18,14 @@ pub(super) mod stream;
 pub(crate) mod testing;
 mod user_index;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Member;
 use proto::notice::Notices;
+use proto::v1::LoginTarget;
 use proto::{
     NodeId, NodeState, Problem, PublicKey, Readiness, Revision, Session, SessionProfileId,
     SessionState, Username,
@@ -33,7 +34,7 @@ use tokio::time::Instant;
 
 use crate::access::names::is_same_in_any_case;
 use crate::farm::agents::AgentLink;
-use crate::farm::names::{HostIndex, Resolved};
+use crate::farm::names::{HostIndex, Resolved, address_for_client};
 use crate::placement::Averages;
 use crate::profiles::{ProfileHost, SessionProfile};
 pub use event::Admitted;
@@ -145,6 +146,13 @@ impl NodeView {
         drain.is_closed(since_epoch) && session.state == SessionState::Suspended
     }
 
+    /// Returns why a server that would take new sessions gets them only if no other one is left.
+    pub fn why_avoided(&self) -> Option<&str> {
+        let cause = self.problems.iter().find(|problem| problem.stops_logins());
+        (self.state.counts.failed_starts > 0)
+            .then(|| cause.map_or("sessions do not start", |it| it.text.as_str()))
+    }
+
     /// Returns whether gossip hears its agent, directly or through other members.
     #[must_use]
     pub fn is_heard(&self) -> bool {
@@ -163,6 +171,7 @@ pub struct FarmView {
     /// When this replica started to follow the farm.
     started: Option<Instant>,
     averages: Averages,
+    forgotten: Arc<HashSet<NodeId>>,
 }
 
 impl FarmView {
@@ -234,6 +243,24 @@ impl FarmView {
     pub fn agent_of(&self, host: &ProfileHost) -> Option<(&NodeId, &AgentLink)> {
         let node = self.hosts.resolve(host)?;
         Some((node, self.link(node)?))
+    }
+
+    /// Returns what a profile needs on one of its hosts.
+    pub fn target_of(&self, profile: &SessionProfile, host: &ProfileHost) -> LoginTarget {
+        let port = address_for_client(host, profile.sshport).port;
+        LoginTarget {
+            port: if self.hosts.is_direct(host) {
+                port.into()
+            } else {
+                0
+            },
+            command: profile.needed_command().to_owned(),
+        }
+    }
+
+    /// Returns the servers that an operator has removed, while gossip still lists them.
+    pub fn forgotten(&self) -> &Arc<HashSet<NodeId>> {
+        &self.forgotten
     }
 
     /// Returns whether a host of a profile installs keys; None if it has no live agent.

@@ -182,6 +182,7 @@ mod tests {
             load5: 7.03,
             pressure_cpu: None,
             pressure_memory: None,
+            busy: None,
         };
         assert_eq!(factor(&load), 11_826);
         let idle = Load {

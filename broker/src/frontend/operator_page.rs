@@ -19,7 +19,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router, middleware};
 use http::{StatusCode, header};
-use proto::operator::{EventsRequest, SessionsRequest};
+use proto::operator::{CheckLoginRequest, EventsRequest, SessionsRequest};
 use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -31,7 +31,7 @@ use crate::frontend::https::sites::{Site, Sites};
 use crate::frontend::https::{ConnectionLimits, HttpServer};
 use crate::net::TrustedProxies;
 use crate::net::socket::Socket;
-use pages::{DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
+use pages::{CheckPage, DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
 use sessions::{Operator, Sessions};
 pub use state::PageSources;
 use state::{Page, PageState};
@@ -103,6 +103,7 @@ fn router(page: Arc<Page>) -> Router {
     let for_operators = Router::new()
         .route("/", get(farm))
         .route("/user", get(user))
+        .route("/check", get(check_login))
         .route("/server/{node}", get(server))
         .route(
             "/server/{node}/drain",
@@ -201,6 +202,27 @@ async fn user(
         sessions,
         events,
     })
+}
+
+async fn check_login(
+    State(page): PageState,
+    Extension(operator): Extension<Operator>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let query = query.unwrap_or_default();
+    let field = |name| form::field(query.as_bytes(), name).trim().to_owned();
+    let request = CheckLoginRequest {
+        user: field("name"),
+        client: field("client"),
+        profile: field("profile"),
+    };
+    match page.sources.logins.check_login(&request).await {
+        Ok(check) => render(&CheckPage {
+            frame: page.frame(&operator),
+            check,
+        }),
+        Err(error) => page.problem(&operator, StatusCode::BAD_REQUEST, error.to_string()),
+    }
 }
 
 async fn ask_about_drain(

@@ -46,7 +46,13 @@ impl LabelledHosts {
     /// Runs until `stop`.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         self.members.mark_changed();
+        let mut views = self.feed.views();
+        let mut forgotten = Arc::clone(views.borrow().forgotten());
         loop {
+            let has_forgotten = async {
+                let view = views.wait_for(|view| *view.forgotten() != forgotten).await;
+                view.map(|view| Arc::clone(view.forgotten()))
+            };
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -54,6 +60,11 @@ impl LabelledHosts {
                     if changed.is_err() {
                         return;
                     }
+                }
+                Ok(now) = has_forgotten => {
+                    forgotten = now;
+                    self.members.mark_changed();
+                    continue;
                 }
                 changed = self.members.changed() => {
                     if changed.is_err() {
@@ -84,13 +95,15 @@ impl LabelledHosts {
 }
 
 /// Returns the servers that gossip lists, dead or not, and those that are connected to this replica,
-/// since forged gossip can leave them out.
+/// since forged gossip can leave them out. Omits those that an operator has removed.
 fn labelled(members: &Members, view: &FarmView) -> Vec<LabelledServer> {
     let connected = view
         .nodes()
         .filter(|server| server.live)
         .filter_map(|server| server.member.as_ref());
-    let listed = members.iter().filter(|member| member.role == Role::Agent);
+    let listed = members
+        .iter()
+        .filter(|member| member.role == Role::Agent && !view.forgotten().contains(&member.node));
     // Of a server that is in both, gossip has the newer labels.
     let all: BTreeMap<&NodeId, &Arc<Member>> = connected
         .chain(listed)

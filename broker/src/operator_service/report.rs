@@ -159,7 +159,12 @@ pub fn live_state(readiness: &Readiness) -> Server {
 fn server(node: &NodeView, now: Moment) -> Server {
     let member = node.member.as_deref();
     let state = &node.state;
-    let with_state = if node.live {
+    let avoided = node.why_avoided().filter(|_| state.readiness.is_ready());
+    let with_state = if let Some(why) = avoided.filter(|_| node.live) {
+        live_state(&Readiness::NotReady {
+            reason: why.to_owned(),
+        })
+    } else if node.live {
         live_state(&state.readiness)
     } else {
         // A server that announced its end was stopped on purpose.
@@ -181,7 +186,7 @@ fn server(node: &NodeView, now: Moment) -> Server {
         since: since(node, now),
         running: state.counts.active,
         suspended: state.counts.suspended,
-        cpu_percent: load.map(|load| percent(load.load1, f64::from(load.cores))),
+        cpu_percent: load.map(|load| cpu_percent(&load)),
         memory_percent: load.map(|load| memory_percent(&load)),
         certificate_end: member.map_or(0, certificate_end),
         version: member.map_or_else(String::new, |member| member.advert.software.clone()),
@@ -232,6 +237,14 @@ pub(super) fn list(addresses: &[SocketAddr]) -> String {
 
 fn certificate_end(member: &Member) -> u64 {
     member.certificate_end.map_or(0, |end| end.as_secs())
+}
+
+/// Agents of earlier versions tell only the load average, which also counts processes that wait for a disk.
+fn cpu_percent(load: &Load) -> u32 {
+    let busy = load
+        .busy
+        .unwrap_or(load.load1 / f64::from(load.cores.max(1)));
+    percent(busy.min(1.0), 1.0)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "only a percentage is shown")]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::Problem;
-use proto::operator::Server;
+use proto::operator::{Replica, Server};
 
 use crate::farm::names::first_names;
 
@@ -46,6 +46,34 @@ pub fn remaining(end: u64, now: u64) -> String {
         Some(seconds) => format!("{} d", seconds / DAY),
         None => "expired".to_owned(),
     }
+}
+
+/// Leaves one problem for each replica that does not run. Each member that has tried to reach it reports another.
+pub fn without_consequences(mut problems: Vec<Problem>, replicas: &[Replica]) -> Vec<Problem> {
+    for Replica { node, address, .. } in replicas {
+        // The most helpful one first.
+        let rank = |problem: &Problem| match problem.code.as_str() {
+            _ if problem.host != *node => None,
+            "service-down" if problem.text.starts_with("x2gobroker-daemon") => Some(0),
+            "replica-down" => Some(1),
+            "replica-silent" => Some(2),
+            _ => None,
+        };
+        let Some(best) = problems.iter().filter_map(rank).min() else {
+            continue;
+        };
+        let seeds = [
+            format!("seeds {node}:"),
+            format!("seeds {node}."),
+            format!("seeds {address}"),
+        ];
+        let is_about_seed =
+            |problem: &Problem| seeds.iter().any(|seed| problem.to_string().contains(seed));
+        problems.retain(|problem| {
+            rank(problem).is_none_or(|rank| rank == best) && !is_about_seed(problem)
+        });
+    }
+    problems
 }
 
 /// Returns each problem with the names of all hosts that have it, errors first.

@@ -62,6 +62,8 @@ enum Outcome {
     Crowded,
     /// It refused because the user's last session there did not start.
     StartFailed,
+    /// It refused because a step of this login fails there.
+    WouldFail,
     /// It is not asked again, for this reason.
     Failed(&'static str),
 }
@@ -149,6 +151,12 @@ impl<'s> Placement<'s> {
         self.end_refused(state, Outcome::StartFailed);
     }
 
+    /// Like [`start_failed_before`](Self::start_failed_before), because a step of this login fails there. Such refusals
+    /// make no other server accept the session, since the step may fail there, too.
+    pub fn would_fail(&mut self, state: &NodeState) {
+        self.end_refused(state, Outcome::WouldFail);
+    }
+
     /// `reason` is why the server refused, unless its state says that it accepts no new sessions at all.
     fn end_refused(&mut self, state: &NodeState, reason: Outcome) {
         let averages = self.averages;
@@ -170,10 +178,10 @@ impl<'s> Placement<'s> {
             over_share: candidate.score.over_share,
             ..Score::of(state, &averages)
         };
-        if outcome == Outcome::StartFailed {
+        if matches!(outcome, Outcome::StartFailed | Outcome::WouldFail) {
             candidate.score.starts_fail = true;
         }
-        if outcome == reason {
+        if outcome == reason && reason != Outcome::WouldFail {
             self.n_refusals += 1;
         }
     }
@@ -216,7 +224,7 @@ impl<'s> Placement<'s> {
             .best_not_asked()
             .filter(|best| !best.score.starts_fail || to_force.score.starts_fail);
         let ask = match to_ask {
-            Some(best) if self.n_refusals < MAX_REFUSALS => Ask {
+            Some(best) if self.n_refusals < MAX_REFUSALS && self.n_asked + 1 < MAX_ASKS => Ask {
                 server_idx: best.near.server_idx,
                 forced: false,
             },
@@ -263,7 +271,9 @@ impl<'s> Placement<'s> {
     /// Returns the best candidate that was not asked yet, or accepts the session if it must.
     fn best_to_force(&self) -> Option<&Candidate<'s>> {
         let is_left = |candidate: &&Candidate<'_>| match candidate.outcome {
-            Outcome::NotAsked | Outcome::Crowded | Outcome::StartFailed => true,
+            Outcome::NotAsked | Outcome::Crowded | Outcome::StartFailed | Outcome::WouldFail => {
+                true
+            }
             Outcome::Admitted | Outcome::Failed(_) => false,
         };
         self.candidates

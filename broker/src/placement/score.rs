@@ -32,7 +32,8 @@ impl Score {
     pub fn of(state: &NodeState, averages: &Averages) -> Self {
         let pending = f64::from(state.counts.reserved);
         let recent = f64::from(state.counts.recently_started);
-        let logins = LOGIN_PENDING * pending + LOGIN_RECENT * recent;
+        let unused = f64::from(state.counts.unused_places.min(MAX_UNUSED));
+        let logins = LOGIN_PENDING * pending + LOGIN_RECENT * (recent + unused);
         let starts_fail = state.counts.failed_starts > 0;
         let Some(load) = &state.load else {
             return Self {
@@ -137,6 +138,9 @@ const SECONDARY: f64 = 0.1;
 /// Cost of a pending login, and of a login within the last 30 s, in reference cores.
 const LOGIN_PENDING: f64 = 0.5;
 const LOGIN_RECENT: f64 = 0.25;
+
+/// Users who never came count up to this number. So they weigh much less than pressure.
+const MAX_UNUSED: u32 = 4;
 
 /// A session started in the last 30 s will still allocate this share of its memory.
 const RECENT_SESSION_MEMORY_SHARE: f64 = 0.5;

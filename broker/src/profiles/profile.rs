@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use proto::{LabelCondition, SessionProfileId};
 
+use super::acl_lines::AclLines;
 use super::browser::{BrowserOptions, browser_options};
 use super::host::{DEFAULT_SSH_PORT, ProfileHost};
 use super::key_types::NOT_SET;
@@ -33,6 +34,7 @@ pub struct SessionProfile {
     pub command: String,
     /// Rules for who may see and use it.
     pub acl: Acl,
+    pub(crate) acl_lines: AclLines,
     pub keys: ProfileKeys,
     /// None if browsers do not get the profile.
     pub browser: Option<BrowserOptions>,
@@ -60,6 +62,15 @@ impl SessionProfile {
     /// Whether it offers the applications of its server. X2Go Client then ignores the command.
     pub(crate) fn is_published(&self) -> bool {
         options::text_of(&self.options, "published").and_then(flag) == Some(true)
+    }
+
+    /// Returns the command that its servers must have; empty if there is none.
+    pub(crate) fn needed_command(&self) -> &str {
+        if self.is_published() {
+            ""
+        } else {
+            &self.command
+        }
     }
 
     /// Returns the account for all users of the profile, if it sets one.
@@ -147,6 +158,7 @@ impl SessionProfile {
             sshport,
             command: text_of("command").unwrap_or_else(|| "TERMINAL".to_owned()),
             acl,
+            acl_lines: AclLines::read(reader),
             query_mode: broker_keys::query_mode(reader),
             host_key_policy: broker_keys::host_key_policy(reader),
             max_sessions,

@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use proto::{BrokerUser, Username};
+use proto::{BrokerUser, Step, StepResult, Username};
 
 use crate::access::accounts::Accounts;
 use crate::access::acl::{Asker, ClientNames};
@@ -125,6 +125,37 @@ impl Access {
             access.groups = Some(directory.entries_for_groups_of(user, backend).await);
         }
         access
+    }
+
+    /// Like [`Self::load`], with the groups, whatever the ACLs need.
+    pub(super) async fn load_all(
+        directory: &Directory,
+        user: &BrokerUser,
+        client: IpAddr,
+        backend: &Backend,
+    ) -> Self {
+        let client_names = Arc::clone(&directory.client_names.borrow());
+        Self {
+            client,
+            user: Some(directory.entries_for(user, backend).await),
+            groups: Some(directory.entries_for_groups_of(user, backend).await),
+            client_names,
+        }
+    }
+
+    /// Returns the result of [`Step::Acl`].
+    pub(super) fn explain(&self, profile: &SessionProfile, knows_client: bool) -> StepResult {
+        let reason = profile.acl.reason(&self.asker(), knows_client);
+        let text = profile.acl_lines.describe(reason);
+        if !reason.allows() {
+            Step::Acl.failed("acl-denies", text)
+        } else if knows_client || profile.acl.clients.is_none() {
+            Step::Acl.passed(text)
+        } else {
+            Step::Acl.unknown(format!(
+                "{text}, but it also depends on the address of the client"
+            ))
+        }
     }
 
     pub(super) fn may_use(&self, profile: &SessionProfile) -> bool {

@@ -92,6 +92,7 @@ fn request(user: &str, profile: &str) -> Request {
         only_new: false,
         profile: SessionProfileId::parse(profile).ok(),
         is_limited: false,
+        would_fail: false,
     }
 }
 

@@ -21,6 +21,33 @@ pub(super) fn load_averages(text: &str) -> Option<(f64, f64)> {
     Some((next()?, next()?))
 }
 
+/// The time of all processors since the start of the host, in ticks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CpuTimes {
+    pub(super) total: f64,
+    /// Includes waiting for disks, which counts in the load average.
+    pub(super) idle: f64,
+}
+
+/// Parses the first line of `/proc/stat`, see proc_stat(5).
+pub(super) fn cpu_times(text: &str) -> Option<CpuTimes> {
+    let words = text
+        .lines()
+        .next()?
+        .strip_prefix("cpu ")?
+        .split_ascii_whitespace();
+    // Later numbers are parts of earlier ones.
+    let ticks: Vec<f64> = words
+        .take(8)
+        .map(str::parse)
+        .collect::<Result<_, _>>()
+        .ok()?;
+    Some(CpuTimes {
+        total: ticks.iter().sum(),
+        idle: ticks.get(3)? + ticks.get(4)?,
+    })
+}
+
 /// Parses `/proc/meminfo`, see proc_meminfo(5).
 pub(super) fn memory(text: &str) -> Option<Memory> {
     let kb = |name: &str| {

@@ -62,6 +62,7 @@ fn expected() -> Load {
         load5: 0.25,
         pressure_cpu: Some(0.125),
         pressure_memory: Some(0.01),
+        busy: None,
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 pub use proto::v1::refused::Reason as Refusal;
 use proto::{Readiness, SessionProfileId, SessionRecord, Username};
 
+use super::starts::Sign;
 use super::{Now, Reservation, State};
 
 /// A broker's admission request.
@@ -12,7 +13,7 @@ use super::{Now, Reservation, State};
 pub struct Request {
     /// The user who wants to start or resume a session.
     pub user: Username,
-    /// Ignore the limit on concurrent logins, and failed attempts of the user. Brokers set this in their last
+    /// Ignore the limit on concurrent logins, failed steps, and failed attempts of the user. Brokers set this in their last
     /// attempt.
     pub forced: bool,
     /// Only admit the user to a new session: for xpra, or beside one that can be resumed.
@@ -21,6 +22,8 @@ pub struct Request {
     pub profile: Option<SessionProfileId>,
     /// Whether the profile has a limit.
     pub is_limited: bool,
+    /// Whether a step of this login fails, so that another server is better.
+    pub would_fail: bool,
 }
 
 /// Result of an admission request.
@@ -132,7 +135,7 @@ impl State {
             && now.saturating_duration_since(since) >= REPEATED_WITHIN
         {
             self.reservations.remove(user);
-            self.starts.miss(user.clone(), since);
+            self.starts.miss(user.clone(), since, Sign::AskedAgain);
         }
     }
 
@@ -161,6 +164,7 @@ impl State {
             // The reservation already counts, so it is valid even if the server is full or crowded.
             None | Some(Refusal::Full) if has_reservation => Verdict::Reserve,
             Some(refusal) => Verdict::Refused(refusal),
+            None if request.would_fail && !request.forced => Verdict::Refused(Refusal::WouldFail),
             None if self.should_try_elsewhere(request, now.instant) => {
                 Verdict::Refused(Refusal::StartFailed)
             }

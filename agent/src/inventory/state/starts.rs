@@ -28,11 +28,25 @@ pub struct FailedStart {
     pub lasted: Option<Duration>,
     /// When the session began, or the user was admitted.
     pub(super) begun: Instant,
+    sign: Sign,
+}
+
+/// What shows that a start has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sign {
+    /// The reservation has expired. Most such users have cancelled.
+    NeverCame,
+    /// The user still wanted a session while the reservation lasted.
+    AskedAgain,
+    /// The session has ended within seconds.
+    Ended,
 }
 
 impl Starts {
-    /// Adds a new session.
+    /// Adds a new session. If its user seemed to get none, the start was only slow.
     pub(super) fn begin(&mut self, id: SessionId, user: Username, now: Instant) {
+        self.failed
+            .retain(|start| start.user != user || start.sign == Sign::Ended);
         self.young.insert(id, (user, now));
     }
 
@@ -46,16 +60,29 @@ impl Starts {
                 user,
                 lasted,
                 begun,
+                sign: Sign::Ended,
             });
         }
     }
 
     /// Notes that a user got no session since this server admitted them.
-    pub(super) fn miss(&mut self, user: Username, begun: Instant) {
+    pub(super) fn miss(&mut self, user: Username, begun: Instant, sign: Sign) {
+        // The last of several attempts ends like a cancelled one.
+        let is_earlier_attempt = |start: &FailedStart| {
+            start.user == user
+                && start.sign == Sign::AskedAgain
+                && begun.saturating_duration_since(start.begun) < ATTEMPTS
+        };
+        let has_asked_again = self.failed.iter().any(is_earlier_attempt);
         self.fail(FailedStart {
             user,
             lasted: None,
             begun,
+            sign: if has_asked_again {
+                Sign::AskedAgain
+            } else {
+                sign
+            },
         });
     }
 
@@ -67,8 +94,10 @@ impl Starts {
         self.failed.push(failed);
     }
 
-    /// Notes which sessions have lasted.
+    /// Notes which sessions have lasted, and forgets old failures.
     pub(super) fn settle(&mut self, now: Instant) {
+        self.failed
+            .retain(|start| now.saturating_duration_since(start.begun) < start.sign.life());
         let is_young = |begun| now.saturating_duration_since(begun) < SETTLED;
         for (user, begun) in self.young.values() {
             if !is_young(*begun) {
@@ -129,33 +158,64 @@ impl Starts {
         }
     }
 
+    /// Returns how many users have lately got no session, since the last one that has lasted.
+    pub(super) fn n_unused(&self, now: Instant) -> u32 {
+        let is_recent = |start: &&FailedStart| {
+            now.saturating_duration_since(start.begun) < Sign::NeverCame.life()
+        };
+        let unused = in_a_row(&self.failed, self.worked).filter(is_recent);
+        u32::try_from(unused.count()).unwrap_or(u32::MAX)
+    }
+
     fn is_repaired_since(&self, then: Instant) -> bool {
         self.repaired.is_some_and(|repaired| repaired > then)
     }
 }
 
+impl Sign {
+    /// Returns its share of [`PROOF`]. One user never proves a fault, also with many attempts: some close the dialog of
+    /// their client, or log out at once.
+    fn weight(self) -> u32 {
+        match self {
+            Self::NeverCame => PROOF / 12,
+            Self::AskedAgain => PROOF / 3,
+            Self::Ended => PROOF / 2,
+        }
+    }
+
+    /// Returns how long it counts.
+    fn life(self) -> Duration {
+        match self {
+            Self::NeverCame => AVOIDED / 2,
+            Self::AskedAgain | Self::Ended => AVOIDED * 3,
+        }
+    }
+}
+
 /// Returns how many users in a row got no session that lasted, if this is probably the fault of the server;
-/// otherwise 0. `worked` is when the latest session began that has lasted.
-///
-/// One user never proves a fault, also with many attempts: some close the dialog of their client, or log out
-/// at once. Two users whose sessions ended prove one, since few log out within seconds. Otherwise it takes
-/// three users.
+/// otherwise 0.
 fn failed_users(failed: &[FailedStart], worked: Option<Instant>) -> u32 {
-    let in_a_row: Vec<&FailedStart> = failed
-        .iter()
-        .filter(|start| worked.is_none_or(|worked| start.begun > worked))
+    let weights: Vec<u32> = in_a_row(failed, worked)
+        .map(|start| start.sign.weight())
         .collect();
-    let n_ended = in_a_row
-        .iter()
-        .filter(|start| start.lasted.is_some())
-        .count();
-    if n_ended >= 2 || in_a_row.len() >= 3 {
-        u32::try_from(in_a_row.len()).unwrap_or(u32::MAX)
+    if weights.iter().sum::<u32>() >= PROOF {
+        u32::try_from(weights.len()).unwrap_or(u32::MAX)
     } else {
         0
     }
 }
 
+/// `worked` is when the latest session began that has lasted.
+fn in_a_row(failed: &[FailedStart], worked: Option<Instant>) -> impl Iterator<Item = &FailedStart> {
+    failed
+        .iter()
+        .filter(move |start| worked.is_none_or(|worked| start.begun > worked))
+}
+
+/// The weight of failed starts that shows a fault of the server.
+const PROOF: u32 = 12;
+/// Attempts of a user within this time are for the same login.
+const ATTEMPTS: Duration = Duration::from_secs(60);
 /// A desktop that is missing or crashes ends its session before this time.
 const SETTLED: Duration = Duration::from_secs(15);
 /// Time until a user who got no session is sent to this server again, and until another user tries a server where
@@ -170,19 +230,26 @@ mod tests {
 
     use proto::Username;
 
-    use super::{FailedStart, failed_users};
+    use super::{FailedStart, Sign, failed_users};
 
     #[test]
     fn server_is_at_fault_if_all_starts_of_several_users_fail() {
         let start = tokio::time::Instant::now().into_std();
         let at = |seconds| start + Duration::from_secs(seconds);
-        // Each word is a user, when the attempt began, and how it ended: `-` without a session, `e` after seconds.
+        // Each word is a user, when the attempt began, and how it ended: `c` cancelled, `-` with another
+        // request, `e` after seconds.
         for (failures, worked, expected) in [
             ("", None, 0),
             // The users may have closed the dialog of their client.
             ("alice:1-", None, 0),
             ("alice:1- bob:2-", None, 0),
             ("alice:1- bob:2- carol:3-", None, 3),
+            ("alice:1c bob:2c carol:3c", None, 0),
+            (
+                "a:1c b:1c c:1c d:1c e:1c f:1c g:1c h:1c i:1c j:1c k:1c l:1c",
+                None,
+                12,
+            ),
             // A user may log out at once.
             ("alice:1e", None, 0),
             ("alice:1e bob:2-", None, 0),
@@ -203,6 +270,11 @@ mod tests {
                         user: Username::parse(name).unwrap(),
                         lasted: (end == "e").then_some(Duration::from_secs(4)),
                         begun: at(seconds.parse().unwrap()),
+                        sign: match end {
+                            "c" => Sign::NeverCame,
+                            "e" => Sign::Ended,
+                            _ => Sign::AskedAgain,
+                        },
                     }
                 })
                 .collect();

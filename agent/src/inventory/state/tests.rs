@@ -52,6 +52,7 @@ fn suspended(name: &str) -> SessionRecord {
 fn request(name: &str) -> Request {
     Request {
         is_limited: false,
+        would_fail: false,
         user: user(name),
         forced: false,
         only_new: false,

@@ -22,19 +22,22 @@ pub(super) struct Settings {
     pub(super) command_user: Vec<String>,
 }
 
+/// Returns the settings of sshd, in general or for a user. sshd needs a host key for that. Only root can read those of
+/// this host, so others name a key of their own.
+pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow::Result<String> {
+    let own_key = own_key.map(|path| path.display().to_string());
+    let user = user.map(|user| format!("user={user}"));
+    let mut arguments = vec!["-T"];
+    arguments.extend(own_key.iter().flat_map(|path| ["-h", path]));
+    arguments.extend(user.iter().flat_map(|user| ["-C", user]));
+    run(SSHD, &arguments, Stdio::null(), RUN_LIMIT)
+        .await
+        .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))
+}
+
 impl Settings {
-    /// Asks sshd, which needs a host key for that. Only root can read those of this host, so others name a
-    /// key of their own.
     pub(super) async fn read(own_key: Option<&Path>) -> anyhow::Result<Self> {
-        let own_key = own_key.map(|path| path.display().to_string());
-        let mut arguments = vec!["-T"];
-        if let Some(path) = &own_key {
-            arguments.extend(["-h", path]);
-        }
-        let printed = run(SSHD, &arguments, Stdio::null(), RUN_LIMIT)
-            .await
-            .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))?;
-        Ok(Self::parse(&printed))
+        Ok(Self::parse(&print(own_key, None).await?))
     }
 
     pub(super) fn parse(printed: &str) -> Self {

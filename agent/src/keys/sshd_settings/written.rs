@@ -33,6 +33,13 @@ impl Written {
         }
     }
 
+    pub(super) fn all_text(&self) -> String {
+        self.files
+            .iter()
+            .flat_map(|(_, text)| [text, "\n"])
+            .collect()
+    }
+
     /// Returns the comments that tell where the operator's settings were when they were copied into ours.
     pub(super) fn sources(&self, own_lines: &str) -> String {
         let copied = KEYWORDS

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pki::ConnectError;
 use proto::v1::admit_response::Verdict as WireVerdict;
 use proto::v1::refused::Reason as Refusal;
-use proto::v1::{AdmitRequest, AdmitResponse, LoginProof};
+use proto::v1::{AdmitRequest, AdmitResponse, LoginProof, LoginTarget};
 use proto::{NodeState, Readiness, SessionRecord, Username, WireError};
 use tonic::Status;
 
@@ -46,7 +46,7 @@ impl AgentLink {
     pub async fn admit(
         &self,
         user: &Username,
-        profile: &SessionProfile,
+        (profile, target): (&SessionProfile, LoginTarget),
         attempt: Attempt,
         proof: Option<&LoginProof>,
         limit: Duration,
@@ -60,6 +60,7 @@ impl AgentLink {
             limited: profile.max_sessions.is_some(),
             only_new: attempt.only_new,
             only_existing: attempt.only_existing,
+            target: Some(target),
         };
         let call = async {
             let mut client = self.client();
@@ -144,6 +145,7 @@ pub fn text_of(refusal: Refusal) -> &'static str {
         Refusal::WrongNode => "wrong node",
         Refusal::NoAccount => "no account",
         Refusal::StartFailed => "the user's last session did not start",
+        Refusal::WouldFail => "the login would fail, see check-login",
         Refusal::NoSession => "the session has ended",
         Refusal::Unspecified => "unknown reason",
     }

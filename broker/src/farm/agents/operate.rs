@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use proto::notice::Cause;
 use proto::v1::{
-    AddKeyRequest, ListDesktopsRequest, ListSessionsRequest, ListXpraSessionsRequest, LoginProof,
-    MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest, SuspendRequest,
-    TerminateRequest, XpraServer,
+    AddKeyRequest, CheckLoginRequest, ListDesktopsRequest, ListSessionsRequest,
+    ListXpraSessionsRequest, LoginProof, LoginTarget, MissingProgramsRequest,
+    MissingProgramsResponse, SetDrainRequest, SuspendRequest, TerminateRequest, XpraServer,
 };
 use proto::{
-    Desktop, Drain, KEY_LIMIT, KeyGrant, KeyOutcome, NodeState, SessionId, SessionRecord, Username,
-    WireError,
+    Desktop, Drain, KEY_LIMIT, KeyGrant, KeyOutcome, NodeState, SessionId, SessionRecord,
+    StepResult, Username, WireError,
 };
 
 use super::admit::ADMIT_DEADLINE;
@@ -99,14 +99,32 @@ impl AgentLink {
         self.valid(state.and_then(TryInto::try_into))
     }
 
-    /// Returns those of the commands that can't be started on this server, and the profiles that its limits name.
+    /// Tells the agent what the profiles need. Returns the commands that can't be started there, and the profiles that
+    /// its limits name.
     pub(crate) async fn missing_programs(
         &self,
-        commands: Vec<String>,
+        needs: MissingProgramsRequest,
     ) -> Result<MissingProgramsResponse, AskError> {
-        let request = MissingProgramsRequest { commands };
-        self.answer(ADMIT_DEADLINE, self.client().missing_programs(request))
+        self.answer(ADMIT_DEADLINE, self.client().missing_programs(needs))
             .await
+    }
+
+    /// Runs the steps of a login on this server.
+    pub(crate) async fn check_login(
+        &self,
+        user: &Username,
+        target: LoginTarget,
+        limit: Duration,
+    ) -> Result<Vec<StepResult>, AskError> {
+        let request = CheckLoginRequest {
+            user: user.as_str().to_owned(),
+            target: Some(target),
+        };
+        let answer = self
+            .answer(limit, self.client().check_login(request))
+            .await?;
+        let steps = answer.steps.into_iter().take(MAX_STEPS);
+        Ok(steps.map(StepResult::reported_by_server).collect())
     }
 
     /// Installs a temporary key for the user's account.
@@ -183,6 +201,9 @@ impl AgentLink {
         })
     }
 }
+
+/// More than a login has.
+const MAX_STEPS: usize = 16;
 
 /// The agent's own limit, and some time for its answer.
 const KEY_DEADLINE: Duration = KEY_LIMIT.saturating_add(Duration::from_millis(500));

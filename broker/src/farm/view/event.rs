@@ -117,6 +117,8 @@ pub(crate) struct FailedStart {
     pub(crate) user: Username,
     /// How many seconds the session lasted. None if there was none.
     pub(crate) lasted: Option<u32>,
+    /// Whether the session has started after all.
+    pub(crate) is_revoked: bool,
 }
 
 /// Changes of the sessions and reservations of a server.

@@ -42,8 +42,6 @@ pub(super) struct FarmState {
     nodes: HashMap<NodeId, NodeRecord>,
     /// Servers that an earlier run of this replica has known, until their agents are called.
     restored: Vec<NodeId>,
-    /// Servers that operators have removed, as long as gossip still lists them.
-    forgotten: HashSet<NodeId>,
     /// Whether the index of host names is outdated.
     names_changed: bool,
     averaged_at: Instant,
@@ -80,7 +78,6 @@ impl FarmState {
             },
             nodes: HashMap::new(),
             restored: Vec::new(),
-            forgotten: HashSet::new(),
             names_changed: false,
             averaged_at: now,
             bounds,
@@ -158,7 +155,7 @@ impl FarmState {
                 to_follow.push((node, server.address));
             }
         }
-        self.forgotten.retain(|node| listed.contains(node));
+        Arc::make_mut(&mut self.view.forgotten).retain(|node| listed.contains(node));
         self.mark_unlisted(&listed, now);
         self.mark_silent_as_down(now);
         self.reindex();
@@ -169,8 +166,8 @@ impl FarmState {
     fn apply_member(&mut self, member: &Arc<Member>, now: Instant) -> bool {
         let Some(mut next) = self.node(&member.node) else {
             if member.live {
-                self.forgotten.remove(&member.node);
-            } else if self.forgotten.contains(&member.node) {
+                Arc::make_mut(&mut self.view.forgotten).remove(&member.node);
+            } else if self.view.forgotten.contains(&member.node) {
                 return false;
             }
             // Dead servers are added, too: a new replica must not mistake them for hosts without an

@@ -130,6 +130,7 @@ pub(in crate::farm) fn read_event(
             Username::parse(&failed.user).map(|user| FailedStart {
                 user,
                 lasted: failed.lasted_seconds,
+                is_revoked: failed.is_revoked,
             })
         },
         &mut n_invalid,

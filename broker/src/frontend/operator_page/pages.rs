@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use proto::Problem;
-use proto::operator::{Replica, Server, Session};
+use proto::operator::{CheckLoginResponse, Replica, Server, Session};
 
-use crate::operator_service::ServerState;
 use crate::operator_service::events::Events;
 use crate::operator_service::text::{ago, by_hosts, details, remaining};
+use crate::operator_service::{ServerState, conclusion, step_rows};
 
 /// What all pages show.
 #[derive(Debug)]
@@ -56,6 +56,14 @@ pub(super) struct UserPage {
     pub(super) name: String,
     pub(super) sessions: Vec<Session>,
     pub(super) events: Events,
+}
+
+/// The steps of a login for one user.
+#[derive(Debug, Template)]
+#[template(path = "operator_page/check.html")]
+pub(super) struct CheckPage {
+    pub(super) frame: Frame,
+    pub(super) check: CheckLoginResponse,
 }
 
 /// Asks for the details of a new drain, or whether to end the current one.

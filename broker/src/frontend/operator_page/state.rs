@@ -13,8 +13,9 @@ use super::sessions::{Operator, Sessions};
 use crate::access::GroupName;
 use crate::access::groups::GroupsHandle;
 use crate::frontend::browser::render;
-use crate::operator_service::Overview;
 use crate::operator_service::events::Events;
+use crate::operator_service::text::without_consequences;
+use crate::operator_service::{LoginChecker, Overview};
 use crate::requests::PageGate;
 
 /// What the page needs of the replica.
@@ -23,6 +24,7 @@ pub struct PageSources {
     pub farm: Arc<Overview>,
     pub gate: PageGate,
     pub groups: GroupsHandle,
+    pub logins: Arc<dyn LoginChecker>,
 }
 
 pub(super) struct Page {
@@ -75,7 +77,7 @@ impl Page {
         for (_, answer) in farm.ask_others().await {
             problems.extend(answer.map_or(Vec::new(), |answer| answer.problems));
         }
-        problems
+        without_consequences(problems, &farm.replicas())
     }
 
     pub(super) fn frame(&self, operator: &Operator) -> Frame {

@@ -70,6 +70,7 @@ impl fmt::Display for Placement<'_> {
             let why = match candidate.outcome {
                 Outcome::NotAsked | Outcome::Admitted => continue,
                 Outcome::Crowded => "crowded",
+                Outcome::WouldFail => "would fail the login, see check-login",
                 Outcome::StartFailed => "had a failed start of the user",
                 Outcome::Failed(why) => why,
             };

@@ -18,6 +18,7 @@ const LOAD: Load = Load {
     load5: 8.0,
     pressure_cpu: Some(0.0),
     pressure_memory: Some(0.0),
+    busy: None,
 };
 
 const COUNTS: Counts = Counts {
@@ -26,6 +27,7 @@ const COUNTS: Counts = Counts {
     recently_started: 0,
     reserved: 0,
     failed_starts: 0,
+    unused_places: 0,
 };
 
 const AVERAGES: Averages = Averages {
@@ -167,12 +169,12 @@ proptest! {
         numbers in any::<[f64; 3]>(),
         optional in any::<(Option<f64>, Option<f64>)>(),
     ) {
-        let counts = Counts { active: counts[0], suspended: counts[1], recently_started: counts[2], reserved: counts[3], failed_starts: counts[3] };
+        let counts = Counts { active: counts[0], suspended: counts[1], recently_started: counts[2], reserved: counts[3], failed_starts: counts[3], unused_places: counts[2] };
         for (cores, mhz, total) in [(cores, mhz, memory.0), (0, 0, 0), (0, mhz, 0), (cores, 0, 1)] {
             let load = Load {
                 cores, mhz, memory_total_mb: total, memory_used_mb: memory.1,
                 predicted: optional.0.map(|_| numbers[2]), load1: numbers[0], load5: numbers[1],
-                pressure_cpu: optional.0, pressure_memory: optional.1,
+                pressure_cpu: optional.0, pressure_memory: optional.1, busy: None,
             };
             let score = Score::of(&ready(counts, load), &AVERAGES);
             prop_assert!(score.total().is_finite() && score.total() >= 0.0, "{score:?}");

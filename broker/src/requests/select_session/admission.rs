@@ -67,9 +67,13 @@ async fn call(
     } else {
         ADMIT_DEADLINE
     };
+    let host = selection.live_host_of(node);
+    let target = host
+        .map(|(host, _)| selection.view.target_of(profile, host))
+        .unwrap_or_default();
     tokio::select! {
         biased;
-        answer = link.admit(user, profile, attempt, proof, limit) => answer,
+        answer = link.admit(user, (profile, target), attempt, proof, limit) => answer,
         // A probe does not take the detour.
         () = host_is_lost(selection, link), if is_awaited && link.through().is_none() => Err(AskError::TimedOut {
             node: node.clone(),

@@ -82,6 +82,7 @@ async fn place_among<'a>(
                 debug!(%user, node = %node.node, refusal = text, "a server refused");
                 match refusal {
                     Refusal::NoAccount => placement.failed(text),
+                    Refusal::WouldFail => placement.would_fail(&state),
                     Refusal::StartFailed => placement.start_failed_before(&state),
                     _ => placement.refused(&state),
                 }

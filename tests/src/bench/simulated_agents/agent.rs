@@ -307,6 +307,13 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn check_login(
+        &self,
+        _request: Request<v1::CheckLoginRequest>,
+    ) -> Result<Response<v1::CheckLoginResponse>, Status> {
+        Ok(Response::new(v1::CheckLoginResponse::default()))
+    }
+
     async fn missing_programs(
         &self,
         _request: Request<v1::MissingProgramsRequest>,

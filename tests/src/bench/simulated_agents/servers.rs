@@ -65,6 +65,7 @@ impl Server {
             load5: 6.0,
             pressure_cpu: Some(0.01 * f64::from(swing)),
             pressure_memory: Some(0.0),
+            busy: None,
         };
         NodeState {
             generation: Generation(self.generation),

@@ -72,7 +72,7 @@ impl FarmState {
         let known = self.view.node(node).filter(|known| !known.live).cloned();
         if let Some(known) = known {
             self.remove(&[known]);
-            self.forgotten.insert(node.clone());
+            Arc::make_mut(&mut self.view.forgotten).insert(node.clone());
             self.reindex();
         }
     }

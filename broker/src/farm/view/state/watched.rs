@@ -93,11 +93,16 @@ impl FarmState {
     /// Adds to the history what became of a login, if this replica sent the user there. The history of the
     /// others does not have the login.
     fn add_failed_start(&mut self, node: &NodeId, failed: &FailedStart, now: Instant) {
+        let missed = format!("on {node}: no session was started");
+        if failed.is_revoked {
+            let what = format!("on {node}: the session has started after all");
+            return self.history.correct(&failed.user, node, &missed, what);
+        }
         if !self.record(node).forget_placed(&failed.user, now) {
             return;
         }
         let what = match failed.lasted {
-            None => format!("on {node}: no session was started"),
+            None => missed,
             Some(seconds) => format!("on {node}: the session ended after {seconds} s"),
         };
         self.history.login(&failed.user, node.as_str(), what);

@@ -1,0 +1,69 @@
+//! Handlers of the RPCs about the steps of a login.
+
+use proto::{Username, v1};
+use tokio::sync::Semaphore;
+use tonic::Request;
+
+use super::AgentService;
+use super::status::ServiceError;
+use crate::access::authorise::{Rpc, authorise};
+use crate::host::programs;
+use crate::steps::{Needs, port_of};
+
+impl AgentService {
+    pub(super) async fn try_missing_programs(
+        &self,
+        request: Request<v1::MissingProgramsRequest>,
+    ) -> Result<v1::MissingProgramsResponse, ServiceError> {
+        let caller = authorise(request.extensions(), Rpc::MissingPrograms)?;
+        let v1::MissingProgramsRequest {
+            mut commands,
+            ports,
+            name,
+            name_resolves,
+        } = request.into_inner();
+        commands.truncate(MAX_COMMANDS);
+        let needs = Needs {
+            ports: ports
+                .into_iter()
+                .filter_map(port_of)
+                .take(MAX_PORTS)
+                .collect(),
+            commands: commands.iter().cloned().collect(),
+            name: name_resolves.map(|resolves| (proto::reason_line(&name), resolves)),
+        };
+        self.steps.set_needs(caller.node, needs);
+        // Looks for files, on disks that may hang. Then further requests wait here, and block no thread.
+        let permit = LOOKING.acquire().await;
+        let looking = tokio::task::spawn_blocking(move || {
+            let _held_until_the_answer = permit;
+            commands.retain(|command| programs::is_missing(command));
+            commands
+        });
+        Ok(v1::MissingProgramsResponse {
+            missing: looking.await.unwrap_or_default(),
+            limited_profiles: self.limited_profiles.clone(),
+            runs_steps: self.steps.are_needed(),
+        })
+    }
+
+    pub(super) async fn try_check_login(
+        &self,
+        request: Request<v1::CheckLoginRequest>,
+    ) -> Result<v1::CheckLoginResponse, ServiceError> {
+        let caller = authorise(request.extensions(), Rpc::CheckLogin)?;
+        let v1::CheckLoginRequest { user, target } = request.into_inner();
+        let user = Username::parse(&user)?;
+        tracing::info!(%user, by = %caller.node, "checking the steps of a login");
+        Ok(v1::CheckLoginResponse {
+            steps: self.steps.of_login(&user, target.into()).await,
+        })
+    }
+}
+
+/// The permit to look for programs.
+static LOOKING: Semaphore = Semaphore::const_new(1);
+
+/// More than the profiles of a broker have for one server.
+const MAX_COMMANDS: usize = 1000;
+const MAX_PORTS: usize = 100;

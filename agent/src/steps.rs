@@ -1,0 +1,264 @@
+//! The steps of a login on this server, see [`Step`].
+//!
+//! Each submodule carries out some of them. They run on three occasions:
+//!
+//! - continuously, without a user ([`watch`]): if one fails, replicas avoid this server;
+//! - at each admission, as far as they take no time: if one fails, the user gets another server if there is one;
+//! - for `x2gobrokerctl check-login`, all of them.
+//!
+//! No step connects to sshd, which would count that against the address of this host.
+
+mod account;
+mod cleaner;
+mod common;
+mod folders;
+mod needs;
+mod sshd;
+mod users;
+mod watch;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use nix::unistd::User;
+use proto::{NodeId, Step, StepResult, Username};
+use runtime::NameService;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+use crate::config::Config;
+use crate::host;
+use crate::shim_client::ShimClient;
+use cleaner::Cleaner;
+use common::{STEP_LIMIT, locked};
+use folders::Folders;
+use needs::Reports;
+pub(crate) use needs::{Needs, Target, port_of};
+use sshd::Sshd;
+use users::StoppedUsers;
+
+/// Runs the steps. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Steps(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    /// False for demos, which have neither accounts nor sshd.
+    are_needed: bool,
+    skipped: Vec<Step>,
+    shim: ShimClient,
+    sshd: Sshd,
+    folders: Folders,
+    cleaner: Cleaner,
+    name_service: NameService,
+    reports: Mutex<Reports>,
+    stopped: Mutex<StoppedUsers>,
+    /// The permit to run the setuid program as a user. A run that is still there afterwards hangs.
+    probing: Semaphore,
+    /// Notified at each admission.
+    login: Notify,
+}
+
+impl Steps {
+    pub(crate) fn new(config: &Config, shim: ShimClient) -> Self {
+        Self(Arc::new(Shared {
+            are_needed: config.file.check_session_owners,
+            skipped: config.file.skip_steps.clone(),
+            sshd: Sshd::new(config),
+            folders: Folders::new(config, shim.clone()),
+            shim,
+            cleaner: Cleaner::default(),
+            name_service: NameService::default(),
+            reports: Mutex::default(),
+            stopped: Mutex::default(),
+            probing: Semaphore::new(1),
+            login: Notify::new(),
+        }))
+    }
+
+    pub(crate) fn are_needed(&self) -> bool {
+        self.0.are_needed
+    }
+
+    /// Notes what the profiles of a replica need here.
+    pub(crate) fn set_needs(&self, replica: NodeId, needs: Needs) {
+        locked(&self.0.reports).add(replica, needs, Instant::now());
+    }
+
+    /// Returns the step at which the login of a user would stop. One that takes too long counts as passed.
+    pub(crate) async fn at_admission(&self, user: &Username, target: Target) -> Option<StepResult> {
+        if !self.0.are_needed {
+            return None;
+        }
+        self.0.login.notify_one();
+        let deadline = Instant::now() + ADMISSION_LIMIT;
+        let (of_user, of_target) = tokio::join!(
+            timeout_at(deadline, self.quickly_of_user(user)),
+            timeout_at(deadline, host::ask(move || target.steps())),
+        );
+        let of_user = of_user
+            .ok()
+            .and_then(|(_, results)| self.first_failure(results));
+        let of_user = locked(&self.0.stopped).attempt(user, of_user);
+        of_user.or_else(|| self.first_failure(of_target.ok()??))
+    }
+
+    /// Runs all steps for one user, in their order.
+    pub(crate) async fn of_login(&self, user: &Username, target: Target) -> Vec<StepResult> {
+        if !self.0.are_needed {
+            return vec![
+                Step::Account.unknown("check_session_owners is off, so nothing is checked"),
+            ];
+        }
+        let Shared {
+            sshd,
+            cleaner,
+            folders,
+            reports,
+            name_service,
+            ..
+        } = &*self.0;
+        let (mut results, of_target, keys, cleaner) = tokio::join!(
+            self.of_user(user),
+            host::ask(move || target.steps()),
+            sshd.keys_of(user),
+            cleaner.step(),
+        );
+        // It explains a missing account.
+        if let Some(outage) = name_service.outage().await {
+            results.insert(0, account::of_outage(&outage));
+        }
+        results.push(locked(reports).name());
+        results.extend(of_target.into_iter().flatten());
+        results.extend([keys, folders.last_room(), cleaner]);
+        results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
+        results
+            .into_iter()
+            .map(|result| self.unless_skipped(result))
+            .collect()
+    }
+
+    /// Reads the settings of sshd while this process can. Root may be the only one.
+    pub(crate) async fn prepare(&self) {
+        self.0.sshd.refresh().await;
+    }
+
+    /// Runs the steps that need no user, for `--check`.
+    pub(crate) async fn of_server(&self) -> Vec<StepResult> {
+        if !self.0.are_needed {
+            return Vec::new();
+        }
+        if !self.0.sshd.is_known() {
+            self.0.sshd.refresh().await;
+        }
+        let (mut results, of_folders) = tokio::join!(self.of_programs(), self.of_folders());
+        results.extend(of_folders);
+        results
+    }
+
+    /// Runs the steps without a user that only ask the kernel and the name service.
+    async fn of_programs(&self) -> Vec<StepResult> {
+        let Shared {
+            sshd,
+            cleaner,
+            reports,
+            name_service,
+            ..
+        } = &*self.0;
+        let (name, needs) = {
+            let reports = locked(reports);
+            (reports.name(), reports.needs())
+        };
+        let of_sshd = sshd.ports();
+        let of_needs = host::ask(move || needs.steps(of_sshd));
+        let of_needs = timeout_at(Instant::now() + STEP_LIMIT, of_needs).await;
+        let mut results = vec![name];
+        results.extend(of_needs.ok().flatten().into_iter().flatten());
+        results.extend(name_service.outage().await.as_ref().map(account::of_outage));
+        results.extend([
+            sshd.of_all_users(),
+            sshd.keys_of_all_users(),
+            cleaner.step().await,
+        ]);
+        results
+            .into_iter()
+            .map(|result| self.unless_skipped(result))
+            .collect()
+    }
+
+    async fn of_folders(&self) -> Vec<StepResult> {
+        let results = self.0.folders.steps().await.into_iter();
+        results.map(|result| self.unless_skipped(result)).collect()
+    }
+
+    /// Runs the steps of a user that need no setuid program. Also returns the account.
+    async fn quickly_of_user(&self, user: &Username) -> (Option<User>, Vec<StepResult>) {
+        let (account, found) = account::look_up(user).await;
+        let Some(account) = account else {
+            return (None, vec![found]);
+        };
+        self.0.name_service.note(&account.name);
+        self.0.folders.note_home(&account.dir);
+        let admitted = self.0.sshd.of_user(&account).await;
+        (Some(account), vec![found, admitted])
+    }
+
+    /// Runs all steps that depend on the user.
+    async fn of_user(&self, user: &Username) -> Vec<StepResult> {
+        let quick = timeout_at(Instant::now() + STEP_LIMIT, self.quickly_of_user(user)).await;
+        let Ok((account, mut results)) = quick else {
+            return vec![Step::Account.unknown("the name service does not answer")];
+        };
+        let Some(account) = account else {
+            return results;
+        };
+        let Shared { shim, probing, .. } = &*self.0;
+        let Ok(_permit) = timeout_at(Instant::now() + STEP_LIMIT, probing.acquire()).await else {
+            results.push(Step::Home.unknown("other users are being checked; try again"));
+            return results;
+        };
+        let (ages, home) = tokio::join!(
+            folders::probe(shim.account_ages(user)),
+            folders::probe(shim.home(user))
+        );
+        results.push(folders::of_home(&account.dir, &home, !ages.hangs()));
+        if let Some(expired) = ages.answer().and_then(|ages| account::expiry(ages)) {
+            results.retain(|result| !result.is_of(Step::Account));
+            results.insert(0, expired);
+        }
+        results
+    }
+
+    fn first_failure(&self, results: impl IntoIterator<Item = StepResult>) -> Option<StepResult> {
+        let mut results = results
+            .into_iter()
+            .map(|result| self.unless_skipped(result));
+        results.find(StepResult::has_failed)
+    }
+
+    fn unless_skipped(&self, result: StepResult) -> StepResult {
+        match self.0.skipped.iter().find(|step| result.is_of(**step)) {
+            Some(step) => step.unknown("skip_steps names this step"),
+            None => result,
+        }
+    }
+}
+
+/// Returns whether a login can't even be tried.
+pub(crate) fn lacks_account(failure: &StepResult) -> bool {
+    failure.code == account::MISSING
+}
+
+const ON_SERVER: [Step; 9] = [
+    Step::Name,
+    Step::Port,
+    Step::Account,
+    Step::Sshd,
+    Step::Keys,
+    Step::Home,
+    Step::Room,
+    Step::Cleaner,
+    Step::Desktop,
+];
+/// Brokers wait 250 ms for the answer.
+const ADMISSION_LIMIT: Duration = Duration::from_millis(150);

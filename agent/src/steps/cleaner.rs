@@ -1,0 +1,56 @@
+//! The step [`Step::Cleaner`].
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use proto::{Step, StepResult};
+use tokio::task::spawn_blocking;
+
+use super::common::locked;
+
+/// Looks for the process of x2gocleansessions.
+#[derive(Debug, Default)]
+pub(super) struct Cleaner {
+    /// Its folder in `/proc`. So the other processes are only searched while it is missing.
+    process: Mutex<Option<PathBuf>>,
+}
+
+impl Cleaner {
+    /// Sessions start without the cleaner, so this step never fails.
+    pub(super) async fn step(&self) -> StepResult {
+        if !Path::new(PROGRAM).exists() || !Path::new("/proc/1").exists() {
+            return Step::Cleaner
+                .unknown("x2gocleansessions is not installed, or its process is hidden");
+        }
+        let known = locked(&self.process).clone();
+        let found = match known.filter(|process| is_cleaner(process)) {
+            Some(known) => Some(known),
+            None => spawn_blocking(search).await.unwrap_or_default(),
+        };
+        locked(&self.process).clone_from(&found);
+        match found {
+            Some(_) => Step::Cleaner.passed("x2gocleansessions runs"),
+            None => Step::Cleaner.warning(
+                "cleaner-stopped",
+                "x2gocleansessions does not run, so sessions that end or lose their client stay listed as running",
+            ),
+        }
+    }
+}
+
+fn search() -> Option<PathBuf> {
+    let processes = fs::read_dir("/proc").ok()?.flatten();
+    processes
+        .map(|entry| entry.path())
+        .find(|process| is_cleaner(process))
+}
+
+fn is_cleaner(process: &Path) -> bool {
+    // The kernel keeps 15 bytes of a name.
+    fs::read(process.join("comm")).is_ok_and(|name| name == b"x2gocleansessio\n")
+        && process.metadata().is_ok_and(|it| it.uid() == 0)
+}
+
+const PROGRAM: &str = "/usr/sbin/x2gocleansessions";

@@ -1,0 +1,186 @@
+//! The steps that depend on session profiles, which only brokers know: [`Step::Name`], [`Step::Port`] and
+//! [`Step::Desktop`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use proto::v1::LoginTarget;
+use proto::{NodeId, Step, StepResult};
+use tokio::time::Instant;
+
+use crate::host::{programs, sockets};
+
+/// What one profile needs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Target {
+    /// None if clients come through another address.
+    pub(crate) port: Option<u16>,
+    /// Empty if it starts no program of its own.
+    pub(crate) command: String,
+}
+
+/// What all profiles with this server need.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Needs {
+    pub(crate) ports: BTreeSet<u16>,
+    pub(crate) commands: BTreeSet<String>,
+    /// The name that clients get, and whether the replica can resolve it. None if the replica can't tell.
+    pub(crate) name: Option<(String, bool)>,
+}
+
+/// The last report of each replica.
+#[derive(Debug, Default)]
+pub(super) struct Reports(BTreeMap<NodeId, (Needs, Instant)>);
+
+/// Brokers of earlier versions send none.
+impl From<Option<LoginTarget>> for Target {
+    fn from(wire: Option<LoginTarget>) -> Self {
+        let wire = wire.unwrap_or_default();
+        Self {
+            port: port_of(wire.port),
+            command: wire.command,
+        }
+    }
+}
+
+pub(crate) fn port_of(number: u32) -> Option<u16> {
+    u16::try_from(number).ok().filter(|port| *port != 0)
+}
+
+impl Target {
+    /// Blocks.
+    pub(super) fn steps(self) -> [StepResult; 2] {
+        let needs = Needs {
+            ports: self.port.into_iter().collect(),
+            commands: [self.command].into(),
+            name: None,
+        };
+        needs.steps(BTreeSet::new())
+    }
+}
+
+impl Needs {
+    /// Each step fails if no profile works, and warns if only some do. If no port is known, one of `ports_of_sshd` is
+    /// enough. Blocks.
+    pub(super) fn steps(&self, ports_of_sshd: BTreeSet<u16>) -> [StepResult; 2] {
+        let port = match sockets::tcp_ports() {
+            Ok(open) if self.ports.is_empty() && !open.is_disjoint(&ports_of_sshd) => {
+                Step::Port.passed("sshd listens")
+            }
+            Ok(open) if self.ports.is_empty() => of_ports(&ports_of_sshd, &open),
+            Ok(open) => of_ports(&self.ports, &open),
+            Err(error) => {
+                Step::Port.unknown(format!("the kernel does not list its sockets: {error}"))
+            }
+        };
+        [port, self.of_programs(programs::is_missing)]
+    }
+
+    fn of_programs(&self, is_missing: impl Fn(&str) -> bool) -> StepResult {
+        let commands = self.commands.iter().map(String::as_str);
+        let missing: Vec<&str> = commands.filter(|command| is_missing(command)).collect();
+        let text = format!(
+            "session profiles start programs here that are not installed: {}",
+            missing.join(", ")
+        );
+        match missing.len() {
+            0 => Step::Desktop.passed("no program is known to be missing"),
+            n_missing if n_missing < self.commands.len() => {
+                Step::Desktop.warning("program-missing", text)
+            }
+            _ => Step::Desktop.failed("program-missing", text),
+        }
+    }
+}
+
+fn of_ports(wanted: &BTreeSet<u16>, open: &BTreeSet<u16>) -> StepResult {
+    let list = |ports: &BTreeSet<u16>| Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
+    let closed = wanted - open;
+    let text = format!("no sshd listens on port {}", list(&closed));
+    if wanted.is_empty() {
+        Step::Port.unknown("the port behind the address in the profile is unknown")
+    } else if closed.is_empty() {
+        Step::Port.passed(format!("port {} is open", list(wanted)))
+    } else if closed.len() < wanted.len() {
+        Step::Port.warning("ssh-port-closed", text)
+    } else {
+        Step::Port.failed("ssh-port-closed", text)
+    }
+}
+
+impl Reports {
+    pub(super) fn add(&mut self, replica: NodeId, needs: Needs, now: Instant) {
+        self.0.retain(|_, (_, at)| now - *at < OUTDATED_AFTER);
+        self.0.insert(replica, (needs, now));
+    }
+
+    /// Returns the ports and commands of all replicas.
+    pub(super) fn needs(&self) -> Needs {
+        let mut all = Needs::default();
+        for (needs, _) in self.0.values() {
+            all.ports.extend(&needs.ports);
+            all.commands.extend(needs.commands.iter().cloned());
+        }
+        all
+    }
+
+    /// If one replica can resolve the name, the others have a fault of their own.
+    pub(super) fn name(&self) -> StepResult {
+        let names = self.0.values().filter_map(|(needs, _)| needs.name.as_ref());
+        match names.max_by_key(|(_, resolves)| *resolves) {
+            Some((name, true)) => Step::Name.passed(format!("brokers can resolve {name}")),
+            Some((name, false)) => Step::Name.failed(
+                "name-unresolved",
+                format!("clients get the name {name}, which brokers can't resolve"),
+            ),
+            None => Step::Name.unknown("brokers can't tell whether clients resolve the name"),
+        }
+    }
+}
+
+/// Replicas report every ten seconds, in large farms less often. The newest report always counts.
+const OUTDATED_AFTER: Duration = Duration::from_secs(25);
+
+#[cfg(test)]
+mod tests {
+    use proto::NodeId;
+    use tokio::time::Instant;
+
+    use super::{Needs, OUTDATED_AFTER, Reports, of_ports};
+
+    #[test]
+    fn step_fails_only_if_no_profile_works() {
+        assert_eq!(of_ports(&[22].into(), &[22, 80].into()).outcome, "ok");
+        assert_eq!(
+            of_ports(&[22, 2222].into(), &[22].into()).outcome,
+            "warning"
+        );
+        assert_eq!(of_ports(&[22].into(), &[49222].into()).outcome, "failed");
+        assert_eq!(of_ports(&[].into(), &[].into()).outcome, "unknown");
+        let needs = Needs {
+            commands: ["MATE", "XFCE"].map(str::to_owned).into(),
+            ..Needs::default()
+        };
+        assert_eq!(needs.of_programs(|it| it == "MATE").outcome, "warning");
+        assert_eq!(needs.of_programs(|_| true).outcome, "failed");
+    }
+
+    #[test]
+    fn name_fails_only_if_no_current_replica_resolves_it() {
+        let now = Instant::now();
+        let mut reports = Reports::default();
+        for (replica, resolves, at, expected) in [
+            ("b1", None, now, "unknown"),
+            ("b2", Some(false), now, "failed"),
+            ("b1", Some(true), now, "ok"),
+            ("b2", Some(false), now + OUTDATED_AFTER, "failed"),
+        ] {
+            let needs = Needs {
+                name: resolves.map(|resolves| ("s1".to_owned(), resolves)),
+                ..Needs::default()
+            };
+            reports.add(NodeId::parse(replica).unwrap(), needs, at);
+            assert_eq!(reports.name().outcome, expected, "{replica}");
+        }
+    }
+}

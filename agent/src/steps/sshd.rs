@@ -1,0 +1,214 @@
+//! The steps [`Step::Sshd`] and [`Step::Keys`], from the settings that `sshd -T` prints.
+
+mod rules;
+
+use std::collections::BTreeSet;
+use std::ffi::CString;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use nix::unistd::{Group, User, getgrouplist};
+use pki::LEAF_KEY;
+use proto::{Step, StepResult, Username};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+use super::common::{STEP_LIMIT, locked};
+use crate::config::Config;
+use crate::host;
+use crate::keys::requested::requested_files;
+use crate::keys::{KeysMode, sshd_settings};
+use rules::{Conditions, Rules};
+
+/// Asks sshd, and remembers its general settings while its files stay the same.
+#[derive(Debug)]
+pub(super) struct Sshd {
+    own_key: PathBuf,
+    keys: KeysMode,
+    state_directory: PathBuf,
+    known: Mutex<Option<Arc<Known>>>,
+    /// Permits to run sshd for a user.
+    asking: Semaphore,
+}
+
+#[derive(Debug)]
+struct Known {
+    /// The content of the files.
+    written: String,
+    read_at: Instant,
+    conditions: Conditions,
+    /// None if sshd does not tell them, for example because only root can read a file.
+    general: Option<Rules>,
+}
+
+impl Sshd {
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            own_key: config.file.identity.join(LEAF_KEY),
+            keys: config.file.keys,
+            state_directory: config.file.state_directory.clone(),
+            known: Mutex::default(),
+            asking: Semaphore::new(MAX_ASKING),
+        }
+    }
+
+    pub(super) async fn refresh(&self) {
+        let written = sshd_settings::as_written();
+        let is_current = self.known().is_some_and(|known| {
+            let max_age = if known.general.is_some() {
+                MAX_AGE
+            } else {
+                RETRY_AFTER
+            };
+            known.written == written && known.read_at.elapsed() < max_age
+        });
+        if is_current {
+            return;
+        }
+        let known = Known {
+            conditions: Conditions::of(&written),
+            general: self.ask(None).await,
+            read_at: Instant::now(),
+            written,
+        };
+        *locked(&self.known) = Some(Arc::new(known));
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        self.known().is_some_and(|known| known.general.is_some())
+    }
+
+    pub(super) fn ports(&self) -> BTreeSet<u16> {
+        let ports = self
+            .known()
+            .and_then(|known| known.general.as_ref().map(Rules::ports));
+        ports.unwrap_or_default()
+    }
+
+    pub(super) fn of_all_users(&self) -> StepResult {
+        match self.unconditional() {
+            Some(rules) => {
+                without_tunnel(&rules).unwrap_or_else(|| Step::Sshd.passed("sshd allows a tunnel"))
+            }
+            None => Step::Sshd.unknown(UNKNOWN),
+        }
+    }
+
+    pub(super) async fn of_user(&self, account: &User) -> StepResult {
+        let Some(rules) = self.rules_of(&account.name).await else {
+            return Step::Sshd.unknown(UNKNOWN);
+        };
+        let mut groups = Vec::new();
+        if rules.name_groups() {
+            let account = account.clone();
+            match host::ask(move || groups_of(&account)).await.flatten() {
+                Some(found) => groups = found,
+                None => return Step::Sshd.unknown("the groups of the user can't be looked up"),
+            }
+        }
+        match rules.refusal(&account.name, &groups) {
+            Some(keyword) => Step::Sshd.failed(
+                "sshd-refuses",
+                format!("{keyword} of sshd excludes the user"),
+            ),
+            None => without_tunnel(&rules)
+                .unwrap_or_else(|| Step::Sshd.passed("sshd admits the user, with a tunnel")),
+        }
+    }
+
+    /// Users can still type their passwords, so this step never fails. Another check reports where sshd looks for keys.
+    pub(super) fn keys_of_all_users(&self) -> StepResult {
+        let refused = self.unconditional().and_then(|rules| without_keys(&rules));
+        refused
+            .filter(|_| self.has_keys())
+            .unwrap_or_else(|| Step::Keys.unknown(UNKNOWN))
+    }
+
+    pub(super) async fn keys_of(&self, user: &Username) -> StepResult {
+        if !self.has_keys() {
+            return Step::Keys.unknown("no temporary key was installed since the agent started");
+        }
+        let Some(rules) = self.rules_of(user.as_str()).await else {
+            return Step::Keys.unknown(UNKNOWN);
+        };
+        let requested = requested_files(&self.state_directory);
+        without_keys(&rules).unwrap_or_else(|| {
+            match sshd_settings::unfound_keys(rules.as_str(), self.keys, &requested) {
+                Some(problem) => Step::Keys.warning(&problem.code, problem.text),
+                None => Step::Keys.passed("sshd finds temporary keys"),
+            }
+        })
+    }
+
+    /// Returns whether brokers have asked for keys.
+    fn has_keys(&self) -> bool {
+        self.keys != KeysMode::Off && !requested_files(&self.state_directory).is_empty()
+    }
+
+    fn unconditional(&self) -> Option<Rules> {
+        let known = self
+            .known()
+            .filter(|known| known.conditions == Conditions::None)?;
+        known.general.clone()
+    }
+
+    async fn rules_of(&self, user: &str) -> Option<Rules> {
+        let known = self.known().filter(|known| known.general.is_some())?;
+        match known.conditions {
+            Conditions::None => known.general.clone(),
+            // A comma would begin another condition.
+            Conditions::OfUser if !user.contains(',') => {
+                let _permit = self.asking.try_acquire().ok()?;
+                self.ask(Some(user)).await
+            }
+            Conditions::OfUser | Conditions::OfConnection => None,
+        }
+    }
+
+    async fn ask(&self, user: Option<&str>) -> Option<Rules> {
+        let printed = timeout(STEP_LIMIT, sshd_settings::print(Some(&self.own_key), user)).await;
+        Some(Rules::new(&printed.ok()?.ok()?))
+    }
+
+    fn known(&self) -> Option<Arc<Known>> {
+        locked(&self.known).clone()
+    }
+}
+
+fn without_tunnel(rules: &Rules) -> Option<StepResult> {
+    let text = format!(
+        "sshd has \"{}\", which X2Go does not work with",
+        rules.against_sessions()?
+    );
+    Some(Step::Sshd.failed("sshd-forbids-sessions", text))
+}
+
+fn without_keys(rules: &Rules) -> Option<StepResult> {
+    let text = format!(
+        "sshd has \"{}\", so users must type their passwords",
+        rules.against_keys()?
+    );
+    Some(Step::Keys.warning("keys-refused", text))
+}
+
+/// Returns the names of the groups that have one, as sshd does. Blocks.
+fn groups_of(account: &User) -> Option<Vec<String>> {
+    let ids = getgrouplist(&CString::new(account.name.as_str()).ok()?, account.gid).ok()?;
+    let groups: nix::Result<Vec<_>> = ids.into_iter().map(Group::from_gid).collect();
+    Some(
+        groups
+            .ok()?
+            .into_iter()
+            .flatten()
+            .map(|group| group.name)
+            .collect(),
+    )
+}
+
+const UNKNOWN: &str = "the settings of sshd depend on the connection, or only root can read them";
+/// An update of sshd can change its defaults.
+const MAX_AGE: Duration = Duration::from_secs(3600);
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// A run takes some 10 ms. Further logins in a burst go unchecked.
+const MAX_ASKING: usize = 3;

@@ -1,0 +1,210 @@
+//! What the settings of sshd mean for a login, see sshd_config(5).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The output of `sshd -T`. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct Rules(Arc<str>);
+
+/// What the settings depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Conditions {
+    None,
+    OfUser,
+    /// Such as the address of the client, which may be another one here than at the broker.
+    OfConnection,
+}
+
+impl Conditions {
+    /// `written` is the content of all files of sshd.
+    pub(super) fn of(written: &str) -> Self {
+        let of_line = |line: &str| {
+            let line = line.to_ascii_lowercase();
+            let mut words = line.split([' ', '\t', '=']).filter(|word| !word.is_empty());
+            match words.next() {
+                Some("match") if words.any(|word| OF_CONNECTION.contains(&word)) => {
+                    Self::OfConnection
+                }
+                Some("match") => Self::OfUser,
+                // Other files can have any condition.
+                Some("include") if words.any(|word| !word.ends_with("sshd_config.d/*.conf")) => {
+                    Self::OfConnection
+                }
+                _ => Self::None,
+            }
+        };
+        written.lines().map(of_line).max().unwrap_or(Self::None)
+    }
+}
+
+impl Rules {
+    pub(super) fn new(printed: &str) -> Self {
+        Self(printed.into())
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub(super) fn ports(&self) -> BTreeSet<u16> {
+        let port = |address: &str| address.split(' ').next()?.rsplit_once(':')?.1.parse().ok();
+        self.values("ListenAddress").filter_map(port).collect()
+    }
+
+    /// Returns a line with which no X2Go session can start. Clients run commands, and get the picture through a tunnel.
+    pub(super) fn against_sessions(&self) -> Option<String> {
+        AGAINST_SESSIONS
+            .iter()
+            .find_map(|(keyword, value)| self.line_if(keyword, |it| it == *value))
+    }
+
+    /// Returns a line with which sshd refuses temporary keys.
+    pub(super) fn against_keys(&self) -> Option<String> {
+        self.line_if("PubkeyAuthentication", |it| it == "no")
+            .or_else(|| {
+                self.line_if("RequiredRSASize", |it| {
+                    it.parse().is_ok_and(|bits: u32| bits > KEY_BITS)
+                })
+            })
+    }
+
+    pub(super) fn name_groups(&self) -> bool {
+        self.values("AllowGroups")
+            .chain(self.values("DenyGroups"))
+            .next()
+            .is_some()
+    }
+
+    /// Returns the keyword that excludes a user from every address.
+    pub(super) fn refusal(&self, user: &str, groups: &[String]) -> Option<&'static str> {
+        let has_group = |pattern: &str| groups.iter().any(|group| matches(pattern, group));
+        // The part after the last @ is for the address of the client.
+        let may_be_user =
+            |pattern: &str| matches(pattern.rsplit_once('@').map_or(pattern, |it| it.0), user);
+        let is_user = |pattern: &str| !pattern.contains('@') && matches(pattern, user);
+        let denies = |keyword, is_meant: &dyn Fn(&str) -> bool| {
+            self.values(keyword).any(is_meant).then_some(keyword)
+        };
+        let omits = |keyword, is_meant: &dyn Fn(&str) -> bool| {
+            let mut patterns = self.values(keyword).peekable();
+            (patterns.peek().is_some() && !patterns.any(is_meant)).then_some(keyword)
+        };
+        denies("DenyUsers", &is_user)
+            .or_else(|| omits("AllowUsers", &may_be_user))
+            .or_else(|| denies("DenyGroups", &has_group))
+            .or_else(|| omits("AllowGroups", &has_group))
+    }
+
+    fn line_if(&self, keyword: &str, is_meant: impl Fn(&str) -> bool) -> Option<String> {
+        let value = self.values(keyword).find(|value| is_meant(value))?;
+        Some(format!("{keyword} {value}"))
+    }
+
+    /// sshd prints a line for each entry of a list.
+    fn values(&self, keyword: &str) -> impl Iterator<Item = &str> {
+        let lines = self.0.lines().filter_map(|line| line.split_once(' '));
+        lines
+            .filter(move |(found, _)| found.eq_ignore_ascii_case(keyword))
+            .map(|(_, value)| value)
+    }
+}
+
+/// Matches a pattern with `*` and `?`, byte by byte as sshd does.
+fn matches(pattern: &str, name: &str) -> bool {
+    // For each length: whether the pattern so far matches that many bytes of the name.
+    let mut matched: Vec<bool> = (0..=name.len()).map(|length| length == 0).collect();
+    for wanted in pattern.bytes() {
+        matched = if wanted == b'*' {
+            let first = matched.iter().position(|it| *it);
+            (0..=name.len())
+                .map(|length| first.is_some_and(|first| length >= first))
+                .collect()
+        } else {
+            let longer = matched.iter().zip(name.bytes());
+            let longer = longer.map(|(before, byte)| *before && (wanted == b'?' || wanted == byte));
+            std::iter::once(false).chain(longer).collect()
+        };
+    }
+    matched.last() == Some(&true)
+}
+
+const OF_CONNECTION: [&str; 6] = [
+    "address",
+    "host",
+    "localaddress",
+    "localport",
+    "rdomain",
+    "version",
+];
+const AGAINST_SESSIONS: [(&str, &str); 7] = [
+    ("DisableForwarding", "yes"),
+    ("AllowTcpForwarding", "no"),
+    ("AllowTcpForwarding", "remote"),
+    ("PermitOpen", "none"),
+    ("MaxSessions", "0"),
+    ("RefuseConnection", "yes"),
+    ("ForceCommand", "internal-sftp"),
+];
+/// The size of the keys that brokers create.
+const KEY_BITS: u32 = 3072;
+
+#[cfg(test)]
+mod tests {
+    use super::{Conditions, Rules};
+
+    #[test]
+    fn user_is_refused_only_if_sshd_would_refuse_every_address() {
+        let groups = ["users".to_owned(), "domain users@corp.example".to_owned()];
+        for (printed, expected) in [
+            ("port 22", None),
+            ("allowgroups admins", Some("AllowGroups")),
+            ("allowgroups admins\nallowgroups domain users@*", None),
+            ("allowgroups Users", Some("AllowGroups")),
+            ("allowgroups users\ndenygroups *@corp.*", Some("DenyGroups")),
+            ("allowusers a?n@10.*", None),
+            ("allowusers an\nallowusers *x", Some("AllowUsers")),
+            ("denyusers ann@10.*", None),
+            ("allowusers ann\ndenyusers *", Some("DenyUsers")),
+        ] {
+            assert_eq!(
+                Rules::new(printed).refusal("ann", &groups),
+                expected,
+                "{printed}"
+            );
+        }
+    }
+
+    #[test]
+    fn lines_against_sessions_and_keys_are_named() {
+        let usual = "listenaddress [::]:22\nlistenaddress 10.0.0.1:2222 rdomain a\nallowtcpforwarding local\n\
+                     requiredrsasize 3072\n";
+        let rules = Rules::new(usual);
+        assert_eq!(rules.ports(), [22, 2222].into());
+        assert_eq!(
+            (rules.against_sessions(), rules.against_keys()),
+            (None, None)
+        );
+        let rules = Rules::new("disableforwarding yes\nrequiredrsasize 4096\n");
+        assert_eq!(rules.against_sessions().unwrap(), "DisableForwarding yes");
+        assert_eq!(rules.against_keys().unwrap(), "RequiredRSASize 4096");
+    }
+
+    #[test]
+    fn conditions_are_found_in_the_files() {
+        for (written, expected) in [
+            (
+                "Include /etc/ssh/sshd_config.d/*.conf\n#Match User a\n",
+                Conditions::None,
+            ),
+            ("Match Group x2gousers\n", Conditions::OfUser),
+            (
+                "Match User a\n  match=User b Address 10.*\n",
+                Conditions::OfConnection,
+            ),
+            ("Include /etc/site/sshd\n", Conditions::OfConnection),
+        ] {
+            assert_eq!(Conditions::of(written), expected, "{written}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Users who have tried to log in here, and whose login stops at a step.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proto::{Problem, StepResult, Username};
+use tokio::time::Instant;
+
+use super::{account, folders};
+
+/// Each user with the step, and the time of the last attempt.
+#[derive(Debug, Default)]
+pub(super) struct StoppedUsers(BTreeMap<Username, (StepResult, Instant)>);
+
+impl StoppedUsers {
+    /// Notes an attempt, and what the quick steps have found. Returns that, or what slower steps have found before.
+    pub(super) fn attempt(
+        &mut self,
+        user: &Username,
+        found: Option<StepResult>,
+    ) -> Option<StepResult> {
+        let before = self.0.remove(user).map(|(failure, _)| failure);
+        let failure = found.or(before.filter(is_slow))?;
+        self.update(user, Some(failure.clone()));
+        Some(failure)
+    }
+
+    /// Notes the result of a later check.
+    pub(super) fn update(&mut self, user: &Username, failure: Option<StepResult>) {
+        let at = self.0.remove(user).map_or_else(Instant::now, |(_, at)| at);
+        if let Some(failure) = failure.filter(|_| self.0.len() < MAX_USERS) {
+            self.0.insert(user.clone(), (failure, at));
+        }
+    }
+
+    /// Returns the users to check again, and whether that needs the slower steps.
+    pub(super) fn recent(&mut self) -> Vec<(Username, bool)> {
+        // The others may no longer see the profiles with this server.
+        self.0.retain(|_, (_, at)| at.elapsed() < REMEMBERED);
+        self.0
+            .iter()
+            .map(|(user, (failure, _))| (user.clone(), is_slow(failure)))
+            .collect()
+    }
+
+    /// Returns a warning for each cause, unless this server has it as a whole.
+    pub(super) fn problems(&self, of_server: &[Problem]) -> Vec<Problem> {
+        let mut users_by_code = BTreeMap::<&str, Vec<String>>::new();
+        for (user, (failure, _)) in &self.0 {
+            let entry = match failure.code.as_str() {
+                account::MISSING => user.to_string(),
+                _ => format!("{user} ({})", failure.text),
+            };
+            users_by_code.entry(&failure.code).or_default().push(entry);
+        }
+        for problem in of_server {
+            users_by_code.remove(problem.code.as_str());
+            if problem.code == "directory-down" {
+                users_by_code.remove(account::MISSING);
+            }
+        }
+        let problem = |(code, users): (&str, Vec<String>)| {
+            let cause = if code == account::MISSING {
+                ", for lack of an account or a usable shell"
+            } else {
+                ""
+            };
+            let text = format!(
+                "users of session profiles with this server can't log in here{cause}: {}",
+                users.join(", ")
+            );
+            Problem::warning(code, text).with_usual_remedy()
+        };
+        users_by_code.into_iter().map(problem).collect()
+    }
+}
+
+/// Returns whether only the setuid program finds this.
+fn is_slow(failure: &StepResult) -> bool {
+    [account::EXPIRED, folders::HOME_UNUSABLE].contains(&failure.code.as_str())
+}
+
+/// Enough to see what they have in common.
+const MAX_USERS: usize = 20;
+/// How long the problem lasts after the last attempt of a user.
+const REMEMBERED: Duration = Duration::from_secs(24 * 60 * 60);
+
+#[cfg(test)]
+mod tests {
+    use proto::{Step, Username};
+
+    use super::{REMEMBERED, StoppedUsers, account};
+
+    #[tokio::test(start_paused = true)]
+    async fn missing_account_is_reported_until_the_user_gives_up() {
+        let mut users = StoppedUsers::default();
+        let ann = Username::parse("ann").unwrap();
+        users.attempt(&ann, Some(Step::Account.failed(account::MISSING, "")));
+        assert!(users.problems(&[])[0].text.ends_with("usable shell: ann"));
+        tokio::time::advance(REMEMBERED).await;
+        assert_eq!(users.recent(), []);
+        assert_eq!(users.problems(&[]), []);
+    }
+
+    #[test]
+    fn next_attempt_meets_what_slow_steps_have_found() {
+        let mut users = StoppedUsers::default();
+        let ann = Username::parse("ann").unwrap();
+        for (code, is_kept) in [(account::MISSING, false), (account::EXPIRED, true)] {
+            users.update(&ann, Some(Step::Account.failed(code, "")));
+            assert_eq!(users.attempt(&ann, None).is_some(), is_kept, "{code}");
+        }
+    }
+}

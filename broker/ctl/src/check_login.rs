@@ -1,0 +1,59 @@
+//! `x2gobrokerctl check-login`.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use broker::cli::terminal::print;
+use broker::operator_service::{conclusion, step_rows};
+use clap::Args;
+use proto::BrokerUser;
+use proto::operator::CheckLoginRequest;
+
+use crate::farm::{Client, Replicas};
+use crate::output::{render, table};
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// The name with which the user logs in.
+    #[arg(value_parser = BrokerUser::parse)]
+    user: BrokerUser,
+    /// Only this session profile: the name of its section.
+    #[arg(long, value_name = "ID")]
+    profile: Option<String>,
+    /// The address of the client. Without it, acl-clients-allow and acl-clients-deny are not checked.
+    #[arg(long, value_name = "ADDRESS")]
+    client: Option<IpAddr>,
+    /// Also list the steps that have passed on the servers.
+    #[arg(long)]
+    all: bool,
+}
+
+/// Prints the steps. Fails if no login would work, for the exit code.
+pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> Result<String> {
+    let request = CheckLoginRequest {
+        user: options.user.to_string(),
+        client: options.client.map_or_else(String::new, |it| it.to_string()),
+        profile: options.profile.clone().unwrap_or_default(),
+    };
+    let call = async |mut replica: Client| replica.check_login(request.clone()).await;
+    let check = replicas.ask_within(LIMIT, call).await?;
+    print(&render(json, &check, |check| {
+        let rows = step_rows(check, options.all).into_iter().map(|row| {
+            let result = row.result;
+            [
+                row.place,
+                result.step.clone(),
+                result.outcome.clone(),
+                result.to_string(),
+            ]
+        });
+        let steps = table(["WHERE", "STEP", "RESULT", "DETAILS"], rows);
+        format!("{steps}\n{}\n", conclusion(check))
+    })?)?;
+    ensure!(check.would_work, "no login would work");
+    Ok(String::new())
+}
+
+/// A replica waits for PAM, and then for the agents.
+const LIMIT: Duration = Duration::from_secs(18);

@@ -1,0 +1,61 @@
+//! The steps of a login that authentication takes, without a password.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use proto::{AccountCheck, BrokerUser, PamVerdict, Step, StepResult, remedies};
+
+use super::Authenticator;
+use crate::config::{AuthConfig, Mechanism};
+
+impl Authenticator {
+    /// Returns the results of [`Step::Password`] and [`Step::Pam`]. They count neither as a login nor as a failure.
+    pub(crate) async fn check_steps(
+        &self,
+        config: &AuthConfig,
+        user: &BrokerUser,
+        client: Option<IpAddr>,
+    ) -> Vec<StepResult> {
+        if !config.require_password || config.mechanism == Mechanism::None {
+            return vec![Step::Password.passed("this broker needs no password")];
+        }
+        let not_checked = Step::Password.unknown("not checked; x2gobroker-testauth does that");
+        if config.mechanism != Mechanism::Pam {
+            return vec![not_checked];
+        }
+        let pam = self.parts.passwords.pam.clone().within(DEADLINE);
+        let password = match pam.problems().await {
+            Ok(problems) => match problems.into_iter().find(|it| it.code == "directory-down") {
+                Some(down) => Step::Password
+                    .warning(&down.code, down.text)
+                    .with_remedy(down.remedy),
+                None => not_checked,
+            },
+            Err(error) => {
+                return vec![
+                    Step::Password.failed("authservice-down", runtime::chain_text(&error)),
+                ];
+            }
+        };
+        let account = match pam.check_account(user, client, AccountCheck::Broker).await {
+            Ok(PamVerdict::Granted) => Step::Pam.passed("PAM's account step accepts the user"),
+            Ok(PamVerdict::PasswordExpired) => Step::Pam
+                .failed("password-expired", "the password has expired")
+                .with_remedy(
+                    "the user can change it on the page for users if allow-password-change is on",
+                ),
+            Ok(PamVerdict::Refused) => Step::Pam
+                .failed(
+                    "account-step-refuses",
+                    "PAM's account step refuses the user, or the password is locked",
+                )
+                .with_remedy(remedies::ALLOW_SERVICE),
+            Ok(_) => Step::Pam.unknown("PAM fails; see the log of x2gobroker-authservice"),
+            Err(error) => Step::Pam.unknown(runtime::chain_text(&error)),
+        };
+        vec![password, account]
+    }
+}
+
+/// The account step takes milliseconds, unless a directory is down.
+const DEADLINE: Duration = Duration::from_secs(5);

@@ -1,0 +1,212 @@
+//! The steps of a login for one user, without a password: on this broker, and on the servers of each profile.
+//!
+//! They use the same rules as a real login. Hook scripts do not run, and nothing is reserved.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::operator::{CheckLoginRequest, CheckLoginResponse, ProfileCheck, ServerCheck};
+use proto::v1::LoginTarget;
+use proto::{BrokerUser, NodeId, Readiness, Step, StepResult, Username};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use super::Broker;
+use super::access::Access;
+use crate::farm::view::{FarmView, NodeView};
+use crate::live_config::Backend;
+use crate::operator_service::{CheckError, LoginChecker};
+use crate::profiles::{ProfileHost, SessionProfile};
+
+/// What an agent is asked. Profiles often need the same.
+type Question = (NodeId, Username, LoginTarget);
+
+#[tonic::async_trait]
+impl LoginChecker for Broker {
+    async fn check_login(
+        &self,
+        request: &CheckLoginRequest,
+    ) -> Result<CheckLoginResponse, CheckError> {
+        let user = BrokerUser::parse(&request.user)?;
+        let client = match request.client.as_str() {
+            "" => None,
+            client => Some(client.parse()?),
+        };
+        let settings = self.settings();
+        let backend = settings.backend("").ok_or(CheckError::NoBackend)?;
+        let is_wanted = |profile: &&SessionProfile| {
+            request.profile.is_empty() || profile.id.as_str() == request.profile
+        };
+        let profiles: Vec<_> = backend.profiles.iter().filter(is_wanted).collect();
+        if profiles.is_empty() && !request.profile.is_empty() {
+            return Err(CheckError::NoProfile(runtime::printable(&request.profile)));
+        }
+        let (account, found) = self.account_of(backend, &user).await;
+        let mut steps = vec![found];
+        steps.extend(
+            self.authenticator
+                .check_steps(&backend.auth, &user, client)
+                .await,
+        );
+        let profiles = match account {
+            Some(account) => {
+                self.check_profiles(backend, &profiles, (&user, &account), client)
+                    .await
+            }
+            None => Vec::new(),
+        };
+        Ok(CheckLoginResponse {
+            user: user.to_string(),
+            would_work: !steps.iter().any(StepResult::has_failed)
+                && profiles.iter().any(|it| it.would_work),
+            steps,
+            profiles,
+        })
+    }
+}
+
+impl Broker {
+    /// Returns the user's account on the servers, and the result of [`Step::User`].
+    async fn account_of(
+        &self,
+        backend: &Backend,
+        user: &BrokerUser,
+    ) -> (Option<Username>, StepResult) {
+        let directory = &self.directory;
+        let rules = directory.login_rules(backend, user.as_str(), "").await;
+        let account = match rules.login(user, "") {
+            Ok(login) => login.account,
+            Err(why) => return (None, Step::User.failed("login-refused", why.to_string())),
+        };
+        let account = directory.spelling_of(&account).await.unwrap_or(account);
+        let result = match directory.accounts.of_user(user.as_str()).await {
+            Ok(Some(_)) => Step::User.passed(format!("uses the account {account}")),
+            // Some PAM modules and web servers know users who have none.
+            Ok(None) => Step::User.warning("user-unknown", "this broker host has no such account"),
+            Err(error) => Step::User.unknown(error.to_string()),
+        };
+        (Some(account), result)
+    }
+
+    async fn check_profiles(
+        &self,
+        backend: &Backend,
+        profiles: &[&SessionProfile],
+        (user, account): (&BrokerUser, &Username),
+        client: Option<IpAddr>,
+    ) -> Vec<ProfileCheck> {
+        let address = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let access = Access::load_all(&self.directory, user, address, backend).await;
+        let view = self.services.feed.view();
+        let mut n_left = MAX_SERVERS;
+        let mut planned = Vec::new();
+        for profile in profiles.iter().take(MAX_PROFILES) {
+            let acl = access.explain(profile, client.is_some());
+            let hosts: &[ProfileHost] = if acl.has_failed() {
+                &[]
+            } else {
+                &profile.hosts
+            };
+            let shared = profile
+                .shared_account()
+                .and_then(|it| Username::parse(it).ok());
+            let account = shared.as_ref().unwrap_or(account);
+            let question = |host| {
+                let (node, _) = view.agent_of(host)?;
+                Some((node.clone(), account.clone(), view.target_of(profile, host)))
+            };
+            let servers: Vec<_> = hosts
+                .iter()
+                .take(n_left)
+                .map(|host| (host, question(host)))
+                .collect();
+            n_left -= servers.len();
+            planned.push((profile, acl, hosts.len() - servers.len(), servers));
+        }
+        let questions = planned.iter().flat_map(|(.., servers)| servers);
+        let answers = ask_agents(
+            &view,
+            questions.filter_map(|(_, question)| question.as_ref()),
+        )
+        .await;
+        let of_profile =
+            |(profile, acl, n_unchecked, servers): (&&SessionProfile, _, usize, Vec<_>)| {
+                let of_server = |(host, question): (&ProfileHost, Option<Question>)| {
+                    let answer = question.and_then(|question| answers.get(&question));
+                    let mut steps = vec![of_state(&view, host)];
+                    steps.extend(answer.into_iter().flatten().cloned());
+                    ServerCheck {
+                        server: host.name.clone(),
+                        would_work: !steps.iter().any(StepResult::has_failed),
+                        steps,
+                    }
+                };
+                let servers: Vec<ServerCheck> = servers.into_iter().map(of_server).collect();
+                ProfileCheck {
+                    profile: profile.id.to_string(),
+                    would_work: servers.iter().any(|server| server.would_work),
+                    acl: Some(acl),
+                    servers,
+                    unchecked_servers: u32::try_from(n_unchecked).unwrap_or(u32::MAX),
+                }
+            };
+        planned.into_iter().map(of_profile).collect()
+    }
+}
+
+async fn ask_agents<'a>(
+    view: &FarmView,
+    questions: impl Iterator<Item = &'a Question>,
+) -> HashMap<Question, Vec<StepResult>> {
+    let deadline = Instant::now() + LIMIT;
+    let permits = Arc::new(Semaphore::new(MAX_CALLS));
+    let mut answers = HashMap::new();
+    let mut calls = JoinSet::new();
+    for question in questions {
+        let late = vec![Step::Server.unknown("its agent has not answered in time")];
+        if answers.insert(question.clone(), late).is_none()
+            && let Some(link) = view.link(&question.0)
+        {
+            let (link, question, permits) = (link.clone(), question.clone(), Arc::clone(&permits));
+            calls.spawn(async move {
+                let _permit = permits.acquire().await;
+                let (_, account, target) = &question;
+                let steps = link.check_login(account, target.clone(), LIMIT).await;
+                (question, steps)
+            });
+        }
+    }
+    while let Ok(Some(Ok((question, steps)))) = timeout_at(deadline, calls.join_next()).await {
+        // Agents of earlier versions don't know the call.
+        let failed =
+            |error| vec![Step::Server.unknown(runtime::printable(&runtime::chain_text(&error)))];
+        answers.insert(question, steps.unwrap_or_else(failed));
+    }
+    answers
+}
+
+/// Returns the result of [`Step::Server`].
+fn of_state(view: &FarmView, host: &ProfileHost) -> StepResult {
+    let server = view.hosts().resolve(host).and_then(|node| view.node(node));
+    match server.map(Arc::as_ref) {
+        None => Step::Server.unknown("it has no agent in the mesh"),
+        Some(NodeView { live: false, .. }) => Step::Server.failed("server-down", "it is down"),
+        Some(server) => match (&server.state.readiness, server.why_avoided()) {
+            (Readiness::Ready, None) => Step::Server.passed("it is ready"),
+            (Readiness::Ready, Some(why)) => {
+                Step::Server.warning("server-not-ready", format!("it is the last choice: {why}"))
+            }
+            (other, _) => Step::Server.failed("server-not-ready", format!("it is {other}")),
+        },
+    }
+}
+
+/// In all profiles together. The answer must fit into one message.
+const MAX_SERVERS: usize = 1000;
+const MAX_PROFILES: usize = 10_000;
+const MAX_CALLS: usize = 64;
+/// An agent needs 6 s if a home hangs and another user is being checked.
+const LIMIT: Duration = Duration::from_secs(9);
