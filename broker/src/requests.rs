@@ -3,7 +3,6 @@
 
 pub mod access;
 mod audit;
-mod browser_wish;
 mod check_login;
 mod client_event;
 mod farm_service;
@@ -33,7 +32,6 @@ use crate::placement::PlacementKey;
 use crate::scripts::Scripts;
 use access::Directory;
 use audit::Decision;
-pub use browser_wish::BrowserWish;
 use client_event::log_client_event;
 pub(crate) use farm_service::FarmService;
 use list_profiles::list_profiles;

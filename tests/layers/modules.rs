@@ -248,7 +248,6 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "logins",
             "session",
             "notice",
-            "screen",
             "desktop",
             "authservice",
             "tunnel",

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
-use crate::checks::{browsers, profile_hosts, sessions};
+use crate::checks::{profile_hosts, sessions};
 use crate::config::load::Origin;
 use crate::config::{Config, NamedBroker};
 use crate::farm::view::FarmView;
@@ -139,10 +139,6 @@ impl BrokerSet {
         self.checks.add_cheap(
             format!("servers of profiles {name}"),
             of_profiles(profile_hosts::unknown),
-        );
-        self.checks.add_cheap(
-            format!("browsers {name}"),
-            of_profiles(|_file, settings, view| browsers::missing(settings, view)),
         );
         self.checks.add_instant(
             format!("labels of profiles {name}"),

@@ -90,7 +90,6 @@ impl Fields {
                 command: word("cmd"),
                 elapsed: word("elapsed"),
             },
-            browser: None,
         }
     }
 

@@ -3,7 +3,6 @@
 use proto::{PublicKey, Secret};
 use serde::{Deserialize, Serialize};
 
-use super::browser_wish::BrowserWish;
 use crate::auth::{Credentials, PasswordUse, Terms};
 
 /// The task that a client requests.
@@ -37,8 +36,6 @@ pub struct Request {
     pub pubkey: Option<PublicKey>,
     pub new_password: Secret,
     pub event: EventFields,
-    /// Set if the page for users selects a session for a browser.
-    pub browser: Option<BrowserWish>,
 }
 
 /// Fields of a `clientevent`, as sent. Each may be empty.
