@@ -10,7 +10,7 @@ from selenium.webdriver.support.ui import Select
 def main(url, folder=None):
     browser = Browser(folder)
 
-    # Bob may start sessions, but is not an operator.
+    # bob may start sessions, but is not an operator.
     browser.driver.get(url)
     browser.log_in("bob")
     browser.wait_for("not an operator")
@@ -22,9 +22,9 @@ def main(url, folder=None):
     browser.picture("farm")
     print("logged in", flush=True)
 
-    browser.driver.get(f"{url}user?name=Bob")
+    browser.driver.get(f"{url}user?name=bob")
     browser.click("Check whether a login would work")
-    browser.wait_for("No step stops Bob on 2 of 2 servers")
+    browser.wait_for("No step stops bob on 2 of 2 servers")
     browser.wait_for("PAM's account step accepts the user")
     browser.picture("check")
     browser.click("X2Go farm")

@@ -35,7 +35,7 @@ fn servers_are_not_ready_while_a_login_would_fail_and_check_login_names_the_step
         ..Setup::default()
     });
     site.wait_until_placing(BROKER);
-    let healthy = ctl(&site, "check-login Alice --all");
+    let healthy = ctl(&site, "check-login alice --all");
     assert_has(
         &healthy,
         "[team] acl failed the user is not in acl-groups-allow in line 8",
@@ -43,7 +43,7 @@ fn servers_are_not_ready_while_a_login_would_fail_and_check_login_names_the_step
     assert_has(&healthy, "[farm] s2 home ok /home/alice");
     assert_has(
         &healthy,
-        "No step stops Alice on 2 of 2 servers in the profiles. exit 0",
+        "No step stops alice on 2 of 2 servers in the profiles. exit 0",
     );
     assert_has(
         &ctl(&site, "check-login carol"),
@@ -85,7 +85,7 @@ fn check_faults_of_users(site: &Site) {
     assert_eq!(server_of(site, "user009", "other-port"), "s2");
     assert_has(
         &ctl(site, "check-login user009"),
-        "[other-port] s1 port failed no sshd listens on port 2222",
+        "[other-port] s1:2222 port failed no sshd listens on port 2222",
     );
     // The only server of the profile is used all the same.
     assert_eq!(server_of(site, "carol", "team"), "s1");
