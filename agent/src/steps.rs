@@ -10,8 +10,8 @@
 
 mod account;
 mod cleaner;
-mod common;
 mod folders;
+mod limit;
 mod needs;
 mod sshd;
 mod users;
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use nix::unistd::User;
 use proto::{NodeId, Step, StepResult, Username};
-use runtime::NameService;
+use runtime::{NameService, locked};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -30,8 +30,8 @@ use crate::config::Config;
 use crate::host;
 use crate::shim_client::ShimClient;
 use cleaner::Cleaner;
-use common::{STEP_LIMIT, locked};
 use folders::Folders;
+use limit::STEP_LIMIT;
 use needs::Reports;
 pub(crate) use needs::{Needs, Target, port_of};
 use sshd::Sshd;

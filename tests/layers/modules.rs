@@ -209,6 +209,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "error_chain",
             "random",
             "text",
+            "lock",
             "log_limit",
             "lookup_schedule",
             "files",

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
@@ -11,8 +11,8 @@ use proto::{
     Drain, Generation, Load, NodeState, Session, SessionId, SessionProfileId, SessionRecord,
     Username,
 };
-use runtime::Clock;
 use runtime::files::FileError;
+use runtime::{Clock, locked};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -392,10 +392,6 @@ fn log_failed_starts(last: &Snapshot, next: &Snapshot) {
             tracing::warn!(user = %failed.user, lasted, "an admitted user got no session that lasted");
         }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The sources of [`Now`].

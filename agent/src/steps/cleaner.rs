@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use proto::{Step, StepResult};
+use runtime::locked;
 use tokio::task::spawn_blocking;
-
-use super::common::locked;
 
 /// Looks for the process of x2gocleansessions.
 #[derive(Debug, Default)]

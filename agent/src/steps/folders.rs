@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use proto::{Step, StepResult};
+use runtime::locked;
 use shim::folder_state::FolderState;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::common::{STEP_LIMIT, locked};
+use super::limit::STEP_LIMIT;
 use crate::config::Config;
 use crate::inventory::Backend;
 use crate::shim_client::{ShimClient, ShimError};

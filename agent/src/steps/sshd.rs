@@ -11,10 +11,11 @@ use std::time::Duration;
 use nix::unistd::{Group, User, getgrouplist};
 use pki::LEAF_KEY;
 use proto::{Step, StepResult, Username};
+use runtime::locked;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use super::common::{STEP_LIMIT, locked};
+use super::limit::STEP_LIMIT;
 use crate::config::Config;
 use crate::host;
 use crate::keys::requested::requested_files;

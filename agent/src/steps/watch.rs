@@ -5,12 +5,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use proto::{Problem, StepResult, Username};
-use runtime::Board;
+use runtime::{Board, locked};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Steps;
-use super::common::{STEP_LIMIT, locked};
+use super::limit::STEP_LIMIT;
 use crate::inventory::Inventory;
 
 struct Watch {

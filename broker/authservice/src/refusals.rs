@@ -1,11 +1,11 @@
 //! Finds causes of refused logins that are not the fault of the users.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use proto::{PamAnswer, PamRefusal, PamVerdict, Problem, remedies};
-use runtime::NameService;
+use runtime::{NameService, locked};
 use tokio::time::Instant;
 
 /// What the last checks of passwords have shown.
@@ -21,11 +21,11 @@ impl Refusals {
     pub(crate) async fn examine(&self, user: &str, answer: &mut PamAnswer) {
         match (answer.verdict, answer.refusal) {
             (PamVerdict::Granted, _) => {
-                self.by_account_step().clear();
+                locked(&self.by_account_step).clear();
                 self.name_service.note(user);
             }
             (PamVerdict::Refused, PamRefusal::AccountStep) => {
-                let mut users = self.by_account_step();
+                let mut users = locked(&self.by_account_step);
                 if users.len() >= MAX_USERS {
                     users.pop_first();
                 }
@@ -50,7 +50,7 @@ impl Refusals {
 
     /// One user may have an account that was closed on purpose.
     fn of_account_step(&self) -> Option<Problem> {
-        let mut users = self.by_account_step();
+        let mut users = locked(&self.by_account_step);
         users.retain(|_, at| at.elapsed() < REMEMBERED);
         if users.len() < 2 {
             return None;
@@ -60,11 +60,6 @@ impl Refusals {
             "PAM's account step has refused all recent users with a right password: {names}"
         );
         Some(Problem::error("account-step-refuses", text).with_remedy(remedies::ALLOW_SERVICE))
-    }
-
-    fn by_account_step(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        let users = self.by_account_step.lock();
-        users.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,13 +7,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nix::unistd::User;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
+
+use crate::lock::locked;
 
 /// Watches the name service. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -66,7 +68,7 @@ impl Default for NameService {
 impl NameService {
     /// Notes a user who may have an account in the directory.
     pub fn note(&self, user: &str) {
-        let new = &mut self.memory().new;
+        let new = &mut locked(&self.memory).new;
         if !new.iter().any(|name| name == user) {
             new.push_front(user.to_owned());
             new.truncate(MAX_ACCOUNTS);
@@ -83,12 +85,12 @@ impl NameService {
             });
             let _or_late = timeout(LIMIT, looking).await;
         }
-        self.memory().last.clone()
+        locked(&self.memory).last.clone()
     }
 
     fn look(&self) {
         let mut memory = {
-            let mut shared = self.memory();
+            let mut shared = locked(&self.memory);
             let copy = shared.clone();
             shared.new.clear();
             copy
@@ -99,13 +101,9 @@ impl NameService {
         memory.last = stopped
             .or_else(|| memory.lost_accounts(is_local, ask, Instant::now()))
             .or(is_offline.then_some(Outage::Offline));
-        let mut shared = self.memory();
+        let mut shared = locked(&self.memory);
         memory.new = std::mem::take(&mut shared.new);
         *shared = memory;
-    }
-
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
