@@ -210,7 +210,8 @@ impl Service {
         };
         let conversations = Arc::clone(&self.conversations);
         let stop = self.stop.clone();
-        let (refusals, name) = (Arc::clone(&self.refusals), question.user.clone());
+        let refusals = Arc::clone(&self.refusals);
+        let name = question.user.clone();
         // In its own task, so that the permit is held until the process has ended, even if the
         // connection is closed.
         let task = self.running.spawn(async move {

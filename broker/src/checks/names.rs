@@ -57,8 +57,9 @@ mod tests {
 
     #[tokio::test]
     async fn name_fails_only_if_another_one_resolves() {
+        let good = "localhost";
         // No resolver is asked for a name with a zero byte.
-        let (good, bad) = ("localhost", "s1\0");
+        let bad = "s1\0";
         assert!(resolve(&[bad], &[bad]).await.is_empty());
         assert_eq!(resolve(&[bad], &[good]).await.get(bad), Some(&false));
         assert_eq!(resolve(&[bad, good], &[]).await.get(good), Some(&true));

@@ -85,7 +85,8 @@ impl ProgramCheck {
         let mut calls = JoinSet::new();
         for node in next {
             if let Some(server) = servers.get(&node) {
-                let (link, needs) = (server.link.clone(), server.needs(&resolved));
+                let link = server.link.clone();
+                let needs = server.needs(&resolved);
                 let call = async move { (node, link.missing_programs(needs).await) };
                 calls.spawn_on(call, &self.runtime);
             }

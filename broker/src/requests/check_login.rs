@@ -53,7 +53,7 @@ impl LoginChecker for Broker {
         );
         let profiles = match account {
             Some(account) => {
-                self.check_profiles(backend, &profiles, (&user, &account), client)
+                self.check_profiles(backend, &profiles, &user, &account, client)
                     .await
             }
             None => Vec::new(),
@@ -95,7 +95,8 @@ impl Broker {
         &self,
         backend: &Backend,
         profiles: &[&SessionProfile],
-        (user, account): (&BrokerUser, &Username),
+        user: &BrokerUser,
+        account: &Username,
         client: Option<IpAddr>,
     ) -> Vec<ProfileCheck> {
         let address = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
@@ -170,7 +171,9 @@ async fn ask_agents<'a>(
         if answers.insert(question.clone(), late).is_none()
             && let Some(link) = view.link(&question.0)
         {
-            let (link, question, permits) = (link.clone(), question.clone(), Arc::clone(&permits));
+            let link = link.clone();
+            let question = question.clone();
+            let permits = Arc::clone(&permits);
             calls.spawn(async move {
                 let _permit = permits.acquire().await;
                 let (_, account, target) = &question;

@@ -217,7 +217,8 @@ mod tests {
 
     #[test]
     fn only_a_service_that_has_run_and_is_used_counts_as_stopped() {
-        let (with, without) = ("passwd: files systemd sss\n", "passwd: files # sss\n");
+        let with = "passwd: files systemd sss\n";
+        let without = "passwd: files # sss\n";
         let mut memory = Memory::default();
         assert_eq!(memory.stopped(with, |_| false), None);
         assert_eq!(memory.stopped(with, |_| true), None);

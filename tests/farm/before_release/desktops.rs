@@ -23,7 +23,8 @@ fn messages_appear_in_xfce_and_mate() {
 
     shell(&server, WITHOUT_COMPOSITOR);
 
-    let (xfce, mate) = ("xfce4-notifyd", "mate-notification-daemon");
+    let xfce = "xfce4-notifyd";
+    let mate = "mate-notification-daemon";
     for (user, profile, daemon, class, picture) in [
         ("alice", "XFCE", xfce, OWN_WINDOW, "XFCE"),
         ("carol", "XFCE", xfce, xfce, "XFCE-without-compositor"),

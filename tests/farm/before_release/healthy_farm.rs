@@ -26,8 +26,10 @@ fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent()
     shell(&broker, PREPARE_BROKER);
 
     let seconds = std::env::var("X2GOBROKER_SECONDS").map_or(1800, |it| it.parse().unwrap());
-    let (begun, before) = (now(), cpu_seconds(&idle));
-    let (mut n_cancelled, mut n_sessions) = (0, 0);
+    let begun = now();
+    let before = cpu_seconds(&idle);
+    let mut n_cancelled = 0;
+    let mut n_sessions = 0;
     for round in (0..).take_while(|_| begun.elapsed().as_secs() < seconds) {
         let user = format!("user{}", round % N_USERS);
         if round % 5 == 4 {

@@ -58,15 +58,20 @@ pub fn open_socket(path: &Path, group: &str) -> Result<LocalSocket, SshSocketErr
 /// Sets an access control list that lets the owner and one more group connect, see acl(5).
 fn allow_group(path: &Path, gid: u32) -> io::Result<()> {
     // The format of linux/posix_acl_xattr.h: a version, and entries with a tag, permissions and an ID.
-    let (read_write, no_id) = (0o6_u16, u32::MAX);
-    let (owner, own_group, group, mask, others) = (0x01_u16, 0x04, 0x08, 0x10, 0x20);
+    const OWNER: u16 = 0x01;
+    const OWN_GROUP: u16 = 0x04;
+    const GROUP: u16 = 0x08;
+    const MASK: u16 = 0x10;
+    const OTHERS: u16 = 0x20;
+    const READ_WRITE: u16 = 0o6;
+    const NO_ID: u32 = u32::MAX;
     let mut list = Vec::from(2_u32.to_le_bytes());
     for (tag, permissions, id) in [
-        (owner, read_write, no_id),
-        (own_group, 0, no_id),
-        (group, read_write, gid),
-        (mask, read_write, no_id),
-        (others, 0, no_id),
+        (OWNER, READ_WRITE, NO_ID),
+        (OWN_GROUP, 0, NO_ID),
+        (GROUP, READ_WRITE, gid),
+        (MASK, READ_WRITE, NO_ID),
+        (OTHERS, 0, NO_ID),
     ] {
         list.extend(tag.to_le_bytes());
         list.extend(permissions.to_le_bytes());
