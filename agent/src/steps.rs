@@ -24,7 +24,7 @@ use nix::unistd::User;
 use proto::{NodeId, Step, StepResult, Username};
 use runtime::{NameService, locked};
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::Config;
 use crate::host;
@@ -171,7 +171,7 @@ impl Steps {
         };
         let of_sshd = sshd.ports();
         let of_needs = host::ask(move || needs.steps(of_sshd));
-        let of_needs = timeout_at(Instant::now() + STEP_LIMIT, of_needs).await;
+        let of_needs = timeout(STEP_LIMIT, of_needs).await;
         let mut results = vec![name];
         results.extend(of_needs.ok().flatten().into_iter().flatten());
         results.extend(name_service.outage().await.as_ref().map(account::of_outage));
@@ -205,7 +205,7 @@ impl Steps {
 
     /// Runs all steps that depend on the user.
     async fn of_user(&self, user: &Username) -> Vec<StepResult> {
-        let quick = timeout_at(Instant::now() + STEP_LIMIT, self.quickly_of_user(user)).await;
+        let quick = timeout(STEP_LIMIT, self.quickly_of_user(user)).await;
         let Ok((account, mut results)) = quick else {
             return vec![Step::Account.unknown("the name service does not answer")];
         };
@@ -213,7 +213,7 @@ impl Steps {
             return results;
         };
         let Shared { shim, probing, .. } = &*self.0;
-        let Ok(_permit) = timeout_at(Instant::now() + STEP_LIMIT, probing.acquire()).await else {
+        let Ok(_permit) = timeout(STEP_LIMIT, probing.acquire()).await else {
             results.push(Step::Home.unknown("other users are being checked; try again"));
             return results;
         };

@@ -74,7 +74,7 @@ async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<a
     replace_own_file("")?;
     // Debian's sshd tells nothing without this directory, which exists only while its service runs.
     let _or_not_needed = DirBuilder::new().mode(0o755).create("/run/sshd");
-    let lines = match Settings::read(None).await?.additions(mode, wanted) {
+    let lines = match Settings::read().await?.additions(mode, wanted) {
         Ok(lines) if !lines.is_empty() => lines,
         nothing_to_write => return Ok(nothing_to_write.map(drop)),
     };
@@ -84,7 +84,7 @@ async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<a
     );
     let sources = Written::read(Path::new(OWN_FILE)).sources(&lines);
     replace_own_file(&format!("{TITLE}{sources}{lines}"))?;
-    let still_missing = Settings::read(None).await?.additions(mode, wanted);
+    let still_missing = Settings::read().await?.additions(mode, wanted);
     ensure!(
         still_missing.is_ok_and(|lines| lines.is_empty()),
         "sshd does not use {OWN_FILE}; add to /etc/ssh/sshd_config, and reload sshd: {lines}"

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use nix::unistd::{Group, User, getgrouplist};
 use pki::LEAF_KEY;
-use proto::{Step, StepResult, Username};
+use proto::{KeyFile, Step, StepResult, Username};
 use runtime::locked;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -122,18 +122,18 @@ impl Sshd {
     pub(super) fn keys_of_all_users(&self) -> StepResult {
         let refused = self.unconditional().and_then(|rules| without_keys(&rules));
         refused
-            .filter(|_| self.has_keys())
+            .filter(|_| !self.key_files().is_empty())
             .unwrap_or_else(|| Step::Keys.unknown(UNKNOWN))
     }
 
     pub(super) async fn keys_of(&self, user: &Username) -> StepResult {
-        if !self.has_keys() {
+        let requested = self.key_files();
+        if requested.is_empty() {
             return Step::Keys.unknown("no temporary key was installed since the agent started");
         }
         let Some(rules) = self.rules_of(user.as_str()).await else {
             return Step::Keys.unknown(UNKNOWN);
         };
-        let requested = requested_files(&self.state_directory);
         without_keys(&rules).unwrap_or_else(|| {
             match sshd_settings::unfound_keys(rules.as_str(), self.keys, &requested) {
                 Some(problem) => Step::Keys.warning(&problem.code, problem.text),
@@ -142,9 +142,12 @@ impl Sshd {
         })
     }
 
-    /// Returns whether brokers have asked for keys.
-    fn has_keys(&self) -> bool {
-        self.keys != KeysMode::Off && !requested_files(&self.state_directory).is_empty()
+    /// Returns the files in which brokers have asked for keys.
+    fn key_files(&self) -> Vec<KeyFile> {
+        if self.keys == KeysMode::Off {
+            return Vec::new();
+        }
+        requested_files(&self.state_directory)
     }
 
     fn unconditional(&self) -> Option<Rules> {

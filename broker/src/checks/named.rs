@@ -29,11 +29,7 @@ pub(super) fn groups(config: &Config, file: &Path) -> Option<Problem> {
             return None;
         }
         let text = format!("there is no group {group:?}, so nobody can {right}");
-        let problem = Problem {
-            section: Some(section.to_owned()),
-            key: Some(key.to_owned()),
-            ..Problem::of_file(file, text)
-        };
+        let problem = of_key(file, section, key, text);
         let problem = problem.as_warning().with_code("group-missing");
         Some(problem.with_remedy(format!("run: groupadd --system {group}")))
     })
@@ -64,14 +60,18 @@ pub(super) fn socket_folders(config: &Config, file: &Path) -> Option<Problem> {
             "there is no folder {}, so the socket can't be opened",
             folder.display()
         );
-        let problem = Problem {
-            section: Some(section.to_owned()),
-            key: Some(key.to_owned()),
-            ..Problem::of_file(file, text)
-        };
+        let problem = of_key(file, section, key, text);
         let remedy = format!("create it, or use {}", RUNTIME_DIRECTORIES.join(" or "));
         Some(problem.with_code("folder-missing").with_remedy(remedy))
     })
+}
+
+fn of_key(file: &Path, section: &str, key: &str, text: String) -> Problem {
+    Problem {
+        section: Some(section.to_owned()),
+        key: Some(key.to_owned()),
+        ..Problem::of_file(file, text)
+    }
 }
 
 /// systemd creates them when it starts the daemon.

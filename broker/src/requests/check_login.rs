@@ -21,6 +21,15 @@ use crate::live_config::Backend;
 use crate::operator_service::{CheckError, LoginChecker};
 use crate::profiles::{ProfileHost, SessionProfile};
 
+/// A profile before the agents have answered.
+struct Plan<'a> {
+    profile: &'a SessionProfile,
+    acl: StepResult,
+    /// A server without a live agent has no question.
+    servers: Vec<(&'a ProfileHost, Option<Question>)>,
+    n_unchecked: usize,
+}
+
 /// What an agent is asked. Profiles often need the same.
 type Question = (NodeId, Username, LoginTarget);
 
@@ -125,36 +134,41 @@ impl Broker {
                 .map(|host| (host, question(host)))
                 .collect();
             n_left -= servers.len();
-            planned.push((profile, acl, hosts.len() - servers.len(), servers));
+            planned.push(Plan {
+                profile,
+                acl,
+                n_unchecked: hosts.len() - servers.len(),
+                servers,
+            });
         }
-        let questions = planned.iter().flat_map(|(.., servers)| servers);
-        let answers = ask_agents(
-            &view,
-            questions.filter_map(|(_, question)| question.as_ref()),
-        )
-        .await;
-        let of_profile =
-            |(profile, acl, n_unchecked, servers): (&&SessionProfile, _, usize, Vec<_>)| {
-                let of_server = |(host, question): (&ProfileHost, Option<Question>)| {
-                    let answer = question.and_then(|question| answers.get(&question));
-                    let mut steps = vec![of_state(&view, host)];
-                    steps.extend(answer.into_iter().flatten().cloned());
-                    ServerCheck {
-                        server: host.name.clone(),
-                        would_work: !steps.iter().any(StepResult::has_failed),
-                        steps,
-                    }
-                };
-                let servers: Vec<ServerCheck> = servers.into_iter().map(of_server).collect();
-                ProfileCheck {
-                    profile: profile.id.to_string(),
-                    would_work: servers.iter().any(|server| server.would_work),
-                    acl: Some(acl),
-                    servers,
-                    unchecked_servers: u32::try_from(n_unchecked).unwrap_or(u32::MAX),
-                }
-            };
-        planned.into_iter().map(of_profile).collect()
+        let servers = planned.iter().flat_map(|plan| &plan.servers);
+        let questions = servers.filter_map(|(_, question)| question.as_ref());
+        let answers = ask_agents(&view, questions).await;
+        let checks = planned.into_iter().map(|plan| plan.finish(&view, &answers));
+        checks.collect()
+    }
+}
+
+impl Plan<'_> {
+    fn finish(self, view: &FarmView, answers: &HashMap<Question, Vec<StepResult>>) -> ProfileCheck {
+        let mut servers = Vec::new();
+        for (host, question) in self.servers {
+            let answer = question.and_then(|question| answers.get(&question));
+            let mut steps = vec![of_state(view, host)];
+            steps.extend(answer.into_iter().flatten().cloned());
+            servers.push(ServerCheck {
+                server: host.name.clone(),
+                would_work: !steps.iter().any(StepResult::has_failed),
+                steps,
+            });
+        }
+        ProfileCheck {
+            profile: self.profile.id.to_string(),
+            would_work: servers.iter().any(|server| server.would_work),
+            acl: Some(self.acl),
+            servers,
+            unchecked_servers: u32::try_from(self.n_unchecked).unwrap_or(u32::MAX),
+        }
     }
 }
 

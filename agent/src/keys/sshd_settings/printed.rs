@@ -36,8 +36,8 @@ pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow:
 }
 
 impl Settings {
-    pub(super) async fn read(own_key: Option<&Path>) -> anyhow::Result<Self> {
-        Ok(Self::parse(&print(own_key, None).await?))
+    pub(super) async fn read() -> anyhow::Result<Self> {
+        Ok(Self::parse(&print(None, None).await?))
     }
 
     pub(super) fn parse(printed: &str) -> Self {
