@@ -170,7 +170,7 @@ impl Steps {
             (reports.name(), reports.needs())
         };
         let of_sshd = sshd.ports();
-        let of_needs = host::ask(move || needs.steps(of_sshd));
+        let of_needs = host::ask(move || needs.steps(&of_sshd));
         let of_needs = timeout(STEP_LIMIT, of_needs).await;
         let mut results = vec![name];
         results.extend(of_needs.ok().flatten().into_iter().flatten());

@@ -220,6 +220,7 @@ impl Farm<'_> {
                 let has_limit = self.schedule.max_of_user.is_some();
                 Some(replica.select(&name, wanted, has_limit, &self.wires).await)
             };
+            let answering = Box::pin(answering);
             if let Some(Some(answer)) = replica.end.run_until_cancelled(answering).await {
                 let login = Login {
                     user,

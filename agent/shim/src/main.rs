@@ -96,7 +96,7 @@ fn run() -> Result<(), Refusal> {
                 .ok_or_else(|| Refusal::invalid("no ordinary user of that name"))?;
             match &task {
                 Task::StartXpraLogin(display, commands) => {
-                    login::start(allowed, &target, *display, commands)?
+                    login::start(allowed, &target, *display, commands)?;
                 }
                 Task::CreateHome => login::without_program(allowed, &target)?,
                 _ => {}

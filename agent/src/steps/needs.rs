@@ -55,19 +55,19 @@ impl Target {
             commands: [self.command].into(),
             name: None,
         };
-        needs.steps(BTreeSet::new())
+        needs.steps(&BTreeSet::new())
     }
 }
 
 impl Needs {
     /// Each step fails if no profile works, and warns if only some do. If no port is known, one of `ports_of_sshd` is
     /// enough. Blocks.
-    pub(super) fn steps(&self, ports_of_sshd: BTreeSet<u16>) -> [StepResult; 2] {
+    pub(super) fn steps(&self, ports_of_sshd: &BTreeSet<u16>) -> [StepResult; 2] {
         let port = match sockets::tcp_ports() {
-            Ok(open) if self.ports.is_empty() && !open.is_disjoint(&ports_of_sshd) => {
+            Ok(open) if self.ports.is_empty() && !open.is_disjoint(ports_of_sshd) => {
                 Step::Port.passed("sshd listens")
             }
-            Ok(open) if self.ports.is_empty() => of_ports(&ports_of_sshd, &open),
+            Ok(open) if self.ports.is_empty() => of_ports(ports_of_sshd, &open),
             Ok(open) => of_ports(&self.ports, &open),
             Err(error) => {
                 Step::Port.unknown(format!("the kernel does not list its sockets: {error}"))

@@ -29,10 +29,7 @@ impl Refusals {
                 if users.len() >= MAX_USERS {
                     users.pop_first();
                 }
-                users.insert(
-                    runtime::log_name(&user.to_lowercase()).to_string(),
-                    Instant::now(),
-                );
+                users.insert(runtime::log_name(&user.to_lowercase()), Instant::now());
             }
             (PamVerdict::Refused, _) if self.name_service.outage().await.is_some() => {
                 answer.refusal = PamRefusal::DirectoryDown;

@@ -97,7 +97,7 @@ impl NameService {
         };
         let switches = fs::read_to_string("/etc/nsswitch.conf").unwrap_or_default();
         let stopped = memory.stopped(&switches, accepts_connections);
-        let is_offline = memory.is_offline(uses(&switches, "sss"), sssd_knows_a_server());
+        let is_offline = memory.is_offline(&switches, sssd_knows_a_server());
         memory.last = stopped
             .or_else(|| memory.lost_accounts(is_local, ask, Instant::now()))
             .or(is_offline.then_some(Outage::Offline));
@@ -121,8 +121,8 @@ impl Memory {
         None
     }
 
-    fn is_offline(&mut self, uses_sssd: bool, is_online: bool) -> bool {
-        self.was_online = uses_sssd && (self.was_online || is_online);
+    fn is_offline(&mut self, switches: &str, is_online: bool) -> bool {
+        self.was_online = uses(switches, "sss") && (self.was_online || is_online);
         self.was_online && !is_online
     }
 
