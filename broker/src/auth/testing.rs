@@ -107,9 +107,9 @@ fn verdict(question: &PamQuestion, password: &mut Vec<u8>) -> PamVerdict {
 }
 
 /// Starts an authservice that gives these verdicts.
-pub(crate) fn serve_verdicts(
+pub(crate) fn serve_verdicts<A: Into<PamAnswer>>(
     listener: UnixListener,
-    verdict: impl Fn(&PamQuestion) -> PamVerdict + Send + 'static,
+    verdict: impl Fn(&PamQuestion) -> A + Send + 'static,
 ) -> JoinSet<()> {
     let mut service = JoinSet::new();
     service.spawn(async move {
@@ -117,7 +117,7 @@ pub(crate) fn serve_verdicts(
             let (mut stream, _) = listener.accept().await.unwrap();
             let (message, _) = receive(&mut stream, MAX_PAM_MESSAGE).await.unwrap();
             let question = PamQuestion::read(&message).unwrap();
-            let answer = PamAnswer::from(verdict(&question));
+            let answer: PamAnswer = verdict(&question).into();
             stream.write_all(&answer.to_bytes()).await.unwrap();
         }
     });

@@ -97,8 +97,13 @@ impl Frontend {
         };
         let mut request = requests::request::Request::list_sessions(credentials);
         let mut reply = self.broker.answer(backend, &request, client).await;
-        // Only the password tells for certain.
-        if matches!(reply, Err(WhyDenied::Password | WhyDenied::TooSoon))
+        // Only the password tells for certain. The time must not tell why PAM has refused.
+        if let Err(
+            WhyDenied::Password
+            | WhyDenied::AccountStep
+            | WhyDenied::DirectoryDown
+            | WhyDenied::TooSoon,
+        ) = reply
             && let Some(name) = other_name
         {
             name.clone_into(&mut request.credentials.user);

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use proto::PamVerdict;
+use proto::{PamAnswer, PamRefusal, PamVerdict};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
@@ -73,5 +73,32 @@ async fn email_address_can_be_the_user_name() {
         let shown = format!("\"Username\": \"{user}\"");
         assert!(got.body.contains(&shown), "{config}{}", got.body);
         assert_eq!(*asked.lock().unwrap(), expected, "{config}");
+    }
+}
+
+#[tokio::test]
+async fn both_names_of_an_email_address_are_tried_whatever_the_cause_of_a_refusal() {
+    for refusal in [
+        PamRefusal::Unspecified,
+        PamRefusal::AccountStep,
+        PamRefusal::DirectoryDown,
+    ] {
+        let farm = Farm::new("lab");
+        let asked = Asked::default();
+        let record = Arc::clone(&asked);
+        let listener = UnixListener::bind(farm.socket()).unwrap();
+        let _service = serve_verdicts(listener, move |question| {
+            record.lock().unwrap().push(question.user.clone());
+            PamAnswer {
+                refusal,
+                ..PamVerdict::Refused.into()
+            }
+        });
+        let site = Site::in_farm(&farm, "[global]\nenable-uccs-output = true\n", PROFILE);
+        // printf 'daemon@example.org:pw' | base64
+        let sent = "Basic ZGFlbW9uQGV4YW1wbGUub3JnOnB3";
+        site.ask("GET", "/uccs/inifile/api/5/", sent, "").await;
+        let expected = ["daemon", "daemon@example.org"];
+        assert_eq!(*asked.lock().unwrap(), expected, "{refusal:?}");
     }
 }
