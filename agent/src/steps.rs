@@ -262,3 +262,27 @@ const ON_SERVER: [Step; 9] = [
 ];
 /// Brokers wait 250 ms for the answer.
 const ADMISSION_LIMIT: Duration = Duration::from_millis(150);
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use proto::{NodeId, Username};
+
+    use super::{Steps, Target};
+    use crate::config::{HostDefaults, RawConfig};
+    use crate::shim_client::ShimClient;
+
+    #[tokio::test]
+    async fn demo_admits_users_without_an_account() {
+        let file: RawConfig = toml::from_str("check_session_owners = false").unwrap();
+        let host = HostDefaults {
+            node: Some(NodeId::parse("s1").unwrap()),
+            session_database: Some("/nonexistent/x2go_sessions".into()),
+        };
+        let shim = ShimClient::new(Path::new("/nonexistent/x2gobroker-agent"));
+        let steps = Steps::new(&file.check(host).unwrap(), shim);
+        let missing = Username::parse("no-such-user").unwrap();
+        assert_eq!(steps.at_admission(&missing, Target::default()).await, None);
+    }
+}

@@ -103,6 +103,7 @@ mod tests {
         assert!(blob.ends_with(&public.n));
         // As in golden/ssh-auto-select, no line is longer than 64.
         let lines: Vec<&str> = pem.lines().collect();
+        assert!(lines.len() == 39 || lines.len() == 40, "{}", lines.len());
         let body = &lines[1..lines.len() - 2];
         assert!(body.iter().all(|line| line.len() == 64));
     }
