@@ -69,9 +69,9 @@ enum Command {
     Doctor,
     /// Follow the steps of a login for one user, without a password, and show where it would stop.
     ///
-    /// One replica checks the account, PAM's account step and the ACL of each session profile. The agent of each server
-    /// in these profiles checks the rest, see STEPS OF A LOGIN in x2gobroker-agentd.toml(5). Hook scripts do not run, and
-    /// limits on sessions are not checked. It uses the main broker, not those of `[brokers]`.
+    /// A replica checks the account, PAM's account step and the ACL of each session profile. The agent of each server
+    /// in these profiles checks the other steps, see STEPS OF A LOGIN in x2gobroker-agentd.toml(5). Hook scripts do not run,
+    /// and limits on sessions are not checked. The command uses the main broker, not the brokers of `[brokers]`.
     ///
     /// Exit codes: 0 no step stops the login on at least one server; 1 otherwise; 2 wrong options.
     CheckLogin(check_login::Options),

@@ -24,7 +24,7 @@ pub struct KeyPair {
 pub struct PairError;
 
 impl KeyPair {
-    /// Creates a key pair that sshd also accepts with `RequiredRSASize 3072`. Takes 0.2 s of CPU time, so
+    /// Creates a key pair that sshd also accepts with `RequiredRSASize 3072`. Takes 0.4 s of CPU time, so
     /// call it on a blocking thread.
     pub fn generate() -> Result<Self, PairError> {
         let pair = rsa::KeyPair::generate(KeySize::Rsa3072).or(Err(PairError))?;
