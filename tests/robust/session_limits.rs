@@ -136,7 +136,14 @@ fn simultaneous_logins_at_three_replicas_take_exactly_the_free_places() {
         profiles: Some(profiles),
         ..Plan::ONE_SERVER
     });
-    let others = ["broker2", "broker3"].map(|node| farm.start_replica(node, ""));
+    let mut others = ["broker2", "broker3"].map(|node| farm.start_replica(node, ""));
+    // On a busy machine, a new replica serves clients before it has heard of any server.
+    for replica in &mut others {
+        for server in ["node=s1 ", "node=s2 "] {
+            let joined = ["member joined", server];
+            replica.process.wait_for_log(&joined).unwrap();
+        }
+    }
     let addresses = [farm.http, others[0].http, others[1].http];
     let together = Barrier::new(20);
     let log_in = |number: usize| {
