@@ -1,9 +1,9 @@
 //! Whether clients can resolve the names that they get. Only a broker can guess: by resolving them itself.
 
 use std::collections::BTreeMap;
-use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
+use dns_lookup::{LookupErrorKind, getaddrinfo};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
@@ -33,10 +33,10 @@ async fn look_up(names: &[&str], deadline: Instant) -> BTreeMap<String, bool> {
             let permit = LOOKING.acquire().await;
             let looking = spawn_blocking(move || {
                 let _held_until_the_answer = permit;
-                let resolves = (name.as_str(), 0).to_socket_addrs().is_ok();
-                (name, resolves)
+                let error = getaddrinfo(Some(&name), None, None).err();
+                Some((name, exists(error.map(|error| error.kind()))?))
             });
-            looking.await.ok()
+            looking.await.ok()?
         });
     }
     let mut found = BTreeMap::new();
@@ -46,6 +46,15 @@ async fn look_up(names: &[&str], deadline: Instant) -> BTreeMap<String, bool> {
     found
 }
 
+/// Returns whether a name exists, given the error of its lookup. None if the resolver has a fault of its own.
+fn exists(error: Option<LookupErrorKind>) -> Option<bool> {
+    match error {
+        None => Some(true),
+        Some(LookupErrorKind::NoName | LookupErrorKind::NoData) => Some(false),
+        Some(_) => None,
+    }
+}
+
 /// A resolver that hangs blocks these threads.
 static LOOKING: Semaphore = Semaphore::const_new(4);
 /// A lookup takes milliseconds.
@@ -53,13 +62,19 @@ const LIMIT: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {
-    use super::resolve;
+    use super::{LookupErrorKind, exists, resolve};
+
+    #[test]
+    fn resolver_that_does_not_answer_proves_nothing() {
+        assert_eq!(exists(Some(LookupErrorKind::Again)), None);
+        assert_eq!(exists(Some(LookupErrorKind::NoName)), Some(false));
+    }
 
     #[tokio::test]
     async fn name_fails_only_if_another_one_resolves() {
         let good = "localhost";
-        // No resolver is asked for a name with a zero byte.
-        let bad = "s1\0";
+        // No resolver is asked for an empty name.
+        let bad = "";
         assert!(resolve(&[bad], &[bad]).await.is_empty());
         assert_eq!(resolve(&[bad], &[good]).await.get(bad), Some(&false));
         assert_eq!(resolve(&[bad, good], &[]).await.get(good), Some(&true));
