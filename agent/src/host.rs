@@ -77,8 +77,22 @@ fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
 pub(crate) async fn ask<T: Send + 'static>(
     question: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
+    on_thread(&ASKING, question).await
+}
+
+/// Like [`ask`], for files that may be on a share that hangs. Keys need the name service even then.
+pub(crate) async fn look<T: Send + 'static>(
+    at_files: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    on_thread(&LOOKING, at_files).await
+}
+
+async fn on_thread<T: Send + 'static>(
+    permits: &'static Semaphore,
+    question: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
     // The semaphore is never closed.
-    let permit = ASKING.acquire().await.ok()?;
+    let permit = permits.acquire().await.ok()?;
     let asking = tokio::task::spawn_blocking(move || {
         let _held_until_the_answer = permit;
         question()
@@ -276,9 +290,11 @@ fn is_reachable_by_others(address: IpAddr) -> bool {
 }
 
 static ASKING: Semaphore = Semaphore::const_new(MAX_ASKING);
+static LOOKING: Semaphore = Semaphore::const_new(MAX_LOOKING);
 
 /// The agent has few threads.
 pub(crate) const MAX_ASKING: usize = 3;
+const MAX_LOOKING: usize = 1;
 
 /// Shorter than a broker waits for the answer to a drain. A directory server that is down can block
 /// for minutes.

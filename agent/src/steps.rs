@@ -94,7 +94,7 @@ impl Steps {
         let deadline = Instant::now() + ADMISSION_LIMIT;
         let (of_user, of_target) = tokio::join!(
             timeout_at(deadline, self.quickly_of_user(user)),
-            timeout_at(deadline, host::ask(move || target.steps())),
+            timeout_at(deadline, host::look(move || target.steps())),
         );
         let of_user = of_user
             .ok()
@@ -120,7 +120,7 @@ impl Steps {
         } = &*self.0;
         let (mut results, of_target, keys, cleaner) = tokio::join!(
             self.of_user(user),
-            host::ask(move || target.steps()),
+            timeout(STEP_LIMIT, host::look(move || target.steps())),
             sshd.keys_of(user),
             cleaner.step(),
         );
@@ -129,7 +129,7 @@ impl Steps {
             results.insert(0, account::of_outage(&outage));
         }
         results.push(locked(reports).name());
-        results.extend(of_target.into_iter().flatten());
+        results.extend(of_target.ok().flatten().into_iter().flatten());
         results.extend([keys, folders.last_room(), cleaner]);
         results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
         results
@@ -166,11 +166,12 @@ impl Steps {
             ..
         } = &*self.0;
         let (name, needs) = {
-            let reports = locked(reports);
+            let mut reports = locked(reports);
+            reports.forget_old(Instant::now());
             (reports.name(), reports.needs())
         };
         let of_sshd = sshd.ports();
-        let of_needs = host::ask(move || needs.steps(&of_sshd));
+        let of_needs = host::look(move || needs.steps(&of_sshd));
         let of_needs = timeout(STEP_LIMIT, of_needs).await;
         let mut results = vec![name];
         results.extend(of_needs.ok().flatten().into_iter().flatten());

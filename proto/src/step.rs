@@ -106,6 +106,10 @@ impl StepResult {
         self.outcome == OK
     }
 
+    pub fn is_unknown(&self) -> bool {
+        self.outcome == UNKNOWN
+    }
+
     pub fn has_failed(&self) -> bool {
         self.outcome == FAILED
     }

@@ -165,5 +165,5 @@ fn run_task(program: &Path) -> anyhow::Result<()> {
 /// Few, since the processors are for the users of the server.
 const WORKERS: usize = 2;
 /// One thread polls the session database; the others read load, certificates and files, and ask the name
-/// service. Seven can wait for a name service that hangs, and one for a disk.
-const BLOCKING: usize = 12;
+/// service. Seven can wait for a name service that hangs, and two for a disk.
+const BLOCKING: usize = 13;

@@ -3,7 +3,7 @@
 //! The state of this server depends only on folders that no user controls, and on runs of the setuid program that no
 //! user can stop. So one user can't turn the others away.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
@@ -25,8 +25,8 @@ pub(super) struct Folders {
     x2gosql: PathBuf,
     /// That of the SQLite database.
     of_database: Option<String>,
-    /// Those that contain the homes of the last users.
-    of_homes: Mutex<VecDeque<String>>,
+    /// The homes of the last users.
+    homes: Mutex<VecDeque<PathBuf>>,
     last_room: Mutex<StepResult>,
 }
 
@@ -48,19 +48,16 @@ impl Folders {
             of_database: of_database
                 .filter(|it| it.starts_with('/'))
                 .map(str::to_owned),
-            of_homes: Mutex::default(),
+            homes: Mutex::default(),
             last_room: Mutex::new(Step::Room.unknown("the agent has just started")),
         }
     }
 
     pub(super) fn note_home(&self, home: &Path) {
-        let folder = home.parent().and_then(Path::to_str);
-        if let Some(folder) = folder.filter(|it| it.starts_with('/')) {
-            let mut known = locked(&self.of_homes);
-            known.retain(|other| other != folder);
-            known.push_front(folder.to_owned());
-            known.truncate(MAX_OF_HOMES);
-        }
+        let mut homes = locked(&self.homes);
+        homes.retain(|other| other != home);
+        homes.push_front(home.to_owned());
+        homes.truncate(MAX_HOMES);
     }
 
     pub(super) fn last_room(&self) -> StepResult {
@@ -69,10 +66,7 @@ impl Folders {
 
     /// Returns the results for the homes and for the room.
     pub(super) async fn steps(&self) -> [StepResult; 2] {
-        let mut folders = Vec::from(locked(&self.of_homes).clone());
-        if folders.is_empty() {
-            folders.push("/home".to_owned());
-        }
+        let mut folders = folders_of(&locked(&self.homes));
         let n_of_homes = folders.len();
         folders.push("/tmp".to_owned());
         if matches!(Backend::read(&self.x2gosql), Ok(Backend::Sqlite)) {
@@ -160,6 +154,22 @@ pub(super) fn of_home(home: &Path, state: &Probed<FolderState>, others_answer: b
     }
 }
 
+/// Returns the folders that contain these homes. The home of one user does not show where the others are.
+fn folders_of(homes: &VecDeque<PathBuf>) -> Vec<String> {
+    let folders: BTreeSet<&str> = homes
+        .iter()
+        .filter_map(|home| home.parent()?.to_str())
+        .filter(|folder| folder.starts_with('/'))
+        .collect();
+    let usual = (homes.len() < 2 || folders.is_empty()).then_some("/home");
+    let usual = usual.filter(|usual| !folders.contains(usual));
+    folders
+        .into_iter()
+        .chain(usual)
+        .map(str::to_owned)
+        .collect()
+}
+
 /// Fails only if all folders with homes do. Otherwise the fault is one of some users.
 fn of_all_homes(states: &[(&str, Probed<FolderState>)]) -> StepResult {
     let faults: Option<Vec<String>> = states
@@ -207,13 +217,26 @@ fn fault(state: &Probed<FolderState>) -> Option<&'static str> {
 }
 
 pub(super) const HOME_UNUSABLE: &str = "home-unusable";
-const MAX_OF_HOMES: usize = 3;
+const MAX_HOMES: usize = 3;
 
 #[cfg(test)]
 mod tests {
     use super::FolderState::{Full, Hidden, ReadOnly, Usable};
     use super::Probed::{Answer, Fails, Hangs};
-    use super::{of_all_homes, of_room};
+    use super::{folders_of, of_all_homes, of_room};
+
+    #[test]
+    fn folder_of_one_user_is_never_the_only_one() {
+        for (homes, expected) in [
+            ("", "/home"),
+            ("/home/ann", "/home"),
+            ("/nfs/ann", "/nfs /home"),
+            ("/nfs/ann /nfs/ben", "/nfs"),
+        ] {
+            let homes = homes.split_whitespace().map(Into::into).collect();
+            assert_eq!(folders_of(&homes).join(" "), expected);
+        }
+    }
 
     #[test]
     fn server_fails_only_if_a_fault_is_certain_and_concerns_all_users() {

@@ -114,6 +114,11 @@ impl Reports {
         self.0.insert(replica, (needs, now));
     }
 
+    /// Replicas send no reports to a server that is in no profile.
+    pub(super) fn forget_old(&mut self, now: Instant) {
+        self.0.retain(|_, (_, at)| now - *at < FORGOTTEN_AFTER);
+    }
+
     /// Returns the ports and commands of all replicas.
     pub(super) fn needs(&self) -> Needs {
         let mut all = Needs::default();
@@ -138,15 +143,17 @@ impl Reports {
     }
 }
 
-/// Replicas report every ten seconds, in large farms less often. The newest report always counts.
+/// Replicas report every ten seconds, in large farms less often.
 const OUTDATED_AFTER: Duration = Duration::from_secs(25);
+/// For the newest report. It is enough for a farm of 2,000 servers.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
     use proto::NodeId;
     use tokio::time::Instant;
 
-    use super::{Needs, OUTDATED_AFTER, Reports, of_ports};
+    use super::{FORGOTTEN_AFTER, Needs, OUTDATED_AFTER, Reports, of_ports};
 
     #[test]
     fn step_fails_only_if_no_profile_works() {
@@ -182,5 +189,7 @@ mod tests {
             reports.add(NodeId::parse(replica).unwrap(), needs, at);
             assert_eq!(reports.name().outcome, expected, "{replica}");
         }
+        reports.forget_old(now + OUTDATED_AFTER + FORGOTTEN_AFTER);
+        assert_eq!(reports.name().outcome, "unknown");
     }
 }

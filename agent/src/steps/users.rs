@@ -25,8 +25,18 @@ impl StoppedUsers {
         Some(failure)
     }
 
-    /// Notes the result of a later check.
-    pub(super) fn update(&mut self, user: &Username, failure: Option<StepResult>) {
+    /// Notes the results of a later check. A step that could not be carried out keeps its failure.
+    pub(super) fn examined(&mut self, user: &Username, results: &[StepResult]) {
+        let found = results.iter().find(|result| result.has_failed());
+        let before = self.0.get(user).map(|(failure, _)| failure);
+        let is_open = |before: &&StepResult| {
+            let is_settled = |now: &StepResult| now.step == before.step && !now.is_unknown();
+            !results.iter().any(is_settled)
+        };
+        self.update(user, found.or(before.filter(is_open)).cloned());
+    }
+
+    fn update(&mut self, user: &Username, failure: Option<StepResult>) {
         let at = self.0.remove(user).map_or_else(Instant::now, |(_, at)| at);
         if let Some(failure) = failure.filter(|_| self.0.len() < MAX_USERS) {
             self.0.insert(user.clone(), (failure, at));
@@ -36,7 +46,9 @@ impl StoppedUsers {
     /// Returns the users to check again, and whether that needs the slower steps.
     pub(super) fn recent(&mut self) -> Vec<(Username, bool)> {
         // The others may no longer see the profiles with this server.
-        self.0.retain(|_, (_, at)| at.elapsed() < REMEMBERED);
+        self.0.retain(|_, (failure, at)| {
+            at.elapsed() < if is_slow(failure) { PROBED } else { REMEMBERED }
+        });
         self.0
             .iter()
             .map(|(user, (failure, _))| (user.clone(), is_slow(failure)))
@@ -84,12 +96,33 @@ fn is_slow(failure: &StepResult) -> bool {
 const MAX_USERS: usize = 20;
 /// How long the problem lasts after the last attempt of a user.
 const REMEMBERED: Duration = Duration::from_secs(24 * 60 * 60);
+/// The same for a problem whose checks start units of systemd.
+const PROBED: Duration = Duration::from_secs(30 * 60);
 
 #[cfg(test)]
 mod tests {
     use proto::{Step, Username};
 
-    use super::{REMEMBERED, StoppedUsers, account};
+    use super::{PROBED, REMEMBERED, StoppedUsers, account, folders};
+
+    #[tokio::test(start_paused = true)]
+    async fn failure_lasts_until_its_step_passes_or_the_checks_end() {
+        let ann = Username::parse("ann").unwrap();
+        let hangs = [Step::Home.failed(folders::HOME_UNUSABLE, "")];
+        let mut users = StoppedUsers::default();
+        for (results, n_stopped) in [
+            (&hangs[..], 1),
+            (&[Step::Account.passed(""), Step::Home.unknown("")], 1),
+            (&[Step::Account.unknown("")], 1),
+            (&[Step::Home.passed("")], 0),
+            (&hangs, 1),
+        ] {
+            users.examined(&ann, results);
+            assert_eq!(users.recent().len(), n_stopped, "{results:?}");
+        }
+        tokio::time::advance(PROBED).await;
+        assert_eq!(users.recent(), []);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn missing_account_is_reported_until_the_user_gives_up() {

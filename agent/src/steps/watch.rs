@@ -115,7 +115,8 @@ impl Watch {
         } else {
             return;
         };
-        locked(&steps.0.stopped).update(user, steps.first_failure(results));
+        let results = Vec::from_iter(results.into_iter().map(|it| steps.unless_skipped(it)));
+        locked(&steps.0.stopped).examined(user, &results);
     }
 
     fn publish(&self) {
