@@ -13,8 +13,9 @@ use std::time::Duration;
 use shim::Refusal;
 use shim::caller::AllowedCaller;
 use shim::error::UNAVAILABLE;
+use shim::folder_state::FolderState;
 use shim::request::{Display, Message};
-use shim::target::Target;
+use shim::target::{self, Target};
 use shim::xpra::{LOGIN_PATH, start_arguments};
 
 use crate::exec::Program;
@@ -50,7 +51,12 @@ pub(crate) fn start(
 /// Opens a session with the PAM service of sshd, and returns once it has ended. So the home is created only if, and
 /// exactly as, the user's first login with a password would create it.
 pub(crate) fn without_program(allowed: AllowedCaller, target: &Target) -> Result<(), Refusal> {
-    let unit = format!("x2gobroker-home-{}.service", target.account().user);
+    let account = target.account();
+    let is_missing = || FolderState::of(&account.home) == FolderState::Missing;
+    if !target::has_login_shell(account) || !is_missing() {
+        return Err(Refusal::invalid("the user has a home, or can't log in"));
+    }
+    let unit = format!("x2gobroker-home-{}.service", account.user);
     run_unit(allowed, target, &unit, &HOME_ARGUMENTS.map(str::to_owned))
 }
 
@@ -133,9 +139,10 @@ const OPTIONS: [&str; 7] = [
     "--setenv=XDG_SESSION_TYPE=x11",
     "--setenv=XDG_SESSION_DESKTOP=xpra",
 ];
-const HOME_ARGUMENTS: [&str; 5] = [
+const HOME_ARGUMENTS: [&str; 6] = [
     "--description=X2Go session broker: the first login of a user",
     "--property=Type=oneshot",
+    "--property=TimeoutStartSec=20",
     "--property=PAMName=sshd",
     "--",
     "/bin/true",

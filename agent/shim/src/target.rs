@@ -63,7 +63,8 @@ pub fn is_ordinary(account: &Account, first_uid: u32) -> bool {
         && account.name != caller::ACCOUNT
 }
 
-fn has_login_shell(account: &Account) -> bool {
+/// Returns whether the shell of an account is not one that refuses logins.
+pub fn has_login_shell(account: &Account) -> bool {
     let shell = &account.shell;
     shell.is_absolute() && !shell.ends_with("nologin") && !shell.ends_with("false")
 }
