@@ -9,6 +9,3 @@ pub(super) use protection::protect;
 pub(super) use render::{cookie_value, render};
 
 pub(super) const STYLE: &str = include_str!("../../templates/style.css");
-
-/// A login, or an order such as a drain with its reason.
-pub(super) const MAX_FORM_BYTES: usize = 16 * 1024;

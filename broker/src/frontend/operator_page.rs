@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router, middleware};
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::config::{Location, OperatorsConfig};
-use crate::frontend::browser::{MAX_FORM_BYTES, STYLE, protect, render};
+use crate::frontend::browser::{STYLE, protect, render};
 use crate::frontend::form;
 use crate::frontend::https::sites::{Site, Sites};
 use crate::frontend::https::{ConnectionLimits, HttpServer};
@@ -130,7 +130,6 @@ fn router(page: Arc<Page>) -> Router {
             "/live.js",
             get(([(header::CONTENT_TYPE, "text/javascript")], SCRIPT)),
         )
-        .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
         .layer(middleware::from_fn(protect))
         .with_state(page)
 }

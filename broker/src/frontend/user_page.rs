@@ -14,14 +14,14 @@ mod state;
 
 use std::sync::Arc;
 
-use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use axum::{Extension, Router, middleware};
 use http::{HeaderMap, StatusCode, header};
 
-use crate::frontend::browser::{MAX_FORM_BYTES, STYLE, protect};
+use crate::frontend::browser::{STYLE, protect};
 use crate::frontend::https::{ClientAddress, failure};
 pub use login::credentials_in;
 use state::PageState;
@@ -41,7 +41,6 @@ pub fn router(page: UserPage) -> Router {
             "/sessions/style.css",
             get(([(header::CONTENT_TYPE, "text/css")], STYLE)),
         )
-        .route_layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
         .route_layer(middleware::from_fn(protect))
         .route_layer(middleware::from_fn_with_state(
             Arc::clone(&page),

@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
+use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 
-/// Refuses changes that other sites request, limits the time of a request, and forbids browsers to
+/// Refuses changes that other sites request, limits the size and time of a request, and forbids browsers to
 /// run scripts of other sites, to show the page in a frame, and to store it.
 pub(in crate::frontend) async fn protect(request: Request, next: Next) -> Response {
     if !request.method().is_safe() && !is_own(request.headers()) {
         let text = "This request comes from another web site.";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
-    let mut answer = tokio::time::timeout(REQUEST_LIMIT, next.run(request))
+    let mut answer = answer_in_time(request, next)
         .await
         .unwrap_or_else(|_elapsed| {
             // After "408 Request Timeout", browsers may send the password or order again.
@@ -27,6 +30,16 @@ pub(in crate::frontend) async fn protect(request: Request, next: Next) -> Respon
             .insert(name, HeaderValue::from_static(value));
     }
     answer
+}
+
+async fn answer_in_time(request: Request, next: Next) -> Result<Response, Elapsed> {
+    let (head, body) = request.into_parts();
+    let Ok(form) = timeout(FORM_LIMIT, to_bytes(body, MAX_FORM_BYTES)).await? else {
+        let text = "The form is too large or incomplete.";
+        return Ok((StatusCode::PAYLOAD_TOO_LARGE, text).into_response());
+    };
+    let request = Request::from_parts(head, form.into());
+    timeout(ANSWER_LIMIT, next.run(request)).await
 }
 
 /// Returns whether a form of this page sent a request. Old browsers send only the origin.
@@ -54,14 +67,25 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (header::X_FRAME_OPTIONS, "DENY"),
 ];
 
-/// Longer than a password check.
-const REQUEST_LIMIT: Duration = Duration::from_secs(30);
+/// A login, or an order such as a drain with its reason.
+const MAX_FORM_BYTES: usize = 16 * 1024;
+/// For receiving a form.
+const FORM_LIMIT: Duration = Duration::from_secs(30);
+/// Longer than a password check with the slowest second factor.
+const ANSWER_LIMIT: Duration = Duration::from_secs(360);
 
 #[cfg(test)]
 mod tests {
-    use http::{HeaderMap, HeaderName, HeaderValue};
+    use std::convert::Infallible;
+    use std::time::Duration;
 
-    use super::is_own;
+    use axum::body::Body;
+    use axum::{Router, middleware};
+    use futures_util::stream;
+    use http::{HeaderMap, HeaderName, HeaderValue, Request};
+    use tower::ServiceExt as _;
+
+    use super::{MAX_FORM_BYTES, is_own, protect};
 
     #[test]
     fn only_requests_of_the_own_page_change_something() {
@@ -86,6 +110,27 @@ mod tests {
                 expected,
                 "{headers:?}"
             );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn second_factor_may_be_slow_but_the_form_may_not() {
+        let log_in = async || tokio::time::sleep(Duration::from_secs(300)).await;
+        let page = Router::new()
+            .fallback(log_in)
+            .layer(middleware::from_fn(protect));
+        let endless = Body::from_stream(stream::pending::<Result<String, Infallible>>());
+        let large = Body::from("x".repeat(MAX_FORM_BYTES + 1));
+        for (form, status, seconds) in [
+            (Body::from("user=ann"), 200, 300),
+            (endless, 503, 30),
+            (large, 413, 0),
+        ] {
+            let request = Request::post("/").header("sec-fetch-site", "same-origin");
+            let begun = tokio::time::Instant::now();
+            let answer = page.clone().oneshot(request.body(form).unwrap()).await;
+            assert_eq!(answer.unwrap().status(), status);
+            assert_eq!(begun.elapsed().as_secs(), seconds);
         }
     }
 }
