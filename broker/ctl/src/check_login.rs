@@ -55,5 +55,5 @@ pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> R
     Ok(String::new())
 }
 
-/// A replica waits for PAM, and then for the agents.
+/// A replica waits for PAM and for the agents.
 const LIMIT: Duration = Duration::from_secs(18);

@@ -57,5 +57,5 @@ impl Authenticator {
     }
 }
 
-/// The account step takes milliseconds, unless a directory is down.
-const DEADLINE: Duration = Duration::from_secs(5);
+/// SSSD can need seconds to fetch the groups of a user and the group policies.
+const DEADLINE: Duration = Duration::from_secs(13);

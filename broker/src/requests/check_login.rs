@@ -54,19 +54,20 @@ impl LoginChecker for Broker {
             return Err(CheckError::NoProfile(runtime::printable(&request.profile)));
         }
         let (account, found) = self.account_of(backend, &user).await;
-        let mut steps = vec![found];
-        steps.extend(
-            self.authenticator
-                .check_steps(&backend.auth, &user, client)
-                .await,
-        );
-        let profiles = match account {
-            Some(account) => {
-                self.check_profiles(backend, &profiles, &user, &account, client)
-                    .await
+        let of_profiles = async {
+            match &account {
+                Some(account) => {
+                    self.check_profiles(backend, &profiles, &user, account, client)
+                        .await
+                }
+                None => Vec::new(),
             }
-            None => Vec::new(),
         };
+        let (mut steps, profiles) = tokio::join!(
+            self.authenticator.check_steps(&backend.auth, &user, client),
+            of_profiles
+        );
+        steps.insert(0, found);
         Ok(CheckLoginResponse {
             user: user.to_string(),
             would_work: !steps.iter().any(StepResult::has_failed)
