@@ -29,7 +29,7 @@ impl Refusals {
                 if users.len() >= MAX_USERS {
                     users.pop_first();
                 }
-                users.insert(runtime::log_name(&user.to_lowercase()), Instant::now());
+                users.insert(without_domain(user), Instant::now());
             }
             (PamVerdict::Refused, _) if self.name_service.outage().await.is_some() => {
                 answer.refusal = PamRefusal::DirectoryDown;
@@ -60,6 +60,13 @@ impl Refusals {
     }
 }
 
+/// One user may try `ann`, `Ann@corp.example` and `CORP\ann`.
+fn without_domain(user: &str) -> String {
+    let user = user.rsplit_once('\\').map_or(user, |(_, name)| name);
+    let user = user.split_once('@').map_or(user, |(name, _)| name);
+    runtime::log_name(&user.to_lowercase())
+}
+
 /// Enough for one line.
 const MAX_USERS: usize = 5;
 /// Until the operators are back.
@@ -77,7 +84,8 @@ mod tests {
         let refused = PamRefusal::AccountStep;
         for (user, mut answer, is_problem) in [
             ("ann", refused.into(), false),
-            ("Ann", refused.into(), false),
+            ("Ann@corp.example", refused.into(), false),
+            ("CORP\\ann", refused.into(), false),
             ("ben", PamVerdict::Refused.into(), false),
             ("ben", refused.into(), true),
             ("cid", PamVerdict::Granted.into(), false),

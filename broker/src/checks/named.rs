@@ -31,6 +31,10 @@ pub(super) fn groups(config: &Config, file: &Path) -> Option<Problem> {
         let text = format!("there is no group {group:?}, so nobody can {right}");
         let problem = of_key(file, section, key, text);
         let problem = problem.as_warning().with_code("group-missing");
+        // Only directories have such names.
+        if group.contains([' ', '@', '\\']) {
+            return Some(problem.with_remedy("check the spelling with getent group"));
+        }
         Some(problem.with_remedy(format!("run: groupadd --system {group}")))
     })
 }

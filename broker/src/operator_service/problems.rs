@@ -81,7 +81,7 @@ fn seen(view: &FarmView, server: &NodeView, now: Moment) -> Option<Problem> {
     {
         let not_ready = Problem::error("server-not-ready", format!("not ready: {reason}"));
         let remedy = "see: journalctl -eu x2gobroker-agentd";
-        return lasting(not_ready.with_remedy(remedy), since, patience, now);
+        return lasting(not_ready.with_remedy(remedy), since, START, now);
     }
     None
 }
@@ -121,6 +121,8 @@ const OF_NETWORK: [&str; 4] = [
 const RECONNECT: Duration = Duration::from_secs(10);
 /// An agent that is restarted is back sooner.
 const RESTART: Duration = Duration::from_secs(30);
+/// An agent that has started reads its sessions in this time, and a system that starts allows logins.
+const START: Duration = Duration::from_secs(20);
 /// A server that an operator updates or reboots is back sooner.
 const UPDATE: Duration = Duration::from_secs(120);
 
