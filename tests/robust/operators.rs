@@ -89,7 +89,12 @@ fn forgotten_server_is_in_neither_status_nor_doctor() {
         "{forgotten}"
     );
     wait_for_states(&farm, &["ready"]);
-    wait_for_doctor(&farm, |found| !names_s2(found));
+    // Nor as a host that the profile lacks.
+    wait_for_doctor(&farm, |found| {
+        !names_s2(found) && !found.contains("server s2")
+    });
+    let listed = farm.list("alice").text;
+    assert!(!listed.contains("s2"), "{listed}");
 }
 
 #[test]

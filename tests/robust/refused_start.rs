@@ -6,8 +6,27 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::time::Duration;
 
+use tests::binaries::binary;
+use tests::process::command;
 use tests::site::{BROKER, Site};
 use tests::wait::now;
+
+#[test]
+fn check_config_names_a_missing_group_and_a_missing_folder() {
+    let site = Site::create();
+    let sections = "[ssh]\ngroup = no-such-group\n[http]\nunix-socket = /nonexistent/socket\n";
+    let config = site.write("x2gobroker.conf", &(site.replica(BROKER, &[]) + sections));
+    let mut check = command(binary("x2gobroker").unwrap());
+    check.args(["check-config", "--defaults-file", "/dev/null", "-C"]);
+    let output = check.arg(config).output().unwrap();
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    for expected in [
+        "[ssh] group: there is no group \"no-such-group\"",
+        "[http] unix-socket: there is no folder /nonexistent",
+    ] {
+        assert!(printed.contains(expected), "{printed}");
+    }
+}
 
 #[test]
 fn daemon_reports_all_configuration_errors_and_exits() {

@@ -328,4 +328,35 @@ mod tests {
         let refused = pam.ask(&user, &long, "", None).await;
         assert_eq!(refused.unwrap().verdict, PamVerdict::Refused);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn login_waits_for_a_second_factor_while_the_authservice_answers() {
+        let here = tempfile::tempdir().unwrap();
+        let socket = here.path().join("socket");
+        let listener = UnixListener::bind(&socket).unwrap();
+        let answer = async |stream: &mut _, verdict| {
+            let message = PamAnswer::from(verdict).to_bytes();
+            receive(stream, MAX_PAM_MESSAGE).await.unwrap();
+            send(stream, &message, None).await.unwrap();
+        };
+        let authservice = async {
+            let (mut login, _) = listener.accept().await.unwrap();
+            for _ in 0..3 {
+                let (mut test, _) = listener.accept().await.unwrap();
+                answer(&mut test, PamVerdict::Refused).await;
+            }
+            answer(&mut login, PamVerdict::Granted).await;
+            std::future::pending().await
+        };
+        let pam = Pam::new(&socket);
+        let (user, password) = alice();
+        let begun = tokio::time::Instant::now();
+        tokio::select! {
+            asked = pam.ask(&user, &password, "", None) => {
+                assert_eq!(asked.unwrap().verdict, PamVerdict::Granted);
+            }
+            () = authservice => {}
+        }
+        assert!(begun.elapsed() > Duration::from_secs(60));
+    }
 }

@@ -115,7 +115,7 @@ pub const DAY: u64 = 24 * HOUR;
 mod tests {
     use proto::Problem;
 
-    use super::by_hosts;
+    use super::{Replica, by_hosts, without_consequences};
 
     #[test]
     fn problem_of_many_hosts_is_listed_once() {
@@ -135,5 +135,34 @@ mod tests {
             "s1, s2, s3, s4, s5 and 2 more: the clock is wrong",
         ];
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn stopped_replica_is_one_problem() {
+        let replica = Replica {
+            node: "b2".to_owned(),
+            address: "10.0.0.2:7465".to_owned(),
+            ..Replica::default()
+        };
+        let of_seed = |seed: &str, host| Problem {
+            key: Some(format!("seeds {seed}")),
+            ..Problem::warning("seed", "no connection").on_host(host)
+        };
+        let of_other_seed = of_seed("b20:7465", "s1");
+        let down = Problem::error("replica-down", "this replica is down").on_host("b2");
+        let mut problems = vec![
+            of_other_seed.clone(),
+            of_seed("b2:7465", "s1"),
+            of_seed("b2.example:7465", "s2"),
+            of_seed("10.0.0.2:7465", "b1"),
+            Problem::error("replica-silent", "no answer").on_host("b2"),
+            down.clone(),
+        ];
+        let replicas = [replica];
+        let left = without_consequences(problems.clone(), &replicas);
+        assert_eq!(left, [of_other_seed, down]);
+        // A replica that runs is not the cause.
+        problems.truncate(4);
+        assert_eq!(without_consequences(problems.clone(), &replicas), problems);
     }
 }

@@ -228,9 +228,9 @@ const MAX_FAILED: usize = 32;
 mod tests {
     use std::time::Duration;
 
-    use proto::Username;
+    use proto::{SessionId, Username};
 
-    use super::{FailedStart, Sign, failed_users};
+    use super::{FailedStart, Sign, Starts, failed_users};
 
     #[test]
     fn server_is_at_fault_if_all_starts_of_several_users_fail() {
@@ -281,5 +281,22 @@ mod tests {
             let n_failed = failed_users(&failed, worked.map(at));
             assert_eq!(n_failed, expected, "{failures:?}, worked at {worked:?}");
         }
+    }
+
+    #[test]
+    fn mark_ends_with_a_late_session_or_with_its_age() {
+        let now = tokio::time::Instant::now().into_std();
+        let users = ["alice", "bob", "carol"].map(|name| Username::parse(name).unwrap());
+        let mut starts = Starts::default();
+        for user in &users {
+            starts.miss(user.clone(), now, Sign::AskedAgain);
+        }
+        assert!(starts.is_server_at_fault());
+        let late = SessionId::parse("alice-50").unwrap();
+        starts.begin(late, users[0].clone(), now);
+        assert!(!starts.is_server_at_fault() && !starts.has_failed(&users[0], now));
+        assert_eq!(starts.failed().len(), 2);
+        starts.settle(now + Duration::from_secs(30 * 60));
+        assert_eq!(starts.failed(), []);
     }
 }
