@@ -87,7 +87,7 @@ fn check_desktop(farm: &Farm<'_>) {
     )
     .unwrap();
     desktop.type_password("pw-anna").unwrap();
-    desktop.wait_until_seen("X2GO-anna").unwrap();
+    desktop.wait_until_seen("XTerm").unwrap();
     for command in ["sessions --user", "explain", "events --user", "check-login"] {
         let found = shell(
             &farm.broker,
@@ -159,6 +159,8 @@ impl<'a> Farm<'a> {
         };
         let address = format!("controller={}", Lab::address(CONTROLLER));
         shell(&farm.controller, &format!("{address}{CREATE_DOMAIN}"));
+        wait_until(|| Progress::retry(farm.controller.exec(&["sh", "-ec", SHOW_DOMAIN])));
+        shell(&farm.controller, CREATE_ZONE);
         on_all(&[&farm.broker, &farm.s1, &farm.s2], |host| {
             shell(host, &format!("{address}{JOIN_DOMAIN}"));
         });
@@ -206,7 +208,8 @@ const REMEDY: &str = "ad_gpo_map_remote_interactive = +x2gobroker";
 const CREATE_DOMAIN: &str = r#"
     rm /etc/samba/smb.conf
     samba-tool domain provision --quiet --realm CORP.EXAMPLE --domain CORP --server-role dc --host-ip $controller \
-        --adminpass Of-The-Admin-1 --option 'dns forwarder = 127.0.0.2' --option 'log level = 0'
+        --adminpass Of-The-Admin-1 --option 'log level = 0'
+    sed -i '/dns forwarder/d' /etc/samba/smb.conf
     samba-tool domain passwordsettings set --complexity=off --min-pwd-length=0
     python3 -c '
 from samba.auth import system_session
@@ -222,6 +225,12 @@ directory.add_remove_group_members("Linux Users", ["anna"])'
     echo "nameserver $controller" >/etc/resolv.conf
     systemctl unmask samba-ad-dc
     systemctl start samba-ad-dc"#;
+
+const SHOW_DOMAIN: &str = "adcli info corp.example; ss -ltn | grep :389";
+
+/// The names of the lab are in `/etc/hosts`. One that is removed there then gets the answer "no such name".
+const CREATE_ZONE: &str =
+    "samba-tool dns zonecreate localhost lab.test -U Administrator%Of-The-Admin-1";
 
 /// sssd.conf is what realm(8) writes, apart from the range of IDs.
 const JOIN_DOMAIN: &str = r#"

@@ -1,4 +1,4 @@
-//! Servers on which sessions can't start: one without the accounts of some users, and one without the desktop.
+//! Servers on which sessions can't start: one without the accounts of some users, and one whose desktop crashes.
 //!
 //! Users log in as X2Go Client does: the broker names a server, and SSH starts the session there.
 
@@ -37,10 +37,13 @@ fn broken_servers_get_users_only_until_they_fail_and_again_after_the_repair() {
     site.wait_until_placing(BROKER);
     for server in site.lab.servers() {
         take_keys_only(&site.lab, server);
-        if server != WITHOUT_DESKTOP {
-            site.script(server, INSTALL_DESKTOP);
-        }
+        site.script(server, INSTALL_DESKTOP);
     }
+    // No step of the login can see this.
+    site.script(
+        WITHOUT_DESKTOP,
+        "sed -i 's/exec sleep/exit/' /usr/bin/mate-session",
+    );
     // The users from 1 to 9.
     site.script(
         WITHOUT_ACCOUNTS,
@@ -125,9 +128,9 @@ fn log_in(site: &Site, user: &str, key: &str) -> (String, bool) {
         return (name.to_owned(), false);
     };
     assert!(started.contains(user), "{started}");
-    // Without a client, the desktop would start only after a minute. If it is missing, the session ends at once.
+    // Without a client, the desktop would start only after a minute. If it crashes, the session ends at once.
     let has_desktop = !site
-        .script(server, "command -v mate-session || :")
+        .script(server, "grep sleep /usr/bin/mate-session || :")
         .is_empty();
     wait_until(|| {
         let listed = site.lab.sessions(server, user).unwrap();

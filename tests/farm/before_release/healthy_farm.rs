@@ -88,8 +88,8 @@ const BETWEEN_USERS: Duration = Duration::from_secs(15);
 const ADD_USERS: &str = "
     for user in $(seq -f user%g 0 30); do
         useradd --create-home --shell /bin/bash $user
-        echo $user:pw-$user
-    done | chpasswd --crypt-method SHA256";
+    done
+    seq -f user%g 0 30 | sed 's/.*/&:pw-&/' | chpasswd --crypt-method SHA256";
 
 const PREPARE_BROKER: &str = "
     sed -i 's/^usebrokerpass=.*/broker-session-autologin=true/' /etc/x2go/broker/x2gobroker-sessionprofiles.conf

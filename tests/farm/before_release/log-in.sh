@@ -13,7 +13,7 @@ on_server() {
 # The picture goes through a tunnel. The fourth line of x2gostartagent is the ID of the session.
 if on_server -W localhost:22 | grep -q ^SSH- &&
     on_server x2gostartagent 800x600 lan 16m-jpeg-9 unix-kde-depth_24 us pc105/us 0 D TERMINAL | sed -n 4p | grep -q _stD; then
-    echo "$server works"
+    echo "${server%%.*} works"
 else
-    echo "$server fails"
+    echo "${server%%.*} fails"
 fi

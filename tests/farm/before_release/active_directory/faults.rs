@@ -144,6 +144,35 @@ const fn fault(
 }
 
 const WITH_A_STEP: [Fault; 11] = [
+    fault(
+        "/home hangs",
+        "mknod -m 600 /dev/fuse c 10 229
+        systemd-run --quiet --unit hangs -p Type=notify -p NotifyAccess=all sh -ec 'exec 3<>/dev/fuse
+        mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0,allow_other hangs /home
+        systemd-notify --ready; exec sleep infinity'",
+        "systemctl stop hangs; umount --lazy /home",
+        "/home does not answer",
+    ),
+    fault(
+        "DNS record gone",
+        "others cp /etc/hosts /run/hosts; grep -vw s1 /run/hosts >/etc/hosts",
+        "others cat /run/hosts >/etc/hosts",
+        "which brokers can't resolve",
+    ),
+    fault(
+        "AllowGroups",
+        "echo 'AllowGroups sudo' >/etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
+        "rm /etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
+        "AllowGroups of sshd excludes the user",
+    ),
+    fault(
+        "DisableForwarding",
+        "echo 'DisableForwarding yes' >/etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
+        "rm /etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
+        "DisableForwarding yes",
+    ),
+    fault("SSSD stopped", "systemctl stop sssd", "systemctl start sssd", "sssd does not run"),
+    fault("cleaner stopped", "systemctl stop x2goserver", "systemctl start x2goserver", "x2gocleansessions does not run"),
     fault("/etc/nologin", "touch /etc/nologin", "rm /etc/nologin", "/etc/nologin exists"),
     fault(
         "nologin shell",
@@ -165,34 +194,6 @@ const WITH_A_STEP: [Fault; 11] = [
         "umount --lazy /tmp",
         "/tmp is full",
     ),
-    fault(
-        "/home hangs",
-        "systemd-run --quiet --unit hangs -p Type=notify -p NotifyAccess=all sh -ec 'exec 3<>/dev/fuse
-        mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0,allow_other hangs /home
-        systemd-notify --ready; exec sleep infinity'",
-        "systemctl stop hangs; umount --lazy /home",
-        "/home does not answer",
-    ),
-    fault(
-        "DNS record gone",
-        "others cp /etc/hosts /run/hosts; grep -v ' s1 ' /run/hosts >/etc/hosts",
-        "others cat /run/hosts >/etc/hosts",
-        "which brokers can't resolve",
-    ),
-    fault(
-        "AllowGroups",
-        "echo 'AllowGroups sudo' >/etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
-        "rm /etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
-        "AllowGroups of sshd excludes the user",
-    ),
-    fault(
-        "DisableForwarding",
-        "echo 'DisableForwarding yes' >/etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
-        "rm /etc/ssh/sshd_config.d/case.conf; systemctl reload ssh",
-        "DisableForwarding yes",
-    ),
-    fault("SSSD stopped", "systemctl stop sssd", "systemctl start sssd", "sssd does not run"),
-    fault("cleaner stopped", "systemctl stop x2goserver", "systemctl start x2goserver", "x2gocleansessions does not run"),
 ];
 
 const NO_SESSION: &str = "s1: several users in a row got no session here";
