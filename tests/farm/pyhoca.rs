@@ -14,6 +14,14 @@ fn pyhoca_lists_profiles_and_starts_a_session_on_the_chosen_server() {
         ..Setup::default()
     });
     let pyhoca = Pyhoca::new(&site.lab, "http://broker1:8080/json/", "alice").unwrap();
+    // Debian 13 has a Python in which the program does not even start.
+    let is_debian_12 =
+        std::env::var_os("X2GOBROKER_FARM_SYSTEM").is_none_or(|it| it == "debian-12");
+    let pyhoca = if is_debian_12 {
+        pyhoca.unpatched()
+    } else {
+        pyhoca
+    };
     let begun = now();
     let listed = pyhoca.run(&["--list-profiles"]).unwrap();
     println!("the profiles after {:.1?}", begun.elapsed());

@@ -45,6 +45,15 @@ impl<'a> Pyhoca<'a> {
         })
     }
 
+    /// Uses the program as Debian 12 ships it. That can't use its own key, or list a profile with a session.
+    #[must_use]
+    pub fn unpatched(self) -> Self {
+        Self {
+            script: "/usr/bin/pyhoca-cli".to_owned(),
+            ..self
+        }
+    }
+
     /// Runs pyhoca-cli with more options and returns its output, also in errors.
     pub fn run(&self, more: &[&str]) -> anyhow::Result<String> {
         run(&mut self.screen.command(&self.argv(more))?)
