@@ -89,12 +89,15 @@ fn forgotten_server_is_in_neither_status_nor_doctor() {
         "{forgotten}"
     );
     wait_for_states(&farm, &["ready"]);
-    // Nor as a host that the profile lacks.
-    wait_for_doctor(&farm, |found| {
-        !names_s2(found) && !found.contains("server s2")
+    wait_for_doctor(&farm, |found| !names_s2(found));
+    // Otherwise doctor would later report it as a host of the profile that the farm lacks.
+    wait_until(|| {
+        let mut check = farm.site.ctl(&[farm.seed]);
+        let output = check.args(["check-login", "alice", "--all"]).output();
+        let steps = String::from_utf8(output.unwrap().stdout).unwrap();
+        let is_gone = steps.contains("[farm] s1") && !steps.contains("[farm] s2");
+        Progress::when(is_gone, || steps)
     });
-    let listed = farm.list("alice").text;
-    assert!(!listed.contains("s2"), "{listed}");
 }
 
 #[test]

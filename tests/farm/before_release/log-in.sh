@@ -1,5 +1,5 @@
 # Logs a user in as X2Go Client does with autologin: log-in.sh USER
-# Prints the server, and "works" or "fails". The session ends after a minute, since no client shows it.
+# Prints the server, and at the end "works" or "fails". The session ends after a minute, since no client shows it.
 
 user=$1
 answer=$(curl -sS -m 30 -d "task=selectsession&sid=farm&user=$user&password=pw-${user%@*}" http://broker1:8080/plain/)
@@ -11,9 +11,13 @@ on_server() {
         -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null "$server" "$@" </dev/null
 }
 # The picture goes through a tunnel. The fourth line of x2gostartagent is the ID of the session.
-if on_server -W localhost:22 | grep -q ^SSH- &&
-    on_server x2gostartagent 800x600 lan 16m-jpeg-9 unix-kde-depth_24 us pc105/us 0 D TERMINAL | sed -n 4p | grep -q _stD; then
-    echo "${server%%.*} works"
+if ! grep -q RSA "key-$user"; then
+    result='gives no key, and fails'
+elif ! on_server -W localhost:22 | grep -q ^SSH-; then
+    result='gives no tunnel, and fails'
+elif ! on_server x2gostartagent 800x600 lan 16m-jpeg-9 unix-kde-depth_24 us pc105/us 0 D TERMINAL | sed -n 4p | grep -q _stD; then
+    result='starts no session, and fails'
 else
-    echo "${server%%.*} fails"
+    result=works
 fi
+echo "${server%%.*} $result"
