@@ -134,9 +134,9 @@ impl KeyPairsOwner {
 }
 
 /// How long a login waits for a key pair. Without one, the user types the password, which takes longer.
-pub const KEY_WAIT: Duration = Duration::from_secs(5);
+pub const KEY_WAIT: Duration = Duration::from_secs(15);
 
-/// Pairs kept ready for simultaneous logins. Creating them takes six seconds of CPU time; they
+/// Pairs kept ready for simultaneous logins. Creating them takes 13 seconds of CPU time; they
 /// need 100 KB.
 const MAX_READY: usize = 32;
 
