@@ -1,12 +1,13 @@
 //! Operators see and change the farm with `x2gobrokerctl`, and Prometheus notices a dead server.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde_json::Value;
 use tests::http::{HttpClient, percent};
 use tests::process::{command, run};
 use tests::session_db::SessionDatabase;
-use tests::wait::{Progress, wait_until};
+use tests::wait::{Progress, wait_for, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm, field};
 
@@ -91,13 +92,15 @@ fn forgotten_server_is_in_neither_status_nor_doctor() {
     wait_for_states(&farm, &["ready"]);
     wait_for_doctor(&farm, |found| !names_s2(found));
     // Otherwise doctor would later report it as a host of the profile that the farm lacks.
-    wait_until(|| {
+    // Gossip would drop it only after two minutes.
+    wait_for(Duration::from_secs(45), || {
         let mut check = farm.site.ctl(&[farm.seed]);
         let output = check.args(["check-login", "alice", "--all"]).output();
         let steps = String::from_utf8(output.unwrap().stdout).unwrap();
         let is_gone = steps.contains("[farm] s1") && !steps.contains("[farm] s2");
         Progress::when(is_gone, || steps)
-    });
+    })
+    .unwrap();
 }
 
 #[test]
