@@ -14,6 +14,25 @@ pub(crate) fn build() -> Vec<PathBuf> {
     packages_in(&programs.with_file_name("package"))
 }
 
+/// Builds the agent as it is shipped, for measurements. Returns its file.
+pub(crate) fn optimised_agent() -> PathBuf {
+    let program = "x2gobroker-agentd";
+    let mut build = command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    without_crate_variables(&mut build);
+    build.args([
+        "build",
+        "--quiet",
+        "--release",
+        "-p",
+        "agent",
+        "--bin",
+        program,
+    ]);
+    run(&mut build).unwrap();
+    let folder = own_folder().unwrap().with_file_name("release");
+    folder.join(program)
+}
+
 /// Builds the packages of the released version, unless they exist. Returns their files.
 pub(crate) fn released() -> Vec<PathBuf> {
     let folder = own_folder().unwrap().with_file_name("released");

@@ -61,9 +61,11 @@ pub(super) fn without_a_step(farm: &Farm<'_>) -> Vec<String> {
         run(farm, fault.breaks);
         let begun = now();
         let mut logins = Vec::new();
+        let mut n_failed_users = 0;
         for user in users.by_ref().take(MAX_USERS) {
             logins.push(log_in(farm, &user));
             if logins.last().is_some_and(|it| it.ends_with("fails")) {
+                n_failed_users += 1;
                 // The time in which the user reads the error. A quicker request counts as a repetition by the client.
                 thread::sleep(Duration::from_secs(5));
                 logins.push(log_in(farm, &user));
@@ -79,8 +81,9 @@ pub(super) fn without_a_step(farm: &Farm<'_>) -> Vec<String> {
             begun.elapsed()
         );
         println!("{row}");
-        let failed: Vec<_> = logins.iter().filter(|it| it.ends_with("fails")).collect();
-        if !named.contains(fault.words) || failed.len() > 3 {
+        // Just after a change in /etc/pam.d, which may be a repair, the second attempt goes to s1, too.
+        let n_failed = logins.iter().filter(|it| it.ends_with("fails")).count();
+        if !named.contains(fault.words) || n_failed_users > 3 || n_failed > 4 {
             failures.push(row);
         }
         repair(farm, &fault);
