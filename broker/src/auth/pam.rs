@@ -346,7 +346,7 @@ mod tests {
                 answer(&mut test, PamVerdict::Refused).await;
             }
             answer(&mut login, PamVerdict::Granted).await;
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         let pam = Pam::new(&socket);
         let (user, password) = alice();
