@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use tests::lab::{Booted, CLIENT_HOST, HostName};
-use tests::wait::now;
+use tests::wait::{Progress, now, wait_until};
 
 use crate::packaged_hosts::{boot, join_command, on_all, ready_system, set_up, share, shell, up};
 use crate::versions::{build, optimised_agent};
@@ -31,6 +31,10 @@ fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent()
     shell(&broker, PREPARE_BROKER);
 
     let seconds = std::env::var("X2GOBROKER_SECONDS").map_or(1800, |it| it.parse().unwrap());
+    // While the farm had no server yet, its profile had a real problem.
+    wait_until(|| Progress::retry(broker.exec(&["x2gobrokerctl", "doctor"])));
+    let solved = || [&broker, &s1, &s2, &idle].map(|host| shell(host, SOLVED));
+    let solved_before = solved();
     let begun = now();
     let before = cpu_seconds(&idle);
     let mut n_cancelled = 0;
@@ -57,13 +61,6 @@ fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent()
         );
         thread::sleep(BETWEEN_USERS);
     }
-    for host in [&broker, &s1, &s2] {
-        let solved = shell(
-            host,
-            "journalctl -o cat -u 'x2gobroker-*' | grep -a 'solved: ' || :",
-        );
-        assert_eq!(solved, "", "a problem has come and gone");
-    }
     let after = cpu_seconds(&idle);
     let [agent, tasks, systemd] =
         [0, 1, 2].map(|idx| 100.0 * (after[idx] - before[idx]) / begun.elapsed().as_secs_f64());
@@ -74,6 +71,7 @@ fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent()
     println!(
         "of a core: the idle agent {agent:.2} %, its tasks {tasks:.2} %, systemd {systemd:.2} %"
     );
+    assert_eq!(solved(), solved_before, "a problem has come and gone");
     assert!(agent + tasks <= 1.0);
 }
 
@@ -89,6 +87,8 @@ fn cpu_seconds(server: &Booted<'_>) -> Vec<f64> {
 
 const N_USERS: u32 = 31;
 const BETWEEN_USERS: Duration = Duration::from_secs(15);
+
+const SOLVED: &str = "journalctl -o cat -u 'x2gobroker-*' | grep -a 'solved: ' || :";
 
 const ADD_USERS: &str = "
     for user in $(seq -f user%g 0 30); do
