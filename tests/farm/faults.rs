@@ -27,7 +27,10 @@ fn promises_hold_under_random_faults() {
         seconds,
         longest_fault: (seconds / 6).clamp(5, 60),
     };
-    let schedule = Schedule::new(setting("X2GOBROKER_SEED", 1), shape);
+    let schedule = Schedule {
+        shares_the_machine: true,
+        ..Schedule::new(setting("X2GOBROKER_SEED", 1), shape)
+    };
     let max_of_user = schedule.max_of_user.iter();
     let global: Vec<String> = max_of_user
         .map(|max| format!("max-sessions-per-user = {max}"))

@@ -4,7 +4,7 @@ use std::sync::Barrier;
 use std::thread;
 
 use tests::http::HttpClient;
-use tests::plain::{PlainAnswer, select_session};
+use tests::plain::{PlainAnswer, list_sessions, select_session};
 use tests::process::run;
 use tests::session_db::SessionDatabase;
 use tests::site::PROFILES_FILE;
@@ -143,6 +143,9 @@ fn simultaneous_logins_at_three_replicas_take_exactly_the_free_places() {
             let joined = ["member joined", server];
             replica.process.wait_for_log(&joined).unwrap();
         }
+        // It may have closed its port meanwhile.
+        let mut client = HttpClient::new(replica.http);
+        wait_until(|| Progress::retry(list_sessions(&mut client, "probe", "pw")));
     }
     let addresses = [farm.http, others[0].http, others[1].http];
     let together = Barrier::new(20);

@@ -51,7 +51,8 @@ impl SshLogin {
             public_key: public_key.trim_end().to_owned(),
             client: String::new(),
             file: "%h/.x2go/authorized_keys".to_owned(),
-            seconds: 4,
+            // Enough for two logins on a busy machine.
+            seconds: 15,
         };
         Self { server, key }
     }

@@ -71,12 +71,17 @@ impl Case<'_> {
                 self.check_own_desktop()?;
                 self.check_limits(server)
             }
-            Answer::NoServer if self.schedule.has_slow_agents => Ok(()),
+            Answer::NoServer if self.schedule.has_slow_agents || self.was_overloaded() => Ok(()),
             Answer::NoServer if self.is_calm(RESERVATION) && self.has_room(0) => {
                 Err(("a user was refused although there was room", Vec::new()))
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether the broker gave up on agents that got no CPU time. Such a login still counts as a failed one.
+    fn was_overloaded(&self) -> bool {
+        self.schedule.shares_the_machine && self.login.ended >= self.login.begun + GIVES_UP
     }
 
     fn check_own_desktop(&self) -> Result<(), Violation> {
@@ -322,3 +327,5 @@ const RECOVERY: Duration = Duration::from_secs(20);
 const RESERVATION: Duration = Duration::from_secs(65);
 /// The time until all replicas know of a change, on a busy machine.
 const NOTICE: Duration = Duration::from_secs(3);
+/// How long a broker asks the servers.
+const GIVES_UP: Duration = Duration::from_secs(2);

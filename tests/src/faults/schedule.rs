@@ -37,6 +37,8 @@ pub struct Schedule {
     pub first_limit: u32,
     /// Whether simulated agents sometimes answer too late, as on a busy host.
     pub has_slow_agents: bool,
+    /// Whether other programs can slow the farm down, as they do with real processes.
+    pub shares_the_machine: bool,
     /// Sorted by their times.
     pub steps: Vec<(Duration, Step)>,
 }
@@ -148,6 +150,7 @@ impl Schedule {
             max_of_server: rng.u32(share * 2 / 3..=share * 2),
             first_limit: limit(rng),
             has_slow_agents: false,
+            shares_the_machine: false,
             steps,
         }
     }
