@@ -129,7 +129,7 @@ impl Sshd {
     pub(super) async fn keys_of(&self, user: &Username) -> StepResult {
         let requested = self.key_files();
         if requested.is_empty() {
-            return Step::Keys.passed("no temporary keys are in use");
+            return Step::Keys.unknown("no temporary key was installed since the agent started");
         }
         let Some(rules) = self.rules_of(user.as_str()).await else {
             return Step::Keys.unknown(UNKNOWN);
