@@ -61,7 +61,7 @@ pub use session::{
 pub use spelling::spellings_of;
 pub use step::{Step, StepResult};
 pub use tunnel::{ANY_DISPLAY, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, gateway_audience};
-pub use user::{BrokerUser, Username, UsernameError, is_same_user};
+pub use user::{BrokerUser, Username, UsernameError, is_same_user, split_domain};
 
 /// The limits of size that the manual lists.
 pub mod limits {

@@ -153,7 +153,7 @@ pub fn is_same_user(one: &str, other: &str) -> bool {
 }
 
 /// Splits `DOMAIN\user` or `user@realm` into domain and name.
-pub(crate) fn split_domain(text: &str) -> Option<(&str, &str)> {
+pub fn split_domain(text: &str) -> Option<(&str, &str)> {
     let at_realm = || text.rsplit_once('@').map(|(name, realm)| (realm, name));
     text.split_once(DOMAIN_SEPARATOR).or_else(at_realm)
 }

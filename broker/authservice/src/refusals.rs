@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use proto::{PamAnswer, PamRefusal, PamVerdict, Problem, remedies};
+use proto::{PamAnswer, PamRefusal, PamVerdict, Problem, remedies, split_domain};
 use runtime::{NameService, locked};
 use tokio::time::Instant;
 
@@ -29,7 +29,9 @@ impl Refusals {
                 if users.len() >= MAX_USERS {
                     users.pop_first();
                 }
-                users.insert(without_domain(user), Instant::now());
+                // One user may try `ann`, `Ann@corp.example` and `CORP\ann`.
+                let name = split_domain(user).map_or(user, |(_, name)| name);
+                users.insert(runtime::log_name(&name.to_lowercase()), Instant::now());
             }
             (PamVerdict::Refused, _) if self.name_service.outage().await.is_some() => {
                 answer.refusal = PamRefusal::DirectoryDown;
@@ -58,13 +60,6 @@ impl Refusals {
         );
         Some(Problem::error("account-step-refuses", text).with_remedy(remedies::ALLOW_SERVICE))
     }
-}
-
-/// One user may try `ann`, `Ann@corp.example` and `CORP\ann`.
-fn without_domain(user: &str) -> String {
-    let user = user.rsplit_once('\\').map_or(user, |(_, name)| name);
-    let user = user.split_once('@').map_or(user, |(name, _)| name);
-    runtime::log_name(&user.to_lowercase())
 }
 
 /// Enough for one line.
