@@ -132,10 +132,7 @@ impl Steps {
         results.extend(of_target.ok().flatten().into_iter().flatten());
         results.extend([keys, folders.last_room(), cleaner]);
         results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
-        results
-            .into_iter()
-            .map(|result| self.unless_skipped(result))
-            .collect()
+        self.unless_skipped(results)
     }
 
     /// Reads the settings of sshd while this process can. Root may be the only one.
@@ -181,15 +178,11 @@ impl Steps {
             sshd.keys_of_all_users(),
             cleaner.step().await,
         ]);
-        results
-            .into_iter()
-            .map(|result| self.unless_skipped(result))
-            .collect()
+        self.unless_skipped(results)
     }
 
     async fn of_folders(&self) -> Vec<StepResult> {
-        let results = self.0.folders.steps().await.into_iter();
-        results.map(|result| self.unless_skipped(result)).collect()
+        self.unless_skipped(self.0.folders.steps().await)
     }
 
     /// Runs the steps of a user that need no setuid program. Also returns the account.
@@ -231,17 +224,17 @@ impl Steps {
     }
 
     fn first_failure(&self, results: impl IntoIterator<Item = StepResult>) -> Option<StepResult> {
-        let mut results = results
-            .into_iter()
-            .map(|result| self.unless_skipped(result));
+        let mut results = self.unless_skipped(results).into_iter();
         results.find(StepResult::has_failed)
     }
 
-    fn unless_skipped(&self, result: StepResult) -> StepResult {
-        match self.0.skipped.iter().find(|step| result.is_of(**step)) {
+    fn unless_skipped(&self, results: impl IntoIterator<Item = StepResult>) -> Vec<StepResult> {
+        let skipped = &self.0.skipped;
+        let replace = |result: StepResult| match skipped.iter().find(|step| result.is_of(**step)) {
             Some(step) => step.unknown("skip_steps names this step"),
             None => result,
-        }
+        };
+        results.into_iter().map(replace).collect()
     }
 }
 

@@ -52,8 +52,7 @@ pub(crate) fn start(
 /// exactly as, the user's first login with a password would create it.
 pub(crate) fn without_program(allowed: AllowedCaller, target: &Target) -> Result<(), Refusal> {
     let account = target.account();
-    let is_missing = || FolderState::of(&account.home) == FolderState::Missing;
-    if !target::has_login_shell(account) || !is_missing() {
+    if !target::has_login_shell(account) || FolderState::of(&account.home) != FolderState::Missing {
         return Err(Refusal::invalid("the user has a home, or can't log in"));
     }
     let unit = format!("x2gobroker-home-{}.service", account.user);

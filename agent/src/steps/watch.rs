@@ -115,8 +115,7 @@ impl Watch {
         } else {
             return;
         };
-        let results = Vec::from_iter(results.into_iter().map(|it| steps.unless_skipped(it)));
-        locked(&steps.0.stopped).examined(user, &results);
+        locked(&steps.0.stopped).examined(user, &steps.unless_skipped(results));
     }
 
     fn publish(&self) {
