@@ -163,7 +163,7 @@ pub(crate) const AGENT: &[Note] = &[
      profile, that login goes to another server if there is one. A step that can't be carried out counts as passed. \
      skip_steps turns steps off. None of them connects to sshd.\n\
      name: the brokers can resolve the name that clients get. It is not checked if they can resolve no server's name, \
-     or if the profile has an SSH proxy or another address in brackets.\n\
+     if their resolver fails, or if the profile has an SSH proxy or another address in brackets.\n\
      port: something listens on the SSH port of the profile. Firewalls are not checked.\n\
      account: it exists and has a shell; a user without one is never sent here. It has not expired in /etc/shadow, which \
      is checked once a user has got no session. For the server: sssd, nslcd or winbind has not stopped, and the accounts \
@@ -173,7 +173,7 @@ pub(crate) const AGENT: &[Note] = &[
      sshd_config.d are included. PAM of sshd is not checked.\n\
      keys: sshd accepts temporary keys. This is only a warning, since users can type their passwords.\n\
      home: the folder that contains the homes answers within 3 seconds and has room. A user's own home is checked once the \
-     user has got no session. Quotas are not checked.\n\
+     user has got no session. Until two users have come, the step also passes if /home works. Quotas are not checked.\n\
      room: /tmp and the SQLite session database have 256 KB and 16 inodes left, and can be written.\n\
      cleaner: x2gocleansessions runs. This is only a warning.\n\
      desktop: the command of the profile is installed.\n\
