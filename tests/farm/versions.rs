@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tests::binaries::{binary, folder, own_folder, without_crate_variables};
+use tests::binaries::{binary, cargo, folder, own_folder, without_crate_variables};
 use tests::process::{command, run};
 
 /// Builds the packages of this version. Returns their files.
@@ -17,18 +17,8 @@ pub(crate) fn build() -> Vec<PathBuf> {
 /// Builds the agent as it is shipped, for measurements. Returns its file.
 pub(crate) fn optimised_agent() -> PathBuf {
     let program = "x2gobroker-agentd";
-    let mut build = command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    without_crate_variables(&mut build);
-    build.args([
-        "build",
-        "--quiet",
-        "--release",
-        "-p",
-        "agent",
-        "--bin",
-        program,
-    ]);
-    run(&mut build).unwrap();
+    let build = ["build", "--quiet", "--release", "-p", "agent"];
+    run(cargo().args(build).args(["--bin", program])).unwrap();
     let folder = own_folder().unwrap().with_file_name("release");
     folder.join(program)
 }
@@ -58,7 +48,7 @@ fn packages_in(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// The commit of the last released version.
-const RELEASED: &str = "6c24205c";
+const RELEASED: &str = "94f91527";
 
 /// The sources get the current time, so that cargo never takes programs of this version for theirs.
 const BUILD: &str = r#"

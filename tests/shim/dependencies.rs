@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use tests::process::{command, run};
+use tests::binaries::cargo;
+use tests::process::run;
 
 #[test]
 fn dependencies_match_reviewed_list() {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut tree = command(cargo);
+    let mut tree = cargo();
     tree.args(["tree", "--offline", "--locked", "--package", "shim"]);
     tree.args([
         "--edges",

@@ -56,10 +56,7 @@ fn build(selection: &[&str]) -> anyhow::Result<PathBuf> {
     let target = folder
         .parent()
         .context("the profile folder has no parent")?;
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut cargo = command(cargo);
-    without_crate_variables(&mut cargo);
-    let status = cargo
+    let status = cargo()
         .args(["build", "--quiet", "--bins"])
         .args(selection)
         .args(["--profile", profile])
@@ -85,6 +82,13 @@ pub fn own_folder() -> anyhow::Result<PathBuf> {
         return Ok(folder.parent().unwrap_or(folder).to_owned());
     }
     Ok(folder.to_owned())
+}
+
+/// Returns a command for the cargo that runs the tests.
+pub fn cargo() -> Command {
+    let mut cargo = command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    without_crate_variables(&mut cargo);
+    cargo
 }
 
 /// Removes the variables that cargo sets about this crate. Build scripts that read them (such as ring's)
