@@ -77,6 +77,8 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rusqlite", &["agent", "broker/gateway", "tests"]),
     ("axum", &["broker", "broker/gateway", "tests"]),
     ("tokio-postgres", &["agent"]),
+    ("russh", &["broker"]),
+    ("x11rb", &["agent"]),
 ];
 
 /// Modules with pure logic, which must not use I/O, the clock or the environment.
