@@ -7,6 +7,7 @@ mod forwarded;
 pub mod http_client;
 pub(crate) mod probe;
 pub mod socket;
+pub mod websocket;
 
 pub use address::without_port;
 pub(crate) use address::{network_of, site_of, split_port};

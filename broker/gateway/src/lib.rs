@@ -42,7 +42,6 @@ mod this_host;
 mod users;
 mod web;
 mod web_server;
-pub mod websocket;
 
 use std::fs::File;
 use std::panic::resume_unwind;

@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use broker::config::{GatewayLogin, HostAndPort};
 use broker::net::connection_limits::ConnectionPermit;
+use broker::net::websocket::{self, WebSocket};
 use broker::net::{BasicLogin, without_port};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
@@ -25,7 +26,6 @@ use crate::client::Clients;
 use crate::origin::Origin;
 use crate::stream::BoxedStream;
 use crate::web_server;
-use crate::websocket::{self, WebSocket};
 
 /// Answers the requests of one connection.
 struct Site {
@@ -170,17 +170,12 @@ impl Site {
                         its host name or address.\n";
             return (StatusCode::FORBIDDEN, text).into_response();
         }
-        let Some(accept) = websocket::accept(headers) else {
-            let text = "This is not a request for a WebSocket of version 13.\n";
-            return (StatusCode::BAD_REQUEST, text).into_response();
-        };
-        let answer = [
-            (header::CONNECTION, "upgrade"),
-            (header::UPGRADE, "websocket"),
-            (header::SEC_WEBSOCKET_ACCEPT, &accept),
-        ];
+        let response = websocket::handshake(headers);
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return response;
+        }
         let protocol = is_for_xpra(headers).then_some([(header::SEC_WEBSOCKET_PROTOCOL, "binary")]);
-        let response = (StatusCode::SWITCHING_PROTOCOLS, answer, protocol, ()).into_response();
+        let response = (protocol, response).into_response();
         let origin = self.origin.with_request(headers, request.uri());
         let client = hyper::upgrade::on(request);
         // Fails only if the connection was closed meanwhile.

@@ -6,7 +6,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use gateway::websocket::WebSocket;
+use broker::net::websocket::WebSocket;
 use libfuzzer_sys::fuzz_target;
 use tokio::io::{AsyncRead, ReadBuf, join};
 

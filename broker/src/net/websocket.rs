@@ -6,9 +6,10 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::{HeaderMap, header};
+use http::{HeaderMap, StatusCode, header};
 use ring::digest::{Context as Digest, SHA1_FOR_LEGACY_USE_ONLY};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -39,8 +40,22 @@ struct Frame {
     mask: [u8; 4],
 }
 
+/// Returns the response that opens a WebSocket, or else one that refuses the request.
+pub fn handshake(headers: &HeaderMap) -> Response {
+    let Some(accept) = accept(headers) else {
+        let text = "This is not a request for a WebSocket of version 13.\n";
+        return (StatusCode::BAD_REQUEST, text).into_response();
+    };
+    let answer = [
+        (header::CONNECTION, "upgrade"),
+        (header::UPGRADE, "websocket"),
+        (header::SEC_WEBSOCKET_ACCEPT, &accept),
+    ];
+    (StatusCode::SWITCHING_PROTOCOLS, answer).into_response()
+}
+
 /// Returns the value of `Sec-WebSocket-Accept`; None if this is no request for a WebSocket.
-pub(crate) fn accept(headers: &HeaderMap) -> Option<String> {
+fn accept(headers: &HeaderMap) -> Option<String> {
     if headers.get(header::SEC_WEBSOCKET_VERSION)? != "13" {
         return None;
     }
@@ -62,6 +77,11 @@ impl<S> WebSocket<S> {
             out: Vec::new(),
             n_sent: 0,
         }
+    }
+
+    /// Adds a text message, which is not part of the byte stream. The next write or flush sends it.
+    pub(crate) fn queue_text(&mut self, text: &str) {
+        self.queue(TEXT, text.as_bytes());
     }
 
     /// Adds a frame to those that are being sent.
