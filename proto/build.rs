@@ -9,7 +9,7 @@ use std::{env, fs};
 use protox::Compiler;
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "x2go/broker/v1/agent.proto",
     "x2go/broker/v1/authservice.proto",
     "x2go/broker/v1/ca.proto",
@@ -19,6 +19,7 @@ const FILES: [&str; 12] = [
     "x2go/broker/v1/peer.proto",
     "x2go/broker/v1/problem.proto",
     "x2go/broker/v1/replica.proto",
+    "x2go/broker/v1/screen.proto",
     "x2go/broker/v1/step.proto",
     "x2go/broker/v1/tunnel.proto",
     "x2go/operator/v1/operator.proto",
@@ -42,6 +43,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .skip_debug([".x2go.broker.v1.PamQuestion"])
         // Contains the secret of a token.
         .skip_debug([".x2go.broker.v1.JoinRequest"])
+        // Contains the cookie of a session.
+        .skip_debug([".x2go.broker.v1.ScreenRequest"])
         .bytes(".x2go.broker.v1.Frame.payload")
         .bytes(".x2go.broker.v1.Relayed.data")
         // For `x2gobrokerctl --json`.

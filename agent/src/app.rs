@@ -115,13 +115,15 @@ impl App {
             .clone()
             .watch(inventory.clone(), board.clone(), rest.stop_token());
         rest.add("steps of a login", watching);
-        let checks = check::of_agent(&Server::new(
+        let server = Server::new(
             config.clone(),
             clock.clone(),
             shim.clone(),
             Some(keys.clone()),
             Handle::current(),
-        ));
+        );
+        let (found_host_key, browser_host_key) = tokio::sync::watch::channel(None);
+        let checks = check::of_agent(&server, found_host_key);
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());
         rest.add("checks", checking);
         rest.add(
@@ -185,6 +187,7 @@ impl App {
             desktops,
             limited_profiles: config.suspended_limits.profiles(),
             keys,
+            browser_host_key,
             members: mesh.members.clone(),
             board,
             proofs,

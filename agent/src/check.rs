@@ -1,5 +1,6 @@
 //! What this server lacks. The running agent checks it again and again, and `x2gobroker-agentd --check` once.
 
+mod browsers;
 mod x2goserver;
 
 use std::io::{self, ErrorKind};
@@ -10,9 +11,10 @@ use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
-use proto::{Problem, StepResult, remedies};
+use proto::{Problem, PublicKey, StepResult, remedies};
 use runtime::{Board, Checks, Clock, OwnerGroups, become_owner, chain_text, hidden_units};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -75,9 +77,16 @@ const CHECKS: [(&str, Check); 8] = [
     ("disk", disk),
 ];
 
-/// Returns the checks of the running agent, with its rights and its network.
-pub(crate) fn of_agent(server: &Server) -> Checks {
+/// Returns the checks of the running agent, with its rights and its network. They also update `browser_host_key`.
+pub(crate) fn of_agent(
+    server: &Server,
+    browser_host_key: watch::Sender<Option<PublicKey>>,
+) -> Checks {
     let mut checks = Checks::default();
+    checks.add_instant("browsers", move || {
+        browsers::publish(&browser_host_key);
+        Vec::new()
+    });
     for (name, check) in CHECKS.into_iter().chain([("sshd", sshd as Check)]) {
         let server = server.clone();
         checks.add(name, move || check(&server));

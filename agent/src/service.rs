@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use gossip::Members;
 use pki::Subject;
-use proto::{NodeId, SessionProfileId, SessionRecord, Username, v1};
+use proto::{NodeId, PublicKey, SessionProfileId, SessionRecord, Username, v1};
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -51,6 +51,8 @@ pub struct AgentService {
     pub(crate) limited_profiles: Vec<String>,
     /// Temporary keys.
     pub(crate) keys: Keys,
+    /// The key of sshd, while this server can show desktops in browsers.
+    pub(crate) browser_host_key: Receiver<Option<PublicKey>>,
     /// The members of the farm.
     pub(crate) members: Receiver<Arc<Members>>,
     /// What is wrong with this server.
@@ -168,6 +170,7 @@ impl AgentService {
             Sources {
                 snapshots: self.inventory.snapshots(),
                 keys: self.keys.watch_state(),
+                browser_host_key: self.browser_host_key.clone(),
                 problems: self.board.watch(),
                 clock: self.clock.clone(),
             },

@@ -136,6 +136,13 @@ impl Authenticator {
             .await
     }
 
+    /// Returns when the user has logged out with this AUTHID, or an operator has ended the login.
+    pub(crate) async fn withdrawn(&self, config: &AuthConfig, authid: &Secret) {
+        let authids = &self.parts.authids;
+        let withdrawn = authids.withdrawn(authid, &self.audience, &config.mechanism);
+        withdrawn.await;
+    }
+
     /// Checks the credentials of a request from `source`: an address, or a process of this host
     /// whose user the kernel reports, so that no password is needed.
     ///

@@ -1,6 +1,7 @@
 //! What a broker host lacks: certificates, the authservice, the PAM service and groups. The running replica
 //! checks it again and again, `x2gobroker check-config` once. Changes nothing.
 
+pub(crate) mod browsers;
 pub(crate) mod clocks;
 mod named;
 mod names;

@@ -38,5 +38,6 @@ pub mod placement;
 pub mod process;
 pub mod profiles;
 pub mod requests;
+mod screen;
 pub mod scripts;
 pub mod telemetry;

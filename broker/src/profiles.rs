@@ -5,6 +5,7 @@
 
 mod acl_lines;
 mod broker_keys;
+mod browser;
 mod file;
 mod host;
 mod idle_rules;
@@ -24,6 +25,7 @@ mod unusable;
 mod written;
 mod zeroconf;
 
+pub use browser::BrowserOptions;
 pub use file::{MAX_ANSWER_BYTES, MAX_INHERITED_KEYS, SessionProfiles};
 pub(crate) use host::HostKey;
 pub use host::{DEFAULT_SSH_PORT, HostError, ProfileHost};

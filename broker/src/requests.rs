@@ -3,6 +3,7 @@
 
 pub mod access;
 mod audit;
+mod browser_wish;
 mod check_login;
 mod client_event;
 mod farm_service;
@@ -32,12 +33,13 @@ use crate::placement::PlacementKey;
 use crate::scripts::Scripts;
 use access::Directory;
 use audit::Decision;
+pub use browser_wish::BrowserWish;
 use client_event::log_client_event;
 pub(crate) use farm_service::FarmService;
 use list_profiles::list_profiles;
 use login::{Gate, log_in};
 pub use open_servers::OpenServers;
-pub use pages::{PageGate, PageLogin};
+pub use pages::{Desktop, NoDesktop, PageGate, PageLogin};
 pub use reply::{Answer, Reply};
 use request::{Request, Task};
 pub use scripted::Scripted;
@@ -141,7 +143,7 @@ impl Broker {
             ..
         } = self;
         let gate = self.gate(backend, source.client);
-        let terms = request.task.terms();
+        let terms = request.terms();
         let mut request = Cow::Borrowed(request);
         let login = log_in(gate, backend, &mut request, source, terms).await;
         if let Cow::Owned(rewritten) = &request {

@@ -24,6 +24,7 @@ mod reason;
 #[cfg(test)]
 mod released;
 pub mod remedies;
+pub mod screen;
 mod secret;
 mod session;
 mod spelling;

@@ -87,6 +87,7 @@ impl Agent for Service {
         let sources = stream::Sources {
             snapshots: self.inventory.snapshots(),
             keys: self.keys.subscribe(),
+            browser_host_key: watch::channel(None).1,
             problems: self.problems.subscribe(),
             clock: self.clock.clone(),
         };

@@ -111,6 +111,7 @@ impl Replica {
             profile,
             proof: None,
             has_account: true,
+            browser: None,
             can_choose: true,
         };
         let host_at = |address: &str| wires.host_at(address.parse().unwrap());

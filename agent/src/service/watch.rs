@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use proto::notice::{Kind, Notice};
 use proto::v1::watch_event::What;
-use proto::{Problem, Session, SessionId, Username, v1};
+use proto::{Problem, PublicKey, Session, SessionId, Username, v1};
 use runtime::{Clock, milliseconds};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -21,6 +21,7 @@ use crate::keys::KeysState;
 pub struct Sources {
     pub snapshots: watch::Receiver<Arc<Snapshot>>,
     pub keys: watch::Receiver<KeysState>,
+    pub browser_host_key: watch::Receiver<Option<PublicKey>>,
     pub problems: watch::Receiver<Arc<[Problem]>>,
     pub clock: Clock,
 }
@@ -44,6 +45,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
     let Sources {
         mut snapshots,
         mut keys,
+        mut browser_host_key,
         mut problems,
         clock,
     } = sources;
@@ -54,6 +56,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
         let has_new_problems = current_problems != sent_problems;
         let snapshot = Arc::clone(&snapshots.borrow_and_update());
         let installs_keys = keys.borrow().installs;
+        let host_key = browser_host_key.borrow_and_update().clone();
         let event = v1::WatchEvent {
             state: Some(snapshot.state.clone().into()),
             what: Some(match &last {
@@ -65,6 +68,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
             }),
             profiles: profiles_to_wire(&snapshot),
             installs_keys,
+            browser_host_key: host_key.map_or_else(String::new, |key| key.as_str().to_owned()),
             problems: (last.is_none() || has_new_problems)
                 .then(|| problems_to_wire(&current_problems)),
             failed_starts: last
@@ -102,6 +106,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
                 return;
             },
             true = keys_changed => {}
+            Ok(()) = browser_host_key.changed() => {}
         }
     }
 }
@@ -236,6 +241,7 @@ mod tests {
         let sources = Sources {
             snapshots,
             keys,
+            browser_host_key: watch::channel(None).1,
             problems,
             clock: Clock::system(),
         };
@@ -282,6 +288,7 @@ mod tests {
         let sources = Sources {
             snapshots,
             keys,
+            browser_host_key: watch::channel(None).1,
             problems,
             clock: Clock::system(),
         };

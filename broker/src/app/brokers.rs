@@ -14,13 +14,13 @@ use tokio::sync::watch;
 use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
-use crate::checks::{profile_hosts, sessions};
+use crate::checks::{browsers, profile_hosts, sessions};
 use crate::config::load::Origin;
 use crate::config::{Config, NamedBroker};
 use crate::farm::view::FarmView;
 use crate::frontend::https::sites::Site;
 use crate::frontend::https::{BodyReader, Frontend, router};
-use crate::frontend::user_page::{self, UserPage};
+use crate::frontend::user_page::{self, DesktopLimits, UserPage};
 use crate::live_config::client_names::ClientNamesResolver;
 use crate::live_config::labelled_hosts::LabelledHosts;
 use crate::live_config::listed_names::ListedNamesResolver;
@@ -35,6 +35,7 @@ pub(super) struct BrokerSet {
     pub(super) services: FarmServices,
     pub(super) request_timeout: Duration,
     pub(super) bodies: BodyReader,
+    pub(super) desktops: DesktopLimits,
     pub(super) accounts: Accounts,
     pub(super) groups: GroupsHandle,
     pub(super) members: watch::Receiver<Arc<Members>>,
@@ -102,6 +103,7 @@ impl BrokerSet {
             gate: PageGate::for_users(&broker),
             feed: self.services.feed.clone(),
             clock: self.services.clock.clone(),
+            desktops: self.desktops.clone(),
         });
         self.sites.push(Site {
             location: config.http.location.clone(),
@@ -139,6 +141,10 @@ impl BrokerSet {
         self.checks.add_cheap(
             format!("servers of profiles {name}"),
             of_profiles(profile_hosts::unknown),
+        );
+        self.checks.add_cheap(
+            format!("browsers {name}"),
+            of_profiles(|_file, settings, view| browsers::missing(settings, view)),
         );
         self.checks.add_instant(
             format!("labels of profiles {name}"),

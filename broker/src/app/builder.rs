@@ -31,6 +31,7 @@ use crate::farm::view::feed::{Feed, FeedHandle};
 use crate::frontend::https::BodyReader;
 use crate::frontend::load_checker::serve_load_checks;
 use crate::frontend::status::{StatusServer, StatusSources};
+use crate::frontend::user_page::DesktopLimits;
 use crate::legacy_agents::{LegacyAgents, Poller};
 use crate::live_config::SettingsWatch;
 use crate::live_config::reload::{SettingsReloader, reload_settings};
@@ -177,6 +178,7 @@ impl Builder<'_> {
             services,
             request_timeout: self.config.limits.request_timeout,
             bodies: BodyReader::default(),
+            desktops: DesktopLimits::new(self.config.limits.max_connections as usize),
             accounts: Accounts::from_system(),
             groups: GroupsHandle::from_system(),
             members: self.mesh.members.clone(),

@@ -1,11 +1,13 @@
 //! Issues AUTHIDs, and verifies those that clients send back.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use pki::{IdentityWatch, Role, Signers};
 use proto::v1::ProofBasis;
 use proto::{LoginProof, Secret, v1};
 use runtime::Clock;
+use tokio::time::timeout;
 use tracing::{debug, error, warn};
 
 use super::account::AccountChecks;
@@ -132,6 +134,25 @@ impl AuthIds {
         }
     }
 
+    /// Returns when an AUTHID has been used, or an operator has ended its login. Its expiry does not count.
+    pub(super) async fn withdrawn(&self, authid: &Secret, audience: &str, mechanism: &Mechanism) {
+        let Ok((facts, _proof)) =
+            authid::verify(authid.expose(), audience, mechanism, &self.signers)
+        else {
+            return;
+        };
+        let Some(user) = &facts.user else { return };
+        let mut ends = self.shared.ended.watch();
+        // Only after a change, since it can need a lookup of the account.
+        ends.mark_changed();
+        while !self.shared.used_authids().contains(&facts) {
+            let has_changed = timeout(USED_POLL, ends.changed()).await.is_ok();
+            if has_changed && self.shared.ended.has_ended(user, facts.first).await {
+                return;
+            }
+        }
+    }
+
     /// Issues the next AUTHID. The authservice signs it if it signed the last one, whose proof is `previous`.
     async fn renewed(
         &self,
@@ -232,3 +253,6 @@ fn log_failure(error: &MakeError) {
     let error = runtime::chain_text(error);
     error!(error, "no AUTHID could be issued");
 }
+
+/// How soon a logout closes the desktops in browsers.
+const USED_POLL: Duration = Duration::from_secs(2);

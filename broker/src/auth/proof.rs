@@ -63,6 +63,13 @@ pub enum PasswordUse {
 }
 
 impl Terms {
+    /// For the AUTHID in the cookie of a page. It stays valid: users go back, and load a page again.
+    pub const OF_COOKIE: Self = Self {
+        uses_up: false,
+        may_issue: false,
+        password: PasswordUse::Remembered,
+    };
+
     /// Those of most requests.
     pub const USUAL: Self = Self {
         uses_up: true,

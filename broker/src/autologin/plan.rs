@@ -74,6 +74,21 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Returns the grant for a key of this replica, with which it logs in for a browser. It needs no proxy, and no
+    /// restriction to an address, since the private key never leaves this process.
+    pub fn grant_for_browser(
+        profile: &SessionProfile,
+        config: &AutologinConfig,
+        key: PublicKey,
+    ) -> KeyGrant {
+        KeyGrant {
+            key,
+            client: None,
+            file: profile.keys.file.as_ref().unwrap_or(&config.file).clone(),
+            life: config.life,
+        }
+    }
+
     /// Returns the grant for the proxy's agent.
     pub fn proxy_grant(&self, key: PublicKey, client: IpAddr) -> KeyGrant {
         let file_of_profile = self.profile.keys.proxy_file.as_ref();

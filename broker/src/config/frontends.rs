@@ -26,6 +26,8 @@ pub struct FrontendConfig {
     pub anonymous_testcon: bool,
     /// Whether `/sessions/` is enabled, where users manage their own sessions.
     pub user_page: bool,
+    /// The directory of noVNC, if that page shows desktops, too.
+    pub novnc: Option<PathBuf>,
     pub public_keys: PublicKeysConfig,
 }
 
@@ -68,6 +70,8 @@ impl FrontendConfig {
             let text = "there is no such backend; write inifile or zeroconf";
             raw.warn(backend, text);
         }
+        let has_desktops = raw.flag("http", "browser-desktops");
+        let novnc = raw.text("http", "novnc-directory");
         Self {
             plain: raw.flag("global", "enable-plain-output"),
             json: raw.flag("global", "enable-json-output"),
@@ -76,7 +80,8 @@ impl FrontendConfig {
             default_backend: raw.text(ENV, "X2GOBROKER_DEFAULT_BACKEND").to_owned(),
             allow_get,
             anonymous_testcon: raw.flag("http", "anonymous-testcon"),
-            user_page: raw.flag("http", "user-page"),
+            user_page: raw.flag("http", "user-page") || has_desktops,
+            novnc: has_desktops.then(|| novnc.into()),
             public_keys: PublicKeysConfig {
                 directory: legacy_agents.ssh_directory.clone(),
                 agent_command: legacy_agents.command.clone(),

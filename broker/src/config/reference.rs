@@ -137,6 +137,8 @@ const HTTP: &[KeyDoc] = &[
     key("refusal", "401 or login-form", "login-form", "The answer of /plain/ to a wrong password."),
     key("anonymous-testcon", "yes or no", "yes", "Answer connectivity tests without a password."),
     key("user-page", "yes or no", "no", "Serve a page at /sessions/ where users log in with their password to see, suspend and end their own sessions. It needs auth-mech = pam. ACLs and hook scripts apply; with require-cookie, the page asks for my-cookie, too."),
+    key("browser-desktops", "yes or no", "no", "Let users open their desktops on that page, which is then served regardless of user-page. Logins there last for auth-timeout instead of 30 minutes. The broker logs in to the SSH port of the servers with temporary keys; they need TigerVNC and nxproxy."),
+    key("novnc-directory", "path", "/usr/share/novnc", "The files of noVNC 1.3 or later, for browser-desktops."),
     key("public-keys-directory", "path", "/var/lib/x2gobroker/.ssh", "The directory with the keys for legacy agents."),
 ];
 

@@ -27,8 +27,8 @@ use gossip::Member;
 use proto::notice::Notices;
 use proto::v1::LoginTarget;
 use proto::{
-    NodeId, NodeState, Problem, Readiness, Revision, Session, SessionProfileId, SessionState,
-    Username,
+    NodeId, NodeState, Problem, PublicKey, Readiness, Revision, Session, SessionProfileId,
+    SessionState, Username,
 };
 use tokio::time::Instant;
 
@@ -63,6 +63,8 @@ pub struct NodeView {
     pub live: bool,
     /// Whether its agent installs temporary keys.
     pub installs_keys: bool,
+    /// The key of its sshd, if it has the programs to show desktops in browsers.
+    pub browser_host_key: Option<PublicKey>,
     /// Whether the stream of its sessions is open. If not, the sessions in the view are outdated.
     pub followed: bool,
     /// Since when its stream is closed, or its agent has failed all logins.
@@ -109,6 +111,12 @@ pub struct Unreachable {
 }
 
 impl NodeView {
+    /// Returns whether a replica can log in there for a user, and show a desktop in a browser.
+    #[must_use]
+    pub fn serves_browsers(&self) -> bool {
+        self.installs_keys && self.browser_host_key.is_some()
+    }
+
     /// Returns whether it failed to answer, and no new data has arrived since.
     #[must_use]
     pub fn is_suspect(&self) -> bool {

@@ -90,6 +90,7 @@ impl Fields {
                 command: word("cmd"),
                 elapsed: word("elapsed"),
             },
+            browser: None,
         }
     }
 

@@ -8,6 +8,7 @@ mod public_keys;
 mod respond;
 pub mod sites;
 mod uccs;
+mod upgrade;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub use body::{BodyReader, MAX_BODY_BYTES};
 pub use context::Frontend;
 pub use listen::{ClientAddress, HttpServer};
 pub(in crate::frontend) use respond::failure;
+pub use upgrade::Upgrade;
 
 use crate::config::Refusal;
 use crate::frontend::form::{self, Protocol};
@@ -49,6 +51,9 @@ async fn answer(State(frontend): State<Arc<Frontend>>, request: Request) -> Answ
         frontend.uccs(path, &head).await
     } else {
         match (path, &head.method) {
+            ("/", &Method::GET) if frontend.leads_to_desktops(&head) => {
+                return respond::see_other("sessions/");
+            }
             // HAProxy checks servers with OPTIONS, unless its settings name another method.
             ("/", &Method::GET | &Method::HEAD | &Method::OPTIONS) => {
                 Ok(respond::page(WORKS.to_owned()))
@@ -68,6 +73,13 @@ async fn answer(State(frontend): State<Arc<Frontend>>, request: Request) -> Answ
 }
 
 impl Frontend {
+    /// Returns whether a browser asks for a page, and can get desktops. Health checks do not ask for HTML.
+    fn leads_to_desktops(&self, head: &Parts) -> bool {
+        let accept = head.headers.get(header::ACCEPT);
+        accept.is_some_and(|types| types.as_bytes().starts_with(b"text/html"))
+            && self.broker.settings().frontends.novnc.is_some()
+    }
+
     /// Handles `/plain/` and `/json/`: any task, with POST, or with GET if it is enabled. `path` is
     /// the rest of the path.
     async fn task(

@@ -1,16 +1,20 @@
 //! The page where users see their own sessions on all servers, and suspend or end them. It also shows their
-//! notices, and lets them replace an expired password.
+//! notices, lets them replace an expired password, and opens their desktops in the browser.
 //!
 //! It is at the broker's address for clients. Any replica can answer each request: the browser keeps the AUTHID of
 //! the login in a cookie, which is valid only here. An AUTHID contains the proof of the login that agents require,
 //! so this page reaches only the sessions of the user.
 
+mod desktop;
 mod login;
+mod offers;
 mod orders;
 mod own_sessions;
 mod pages;
 mod password;
+mod relay;
 mod state;
+mod viewer;
 
 use std::sync::Arc;
 
@@ -25,7 +29,7 @@ use crate::frontend::browser::{STYLE, protect};
 use crate::frontend::https::{ClientAddress, failure};
 pub use login::credentials_in;
 use state::PageState;
-pub use state::UserPage;
+pub use state::{DesktopLimits, UserPage};
 
 /// Returns the routes of the page. All links are relative, since the broker can have a base path.
 pub fn router(page: UserPage) -> Router {
@@ -37,6 +41,10 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/logout", get(back).post(login::log_out))
         .route("/sessions/password", get(back).post(password::change))
         .route("/sessions/order", get(back).post(orders::order))
+        .route("/sessions/desktop", get(viewer::page))
+        .route("/sessions/desktop.js", get(viewer::script))
+        .route("/sessions/novnc/{*file}", get(viewer::novnc))
+        .route("/sessions/socket", get(desktop::socket))
         .route(
             "/sessions/style.css",
             get(([(header::CONTENT_TYPE, "text/css")], STYLE)),

@@ -217,6 +217,7 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
         placed: None,
         live: true,
         installs_keys: false,
+        browser_host_key: None,
         followed: true,
         silent_since: None,
         unreachable: None,

@@ -102,6 +102,16 @@ pub(super) fn text_of<'o>(options: &'o [Arc<ClientOption>], key: &str) -> Option
     })
 }
 
+/// Returns whether a key is true, whether or not the broker knows it as a flag.
+pub(super) fn flag_of(options: &[Arc<ClientOption>], key: &str) -> bool {
+    let option = options.iter().find(|option| option.key == key);
+    option.is_some_and(|option| match &option.value {
+        OptionValue::Flag(is_on) => *is_on,
+        OptionValue::Text(text) => flag(text) == Some(true),
+        _ => false,
+    })
+}
+
 pub(super) fn number_of(options: &[Arc<ClientOption>], key: &str) -> Option<i64> {
     options.iter().find_map(|option| match option.value {
         OptionValue::Number(number) if option.key == key => Some(number),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use proto::{LabelCondition, SessionProfileId};
 
 use super::acl_lines::AclLines;
+use super::browser::{BrowserOptions, browser_options};
 use super::host::{DEFAULT_SSH_PORT, ProfileHost};
 use super::key_types::NOT_SET;
 use super::keys::{self, ProfileKeys};
@@ -35,6 +36,8 @@ pub struct SessionProfile {
     pub acl: Acl,
     pub(crate) acl_lines: AclLines,
     pub keys: ProfileKeys,
+    /// None if browsers do not get the profile.
+    pub browser: Option<BrowserOptions>,
     /// The names of its hosts, separated by commas, as sent to clients.
     pub host_names: Arc<str>,
     /// How agents are queried; `None` for the backend's mode.
@@ -159,6 +162,7 @@ impl SessionProfile {
             query_mode: broker_keys::query_mode(reader),
             host_key_policy: broker_keys::host_key_policy(reader),
             max_sessions,
+            browser: browser_options(reader, &options, &keys),
             keys,
             line: reader.section.line,
             options,

@@ -19,6 +19,7 @@ pub const BROKER_KEYS: &[KeyDoc] = &[
     key("broker-session-autologin", "yes or no", "default-session-autologin", "Whether clients log in to the servers with temporary keys."),
     key("broker-authorized-keys", "file name", "default-authorized-keys", "The file for temporary keys on the servers."),
     key("broker-sshproxy-authorized-keys", "file name", "default-sshproxy-authorized-keys", "The file for temporary keys on the SSH proxy."),
+    key("broker-browser", "yes or no", "yes, unless broker-session-autologin is no", "Whether the desktop opens in browsers, if browser-desktops is on in x2gobroker.conf(5). Browsers use layout and variant, and clipboard (both, client, server or none). They never get single or published applications, SHADOW, RDP, XDMCP, KDrive, or a profile with another user."),
     key("broker-max-sessions", "number", "", "Sessions that may exist of this profile on all servers, including suspended ones; without it, there is no limit. Does not apply if user is set. The last known sessions of a server that is down count for 15 minutes. See FAULTS in x2gobroker.conf(5)."),
     key("broker-agent-query-mode", "MESH, SSH, LOCAL or NONE", "agent-query-mode", "How the agents of the servers are asked."),
     key("broker-agent-hostkey-policy", "RejectPolicy, WarningPolicy or AutoAddPolicy", "agent-hostkey-policy", "What happens if a legacy server has an unknown host key."),

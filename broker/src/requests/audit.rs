@@ -38,7 +38,11 @@ impl Decision {
             Task::ClientEvent => "clientevent",
             Task::Other => "other",
         };
-        let record = Record::of("decision", site, &request.credentials, client).with("task", task);
+        let mut record =
+            Record::of("decision", site, &request.credentials, client).with("task", task);
+        if request.browser.is_some() {
+            record = record.with("through", "browser");
+        }
         let mut decision = Self {
             audit: audit.clone(),
             record: Some(record),

@@ -65,13 +65,23 @@ pub(super) async fn give_key(
     let Some(agent) = &selected.agent else {
         return GivenKey::Nothing;
     };
-    let Some(plan) = plan_of(profile, backend) else {
-        return GivenKey::Nothing;
-    };
     let Some(user) = login.who.account() else {
         return GivenKey::Nothing;
     };
     let view = services.feed.view();
+    let proof = login.proof.as_ref();
+    if let (Some(_), Some(key)) = (&request.browser, &request.pubkey) {
+        let grant = Plan::grant_for_browser(profile, &backend.autologin, key.clone());
+        let is_installed = install_key(services, &view, agent, user, grant, proof).await;
+        return if is_installed {
+            GivenKey::OfClient
+        } else {
+            GivenKey::Nothing
+        };
+    }
+    let Some(plan) = plan_of(profile, backend) else {
+        return GivenKey::Nothing;
+    };
     let mode = profile.query_mode.unwrap_or(backend.query_mode);
     // The agent of this host can't install keys on others.
     let is_local = matches!(agent, SelectedAgent::Legacy(_)) && mode == AgentQueryMode::Local;
@@ -92,7 +102,6 @@ pub(super) async fn give_key(
         },
     };
     let client = login.who.client();
-    let proof = login.proof.as_ref();
     let life = if selected.resume.is_empty() {
         backend.autologin.life
     } else {

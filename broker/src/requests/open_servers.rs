@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::net::IpAddr;
 
-use proto::BrokerUser;
+use proto::{BrokerUser, SessionProfileId};
 
 use super::Broker;
 use super::access::Access;
@@ -13,6 +13,8 @@ use crate::profiles::SessionProfile;
 /// The servers on which a user may reach sessions: those of the user's profiles, and those that are in no profile.
 #[derive(Debug)]
 pub struct OpenServers {
+    /// The profiles that the user may use.
+    pub profiles: Vec<SessionProfileId>,
     /// The servers of the profiles that the user may use.
     allowed: HashSet<String>,
     /// Those of the other profiles.
@@ -56,6 +58,7 @@ impl Broker {
             nodes.into_iter().map(ToString::to_string).collect()
         };
         OpenServers {
+            profiles: allowed.iter().map(|it| it.id.clone()).collect(),
             allowed: servers_of(&allowed),
             denied: servers_of(&denied),
             may_lack_profiles: settings.are_old,

@@ -5,16 +5,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{BrokerUser, Secret};
+use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Username};
 use tracing::{info, warn};
 
 use super::login::log_in;
 use super::open_servers::OpenServers;
 use super::request::{Request, Task};
-use super::{Answer, Broker};
+use super::selected::{GivenKey, SelectedAgent};
+use super::{Answer, Broker, BrowserWish};
 use crate::auth::{Authenticated, Credentials, Granted, Terms, WhyDenied, WhyKept};
 use crate::config::{AuthConfig, Mechanism};
+use crate::farm::names::ServerAddress;
 use crate::live_config::{Backend, Settings};
+use crate::profiles::BrowserOptions;
 use crate::telemetry::audit::Record;
 
 /// The way into one page.
@@ -38,6 +41,47 @@ pub struct PageLogin {
     /// How long the login lasts.
     pub timeout: Duration,
     pub servers: OpenServers,
+}
+
+/// The place of a desktop for a browser. Its server accepts the replica's key.
+#[derive(Debug)]
+pub struct Desktop {
+    pub account: Username,
+    pub node: NodeId,
+    pub server: ServerAddress,
+    /// None for a new session.
+    pub resume: Option<SessionRecord>,
+    pub options: BrowserOptions,
+}
+
+/// Why a browser gets no desktop. The texts are for users.
+#[derive(Debug, thiserror::Error)]
+pub enum NoDesktop {
+    #[error("You are no longer logged in.")]
+    LoggedOut,
+    #[error("Your login can't be checked at the moment.")]
+    Unchecked,
+    #[error("You may not open this desktop in a browser.")]
+    NoSuchProfile,
+    #[error("The limit on sessions is reached; end one of yours, or try again later.")]
+    Limit,
+    #[error("Your desktop is on {0}, which does not answer at the moment.")]
+    Waiting(NodeId),
+    #[error("No server can show this desktop in a browser at the moment.")]
+    NoServer,
+    #[error("This desktop has ended, or only X2Go Client can resume it.")]
+    NoSuchSession,
+    #[error("{0} could not prepare your login; if this happens again, tell your administrator.")]
+    NoKey(NodeId),
+}
+
+impl From<WhyDenied> for NoDesktop {
+    fn from(why: WhyDenied) -> Self {
+        match why {
+            WhyDenied::Unavailable => Self::Unchecked,
+            _ => Self::LoggedOut,
+        }
+    }
 }
 
 impl Broker {
@@ -163,6 +207,58 @@ impl PageGate {
         })
     }
 
+    /// Selects a desktop with `selectsession`, as for other clients, and installs `key` for its account.
+    pub async fn select_desktop(
+        &self,
+        credentials: Credentials,
+        client: IpAddr,
+        (profile, wish): (&str, &BrowserWish),
+        key: PublicKey,
+    ) -> Result<Desktop, NoDesktop> {
+        let backend = self.backend(&self.settings())?;
+        let request = Request {
+            task: Task::SelectSession,
+            sid: profile.to_owned(),
+            pubkey: Some(key),
+            browser: Some(wish.clone()),
+            ..Request::log_in("selectsession", credentials)
+        };
+        let reply = self.broker.answer(&backend, &request, client).await?;
+        let selected = match reply.answer {
+            Answer::Selected(selected) => selected,
+            Answer::NoServer { is_limit: true, .. } => return Err(NoDesktop::Limit),
+            Answer::NoServer { .. } if *wish == BrowserWish::AnyDesktop => {
+                return Err(NoDesktop::NoServer);
+            }
+            Answer::NoServer { .. } => return Err(NoDesktop::NoSuchSession),
+            Answer::TryAgain { node, .. } => return Err(NoDesktop::Waiting(node)),
+            _ => return Err(NoDesktop::NoSuchProfile),
+        };
+        // A script can have chosen a server that was not asked.
+        let (Some(SelectedAgent::Mesh(node)), Some(options), Some(account)) =
+            (selected.agent, selected.browser, reply.who.account())
+        else {
+            return Err(NoDesktop::NoServer);
+        };
+        if selected.key != GivenKey::OfClient {
+            return Err(NoDesktop::NoKey(node));
+        }
+        Ok(Desktop {
+            account: account.clone(),
+            node,
+            server: selected.server,
+            resume: selected.resume.into_iter().next(),
+            options: *options,
+        })
+    }
+
+    /// Returns when the user has logged out with this AUTHID, or an operator has ended the login.
+    pub async fn withdrawn(&self, authid: &Secret) {
+        if let Ok(auth) = self.backend(&self.settings()).map(|backend| backend.auth) {
+            self.broker.authenticator.withdrawn(&auth, authid).await;
+        }
+    }
+
     /// Fails if a login from the time `first` no longer holds: an operator has ended it, or the account is closed.
     pub async fn check_login(
         &self,
@@ -202,7 +298,10 @@ impl PageGate {
             ..AuthConfig::clone(&backend.auth)
         };
         if self.page == Page::Users {
-            auth.authid.timeout = auth.authid.timeout.min(LONGEST_OF_USER);
+            // A desktop needs the login whenever it reconnects.
+            if settings.frontends.novnc.is_none() {
+                auth.authid.timeout = auth.authid.timeout.min(LONGEST_OF_USER);
+            }
             // Otherwise, nobody could log out.
             auth.authid.is_static = false;
         }

@@ -3,6 +3,7 @@
 use proto::{PublicKey, Secret};
 use serde::{Deserialize, Serialize};
 
+use super::browser_wish::BrowserWish;
 use crate::auth::{Credentials, PasswordUse, Terms};
 
 /// The task that a client requests.
@@ -36,6 +37,8 @@ pub struct Request {
     pub pubkey: Option<PublicKey>,
     pub new_password: Secret,
     pub event: EventFields,
+    /// Set if the page for users selects a session for a browser.
+    pub browser: Option<BrowserWish>,
 }
 
 /// Fields of a `clientevent`, as sent. Each may be empty.
@@ -56,6 +59,14 @@ impl Request {
             task_word: task_word.to_owned(),
             credentials,
             ..Self::default()
+        }
+    }
+
+    /// Returns what the request does with its AUTHID and password.
+    pub(super) fn terms(&self) -> Terms {
+        match self.browser {
+            Some(_) => Terms::OF_COOKIE,
+            None => self.task.terms(),
         }
     }
 

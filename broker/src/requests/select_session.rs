@@ -28,6 +28,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::access::{Access, Directory};
+use super::browser_wish::BrowserWish;
 use super::login::Login;
 use super::login_keys::give_key;
 use super::reply::Answer;
@@ -36,6 +37,7 @@ use super::scripted::Scripted;
 use super::selected::Selected;
 use super::services::FarmServices;
 use crate::config::Offered;
+use crate::farm::view::FarmView;
 use crate::legacy_agents::LegacyServer;
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, SessionProfile};
@@ -63,6 +65,8 @@ pub struct Applicant<'a> {
     pub has_account: bool,
     /// Whether the client can resume a session on another server than the one in the answer.
     pub can_choose: bool,
+    /// None for X2Go clients.
+    pub browser: Option<&'a BrowserWish>,
 }
 
 /// Checks whether the user may use the profile, selects a server, runs the operator's scripts, and
@@ -89,7 +93,9 @@ pub(super) async fn select_session(
         profile.into_iter(),
     )
     .await;
-    let Some(profile) = profile.filter(|profile| access.may_use(profile)) else {
+    let suits_client =
+        |profile: &&SessionProfile| request.browser.is_none() || profile.browser.is_some();
+    let Some(profile) = profile.filter(|it| access.may_use(it)).filter(suits_client) else {
         debug!(profile = sid, "no such profile for this user");
         return Answer::NoSuchProfile;
     };
@@ -105,6 +111,7 @@ pub(super) async fn select_session(
                 has_account: login.has_account,
                 // Such clients send the login: X2Go Client from 4.1.2.2.
                 can_choose: !request.credentials.login.is_empty(),
+                browser: request.browser.as_ref(),
             };
             // Boxed: the future is large, and every request would reserve its size.
             Box::pin(select_server(services, backend, applicant)).await
@@ -170,8 +177,11 @@ pub async fn select_server(
         AgentQueryMode::Mesh | AgentQueryMode::Local | AgentQueryMode::Ssh => services.warm_up,
     };
     let legacy = Box::pin(legacy_servers(services, backend, profile, user, &view)).await;
+    if let Some(wish) = applicant.browser {
+        refuse_unfit_servers(wish, applicant, &view, &legacy)?;
+    }
     let no_agent = |host| view.is_outside(host, warm_up, now);
-    if legacy.is_empty() && profile.hosts.iter().all(no_agent) {
+    if applicant.browser.is_none() && legacy.is_empty() && profile.hosts.iter().all(no_agent) {
         // Boxed to keep this future small.
         return Box::pin(pick_without_agent(services, &view, profile, user)).await;
     }
@@ -195,6 +205,27 @@ pub async fn select_server(
             Cause::Contested => sleep(CONTEST_PAUSE).await,
             Cause::Unavailable | Cause::Limit => return Err(none),
         }
+    }
+}
+
+/// Fails if the desktop that a browser wants is on a server that can't show it there.
+fn refuse_unfit_servers(
+    wish: &BrowserWish,
+    applicant: Applicant<'_>,
+    view: &FarmView,
+    legacy: &[LegacyServer<'_>],
+) -> Result<(), NoServer> {
+    let has_desktop = |server: &&LegacyServer<'_>| {
+        let mut records = server.sessions.iter().flatten();
+        records.any(|record| wish.accepts(&record.summary(), applicant.profile))
+    };
+    let of_legacy = legacy.iter().find(has_desktop).map(|it| &it.view.node);
+    let of_mesh = wish.unfit_server(view, applicant.profile, applicant.user);
+    match of_mesh.or(of_legacy) {
+        Some(node) => Err(NoServer::because(format!(
+            "{node} has the user's desktop, but can't show it in a browser"
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -242,7 +273,11 @@ async fn try_select(
         legacy,
         only_port: None,
         only_new: false,
+        browser: applicant.browser,
     };
+    if applicant.browser.is_some() {
+        selection.offered = Offered::Best;
+    }
     if applicant.can_choose && has_second_desktop(&selection) {
         selection.offered = Offered::All;
     }
@@ -262,6 +297,9 @@ async fn select_among(selection: &Selection<'_>) -> Result<Selected, NoServer> {
     }
     // Before the reservations: one on another server would lead to a second desktop, too.
     let lost = Box::pin(check_silent_servers(selection, &progress)).await?;
+    if let Some(BrowserWish::Only(session)) = selection.browser {
+        return Err(NoServer::because(format!("no server resumes {session}")));
+    }
     let selected = select_for_new_session(selection, &mut progress).await?;
     report_second_desktop(selection, &lost);
     Ok(selected)
@@ -297,10 +335,13 @@ async fn select_without_placement(
     progress: &Progress<'_>,
     none: NoServer,
 ) -> Result<Selected, NoServer> {
-    if let Some(selected) = wait_for_slow_server(selection).await {
+    if selection.browser.is_none()
+        && let Some(selected) = wait_for_slow_server(selection).await
+    {
         return Ok(selected);
     }
-    if any_server_refused(selection, progress) {
+    // A browser needs a key, and so an agent.
+    if selection.browser.is_some() || any_server_refused(selection, progress) {
         return Err(none);
     }
     hand_out_silent_host(selection, none).await

@@ -6,6 +6,7 @@ use proto::{NodeId, Secret, SessionRecord};
 
 use crate::farm::names::ServerAddress;
 use crate::legacy_agents::LegacyAgent;
+use crate::profiles::BrowserOptions;
 
 /// The answer to `selectsession`.
 #[derive(Clone, Debug)]
@@ -18,6 +19,8 @@ pub struct Selected {
     pub agent: Option<SelectedAgent>,
     pub key: GivenKey,
     pub new_session: NewSession,
+    /// What the profile says about browsers, if the client is one. A script can have changed the profile.
+    pub browser: Option<Box<BrowserOptions>>,
 }
 
 /// Where a user who has sessions to resume can start another one. X2Go Client offers both, and
@@ -68,6 +71,7 @@ impl Selected {
             agent: None,
             key: GivenKey::Nothing,
             new_session: NewSession::Here,
+            browser: None,
         }
     }
 }

@@ -210,6 +210,7 @@ impl FarmState {
             placed: Some(0),
             live: member.live,
             installs_keys: false,
+            browser_host_key: None,
             followed: false,
             silent_since: None,
             unreachable: None,

@@ -145,6 +145,7 @@ pub(in crate::farm) fn read_event(
         state,
         profiles: profiles.into_iter().collect(),
         installs_keys: event.installs_keys,
+        browser_host_key: proto::PublicKey::parse(&event.browser_host_key).ok(),
         problems: event.problems.map(|all| {
             let problems = all.problems.into_iter().take(MAX_PROBLEMS);
             problems

@@ -110,6 +110,7 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
         state: state(generation, version, n_sessions),
         profiles: BTreeMap::new(),
         installs_keys: false,
+        browser_host_key: None,
         problems: None,
         failed_starts: Vec::new(),
         notices: NoticeChanges::default(),

@@ -13,7 +13,10 @@ use tokio::time::timeout;
 /// Refuses changes that other sites request, limits the size and time of a request, and forbids browsers to
 /// run scripts of other sites, to show the page in a frame, and to store it.
 pub(in crate::frontend) async fn protect(request: Request, next: Next) -> Response {
-    if !request.method().is_safe() && !is_own(request.headers()) {
+    // Any site can make a browser open a WebSocket, and then use it.
+    let is_safe =
+        request.method().is_safe() && !request.headers().contains_key(header::SEC_WEBSOCKET_KEY);
+    if !is_safe && !is_own(request.headers()) {
         let text = "This request comes from another web site.";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
@@ -25,9 +28,8 @@ pub(in crate::frontend) async fn protect(request: Request, next: Next) -> Respon
             (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
         });
     for (name, value) in HEADERS {
-        answer
-            .headers_mut()
-            .insert(name, HeaderValue::from_static(value));
+        let value = HeaderValue::from_static(value);
+        answer.headers_mut().entry(name).or_insert(value);
     }
     answer
 }
@@ -42,7 +44,7 @@ async fn answer_in_time(request: Request, next: Next) -> Result<Response, Elapse
     timeout(ANSWER_LIMIT, next.run(request)).await
 }
 
-/// Returns whether a form of this page sent a request. Old browsers send only the origin.
+/// Returns whether this page sent a request. Old browsers send only the origin.
 fn is_own(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     if let Some(site) = text("sec-fetch-site") {

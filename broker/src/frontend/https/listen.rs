@@ -22,6 +22,7 @@ use tracing::{debug, error, warn};
 use super::access;
 use super::respond::failure;
 use super::sites::Sites;
+use super::upgrade::Upgrade;
 use crate::net::TrustedProxies;
 use crate::net::connection_limits::{ConnectionLimits, ConnectionPermit};
 use crate::net::socket::{Accepted, Peer, Socket, Stream, end_all};
@@ -215,12 +216,15 @@ impl Connection {
         } = self;
         let idle_timeout = server.idle_timeout;
         let head_received = first_head.clone();
+        let (upgrade, mut upgrades) = Upgrade::new();
+        let of_upgrade = permit.clone();
         let service = hyper::service::service_fn(move |request: hyper::Request<_>| {
             head_received.cancel();
             let server = server.clone();
             let permit = permit.clone();
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(permit.clone());
+            request.extensions_mut().insert(upgrade.clone());
             async move {
                 let answer = server.answer(peer, request).await;
                 // Marks the request as complete and answered. Connections without such a request are now
@@ -236,6 +240,7 @@ impl Connection {
                 .max_buf_size(MAX_HEAD_BYTES)
                 .title_case_headers(true)
                 .serve_connection(TokioIo::new(stream), service)
+                .with_upgrades()
         );
         let result = tokio::select! {
             biased;
@@ -247,6 +252,9 @@ impl Connection {
         };
         if let Err(error) = result {
             debug!(%peer, error = runtime::chain_text(&error), "connection ended");
+        } else if let Ok(work) = upgrades.try_recv() {
+            let _processing = of_upgrade.process();
+            stop.run_until_cancelled(work).await;
         }
     }
 }

@@ -17,6 +17,13 @@ pub(super) fn page(body: String) -> Answer {
     answer(StatusCode::OK, HTML, body)
 }
 
+pub(super) fn see_other(location: &'static str) -> Answer {
+    let mut answer = answer(StatusCode::SEE_OTHER, HTML, String::new());
+    let location = HeaderValue::from_static(location);
+    answer.headers_mut().insert(header::LOCATION, location);
+    answer
+}
+
 /// Creates an error response that contains only the status text.
 pub(in crate::frontend) fn failure(status: StatusCode) -> Answer {
     let text = status.to_string().replacen(' ', ": ", 1);

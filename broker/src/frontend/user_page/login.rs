@@ -14,7 +14,7 @@ use tracing::info;
 
 use super::own_sessions::User;
 use super::state::{PageState, UserPage};
-use crate::auth::{Credentials, PasswordUse, Terms, WhyDenied};
+use crate::auth::{Credentials, Terms, WhyDenied};
 use crate::frontend::browser::{cookie_value, credentials_of, is_encrypted};
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
@@ -67,13 +67,7 @@ pub(super) async fn log_out(
 impl UserPage {
     /// Returns the user whose cookie a browser sends; None if it is missing or no longer valid.
     pub(super) async fn user(&self, headers: &HeaderMap, client: IpAddr) -> Option<User> {
-        // The AUTHID stays valid: users go back, and load a page again.
-        let terms = Terms {
-            uses_up: false,
-            may_issue: false,
-            password: PasswordUse::Remembered,
-        };
-        self.check_cookie(headers, client, terms).await
+        self.check_cookie(headers, client, Terms::OF_COOKIE).await
     }
 
     async fn check_cookie(

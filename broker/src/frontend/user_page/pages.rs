@@ -4,6 +4,7 @@ use askama::Template;
 use proto::notice::{Kind, Notice};
 use proto::{NodeId, SessionKind, SessionState};
 
+use super::offers::{Resume, Start};
 use super::own_sessions::OwnSession;
 use crate::operator_service::text::ago;
 
@@ -13,6 +14,7 @@ pub(super) struct SessionsPage {
     pub(super) title: &'static str,
     pub(super) account: String,
     pub(super) sessions: Vec<Shown>,
+    pub(super) starts: Vec<Start>,
     /// Messages and warnings.
     pub(super) notices: Vec<String>,
     /// Why sessions were suspended or ended.
@@ -28,13 +30,14 @@ pub(super) struct Shown {
     state: String,
     server: String,
     id: String,
+    resume: Resume,
     can_suspend: bool,
     server_down: bool,
 }
 
 impl Shown {
     /// `profile` is the name of its profile, if that is known. `now` is the Unix time in seconds.
-    pub(super) fn new(own: &OwnSession, profile: Option<&str>, now: u64) -> Self {
+    pub(super) fn new(own: &OwnSession, profile: Option<&str>, resume: Resume, now: u64) -> Self {
         let session = &own.session;
         let by_program = match session.kind() {
             Some(SessionKind::Desktop) => format!("Desktop {}", session.program()),
@@ -56,6 +59,7 @@ impl Shown {
             state,
             server: own.node.to_string(),
             id: session.id.to_string(),
+            resume,
             can_suspend: session.state == SessionState::Running && session.is_resumable(),
             server_down: own.server_down,
         }

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use proto::SessionProfileId;
+use proto::{SessionProfileId, Username};
 use runtime::Clock;
 
+use super::offers::Offers;
 use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
 use super::pages::{SessionsPage, Shown, line_of};
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::browser::{LoginPage, render};
+use crate::keyed_limiter::KeyedLimiter;
 use crate::requests::PageGate;
 
 /// What the page needs of the replica.
@@ -19,15 +21,35 @@ pub struct UserPage {
     pub gate: PageGate,
     pub feed: FeedHandle,
     pub clock: Clock,
+    /// Shared by all brokers in a daemon.
+    pub desktops: DesktopLimits,
+}
+
+/// Limits the desktops in browsers, in total and for each user.
+#[derive(Clone, Debug)]
+pub struct DesktopLimits(pub(super) Arc<KeyedLimiter<Username>>);
+
+impl DesktopLimits {
+    /// Leaves half of the connections to logins.
+    pub fn new(max_connections: usize) -> Self {
+        Self(Arc::new(KeyedLimiter::new(
+            max_connections / 2,
+            MAX_DESKTOPS_OF_USER,
+        )))
+    }
 }
 
 pub(super) type PageState = State<Arc<UserPage>>;
 
 impl UserPage {
     pub(super) fn login_form(&self, problem: &'static str) -> Response {
+        let purpose = match self.gate.settings().frontends.novnc {
+            Some(_) => "Open your desktop in this browser, or suspend and end your sessions.",
+            None => "See, suspend and end your sessions on all servers.",
+        };
         render(&LoginPage {
             title: TITLE,
-            purpose: "See, suspend and end your sessions on all servers.".to_owned(),
+            purpose: purpose.to_owned(),
             problem,
             needs_cookie: self.gate.needs_cookie(),
         })
@@ -56,11 +78,17 @@ impl UserPage {
                 lines.push(line);
             }
         }
-        let shown = |own: &OwnSession| Shown::new(own, name_of(own.session.profile.as_ref()), now);
+        let sessions = own_sessions(&view, user);
+        let offers = Offers::new(&settings, &view, user);
+        let shown = |own: &OwnSession| {
+            let name = name_of(own.session.profile.as_ref());
+            Shown::new(own, name, offers.to_resume(own), now)
+        };
         render(&SessionsPage {
             title: TITLE,
             account: user.account.to_string(),
-            sessions: own_sessions(&view, user).iter().map(shown).collect(),
+            sessions: sessions.iter().map(shown).collect(),
+            starts: offers.to_start(&sessions),
             notices,
             outcomes,
             problem,
@@ -71,3 +99,5 @@ impl UserPage {
 pub(super) const TITLE: &str = "My X2Go sessions";
 /// More notices of a kind than anybody reads.
 const MAX_LINES: usize = 20;
+/// Includes the connections that a browser has lost, until the replica notices it.
+const MAX_DESKTOPS_OF_USER: usize = 16;

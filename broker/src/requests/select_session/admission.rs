@@ -2,16 +2,52 @@
 
 use std::future::pending;
 
+use proto::SessionRecord;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use super::selection::Selection;
-use crate::farm::agents::{ADMIT_DEADLINE, Admission, AgentLink, AskError, Attempt};
+use crate::farm::agents::{
+    ADMIT_DEADLINE, Admission, AgentLink, AskError, Attempt, Refusal, Verdict,
+};
 use crate::farm::view::NodeView;
+
+/// Returns the agent's answer, with only those sessions that the client can resume.
+pub(super) async fn admission(
+    selection: &Selection<'_>,
+    link: &AgentLink,
+    server: &NodeView,
+    mut attempt: Attempt,
+    deadline: Instant,
+) -> Result<Admission, AskError> {
+    // At most twice: the answer to `only_new` has no sessions.
+    loop {
+        let mut answer = call(selection, link, server, attempt, deadline).await?;
+        let (Some(_), Verdict::Resume(records)) = (selection.browser, &mut answer.verdict) else {
+            return Ok(answer);
+        };
+        records.retain(|record| can_resume(selection, server, record));
+        if !records.is_empty() {
+            return Ok(answer);
+        }
+        if attempt.only_existing {
+            answer.verdict = Verdict::Refused(Refusal::NoSession);
+            return Ok(answer);
+        }
+        attempt.only_new = true;
+    }
+}
+
+/// Only the view knows the profile of a session.
+fn can_resume(selection: &Selection<'_>, server: &NodeView, record: &SessionRecord) -> bool {
+    let here = server.users.get(selection.user);
+    let known = here.and_then(|here| here.sessions.iter().find(|it| it.id == record.id));
+    selection.can_resume(known.unwrap_or(&record.summary()))
+}
 
 /// Returns the agent's answer. A busy server with a session of the user may take until `deadline`, longer than
 /// others, because the user would get a second session elsewhere.
-pub(super) async fn admission(
+async fn call(
     selection: &Selection<'_>,
     link: &AgentLink,
     server: &NodeView,

@@ -98,7 +98,7 @@ async fn try_in_order<'a>(
 fn with_sessions<'a>(selection: &Selection<'a>) -> Vec<Prior<'a>> {
     let mut found = Vec::new();
     for placed in &selection.of_user.sessions {
-        if placed.session.is_resumable()
+        if selection.can_resume(&placed.session)
             && let Some((_, server)) = selection.live_host_of(&placed.node)
         {
             found.push(Prior {

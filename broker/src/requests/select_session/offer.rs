@@ -32,6 +32,9 @@ pub(super) async fn offer(
         agent: Some(agent),
         key: GivenKey::Nothing,
         new_session: NewSession::Here,
+        browser: selection
+            .browser
+            .and_then(|_| selection.profile.browser.clone().map(Box::new)),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use proto::v1::LoginProof;
-use proto::{NodeId, Username};
+use proto::{NodeId, Session, Username};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -14,6 +14,7 @@ use crate::farm::names::address_for_client;
 use crate::farm::view::{FarmView, NodeView, ProfileServers, UserSessions};
 use crate::legacy_agents::LegacyServer;
 use crate::profiles::{ProfileHost, SessionProfile};
+use crate::requests::browser_wish::BrowserWish;
 use crate::requests::services::FarmServices;
 
 /// The selection of one server. It uses one snapshot of the farm from start to end.
@@ -38,6 +39,8 @@ pub(super) struct Selection<'a> {
     pub(super) only_port: Option<u16>,
     /// Select a server for a new session although the user can resume one.
     pub(super) only_new: bool,
+    /// None for X2Go clients.
+    pub(super) browser: Option<&'a BrowserWish>,
 }
 
 /// `max-sessions-per-user`, for one user.
@@ -97,7 +100,8 @@ impl<'a> Selection<'a> {
             Some(idx) => self.legacy.get(idx).map(|one| (one.host, &one.view))?,
         };
         let has_port = |port| address_for_client(host, self.profile.sshport).port == port;
-        (server.live && self.only_port.is_none_or(has_port)).then_some((host, server))
+        let is_fit = self.browser.is_none() || server.serves_browsers();
+        (server.live && is_fit && self.only_port.is_none_or(has_port)).then_some((host, server))
     }
 
     /// Like [`Self::live_host`], by the name of the server.
@@ -118,7 +122,15 @@ impl<'a> Selection<'a> {
         self.of_user
             .sessions
             .iter()
-            .any(|placed| placed.node == *node && placed.session.is_resumable())
+            .any(|placed| placed.node == *node && self.can_resume(&placed.session))
+    }
+
+    /// Returns whether the client can resume this session.
+    pub(super) fn can_resume(&self, session: &Session) -> bool {
+        session.is_resumable()
+            && self
+                .browser
+                .is_none_or(|wish| wish.accepts(session, self.profile))
     }
 
     /// Returns the usual way to ask an agent.

@@ -68,7 +68,7 @@ fn may_have_desktop(
     let is_outdated = !server.followed || progress.unresponsive.contains(node);
     let may_have_started = is_outdated && here.reserved.is_some();
     let has_ended = progress.without_session.contains(node);
-    may_have_started || (!has_ended && here.sessions.iter().any(Session::is_resumable))
+    may_have_started || (!has_ended && here.sessions.iter().any(|it| selection.can_resume(it)))
 }
 
 /// Adds the user's last known sessions and reservations on servers that count as down, but whose hosts are alive.

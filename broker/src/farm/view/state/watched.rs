@@ -74,6 +74,7 @@ impl FarmState {
             next.profiles = Arc::new(update.profiles);
         }
         next.installs_keys = update.installs_keys;
+        next.browser_host_key = update.browser_host_key;
         next.clock_difference = update.clock_difference;
         if let Some(problems) = update.problems {
             next.problems = problems;

@@ -3,7 +3,7 @@
 use askama::Template as _;
 use proto::{Session, SessionId, SessionState};
 
-use super::{SessionsPage, Shown};
+use super::{Resume, SessionsPage, Shown};
 use crate::farm::view::testing::{node, user};
 use crate::frontend::browser::STYLE;
 use crate::frontend::user_page::own_sessions::OwnSession;
@@ -23,7 +23,7 @@ fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> Shown {
         },
         server_down: server == "s3",
     };
-    Shown::new(&own, None, NOW)
+    Shown::new(&own, None, Resume::Unmentioned, NOW)
 }
 
 #[test]
@@ -46,6 +46,7 @@ fn sessions_are_named_as_users_know_them() {
             ),
             shown("xpra:50:2001", "s2", SessionState::Running, 0),
         ],
+        starts: Vec::new(),
         notices: Vec::new(),
         outcomes: Vec::new(),
         problem: "",

@@ -1,0 +1,33 @@
+//! Whether this server can show desktops in browsers.
+
+use std::fs;
+
+use proto::PublicKey;
+use tokio::sync::watch;
+use tracing::info;
+
+use crate::screen::missing_program;
+
+/// Publishes the key of sshd if this server has all that browsers need, and otherwise None. Blocks.
+///
+/// Only brokers know whether users want browsers, so they report the problem.
+pub(super) fn publish(host_key: &watch::Sender<Option<PublicKey>>) {
+    let found = look_up();
+    let key = found.as_ref().ok().cloned();
+    let has_changed = *host_key.borrow() != key;
+    if has_changed {
+        info!(missing = found.err(), "support for browsers has changed");
+        host_key.send_replace(key);
+    }
+}
+
+/// Returns the key of sshd, or the first file that is missing.
+fn look_up() -> Result<PublicKey, &'static str> {
+    if let Some(missing) = missing_program() {
+        return Err(missing);
+    }
+    let line = fs::read_to_string(HOST_KEY).or(Err(HOST_KEY))?;
+    PublicKey::parse(line.trim()).or(Err(HOST_KEY))
+}
+
+const HOST_KEY: &str = "/etc/ssh/ssh_host_ed25519_key.pub";

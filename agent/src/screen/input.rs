@@ -1,0 +1,137 @@
+//! Forwards the browser's side of VNC (RFC 6143) message by message, to see keys before they arrive.
+
+use std::io::{self, Read, Write};
+
+/// Copies until `from` ends. Calls `before` ahead of each message, with the keysym if it presses a key.
+pub(super) fn forward(
+    mut from: impl Read,
+    mut to: impl Write,
+    mut before: impl FnMut(Option<u32>),
+) -> io::Result<()> {
+    let mut buffer = [0; 4096];
+    // The version, the security type, and ClientInit.
+    for length in [12, 1, 1] {
+        let step = buffer.get_mut(..length).unwrap_or_default();
+        from.read_exact(step)?;
+        to.write_all(step)?;
+    }
+    loop {
+        let mut head = vec![0];
+        from.read_exact(&mut head)?;
+        let Some(length) = head.first().copied().and_then(head_length) else {
+            to.write_all(&head)?;
+            break;
+        };
+        head.resize(length, 0);
+        from.read_exact(head.get_mut(1..).unwrap_or_default())?;
+        before(pressed_key(&head));
+        to.write_all(&head)?;
+        io::copy(&mut from.by_ref().take(body_length(&head)), &mut to)?;
+    }
+    // After a message of a later noVNC, the boundaries are unknown. The keys of the layout still arrive.
+    while let n_read @ 1.. = from.read(&mut buffer)? {
+        before(None);
+        to.write_all(buffer.get(..n_read).unwrap_or_default())?;
+    }
+    Ok(())
+}
+
+/// Returns the length of the fixed part of a message; None if its type is unknown.
+fn head_length(kind: u8) -> Option<usize> {
+    Some(match kind {
+        SET_PIXEL_FORMAT => 20,
+        SET_ENCODINGS => 4,
+        UPDATE_REQUEST | CONTINUOUS_UPDATES => 10,
+        KEY | CUT_TEXT | SET_DESKTOP_SIZE => 8,
+        POINTER => 6,
+        FENCE => 9,
+        QEMU_KEY => 12,
+        _ => return None,
+    })
+}
+
+fn body_length(head: &[u8]) -> u64 {
+    match *head {
+        [SET_ENCODINGS, _, a, b] => 4 * u64::from(u16::from_be_bytes([a, b])),
+        // The highest bit announces a byte with more buttons.
+        [POINTER, buttons, ..] => (buttons >> 7).into(),
+        // A negative length marks the extended clipboard.
+        [CUT_TEXT, .., a, b, c, d] => i32::from_be_bytes([a, b, c, d]).unsigned_abs().into(),
+        [FENCE, .., length] => length.into(),
+        [SET_DESKTOP_SIZE, .., n_screens, _] => 16 * u64::from(n_screens),
+        _ => 0,
+    }
+}
+
+fn pressed_key(head: &[u8]) -> Option<u32> {
+    match *head {
+        [KEY, 1, _, _, a, b, c, d] | [QEMU_KEY, 0, _, 1, a, b, c, d, ..] => {
+            Some(u32::from_be_bytes([a, b, c, d]))
+        }
+        _ => None,
+    }
+}
+
+const SET_PIXEL_FORMAT: u8 = 0;
+const SET_ENCODINGS: u8 = 2;
+const UPDATE_REQUEST: u8 = 3;
+const KEY: u8 = 4;
+const POINTER: u8 = 5;
+const CUT_TEXT: u8 = 6;
+const CONTINUOUS_UPDATES: u8 = 150;
+const FENCE: u8 = 248;
+const SET_DESKTOP_SIZE: u8 = 251;
+const QEMU_KEY: u8 = 255;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{any, prop, proptest};
+
+    use super::forward;
+
+    const HANDSHAKE: &[u8] = b"RFB 003.008\n\x01\x01";
+
+    fn forwarded(messages: &[u8]) -> (Vec<u8>, Vec<u32>) {
+        let (mut sent, mut keys) = (Vec::new(), Vec::new());
+        let input = [HANDSHAKE, messages].concat();
+        let _ended = forward(input.as_slice(), &mut sent, |key| keys.extend(key));
+        (sent.split_off(HANDSHAKE.len()), keys)
+    }
+
+    #[test]
+    fn pressed_keys_are_found_among_other_messages() {
+        // The bodies look like keys.
+        let key = [4, 1, 0, 0, 0, 0, 0, 0x61];
+        let messages = [
+            &[2, 0, 0, 2][..],
+            &key,
+            &[6, 0, 0, 0, 0xff, 0xff, 0xff, 0xf8],
+            &key,
+            &[248, 0, 0, 0, 0, 0, 0, 0, 8],
+            &key,
+            &[251, 0, 5, 0, 3, 0, 1, 0],
+            &key,
+            &key,
+            &[5, 0x80, 0, 1, 0, 1, 4],
+            &[4, 1, 0, 0, 0, 0, 0, 0xe4],
+            &[4, 0, 0, 0, 0, 0, 0, 0xe4],
+            &[255, 0, 0, 1, 0, 0, 0x20, 0xac, 0, 0, 0, 0x12],
+            &[255, 0, 0, 0, 0, 0, 0x20, 0xac, 0, 0, 0, 0x12],
+            // An unknown message, and what follows it.
+            &[99],
+            &key,
+        ]
+        .concat();
+        assert_eq!(forwarded(&messages), (messages, vec![0xe4, 0x20ac]));
+    }
+
+    proptest! {
+        #[test]
+        fn bytes_are_never_changed(messages in prop::collection::vec(any::<u8>(), 0..200)) {
+            let (sent, _keys) = forwarded(&messages);
+            assert!(messages.starts_with(&sent));
+            // Only an incomplete head is held back.
+            assert!(messages.len() - sent.len() < 20);
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The private VNC server on whose display nxproxy draws. It has no TCP port, and only its user can reach it.
+
+use std::fs::{self, Permissions};
+use std::io::Read as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use proto::screen::{Keyboard, ScreenRequest};
+use tempfile::TempDir;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+use x11rb::rust_connection::{DefaultStream, RustConnection};
+
+use super::commands::{command, run, vnc_server};
+
+/// A running server. Dropping it ends the server, and removes its files.
+pub(super) struct VncServer {
+    /// The only VNC connection.
+    pub(super) socket: UnixStream,
+    pub(super) display: Display,
+    _process: Terminated,
+    folder: TempDir,
+}
+
+/// The X display of the server.
+#[derive(Clone)]
+pub(super) struct Display {
+    number: u32,
+    cookie: [u8; 16],
+    authority: PathBuf,
+}
+
+/// A process that gets SIGTERM when it is dropped, so that it removes its socket and lock file.
+struct Terminated(Child);
+
+impl VncServer {
+    pub(super) async fn start(request: &ScreenRequest) -> Result<Self> {
+        let folder = private_folder().context("no folder for the screen can be created")?;
+        let display = Display::create(folder.path()).await?;
+        let path = folder.path().join("vnc");
+        let log = folder.path().join("vnc.log");
+        let mut server = server_command(request, &display, &path);
+        server.stderr(fs::File::create(&log)?);
+        let mut process = Terminated(server.spawn().context("TigerVNC can't be started")?);
+        let mut ready = process.0.stdout.take().context("TigerVNC has no output")?;
+        // The pipe stays open, since the server writes the number and the line break separately.
+        let line = timeout(START_LIMIT, async {
+            while ready.read_u8().await? != b'\n' {}
+            std::io::Result::Ok(())
+        })
+        .await;
+        let is_ready = matches!(line, Ok(Ok(())));
+        ensure!(is_ready, "TigerVNC does not start: {}", last_words(&log));
+        let socket = UnixStream::connect(path).context("TigerVNC can't be reached")?;
+        set_layout(display.command("setxkbmap"), &request.keyboard).await?;
+        Ok(Self {
+            socket,
+            display,
+            _process: process,
+            folder,
+        })
+    }
+
+    pub(super) fn connect_x(&self) -> Result<RustConnection> {
+        let Display { number, cookie, .. } = &self.display;
+        let socket = UnixStream::connect(format!("/tmp/.X11-unix/X{number}"))?;
+        let (stream, _address) = DefaultStream::from_unix_stream(socket)?;
+        let (method, cookie) = (b"MIT-MAGIC-COOKIE-1".to_vec(), cookie.to_vec());
+        RustConnection::connect_to_stream_with_auth_info(stream, 0, method, cookie)
+            .context("the display of TigerVNC can't be opened")
+    }
+
+    /// Returns a folder that only the user can read, and that is removed with the server.
+    pub(super) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+}
+
+impl Display {
+    async fn create(folder: &Path) -> Result<Self> {
+        let mut numbers = std::iter::repeat_with(|| fastrand::u32(DISPLAYS)).take(100);
+        let is_free = |number: &u32| !Path::new(&format!("/tmp/.X{number}-lock")).exists();
+        let mut display = Self {
+            number: numbers.find(is_free).context("no X display is free")?,
+            cookie: [0; 16],
+            authority: folder.join("xauth"),
+        };
+        fs::File::open("/dev/urandom")?.read_exact(&mut display.cookie)?;
+        fs::write(&display.authority, "")?;
+        let cookie = u128::from_be_bytes(display.cookie);
+        let entry = format!("add {} . {cookie:032x}\n", display.name());
+        let mut xauth = display.command("xauth");
+        xauth.args(["source", "-"]);
+        run(xauth, entry.as_bytes()).await?;
+        Ok(display)
+    }
+
+    pub(super) fn name(&self) -> String {
+        format!(":{}", self.number)
+    }
+
+    /// Creates a command that runs on this display.
+    pub(super) fn command(&self, program: &str) -> Command {
+        let mut command = command(program);
+        command.env("DISPLAY", self.name());
+        command.env("XAUTHORITY", &self.authority);
+        command
+    }
+}
+
+impl Drop for Terminated {
+    fn drop(&mut self) {
+        if let Some(pid) = self.0.id().and_then(|pid| i32::try_from(pid).ok()) {
+            let _has_ended = kill(Pid::from_raw(pid), Signal::SIGTERM);
+        }
+    }
+}
+
+/// Runs setxkbmap. The options of another client's keyboard are removed.
+pub(super) async fn set_layout(mut setxkbmap: Command, keyboard: &Keyboard) -> Result<()> {
+    let layout = keyboard.as_str();
+    setxkbmap.args(["-rules", "evdev", "-model", "pc105", "-layout", layout]);
+    setxkbmap.args(["-variant", "", "-option", ""]);
+    let set = run(setxkbmap, &[]).await;
+    set.map(drop)
+        .with_context(|| format!("the keyboard layout {layout} can't be set"))
+}
+
+/// Returns the last line of a log that has any words.
+pub(super) fn last_words(log: &Path) -> String {
+    let text = fs::read_to_string(log).unwrap_or_default();
+    let mut lines = text
+        .lines()
+        .map(|line| line.trim_start_matches("(EE)").trim());
+    let last = lines.rfind(|line| !line.is_empty());
+    last.unwrap_or("no reason given").to_owned()
+}
+
+fn private_folder() -> std::io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("x2gobroker-screen-");
+    builder.permissions(Permissions::from_mode(0o700));
+    // logind empties this folder after the last logout, also if this program was killed.
+    let of_login = std::env::var_os("XDG_RUNTIME_DIR").map(|folder| builder.tempdir_in(folder));
+    match of_login {
+        Some(Ok(folder)) => Ok(folder),
+        Some(Err(_)) | None => builder.tempdir_in("/tmp"),
+    }
+}
+
+fn server_command(request: &ScreenRequest, display: &Display, socket: &Path) -> Command {
+    let clipboard = request.clipboard;
+    let mut server = command(vnc_server());
+    server.kill_on_drop(false).stdout(Stdio::piped());
+    server
+        .arg(display.name())
+        .arg("-auth")
+        .arg(&display.authority);
+    // Without -nopn, the server would also start if another user holds one of the display's sockets.
+    server.args(["-nolisten", "tcp", "-nopn", "-noreset", "-displayfd", "1"]);
+    server.args(["-geometry", &request.size.to_string(), "-depth", "24"]);
+    server.args(["-rfbport", "-1", "-SecurityTypes", "None"]);
+    server
+        .args(["-rfbunixmode", "0600", "-rfbunixpath"])
+        .arg(socket);
+    server.arg(format!(
+        "-AcceptCutText={}",
+        u8::from(clipboard.allows_paste)
+    ));
+    server.arg(format!("-SendCutText={}", u8::from(clipboard.allows_copy)));
+    // Selecting the text that a paste is to replace must not overwrite the browser's clipboard.
+    server.arg("-SendPrimary=0");
+    // Ends the server, and with it nxproxy, if this program is killed.
+    server.arg(format!("-MaxDisconnectionTime={}", START_LIMIT.as_secs()));
+    server
+}
+
+/// Far from the displays of local screens, of sshd and of X2Go, which count from 0, 10 and 50.
+const DISPLAYS: std::ops::Range<u32> = 20_000..50_000;
+/// A start takes a fifth of a second on an idle server.
+const START_LIMIT: Duration = Duration::from_secs(20);

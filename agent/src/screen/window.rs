@@ -1,0 +1,101 @@
+//! A window manager that keeps the window of the session as large as the screen, which the browser resizes.
+//!
+//! Without a window manager, x2goagent would switch to full screen, and stay so in X2Go Client.
+
+use std::future::pending;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use x11rb::connection::Connection as _;
+use x11rb::errors::ReplyError;
+use x11rb::protocol::Event;
+use x11rb::protocol::xproto::{
+    ChangeWindowAttributesAux, ConfigureWindowAux, ConnectionExt as _, EventMask, Window,
+    WindowClass,
+};
+use x11rb::rust_connection::RustConnection;
+
+/// How the window of the session fits the screen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fit {
+    NoWindow,
+    Fits,
+    /// x2goagent is in full screen mode. It then takes the size of the screen only when it is resumed.
+    WrongSize,
+}
+
+/// Starts a thread that resizes the window with the screen, until the display is closed.
+pub(super) fn keep_fitted(x: RustConnection) -> Result<watch::Receiver<Fit>> {
+    let root = x.setup().roots.first().context("no screen")?.root;
+    let events = EventMask::STRUCTURE_NOTIFY
+        | EventMask::SUBSTRUCTURE_NOTIFY
+        | EventMask::SUBSTRUCTURE_REDIRECT;
+    let attributes = ChangeWindowAttributesAux::new().event_mask(events);
+    x.change_window_attributes(root, &attributes)?.check()?;
+    let (report, fits) = watch::channel(Fit::NoWindow);
+    thread::spawn(move || {
+        let mut desktop = None;
+        while let Ok(event) = x.wait_for_event() {
+            match event {
+                Event::MapRequest(it) if desktop.is_none() && is_visible(&x, it.window) => {
+                    let _has_gone =
+                        fit(&x, root, it.window).and_then(|_| x.map_window(it.window)?.check());
+                }
+                Event::MapNotify(it) if desktop.is_none() && is_visible(&x, it.window) => {
+                    desktop = Some(it.window);
+                }
+                Event::UnmapNotify(it) if desktop == Some(it.window) => desktop = None,
+                Event::ConfigureNotify(it) if it.window == root || desktop == Some(it.window) => {}
+                _ => continue,
+            }
+            // The window may be gone already.
+            let fit = desktop.and_then(|window| fit(&x, root, window).ok());
+            report.send_replace(fit.unwrap_or(Fit::NoWindow));
+        }
+    });
+    Ok(fits)
+}
+
+/// Returns when the window has the wrong size, and the user has stopped resizing.
+pub(super) async fn has_wrong_size(fit: &mut watch::Receiver<Fit>) {
+    while fit.wait_for(|fit| *fit == Fit::WrongSize).await.is_ok() {
+        if timeout(SETTLED_AFTER, fit.changed()).await.is_err() {
+            return;
+        }
+    }
+    pending().await
+}
+
+/// x2goagent also has windows for input only, and of one pixel.
+fn is_visible(x: &RustConnection, window: Window) -> bool {
+    let look = || -> Result<bool, ReplyError> {
+        let class = x.get_window_attributes(window)?.reply()?.class;
+        Ok(class == WindowClass::INPUT_OUTPUT && x.get_geometry(window)?.reply()?.width > 1)
+    };
+    look().unwrap_or(false)
+}
+
+fn fit(x: &RustConnection, root: Window, window: Window) -> Result<Fit, ReplyError> {
+    let screen = x.get_geometry(root)?.reply()?;
+    let now = x.get_geometry(window)?.reply()?;
+    if (now.x, now.y, now.width, now.height) == (0, 0, screen.width, screen.height) {
+        return Ok(Fit::Fits);
+    }
+    if x.get_window_attributes(window)?.reply()?.override_redirect {
+        return Ok(Fit::WrongSize);
+    }
+    let [width, height] = [screen.width, screen.height].map(u32::from);
+    let full = ConfigureWindowAux::new()
+        .x(0)
+        .y(0)
+        .width(width)
+        .height(height);
+    x.configure_window(window, &full)?.check()?;
+    Ok(Fit::Fits)
+}
+
+/// Longer than the pauses while a user drags the edge of a window.
+const SETTLED_AFTER: Duration = Duration::from_millis(700);

@@ -1,0 +1,95 @@
+//! The desktops that the list offers to open in the browser. The selection checks each of them again.
+
+use super::own_sessions::{OwnSession, User};
+use crate::farm::view::FarmView;
+use crate::live_config::Settings;
+use crate::profiles::SessionProfile;
+use crate::requests::BrowserWish;
+
+/// The profiles that a user may open in a browser.
+pub(super) struct Offers<'a> {
+    /// None if the broker shows no desktops.
+    profiles: Option<Vec<&'a SessionProfile>>,
+    view: &'a FarmView,
+}
+
+/// How a session can be resumed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Resume {
+    /// In the browser, through the profile with this ID.
+    Here(String),
+    /// The name of the program that can do it.
+    OnlyWith(&'static str),
+    /// The broker shows no desktops, so there is nothing to explain.
+    Unmentioned,
+}
+
+/// A profile without a session.
+#[derive(Debug)]
+pub(super) struct Start {
+    pub(super) id: String,
+    pub(super) name: String,
+}
+
+impl<'a> Offers<'a> {
+    pub(super) fn new(settings: &'a Settings, view: &'a FarmView, user: &User) -> Self {
+        let backend = settings
+            .backend("")
+            .filter(|_| settings.frontends.novnc.is_some());
+        let profiles = backend.map(|backend| {
+            let allowed = user.servers.profiles.iter();
+            let allowed = allowed.filter_map(|id| backend.profiles.get(id.as_str()));
+            allowed.filter(|it| it.browser.is_some()).collect()
+        });
+        Self { profiles, view }
+    }
+
+    pub(super) fn profile(&self, id: &str) -> Option<&'a SessionProfile> {
+        self.profiles
+            .iter()
+            .flatten()
+            .copied()
+            .find(|it| it.id.as_str() == id)
+    }
+
+    pub(super) fn to_resume(&self, own: &OwnSession) -> Resume {
+        let Some(profiles) = &self.profiles else {
+            return Resume::Unmentioned;
+        };
+        let is_fit = self
+            .view
+            .node(&own.node)
+            .is_some_and(|it| it.serves_browsers());
+        match profiles.iter().find(|profile| self.resumes(profile, own)) {
+            Some(profile) if is_fit => Resume::Here(profile.id.to_string()),
+            _ if own.session.id.is_xpra() => Resume::OnlyWith("an xpra client"),
+            _ => Resume::OnlyWith("X2Go Client"),
+        }
+    }
+
+    /// Returns the profiles that would start a new session.
+    pub(super) fn to_start(&self, sessions: &[OwnSession]) -> Vec<Start> {
+        let is_new = |profile: &&&SessionProfile| {
+            !sessions
+                .iter()
+                .any(|own| !own.server_down && self.resumes(profile, own))
+        };
+        let new = self.profiles.iter().flatten().filter(is_new);
+        new.map(|profile| Start {
+            id: profile.id.to_string(),
+            name: name_of(profile).to_owned(),
+        })
+        .collect()
+    }
+
+    fn resumes(&self, profile: &SessionProfile, own: &OwnSession) -> bool {
+        BrowserWish::AnyDesktop.accepts(&own.session, profile)
+            && self.view.servers_of(profile).position(&own.node).is_some()
+    }
+}
+
+/// Returns the name without the folders in which X2Go Client shows it.
+pub(super) fn name_of(profile: &SessionProfile) -> &str {
+    let name = profile.name.rsplit('/').next().filter(|it| !it.is_empty());
+    name.unwrap_or(profile.id.as_str())
+}

@@ -1,0 +1,129 @@
+//! The WebSocket of a desktop. Binary messages carry VNC; text messages tell the page what happens.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
+use serde::Serialize;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
+
+use crate::net::websocket::WebSocket;
+use crate::screen::Screen;
+
+/// A connected browser.
+pub(super) struct Browser<S> {
+    socket: WebSocket<S>,
+    heartbeat: Interval,
+}
+
+/// A text message, as `desktop.js` reads it.
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase", tag = "is")]
+pub(super) enum News<'a> {
+    /// The page answers with a VNC message. Its own timers can't do that, since they rest in hidden tabs.
+    Heartbeat,
+    Progress {
+        text: &'a str,
+    },
+    /// VNC begins.
+    Shown {
+        session: &'a str,
+    },
+    /// `may_pass` says whether trying again can help.
+    End {
+        text: &'a str,
+        may_pass: bool,
+    },
+}
+
+/// The browser has closed the connection, or is silent.
+#[derive(Debug)]
+pub(super) struct Gone;
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
+    pub(super) fn new(stream: S) -> Self {
+        let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
+        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let socket = WebSocket::new(stream);
+        Self { socket, heartbeat }
+    }
+
+    /// Shows `text` until `work` is done.
+    pub(super) async fn wait_for<T>(
+        &mut self,
+        text: &str,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Gone> {
+        self.tell(News::Progress { text }).await?;
+        // Boxed, so that an open desktop does not keep the memory of its start.
+        let mut work = Box::pin(work);
+        loop {
+            tokio::select! {
+                done = &mut work => return Ok(done),
+                _ = self.heartbeat.tick() => self.tell(News::Heartbeat).await?,
+                // The page sends nothing before VNC begins.
+                _ = self.socket.read_u8() => return Err(Gone),
+            }
+        }
+    }
+
+    /// Copies VNC in both directions until the screen ends.
+    pub(super) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
+        let mut input = [0; INPUT_BYTES];
+        let mut heard = Instant::now();
+        loop {
+            tokio::select! {
+                output = screen.receive() => match output {
+                    Some(bytes) => self.send(&bytes).await?,
+                    None => return Ok(()),
+                },
+                read = self.socket.read(&mut input) => {
+                    let bytes = read.ok().and_then(|n_read| input.get(..n_read));
+                    let bytes = bytes.filter(|bytes| !bytes.is_empty()).ok_or(Gone)?;
+                    heard = Instant::now();
+                    // If the screen has ended, `receive` says so. If it hangs, the page connects again.
+                    if screen.send(bytes).await.is_err() && heard.elapsed() >= SILENCE_LIMIT {
+                        return Ok(());
+                    }
+                }
+                _ = self.heartbeat.tick() => {
+                    if heard.elapsed() > SILENCE_LIMIT {
+                        return Err(Gone);
+                    }
+                    self.tell(News::Heartbeat).await?;
+                }
+            }
+        }
+    }
+
+    pub(super) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
+        let text = serde_json::to_string(&news).or(Err(Gone))?;
+        self.socket.queue_text(&text);
+        self.send(&[]).await
+    }
+
+    /// Sends last news, and waits for the browser to close. Otherwise, its input could reset the connection first.
+    pub(super) async fn close(mut self, news: News<'_>) {
+        let closing = pin!(async {
+            self.tell(news).await.ok()?;
+            let mut nowhere = tokio::io::sink();
+            tokio::io::copy(&mut self.socket, &mut nowhere).await.ok()
+        });
+        let _too_late = timeout(CLOSE_LIMIT, closing).await;
+    }
+
+    async fn send(&mut self, bytes: &[u8]) -> Result<(), Gone> {
+        let sent = async {
+            self.socket.write_all(bytes).await?;
+            self.socket.flush().await
+        };
+        let sent = timeout(SILENCE_LIMIT, sent).await;
+        sent.or(Err(Gone))?.or(Err(Gone))
+    }
+}
+
+/// Browsers send little: keys, and positions of the pointer.
+const INPUT_BYTES: usize = 4096;
+/// The page closes the connection as soon as it has read the news.
+const CLOSE_LIMIT: Duration = Duration::from_secs(3);

@@ -1,0 +1,121 @@
+//! What a profile means for browsers.
+
+use std::sync::Arc;
+
+use proto::screen::{Clipboard, Keyboard};
+
+use super::keys::ProfileKeys;
+use super::options::{ClientOption, flag_of, text_of};
+use super::section_reader::SectionReader;
+use crate::ini::flag;
+
+/// The settings of a profile whose desktop a browser may show.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrowserOptions {
+    /// The program of a new session.
+    pub command: String,
+    /// None leaves the layout to the browser.
+    pub keyboard: Option<Keyboard>,
+    pub clipboard: Clipboard,
+}
+
+/// Returns None if the profile forbids browsers, or starts something else than a desktop of the user.
+pub(super) fn browser_options(
+    reader: &mut SectionReader<'_>,
+    options: &[Arc<ClientOption>],
+    keys: &ProfileKeys,
+) -> Option<BrowserOptions> {
+    // Browsers always enter with a temporary key.
+    let is_allowed = permission(reader).unwrap_or(keys.wanted != Some(false));
+    let text = |key| text_of(options, key).unwrap_or_default();
+    let is_desktop = !OTHER_KINDS.iter().any(|key| flag_of(options, key))
+        && !OTHER_COMMANDS.contains(&text("command"));
+    if !is_allowed || !is_desktop || !text("user").is_empty() {
+        return None;
+    }
+    let keyboard = match text("variant") {
+        "" => Keyboard::parse(text("layout")),
+        variant => Keyboard::parse(&format!("{}({variant})", text("layout"))),
+    };
+    let clipboard = Clipboard::parse(text_of(options, "clipboard").unwrap_or("both"));
+    if let Some(entry) = reader.entry("clipboard").filter(|_| clipboard.is_none()) {
+        let text = "write both, client, server or none; browsers get no clipboard";
+        reader.warning(entry, text);
+    }
+    Some(BrowserOptions {
+        command: text_of(options, "command").unwrap_or("TERMINAL").to_owned(),
+        keyboard: keyboard.filter(|_| flag_of(options, "usekbd")),
+        clipboard: clipboard.unwrap_or_default(),
+    })
+}
+
+fn permission(reader: &mut SectionReader<'_>) -> Option<bool> {
+    let entry = reader.entry("broker-browser")?;
+    let is_allowed = flag(&entry.value);
+    if is_allowed.is_none() {
+        reader.warning(entry, "write yes or no; browsers do not get the profile");
+    }
+    Some(is_allowed.unwrap_or(false))
+}
+
+/// Keys with which X2Go Client starts no ordinary desktop.
+const OTHER_KINDS: [&str; 5] = [
+    "rootless",
+    "published",
+    "kdrive",
+    "directrdp",
+    "directxdmcp",
+];
+/// Commands that X2Go Client itself interprets.
+const OTHER_COMMANDS: [&str; 3] = ["SHADOW", "RDP", "XDMCP"];
+
+#[cfg(test)]
+mod tests {
+    use super::BrowserOptions;
+    use crate::profiles::SessionProfiles;
+
+    fn options(lines: &str) -> Option<BrowserOptions> {
+        let (profiles, _) = SessionProfiles::parse("p", &format!("[a]\nhost=s1\n{lines}")).unwrap();
+        profiles.get("a").unwrap().browser.clone()
+    }
+
+    #[test]
+    fn browsers_get_desktops_unless_the_profile_forbids_it() {
+        for (lines, expected) in [
+            ("command=MATE", true),
+            ("command=MATE\nuser=BROKER_USER", true),
+            ("command=TERMINAL\nrootless=no", true),
+            ("command=TERMINAL", false),
+            ("command=SHADOW\nrootless=no", false),
+            ("command=MATE\npublished=true", false),
+            ("command=MATE\nkdrive=true", false),
+            ("command=MATE\nuser=kiosk", false),
+            ("command=MATE\nbroker-browser=no", false),
+            ("command=MATE\nbroker-browser=perhaps", false),
+            ("command=MATE\nbroker-session-autologin=no", false),
+            (
+                "command=MATE\nbroker-session-autologin=no\nbroker-browser=yes",
+                true,
+            ),
+        ] {
+            assert_eq!(options(lines).is_some(), expected, "{lines}");
+        }
+    }
+
+    #[test]
+    fn keyboard_and_clipboard_come_from_the_keys_of_x2go_client() {
+        for (lines, keyboard, clipboard) in [
+            ("", None, "both"),
+            (
+                "layout=ch\nvariant=fr\nclipboard=client",
+                Some("ch(fr)"),
+                "client",
+            ),
+            ("layout=de\nusekbd=no\nclipboard=None", None, "none"),
+        ] {
+            let found = options(&format!("command=MATE\n{lines}")).unwrap();
+            assert_eq!(found.keyboard.as_ref().map(|it| it.as_str()), keyboard);
+            assert_eq!(found.clipboard.mode(), clipboard);
+        }
+    }
+}

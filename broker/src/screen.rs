@@ -1,0 +1,266 @@
+//! Logs in to an X2Go server over SSH for the user of a browser, and runs `x2gobroker-screen` there.
+//!
+//! sshd decides as it does for X2Go Client, so its access rules, PAM and logind apply. See [`proto::screen`].
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::screen::{PROGRAM, SILENCE_LIMIT, STARTED, ScreenRequest};
+use proto::{PublicKey, SessionId, Username};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use russh::client::{Config, Handle, Handler, Msg};
+use russh::keys::ssh_key::private::Ed25519Keypair;
+use russh::keys::{PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
+use russh::{Channel, ChannelMsg, cipher};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+use crate::farm::names::ServerAddress;
+
+/// A key pair for one login. It exists only in the memory of this replica.
+pub(crate) struct LoginKey {
+    private: PrivateKey,
+    pub(crate) public: PublicKey,
+}
+
+/// How to reach and recognise the sshd of a server.
+pub(crate) struct Sshd {
+    /// The address of its agent.
+    pub(crate) address: IpAddr,
+    /// The address that X2Go Client would get.
+    pub(crate) for_clients: ServerAddress,
+    pub(crate) host_key: PublicKey,
+}
+
+/// A login to a server, in which the program runs. Dropping it ends both.
+pub(crate) struct Screen {
+    channel: Channel<Msg>,
+    _connection: Handle<KnownHost>,
+    /// Output that followed the first line.
+    unread: Bytes,
+    /// The end of standard error.
+    errors: Vec<u8>,
+    exit_code: Option<u32>,
+}
+
+/// Why a server shows no screen.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScreenError {
+    #[error("the connection to sshd failed")]
+    Connection(#[source] russh::Error),
+    #[error("sshd has another host key than the agent reports")]
+    HostKey,
+    #[error("sshd refused the login; its log says why")]
+    Refused,
+    /// With the last words of the program, or of the user's shell.
+    #[error("x2gobroker-screen failed: {0}")]
+    Program(String),
+}
+
+struct KnownHost(PublicKey);
+
+impl LoginKey {
+    /// Returns None if the system has no random numbers.
+    pub(crate) fn generate() -> Option<Self> {
+        let mut seed = Zeroizing::new([0; 32]);
+        SystemRandom::new().fill(seed.as_mut()).ok()?;
+        let private = PrivateKey::from(Ed25519Keypair::from_seed(&seed));
+        let public = PublicKey::parse(&private.public_key().to_openssh().ok()?).ok()?;
+        Some(Self { private, public })
+    }
+}
+
+impl Screen {
+    pub(crate) async fn log_in(
+        sshd: &Sshd,
+        account: &Username,
+        key: LoginKey,
+    ) -> Result<Self, ScreenError> {
+        let login = async {
+            let stream = sshd.connect().await.map_err(russh::Error::from)?;
+            let known = KnownHost(sshd.host_key.clone());
+            let mut connection = russh::client::connect_stream(config(), stream, known).await?;
+            let key = PrivateKeyWithHashAlg::new(Arc::new(key.private), None);
+            let login = connection
+                .authenticate_publickey(account.as_str(), key)
+                .await;
+            // sshd closes the connection if PAM refuses the account.
+            if !login.is_ok_and(|login| login.success()) {
+                return Err(ScreenError::Refused);
+            }
+            let channel = connection.channel_open_session().await?;
+            channel.exec(false, PROGRAM).await?;
+            Ok(Self {
+                channel,
+                _connection: connection,
+                unread: Bytes::new(),
+                errors: Vec::new(),
+                exit_code: None,
+            })
+        };
+        let login = timeout(LOGIN_LIMIT, login).await;
+        login.map_err(russh::Error::from)?
+    }
+
+    /// Returns the ID of the session once it is on the screen.
+    pub(crate) async fn show(&mut self, request: ScreenRequest) -> Result<SessionId, ScreenError> {
+        let failed = |why: &str| ScreenError::Program(why.to_owned());
+        let frame = request
+            .into_frame()
+            .ok_or_else(|| failed("the command is too long"))?;
+        // If the program has ended already, its output tells why.
+        let _has_ended = self.send(&frame).await;
+        let first_line = async {
+            let mut output = Vec::new();
+            while let Some(bytes) = self.receive().await {
+                output.extend(bytes);
+                if let Some((session, rest)) = split_first_line(&output) {
+                    self.unread = Bytes::copy_from_slice(rest);
+                    return Ok(session);
+                }
+                if output.len() > MAX_GREETING_BYTES {
+                    return Err(failed("your shell prints too much at a login"));
+                }
+            }
+            Err(self
+                .failure()
+                .unwrap_or_else(|| failed("your account can't run programs there")))
+        };
+        let shown = timeout(START_LIMIT, first_line).await;
+        shown.unwrap_or_else(|_elapsed| Err(failed("the start takes too long")))
+    }
+
+    /// Returns the next output; None after the end. Nothing is lost if the call is cancelled.
+    pub(crate) async fn receive(&mut self) -> Option<Bytes> {
+        if !self.unread.is_empty() {
+            return Some(std::mem::take(&mut self.unread));
+        }
+        loop {
+            match self.channel.wait().await? {
+                ChannelMsg::Data { data } => return Some(data),
+                ChannelMsg::ExtendedData { data, .. } => {
+                    self.errors.extend(data);
+                    self.errors
+                        .drain(..self.errors.len().saturating_sub(MAX_ERROR_BYTES));
+                }
+                ChannelMsg::ExitStatus { exit_status } => self.exit_code = Some(exit_status),
+                ChannelMsg::Close => return None,
+                _ => {}
+            }
+        }
+    }
+
+    pub(crate) async fn send(&self, bytes: &[u8]) -> Result<(), ScreenError> {
+        let sent = timeout(SILENCE_LIMIT, self.channel.data_bytes(bytes.to_vec())).await;
+        Ok(sent.map_err(russh::Error::from)??)
+    }
+
+    /// Returns why the output has ended; None if the session was suspended or has ended.
+    pub(crate) fn failure(&self) -> Option<ScreenError> {
+        let errors = String::from_utf8_lossy(&self.errors);
+        let last = errors
+            .lines()
+            .last()
+            .unwrap_or("your account can't run programs there");
+        match self.exit_code {
+            Some(0) => None,
+            Some(_) => Some(ScreenError::Program(proto::reason_line(
+                last.trim_start_matches("x2gobroker-screen: "),
+            ))),
+            None => Some(russh::Error::Disconnect.into()),
+        }
+    }
+}
+
+impl Sshd {
+    /// Tries the address of the agent first. That for clients may be one of a router, which only they can reach.
+    async fn connect(&self) -> std::io::Result<TcpStream> {
+        let ServerAddress { host, port } = &self.for_clients;
+        let stream = match timeout(DIRECT_LIMIT, TcpStream::connect((self.address, *port))).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(_)) | Err(_) => TcpStream::connect((host.as_str(), *port)).await?,
+        };
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+}
+
+impl Handler for KnownHost {
+    type Error = russh::Error;
+
+    async fn check_server_key(
+        &mut self,
+        key: &PublicKeyOrCertificate,
+    ) -> Result<bool, Self::Error> {
+        let PublicKeyOrCertificate::PublicKey { key, .. } = key else {
+            return Ok(false);
+        };
+        let known = russh::keys::PublicKey::from_openssh(self.0.as_str());
+        Ok(known.is_ok_and(|known| known.key_data() == key.key_data()))
+    }
+}
+
+impl From<russh::Error> for ScreenError {
+    fn from(error: russh::Error) -> Self {
+        match error {
+            russh::Error::UnknownKey => Self::HostKey,
+            other => Self::Connection(other),
+        }
+    }
+}
+
+fn config() -> Arc<Config> {
+    // Processors have instructions for AES, so it needs the least time.
+    let ciphers = &[
+        cipher::AES_128_GCM,
+        cipher::AES_256_GCM,
+        cipher::CHACHA20_POLY1305,
+    ];
+    let mut config = Config::default();
+    config.preferred.cipher = Cow::Borrowed(ciphers);
+    config.channel_buffer_size = MAX_QUEUED_PACKETS;
+    config.keepalive_interval = Some(SILENCE_LIMIT / 4);
+    config.inactivity_timeout = Some(START_LIMIT);
+    Arc::new(config)
+}
+
+/// Returns the session in the program's first line, and the output after it.
+fn split_first_line(output: &[u8]) -> Option<(SessionId, &[u8])> {
+    let mut windows = output.windows(STARTED.len());
+    let start = windows.position(|text| text == STARTED.as_bytes())?;
+    let mut parts = output
+        .get(start + STARTED.len()..)?
+        .splitn(2, |byte| *byte == b'\n');
+    let (session, rest) = (parts.next()?, parts.next()?);
+    Some((SessionId::parse(str::from_utf8(session).ok()?).ok()?, rest))
+}
+
+/// A server of the mesh accepts a connection within milliseconds.
+const DIRECT_LIMIT: Duration = Duration::from_secs(2);
+/// Includes PAM, which may mount a home folder.
+const LOGIN_LIMIT: Duration = Duration::from_secs(30);
+/// Longer than the limits of the program, which can tell which step is slow.
+const START_LIMIT: Duration = Duration::from_secs(130);
+/// Of 32 KB each. If a browser is slow, the server waits.
+const MAX_QUEUED_PACKETS: usize = 8;
+/// What the start files of a shell may print before the program runs.
+const MAX_GREETING_BYTES: usize = 64 * 1024;
+const MAX_ERROR_BYTES: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::split_first_line;
+
+    #[test]
+    fn first_line_is_found_after_the_output_of_a_shell() {
+        let output = b"Welcome!x2gobroker-screen shows ann-50-1_stDMATE_dp24\nRFB 003.008\n";
+        let (session, rest) = split_first_line(output).unwrap();
+        assert_eq!(session.as_str(), "ann-50-1_stDMATE_dp24");
+        assert_eq!(rest, b"RFB 003.008\n");
+        assert!(split_first_line(&output[..40]).is_none());
+    }
+}
