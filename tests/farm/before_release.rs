@@ -3,9 +3,11 @@
 mod active_directory;
 mod ansible;
 mod broken_servers;
+mod browser_figures;
 mod clocks;
 mod desktops;
 mod faults;
+mod firefox;
 mod healthy_farm;
 mod ipv6;
 mod logins;

@@ -39,6 +39,7 @@ mod authids;
 mod autologin;
 mod before_release;
 mod broken_links;
+mod browser_desktop;
 mod client_events;
 mod companion_tools;
 mod faults;

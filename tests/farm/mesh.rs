@@ -108,6 +108,7 @@ pub(crate) const OPERATOR: &str = "/etc/x2go/broker/operator";
 const INSTALL: &str = r#"
     install -D -o root -g "$2" -m 4750 "$1/x2gobroker-agent" /usr/lib/x2go/x2gobroker-agent
     install -D -m 755 -t /usr/lib/x2gobroker /run/show-message /run/suspend-session
+    ln -sf "$1/x2gobroker-screen" /usr/lib/x2gobroker
     install -d -o "$2" -m 755 /run/x2gobroker-agent
     ln -sf "$1/x2golistsessions" /usr/local/bin/
 "#;

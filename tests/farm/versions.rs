@@ -14,10 +14,9 @@ pub(crate) fn build() -> Vec<PathBuf> {
     packages_in(&programs.with_file_name("package"))
 }
 
-/// Builds the agent as it is shipped, for measurements. Returns its file.
-pub(crate) fn optimised_agent() -> PathBuf {
-    let program = "x2gobroker-agentd";
-    let build = ["build", "--quiet", "--release", "-p", "agent"];
+/// Builds a program as it is shipped, for measurements. Returns its file.
+pub(crate) fn optimised(package: &str, program: &str) -> PathBuf {
+    let build = ["build", "--quiet", "--release", "-p", package];
     run(cargo().args(build).args(["--bin", program])).unwrap();
     let folder = own_folder().unwrap().with_file_name("release");
     folder.join(program)

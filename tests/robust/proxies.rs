@@ -32,7 +32,12 @@ acl-clients-allow=127.0.0.2
 ";
 const PLAN: Plan = Plan {
     profiles: Some(PROFILES),
-    sections: |site| format!("[http]\nunix-socket = {}\n", socket(site)),
+    sections: |site| {
+        format!(
+            "[http]\nunix-socket = {}\nbrowser-desktops = yes\n",
+            socket(site)
+        )
+    },
     ..Plan::ONE_SERVER
 };
 
@@ -75,7 +80,7 @@ fn proxies_name_the_client_with_the_shipped_settings() {
     site.write("defaults.conf", &format!("[daemon]\n{files}"));
     let plan = Plan {
         sections: |_site| {
-            "[http]\ntrusted-proxies = 127.0.0.1\nhttps-bind = 127.0.0.1:0\n".to_owned()
+            "[http]\ntrusted-proxies = 127.0.0.1\nhttps-bind = 127.0.0.1:0\nbrowser-desktops = yes\n".to_owned()
         },
         ..PLAN
     };
@@ -217,6 +222,19 @@ fn check(farm: &SmallFarm, tls: &Tls, proxy: &mut Command, port: u16) {
             );
         }
     }
+    // The WebSocket of a desktop, which only tells a browser without a cookie to log in.
+    let mut curl = command("curl");
+    curl.args(["-sS", "--noproxy", "*", "--http1.1", "--cacert"])
+        .arg(&tls.authority);
+    curl.args(["--resolve", &format!("{NAME}:{port}:{CLIENT}")]);
+    for header in crate::user_page::WEBSOCKET {
+        curl.args(["-H", header]);
+    }
+    curl.args(["-H", &format!("Origin: https://{NAME}:{port}")]);
+    let socket = format!("https://{NAME}:{port}{}", crate::user_page::SOCKET);
+    let answer = curl.arg(socket).output().unwrap();
+    let answer = String::from_utf8_lossy(&answer.stdout);
+    assert!(answer.contains("You are no longer logged in."), "{answer}");
     proxy.terminate().unwrap();
     proxy.wait_exit().unwrap();
 }

@@ -124,6 +124,9 @@ impl LabRoot {
         run(command("ssh-keygen")
             .args(["-q", "-t", "ed25519", "-N", "", "-f"])
             .arg(&key))?;
+        let public = fs::read_to_string(key.with_extension("pub"))?;
+        let path = base.join("etc/ssh/ssh_host_ed25519_key.pub");
+        files::write(&path, &public, 0o644, 0)?;
         let text = fs::read_to_string(&key).context("reading the host key")?;
         files::write(&base.join("etc/ssh/ssh_host_ed25519_key"), &text, 0o600, 0)
     }

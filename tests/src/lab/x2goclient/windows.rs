@@ -112,6 +112,25 @@ impl Desktop<'_> {
         self.xdotool(&["key", "Return"])
     }
 
+    /// Clicks three times into the first line of the window of this X11 class, and returns the text in the clipboard.
+    pub fn select_first_line(&self, class: &str) -> anyhow::Result<String> {
+        let point = [
+            "search",
+            "--onlyvisible",
+            "--class",
+            class,
+            "mousemove",
+            "--window",
+            "%1",
+            "20",
+            "8",
+        ];
+        self.xdotool(&point)?;
+        self.xdotool(&["click", "--repeat", "3", "--delay", "30", "1"])?;
+        let read = ["timeout", "5", "xclip", "-o", "-selection", "clipboard"];
+        self.screen.run(&read)
+    }
+
     /// Clicks at `position` in the main window until a message window opens. Returns its title.
     pub fn click_for_message(&mut self, position: [&str; 2]) -> anyhow::Result<String> {
         let window = self.login_form()?;

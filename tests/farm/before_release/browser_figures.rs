@@ -1,0 +1,139 @@
+//! How fast desktops in browsers are, and what they cost a replica of a release build. Needs an idle machine.
+
+use std::time::Duration;
+
+use tests::lab::{Desktop, Lab, Login, SERVICE};
+use tests::wait::{Progress, now, wait_until};
+
+use crate::browser_desktop::user::User;
+use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, kill_replica_of_desktop, up_with};
+use crate::mesh::{STATE, program};
+use crate::requests::give_passwords;
+use crate::site::{BROKER, Site};
+use crate::versions::optimised;
+
+#[test]
+#[ignore = "builds the daemon for a release, and measures time"]
+fn first_picture_comes_about_as_fast_as_in_x2go_client() {
+    let site = up(1);
+    let user = User::with_chromium(&site.lab);
+    user.does(&format!(
+        "resize(1024, 768), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    let (mut browser, mut client) = (Vec::new(), Vec::new());
+    for _ in 0..5 {
+        let begun = now();
+        user.does("click('Office'), desktop()");
+        browser.push(begun.elapsed());
+        end_sessions(&site);
+        user.does("click('All sessions'), see('You have no sessions')");
+
+        // In its favour, the client's time begins after its click, and ends before the terminal is drawn.
+        let typed = site.lab.outside_path(SERVER, "/home/alice/typed").unwrap();
+        let _client = Desktop::log_in(&site.lab, Login::new("alice", "Office")).unwrap();
+        let begun = now();
+        wait_until(|| Progress::when(typed.exists(), String::new));
+        client.push(begun.elapsed());
+        end_sessions(&site);
+    }
+    println!("FIGURE first picture: browser {browser:.1?}, X2Go Client {client:.1?}");
+    assert!(median(browser) <= median(client).mul_f64(1.2));
+}
+
+#[test]
+#[ignore = "builds the daemon for a release, and measures time"]
+fn desktop_is_back_within_five_seconds_after_its_replica_was_killed() {
+    let site = up(2);
+    let user = User::with_chromium(&site.lab);
+    user.does(&format!(
+        "resize(1024, 768), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    user.does("click('Office'), desktop()");
+    let begun = now();
+    kill_replica_of_desktop(&site, &user);
+    let took = begun.elapsed();
+    println!("FIGURE the desktop was back after {took:.1?}");
+    assert!(took <= Duration::from_secs(5));
+}
+
+#[test]
+#[ignore = "builds the daemon for a release, and measures time"]
+fn relay_is_cheaper_than_websockify() {
+    let site = up(1);
+    let lab = &site.lab;
+    // Real logins, but no desktops: 500 of them would need 50 GB.
+    site.script(SERVER, &format!("rm {}", proto::screen::PROGRAM));
+    lab.write(SERVER, "root", proto::screen::PROGRAM, SCREEN)
+        .unwrap();
+    site.script(
+        SERVER,
+        &format!("chmod 755 {}; {ADD_HOMES}", proto::screen::PROGRAM),
+    );
+    give_passwords(&site, 50);
+    let serve = [
+        "/usr/bin/python3",
+        "-c",
+        SERVE_SCREENS,
+        proto::screen::PROGRAM,
+    ];
+    let _screens = lab.start(SERVER, "root", "screens", &serve).unwrap();
+
+    let script = "/run/browser_figures.py";
+    lab.write(BROKER, SERVICE, script, include_str!("browser_figures.py"))
+        .unwrap();
+    let figures = lab
+        .exec(BROKER, SERVICE, &["/usr/bin/python3", script, STATE])
+        .unwrap();
+    println!("{figures}");
+    assert!(!figures.contains("MISSED"));
+}
+
+fn up(brokers: u8) -> Site {
+    let daemon = optimised("broker", "x2gobroker-daemon");
+    up_with(brokers, PROFILES, |lab| {
+        std::fs::copy(&daemon, lab.shared().join("daemon")).unwrap();
+        let (from, to) = (
+            format!("{}/daemon", Lab::SHARED),
+            program("x2gobroker-daemon"),
+        );
+        for broker in lab.brokers() {
+            lab.exec(broker, "root", &["mount", "--bind", &from, &to])
+                .unwrap();
+        }
+    })
+}
+
+fn end_sessions(site: &Site) {
+    site.script(SERVER, "pkill xterm; rm /home/alice/typed");
+    wait_until(|| {
+        let left = site.script(SERVER, "pgrep -a -u alice 'x2go|perl|Xtigervnc' || true");
+        Progress::when(left.is_empty(), || left)
+    });
+}
+
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort();
+    times[times.len() / 2]
+}
+
+/// Instead of VNC, it reads a line with the operands of dd, sends that much, and then echoes.
+const SCREEN: &str = r#"#!/bin/sh
+dd bs=4096 count=1 of=/dev/null status=none
+echo "x2gobroker-screen shows alice-50-1_stDdesk_dp24"
+read -r operands
+dd if=/dev/zero status=none $operands
+exec cat
+"#;
+
+/// The same on a TCP port, for websockify.
+const SERVE_SCREENS: &str = "
+import socket, subprocess, sys
+server = socket.create_server(('', 5900))
+while True:
+    with server.accept()[0] as stream:
+        stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        subprocess.Popen(sys.argv[1], stdin=stream, stdout=stream)
+";
+
+const ADD_HOMES: &str =
+    "for user in $(seq -f user%03g 50); do install -d -o $user -g $user /home/$user; done";

@@ -1,0 +1,86 @@
+//! MATE in Firefox, behind nginx, on hosts with Debian 13 that run our packages under systemd.
+
+use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Login};
+use tests::wait::{Progress, wait_until};
+
+use crate::browser_desktop::user::User;
+use crate::packaged_hosts::{boot, debian, set_up, share, shell, up};
+use crate::versions::build;
+
+#[test]
+#[ignore = "creates a Debian system with MATE and Firefox"]
+fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
+    let lab = up(1, 1);
+    let packages = share(&lab, "new", &build());
+    let system = debian("firefox-system", "trixie", WITH_MATE_AND_FIREFOX);
+    let broker = boot(&lab, HostName::broker(1), &system);
+    let server = boot(&lab, HostName::server(1), &system);
+    let client = lab.boot_system(CLIENT_HOST, &system).unwrap();
+    set_up(&packages, &[&broker], &[&server]);
+    shell(&server, "x2gobroker-agentd --set-up-sshd");
+    shell(&server, OPEN_A_TERMINAL_AT_THE_START);
+    shell(&broker, TURN_ON);
+
+    let user = User::start(&lab, "firefox", |argv| client.command(argv).unwrap());
+    user.does("resize(1280, 800), log_in('https://broker1/', 'alice')");
+    user.picture("firefox-list");
+    user.does("click('MATE'), desktop()");
+    wait_until_typed(&server, "");
+    user.does("click_desktop(300, 300), press('adiaeresis', 'odiaeresis', 'udiaeresis', 'EuroSign', 'at')");
+    user.does("press('dead_acute', 'e', 'Return'), copy('Grüße\\n'), press('ctrl+shift+v')");
+    wait_until_typed(&server, "äöü€@é\nGrüße\n");
+    user.does("click_desktop(300, 300), press('ctrl+shift+a', 'ctrl+shift+c'), wait_for_clipboard('äöü€@é')");
+    user.picture("browser-desktop");
+    let size = user.does("resize(1000, 700), desktop()");
+    wait_until(|| {
+        let found = shell(
+            &server,
+            "runuser -l alice -c 'xdpyinfo -display :50' | grep dimensions",
+        );
+        Progress::when(found.contains(&size), || found)
+    });
+    user.picture("firefox-resized");
+
+    user.does("close_tab()");
+    wait_until(|| {
+        let left = shell(&server, "pgrep -a 'Xtigervnc|nxproxy' || true");
+        Progress::when(left.is_empty(), || left)
+    });
+    let mut x2goclient = Desktop::log_in(&lab, Login::new("alice", "MATE")).unwrap();
+    x2goclient.wait_until_seen("X2GoAgent").unwrap();
+    user.does("visit('https://broker1/'), click('Continue here'), desktop()");
+    user.does("click_desktop(300, 300), press('ssharp', 'Return')");
+    wait_until_typed(&server, "äöü€@é\nGrüße\nß\n");
+}
+
+#[track_caller]
+fn wait_until_typed(server: &Booted<'_>, expected: &str) {
+    wait_until(|| {
+        let typed = shell(server, "cat /home/alice/typed || echo no terminal yet");
+        Progress::when(typed == expected, || typed)
+    });
+}
+
+/// Follows docs/browser.md and the example for nginx.
+const TURN_ON: &str = r#"
+    printf '[mate]\nname=MATE\ncommand=MATE\nhost=@all\nusebrokerpass=true\nsound=false\n' >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf
+    printf '[http]\nbrowser-desktops = yes\ntrusted-proxies = 127.0.0.1\n' >>/etc/x2go/x2gobroker.conf
+    systemctl restart x2gobroker-daemon
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=broker1 -out /etc/ssl/certs/broker.example.org.pem \
+        -keyout /etc/ssl/private/broker.example.org.key
+    sed 's|proxy_pass https://127.0.0.1:8443|proxy_pass http://127.0.0.1:8080|' \
+        /usr/share/doc/x2gobroker-daemon/examples/nginx.conf >/etc/nginx/sites-enabled/broker
+    systemctl restart nginx"#;
+
+const OPEN_A_TERMINAL_AT_THE_START: &str = r#"
+    echo LANG=C.UTF-8 >/etc/default/locale
+    printf '[Desktop Entry]\nType=Application\nName=Terminal\nExec=mate-terminal --maximize -x sh -c "cat >typed"\n' \
+        >/etc/xdg/autostart/terminal.desktop"#;
+
+const WITH_MATE_AND_FIREFOX: &str = r#"
+    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
+    packages=$packages,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
+    packages=$packages,mate-desktop-environment-core,tigervnc-standalone-server,nxproxy,novnc,nginx-light,openssl
+    packages=$packages,firefox-esr,xvfb,xdotool,xclip,python3
+    mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
+        --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

@@ -1,0 +1,281 @@
+//! Desktops in Chromium. With X2GOBROKER_PICTURES=FOLDER, the tests save pictures there.
+
+mod refusals;
+pub(crate) mod user;
+
+use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa};
+use tests::wait::{Progress, wait_until};
+
+use crate::autologin::take_keys_only;
+use crate::site::{Setup, Site};
+use user::User;
+
+pub(crate) const SERVER: HostName = HostName::server(1);
+/// A name with the addresses of all brokers.
+pub(crate) const FRONT_DOOR: &str = "https://brokers:8443/";
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn desktop_moves_between_a_browser_and_x2go_client() {
+    let site = up(2, PROFILES);
+    let user = User::with_chromium(&site.lab);
+    user.does(&format!(
+        "resize(1280, 720), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    user.picture("list-new");
+    user.does("click('Office'), see('Starting your desktop')");
+    user.picture("start");
+    assert_follows(&site, &user.does("desktop()"));
+    let session = only_session(&site, "R");
+
+    // The session has an American layout. The last two characters are composed with dead keys.
+    user.does(
+        "click_desktop(50, 50), press('adiaeresis', 'odiaeresis', 'udiaeresis', 'EuroSign', 'at')",
+    );
+    user.does(
+        "press('space', 'Adiaeresis', 'z', 'dead_acute', 'e', 'dead_circumflex', 'a', 'Return')",
+    );
+    wait_until_typed(&site, "äöü€@ Äzéâ\n");
+    assert_follows(&site, &user.does("resize(1000, 600), desktop()"));
+    user.does("click_desktop(20, 8, 3), wait_for_clipboard('äöü€@')");
+    user.does("copy('Grüße, мир\\n'), press('shift+Insert')");
+    wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\n");
+    let size = user.does(
+        "click('Full screen'), wait(lambda: 'Sessions' not in text(), 'full screen'), desktop()",
+    );
+    assert_follows(&site, &size);
+    assert_screen_is_private(&site);
+
+    user.does("close_tab()");
+    assert_eq!(only_session(&site, "S"), session);
+    wait_until_nothing_is_left(&site);
+    let modes = in_session(
+        &site,
+        "grep -o 'fullscreen ...' ~/.x2go/C-*/session.log | grep '\\[' | sort -u",
+    );
+    assert_eq!(modes, "fullscreen [0]\n");
+
+    let mut client = Desktop::log_in(&site.lab, Login::new("alice", "Office")).unwrap();
+    client.wait_until_seen("X2GoAgent").unwrap();
+    wait_until(|| {
+        let line = client.select_first_line("X2GoAgent");
+        Progress::when(
+            line.as_ref().is_ok_and(|it| it.contains("äöü€@")),
+            || format!("{line:?}"),
+        )
+    });
+
+    user.does(&format!(
+        "visit('{FRONT_DOOR}'), resize(1280, 720), see('Running')"
+    ));
+    user.picture("list");
+    assert_follows(&site, &user.does("click('Continue here'), desktop()"));
+    user.does("click_desktop(50, 50), press('ssharp', 'Return')");
+    wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\nß\n");
+    assert_eq!(only_session(&site, "R"), session);
+    user.does(
+        "visit('https://brokers:8443/sessions/'), see('because you logged in with another client')",
+    );
+    drop(client);
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn full_screen_desktop_of_x2go_client_follows_the_window_and_can_be_taken_back() {
+    let site = up(1, PROFILES);
+    let user = User::with_chromium(&site.lab);
+    let mut client = Desktop::log_in(&site.lab, Login::new("alice", "Full screen")).unwrap();
+    let session = client.wait_until_running("alice").unwrap().id;
+    wait_until_typed(&site, "");
+
+    user.does(&format!(
+        "resize(1100, 700), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    assert_follows(&site, &user.does("click('Continue here'), desktop()"));
+    drop(client);
+    assert_follows(&site, &user.does("resize(1280, 720), desktop()"));
+
+    // This profile has a German layout, and lets text only into the session.
+    wait_until(|| {
+        let layout = in_session(&site, "setxkbmap -query");
+        Progress::when(layout.contains("layout:     de"), || layout)
+    });
+    user.does("click_desktop(50, 50), copy('inwards\\n'), press('shift+Insert')");
+    wait_until_typed(&site, "inwards\n");
+    in_session(
+        &site,
+        "echo secret | xclip -selection clipboard >/dev/null 2>&1",
+    );
+    user.does("press('a', 'Return')");
+    wait_until_typed(&site, "inwards\na\n");
+    assert_eq!(user.does("clipboard()"), "inwards");
+
+    let mut client = Desktop::log_in(&site.lab, Login::new("alice", "Full screen")).unwrap();
+    user.does("see('You have opened this desktop in another browser window or in X2Go Client.')");
+    user.picture("taken-over");
+    assert_eq!(client.wait_until_running("alice").unwrap().id, session);
+    wait_until_nothing_is_left(&site);
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn desktop_comes_back_after_faults_and_closes_with_the_login() {
+    let site = up(2, PROFILES);
+    let user = User::with_chromium(&site.lab);
+    user.does(&format!(
+        "resize(1000, 600), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    user.does("click('Office'), desktop(), click_desktop(50, 50), press('a', 'Return')");
+    wait_until_typed(&site, "a\n");
+    let session = only_session(&site, "R");
+
+    kill_replica_of_desktop(&site, &user);
+    user.does("click_desktop(50, 50), press('b', 'Return')");
+    wait_until_typed(&site, "a\nb\n");
+
+    // The network drops without a word. The server notices that, too.
+    site.lab.cut_off(CLIENT_HOST).unwrap();
+    user.does("see('The connection was lost. Reconnecting')");
+    wait_until_nothing_is_left(&site);
+    site.lab.restore(CLIENT_HOST).unwrap();
+    user.does("desktop(), click_desktop(50, 50), press('c', 'Return')");
+    wait_until_typed(&site, "a\nb\nc\n");
+    assert_eq!(only_session(&site, "R"), session);
+    assert_eq!(site.n_passwords_checked("alice"), 1);
+
+    // As from another tab.
+    user.does("js('fetch(`logout`, { method: `POST` })'), see('You are no longer logged in.')");
+    wait_until_nothing_is_left(&site);
+}
+
+/// Starts a farm with one server that shows desktops in browsers.
+fn up(brokers: u8, profiles: &str) -> Site {
+    up_with(brokers, profiles, |_| {})
+}
+
+/// Like [`up`]. `prepare` changes the hosts before the programs start.
+pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> Site {
+    let ca = WebCa::new("Own web CA").unwrap();
+    let setup = Setup {
+        brokers,
+        servers: 1,
+        http: "https-bind = 0.0.0.0:8443\nbrowser-desktops = yes\nmax-connections-per-client = 600",
+        global: "default-session-autologin = true",
+        web: Some(&ca),
+        profiles,
+        ..Setup::default()
+    };
+    let lab = setup.hosts();
+    take_keys_only(&lab, SERVER);
+    prepare(&lab);
+    let site = Site::start(lab, setup);
+    site.lab
+        .write(SERVER, "root", "/usr/local/bin/desk", DESK)
+        .unwrap();
+    site.script(SERVER, "chmod 755 /usr/local/bin/desk");
+    for broker in site.lab.brokers() {
+        let line = format!("{} brokers", Lab::address(broker));
+        site.script(CLIENT_HOST, &format!("echo {line} >>/etc/hosts"));
+    }
+    site
+}
+
+/// Kills the replica that shows the only desktop so far. Returns when the user sees it again.
+pub(crate) fn kill_replica_of_desktop(site: &Site, user: &User<'_>) {
+    let shows = ["a browser shows a desktop"];
+    let is_used = |broker: &HostName| !site.logged(*broker, &shows).is_empty();
+    let (used, other): (Vec<_>, Vec<_>) = site.lab.brokers().into_iter().partition(is_used);
+    site.script(used[0], "pkill -KILL -x x2gobroker-daem");
+    site.wait_until_logged(other[0], &shows);
+    user.does("desktop()");
+}
+
+/// Waits until alice has one session, in this state. Returns its ID.
+fn only_session(site: &Site, state: &str) -> String {
+    wait_until(
+        || match site.lab.sessions(SERVER, "alice").unwrap().as_slice() {
+            [only] if only.state == state => Progress::Ready(only.id.clone()),
+            other => Progress::NotYet(format!("{other:?}")),
+        },
+    )
+}
+
+fn in_session(site: &Site, script: &str) -> String {
+    let script = format!("export DISPLAY=$(cat ~/display); {script}");
+    let output = site.lab.exec(SERVER, "alice", &["sh", "-c", &script]);
+    output.unwrap_or_else(|error| format!("{error:#}"))
+}
+
+/// Waits until the session has the size of the page.
+#[track_caller]
+fn assert_follows(site: &Site, size: &str) {
+    wait_until(|| {
+        let found = in_session(site, "xdpyinfo | grep dimensions");
+        Progress::when(found.contains(&format!(" {size} ")), || {
+            format!("{size}: {found}")
+        })
+    });
+}
+
+#[track_caller]
+fn wait_until_typed(site: &Site, expected: &str) {
+    wait_until(|| {
+        let typed = in_session(site, "cat ~/typed");
+        Progress::when(typed == expected, || typed)
+    });
+}
+
+/// The VNC server has no TCP port, and bob can open neither its socket nor its display.
+fn assert_screen_is_private(site: &Site) {
+    let listening = site.script(SERVER, "ss -Hltnp");
+    assert!(!listening.contains("Xtigervnc"), "{listening}");
+    let arguments = site.script(SERVER, "pgrep -a Xtigervnc");
+    let words: Vec<&str> = arguments.split(' ').collect();
+    let socket = words.iter().find(|word| word.ends_with("/vnc")).unwrap();
+    let connect = "import socket, sys; socket.socket(socket.AF_UNIX).connect(sys.argv[1])";
+    for (argv, refusal) in [
+        (
+            &["/usr/bin/python3", "-c", connect, socket][..],
+            "Permission denied",
+        ),
+        (
+            &["xdpyinfo", "-display", words[2]],
+            "Authorization required",
+        ),
+    ] {
+        let error = format!("{:#}", site.lab.exec(SERVER, "bob", argv).unwrap_err());
+        assert!(error.contains(refusal), "{error}");
+    }
+}
+
+fn wait_until_nothing_is_left(site: &Site) {
+    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre)'; ls -d /tmp/x2gobroker-screen-* /tmp/.X?????-lock 2>&-";
+    wait_until(|| {
+        let left = site.script(SERVER, &format!("set +e; {find}; true"));
+        Progress::when(left.is_empty(), || left)
+    });
+}
+
+/// A terminal that writes its input to a file, and uses the clipboard for selections.
+const DESK: &str = r#"#!/bin/sh
+echo $DISPLAY >~/display
+LANG=C.UTF-8 exec xterm -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'
+"#;
+
+pub(crate) const PROFILES: &str = "\
+[DEFAULT]
+command=/usr/local/bin/desk
+user=BROKER_USER
+rootless=false
+sound=false
+print=false
+fstunnel=false
+host=EACH_SERVER
+[office]
+name=Office
+[full]
+name=Full screen
+fullscreen=true
+layout=de
+clipboard=client
+";

@@ -1,0 +1,190 @@
+"""A user with a German keyboard, and Chromium or Firefox on a screen of its own.
+
+Arguments: the browser, and a Unix socket. Each line there is a list of expressions, such as click('Log in'). The answer is
+a line with the last value, or with the error. Keys, clicks and the clipboard go through the X server, as those of a person do."""
+
+import base64
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+
+LIMIT = 60
+
+
+class Chromium:
+    def __init__(self):
+        from selenium import webdriver
+
+        options = webdriver.ChromeOptions()
+        options.binary_location = "/usr/bin/chromium"
+        # Chromium needs --no-sandbox as root. The lab has its own CA.
+        for option in ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update",
+                       "--disable-sync", "--no-first-run", "--ignore-certificate-errors", "--window-position=0,0"]:
+            options.add_argument(option)
+        options.add_experimental_option("excludeSwitches", ["enable-automation"])
+        options.add_experimental_option("prefs", {"credentials_enable_service": False})
+        self.driver = webdriver.Chrome(service=webdriver.chrome.service.Service("/usr/bin/chromedriver"), options=options)
+
+    def call(self, command, **arguments):
+        return self.driver.execute(command[0], arguments)["value"]
+
+
+class Firefox:
+    """Debian has no geckodriver, so this speaks Marionette."""
+
+    def __init__(self):
+        profile = tempfile.mkdtemp()
+        subprocess.Popen(["firefox-esr", "--marionette", "--profile", profile], stdout=subprocess.DEVNULL)
+        self.stream = wait(lambda: socket.create_connection(("127.0.0.1", 2828)), "Firefox").makefile("rwb")
+        self.read()
+        self.call((None, "NewSession"), acceptInsecureCerts=True)
+
+    def read(self):
+        length = b"".join(iter(lambda: self.stream.read(1) or b":", b":"))
+        return json.loads(self.stream.read(int(length)))
+
+    def call(self, command, **arguments):
+        message = json.dumps([0, 1, f"WebDriver:{command[1]}", arguments]).encode()
+        self.stream.write(b"%d:%s" % (len(message), message))
+        self.stream.flush()
+        _, _, error, result = self.read()
+        assert not error, error
+        return result.get("value", result) if isinstance(result, dict) else result
+
+
+# The names of commands in Selenium and in Marionette.
+NAVIGATE = "get", "Navigate"
+SCRIPT = "w3cExecuteScript", "ExecuteScript"
+RECTANGLE = "setWindowRect", "SetWindowRect"
+PICTURE = "screenshot", "TakeScreenshot"
+NEW_TAB = "newWindow", "NewWindow"
+SWITCH = "switchToWindow", "SwitchToWindow"
+CLOSE = "close", "CloseWindow"
+
+
+def wait(probe, what):
+    """Returns the first true result. While a page loads, calls can fail."""
+    deadline, last = time.monotonic() + LIMIT, None
+    while time.monotonic() < deadline:
+        try:
+            if last := probe():
+                return last
+        except Exception as error:
+            last = error
+        time.sleep(0.1)
+    raise TimeoutError(f"waiting for {what}: {last!r}")
+
+
+def run(*command):
+    return subprocess.run(command, check=True, capture_output=True, text=True, timeout=LIMIT).stdout
+
+
+def js(code, *arguments):
+    return browser.call(SCRIPT, script=code, args=list(arguments))
+
+
+def visit(url):
+    browser.call(NAVIGATE, url=url)
+
+
+def text():
+    return js("return document.body.innerText")
+
+
+def see(expected):
+    wait(lambda: expected in text(), repr(expected))
+
+
+def resize(width, height):
+    """Sets the size of the page."""
+    frame = js("return [outerWidth - innerWidth, outerHeight - innerHeight]")
+    browser.call(RECTANGLE, x=0, y=0, width=width + frame[0], height=height + frame[1])
+    wait(lambda: js("return [innerWidth, innerHeight]") == [width, height], "the size")
+
+
+def click_at(x, y, times=1):
+    left, top = js("const side = (outerWidth - innerWidth) / 2;"
+                   "return [screenX + side, screenY + outerHeight - innerHeight - side]")
+    run("xdotool", "mousemove", str(int(left + x)), str(int(top + y)), "click", "--repeat", str(times), "--delay", "30", "1")
+
+
+def click(label):
+    find = """const found = [...document.querySelectorAll('a, button, summary, label')]
+                  .find((it) => it.innerText == arguments[0] && it.checkVisibility());
+              const box = found.getBoundingClientRect();
+              return document.readyState == 'complete' && [box.x + box.width / 2, box.y + box.height / 2]"""
+    click_at(*wait(lambda: js(find, label), repr(label)))
+
+
+def press(*keys):
+    run("xdotool", "key", "--delay", "40", *keys)
+
+
+def log_in(url, user):
+    visit(url)
+    see("Password")
+    js("const [user, password] = document.querySelectorAll('input');"
+       "[user.value, password.value] = arguments; user.form.submit()", user, f"pw-{user}")
+    see("Log out")
+
+
+def desktop():
+    """Waits for the picture of a desktop that fills the page. Returns its size."""
+    size = """const canvas = document.querySelector('#screen canvas'), screen = document.querySelector('#screen');
+              const pixels = canvas.getContext('2d').getImageData(0, 0, 60, 60).data;
+              const fits = canvas.width == screen.clientWidth || screen.clientWidth < 720;
+              return document.querySelector('#status').hidden && fits
+                  && pixels.some((value, at) => at % 4 < 3 && value) && `${canvas.width}x${canvas.height}`"""
+    return wait(lambda: js(size), "a desktop")
+
+
+def click_desktop(x, y, times=1):
+    click_at(x, y + js("return document.querySelector('#screen').offsetTop"), times)
+
+
+def copy(text):
+    subprocess.run(["xclip", "-selection", "clipboard"], input=text.encode(), check=True, stdout=subprocess.DEVNULL)
+    wait_for_clipboard(text)
+
+
+def clipboard():
+    return run("xclip", "-o", "-selection", "clipboard")
+
+
+def wait_for_clipboard(expected):
+    wait(lambda: expected in clipboard(), "the clipboard")
+
+
+def close_tab():
+    other = browser.call(NEW_TAB, type="tab")["handle"]
+    browser.call(CLOSE)
+    browser.call(SWITCH, handle=other)
+
+
+def picture(name):
+    with open(os.path.join(os.path.dirname(path), f"{name}.png"), "wb") as file:
+        file.write(base64.b64decode(browser.call(PICTURE, full=False)))
+
+
+def answer(line):
+    try:
+        return "ok " + str(eval(f"({line},)")[-1])
+    except Exception:
+        return "error " + traceback.format_exc(limit=-1) + repr(text()[-300:])
+
+
+kind, path = sys.argv[1:]
+screen = subprocess.Popen(["Xvfb", "-displayfd", "1", "-screen", "0", "1500x1100x24", "-noreset"], stdout=subprocess.PIPE)
+os.environ.update(DISPLAY=f":{int(screen.stdout.readline())}", LANG="C.UTF-8")
+run("setxkbmap", "de")
+browser = {"chromium": Chromium, "firefox": Firefox}[kind]()
+with socket.create_server(path, family=socket.AF_UNIX) as server:
+    print("the user is ready", flush=True)
+    with server.accept()[0].makefile("rw", encoding="utf-8") as test:
+        for line in test:
+            print(answer(line).replace("\n", " "), file=test, flush=True)

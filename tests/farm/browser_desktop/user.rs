@@ -1,0 +1,61 @@
+//! A user with a real browser, whom a test directs. See `user.py`.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::process::Command;
+
+use tests::lab::{CLIENT_HOST, Lab};
+use tests::process::Process;
+
+use crate::operator_page::save_pictures;
+
+pub(crate) struct User<'a> {
+    lab: &'a Lab,
+    orders: UnixStream,
+    process: Process,
+}
+
+impl<'a> User<'a> {
+    /// Starts Chromium on the client host.
+    pub(crate) fn with_chromium(lab: &'a Lab) -> Self {
+        Self::start(lab, "chromium", |argv| {
+            lab.command(CLIENT_HOST, "root", argv).unwrap()
+        })
+    }
+
+    /// Starts a browser where `command` runs programs.
+    pub(crate) fn start(lab: &'a Lab, browser: &str, command: impl Fn(&[&str]) -> Command) -> Self {
+        fs::write(lab.shared().join("user.py"), include_str!("user.py")).unwrap();
+        let [script, socket] = ["user.py", "user"].map(|name| format!("{}/{name}", Lab::SHARED));
+        let mut python = command(&["/usr/bin/python3", &script, browser, &socket]);
+        let log = lab.shared().join("user.log");
+        let mut process = Process::start("user", &mut python, &log).unwrap();
+        process.wait_for_log(&["the user is ready"]).unwrap();
+        Self {
+            lab,
+            orders: UnixStream::connect(lab.shared().join("user")).unwrap(),
+            process,
+        }
+    }
+
+    /// Evaluates an expression with the functions of `user.py`, and returns its value.
+    #[track_caller]
+    pub(crate) fn does(&self, expression: &str) -> String {
+        writeln!(&self.orders, "{expression}").unwrap();
+        let mut answer = String::new();
+        BufReader::new(&self.orders).read_line(&mut answer).unwrap();
+        match answer.trim_end().strip_prefix("ok") {
+            Some(value) => value.trim().to_owned(),
+            None => panic!("{expression}: {answer}\n{}", self.process.diagnostics()),
+        }
+    }
+
+    /// Saves a picture of the page, if X2GOBROKER_PICTURES names a folder.
+    pub(crate) fn picture(&self, name: &str) {
+        if std::env::var_os("X2GOBROKER_PICTURES").is_some() {
+            self.does(&format!("picture('{name}')"));
+            save_pictures(self.lab, &[name]);
+        }
+    }
+}
