@@ -1,11 +1,11 @@
-//! Logins after a replica was frozen, as by a snapshot of its virtual machine.
+//! Logins when programs are frozen, as by a snapshot of their virtual machines.
 
 use std::thread;
 use std::time::Duration;
 
-use tests::wait::now;
+use tests::wait::{Progress, now, wait_until};
 
-use crate::small_farm::{Plan, SmallFarm};
+use crate::small_farm::{Plan, SmallFarm, is_placed};
 
 /// Longer than the agents wait for the replica's pings, and than gossip in tests hears nothing
 /// before it declares a member dead.
@@ -28,4 +28,26 @@ fn replica_that_was_frozen_serves_at_once() {
             break;
         }
     }
+}
+
+#[test]
+fn login_waits_if_all_servers_are_slow() {
+    let farm = SmallFarm::up(Plan {
+        servers: &["s1", "s2"],
+        ..Plan::ONE_SERVER
+    });
+    let signal = |name| farm.agents.iter().for_each(|it| it.signal(name).unwrap());
+    signal("STOP");
+    let answer = thread::scope(|scope| {
+        let login = scope.spawn(|| farm.select("alice", "farm"));
+        wait_until(|| {
+            let missed = farm
+                .daemon
+                .log_lines(&["user=alice", "asking a server failed"]);
+            Progress::when(missed.len() >= 2, || format!("{missed:?}"))
+        });
+        signal("CONT");
+        login.join().unwrap()
+    });
+    assert!(is_placed(&answer), "{answer:?}");
 }

@@ -233,7 +233,7 @@ fn refuse_unfit_servers(
 ///
 /// # Time limits
 /// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only
-///   busy, it has up to [`LOGIN_LIMIT`].
+///   busy, it has up to [`LOGIN_LIMIT`]. So has a busy server if no other one accepts the session.
 /// * After [`LOGIN_LIMIT`], no further server with a session of the user is asked, and after the same
 ///   time again, no further server at all.
 /// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most

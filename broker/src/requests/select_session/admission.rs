@@ -6,7 +6,7 @@ use proto::SessionRecord;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
-use super::selection::Selection;
+use super::selection::{Progress, Selection};
 use crate::farm::agents::{
     ADMIT_DEADLINE, Admission, AgentLink, AskError, Attempt, Refusal, Verdict,
 };
@@ -18,11 +18,11 @@ pub(super) async fn admission(
     link: &AgentLink,
     server: &NodeView,
     mut attempt: Attempt,
-    deadline: Instant,
+    progress: &Progress<'_>,
 ) -> Result<Admission, AskError> {
     // At most twice: the answer to `only_new` has no sessions.
     loop {
-        let mut answer = call(selection, link, server, attempt, deadline).await?;
+        let mut answer = call(selection, link, server, attempt, progress).await?;
         let (Some(_), Verdict::Resume(records)) = (selection.browser, &mut answer.verdict) else {
             return Ok(answer);
         };
@@ -45,14 +45,14 @@ fn can_resume(selection: &Selection<'_>, server: &NodeView, record: &SessionReco
     selection.can_resume(known.unwrap_or(&record.summary()))
 }
 
-/// Returns the agent's answer. A busy server with a session of the user may take until `deadline`, longer than
-/// others, because the user would get a second session elsewhere.
+/// Returns the agent's answer. A busy server with a session of the user may take until the login's deadline,
+/// because the user would get a second session elsewhere. So may one that is the last resort.
 async fn call(
     selection: &Selection<'_>,
     link: &AgentLink,
     server: &NodeView,
     attempt: Attempt,
-    deadline: Instant,
+    progress: &Progress<'_>,
 ) -> Result<Admission, AskError> {
     let Selection {
         user,
@@ -61,9 +61,9 @@ async fn call(
         ..
     } = *selection;
     let node = &server.node;
-    let is_awaited = server.followed && selection.has_session_on(node);
+    let is_awaited = server.followed && (progress.is_patient || selection.has_session_on(node));
     let limit = if is_awaited {
-        ADMIT_DEADLINE.max(deadline.saturating_duration_since(Instant::now()))
+        ADMIT_DEADLINE.max(progress.deadline.saturating_duration_since(Instant::now()))
     } else {
         ADMIT_DEADLINE
     };
@@ -91,7 +91,9 @@ async fn host_is_lost(selection: &Selection<'_>, link: &AgentLink) {
     let probe = selection.services.feed.network().probe(link.address());
     let connected = timeout(ADMIT_DEADLINE / 2, probe).await;
     if connected.is_ok_and(|connected| connected.is_ok()) {
-        info!(%user, %node, "waiting for the busy server with the user's session");
+        if selection.has_session_on(node) {
+            info!(%user, %node, "waiting for the busy server with the user's session");
+        }
         pending::<()>().await;
     }
 }

@@ -59,7 +59,7 @@ pub(super) async fn ask<'a>(
     let Some(link) = selection.view.link(&node.node) else {
         return ServerAnswer::Failed("unavailable");
     };
-    let offered = match admission(selection, link, node, attempt, progress.deadline).await {
+    let offered = match admission(selection, link, node, attempt, progress).await {
         Ok(offered) => offered,
         Err(error) => return no_answer(selection, progress, node, &error),
     };
@@ -128,6 +128,9 @@ fn no_answer<'a>(
         "asking a server failed; trying the next one"
     );
     progress.unresponsive.insert(&node.node);
+    if matches!(error, AskError::TimedOut { .. }) {
+        progress.late.insert(&node.node);
+    }
     selection.services.requests.refused("no answer");
     let event = FarmEvent::NoAnswer(node.node.clone());
     selection.services.feed.report(event);

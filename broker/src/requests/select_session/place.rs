@@ -17,14 +17,27 @@ pub(super) async fn place<'a>(
     selection: &Selection<'a>,
     progress: &mut Progress<'a>,
 ) -> Result<Selected, NoServer> {
-    match place_among(selection, progress, Suspects::Excluded).await {
-        // Last resort: retry servers that timed out recently.
-        Err(none) if has_unasked_suspects(selection, progress) => {
-            debug!(user = %selection.user, why = none.why, "retrying servers that timed out recently");
-            place_among(selection, progress, Suspects::Included).await
-        }
-        placed => placed,
+    let user = selection.user;
+    let mut placed = place_among(selection, progress, Suspects::Excluded).await;
+    if let Err(none) = &placed
+        && has_unasked_suspects(selection, progress)
+    {
+        debug!(%user, why = none.why, "retrying servers that timed out recently");
+        placed = place_among(selection, progress, Suspects::Included).await;
     }
+    // Last resort: a slow login is better than none.
+    if placed.is_err() && !progress.late.is_empty() {
+        debug!(%user, "waiting for servers that may only be slow");
+        progress
+            .unresponsive
+            .retain(|node| !progress.late.contains(node));
+        progress.is_patient = true;
+        // The first failure tells more about each server.
+        return place_among(selection, progress, Suspects::Included)
+            .await
+            .or(placed);
+    }
+    placed
 }
 
 /// Whether a server refused this session, or refuses all new sessions.

@@ -56,6 +56,10 @@ pub(super) struct UserLimit {
 pub(super) struct Progress<'a> {
     /// Servers that did not answer.
     pub(super) unresponsive: HashSet<&'a NodeId>,
+    /// Those of them that timed out, and may only be busy.
+    pub(super) late: HashSet<&'a NodeId>,
+    /// Whether a busy server may take until `deadline`.
+    pub(super) is_patient: bool,
     /// Servers that have refused the session. A reservation there is void.
     pub(super) refused: HashSet<&'a NodeId>,
     /// Servers whose refusal is not due to a fault, such as a drain. Waiting for them would not help.
@@ -163,6 +167,8 @@ impl<'a> Progress<'a> {
                 .filter(|legacy| legacy.sessions.is_none())
                 .map(|legacy| &legacy.view.node)
                 .collect(),
+            late: HashSet::new(),
+            is_patient: false,
             refused: HashSet::new(),
             refused_for_good: HashSet::new(),
             without_session: HashSet::new(),

@@ -44,7 +44,7 @@ pub(super) async fn suspend_if_running(
     }
     // The user has already waited. The remaining steps get the usual time.
     progress.deadline = Instant::now() + LOGIN_LIMIT;
-    match admission(selection, link, server, attempt, progress.deadline).await {
+    match admission(selection, link, server, attempt, progress).await {
         Ok(now) => now,
         Err(error) => {
             let error = runtime::chain_text(&error);
