@@ -4,6 +4,7 @@
 //! display of a private VNC server. Standard input and output carry VNC, see [`proto::screen`]. When the program ends,
 //! x2goagent suspends the session, as it does when X2Go Client loses its connection.
 
+mod clipboard;
 mod commands;
 mod input;
 mod keymap;
@@ -26,7 +27,9 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use clipboard::Clipboard;
 pub(crate) use commands::missing_program;
+use input::Action;
 use keymap::Keymap;
 use session::Session;
 use vnc_server::VncServer;
@@ -57,7 +60,7 @@ async fn show() -> Result<()> {
     let mut proxy = attach(&session, &vnc, &mut fit).await?;
     session.begin(&request).await?;
 
-    let mut browser = relay(&session, &vnc)?;
+    let mut browser = relay(&session, &vnc, request.clipboard.allows_paste)?;
     loop {
         tokio::select! {
             _ = proxy.wait() => return Ok(()),
@@ -104,13 +107,14 @@ async fn attach(
 
 /// Announces the session, and starts the threads that copy VNC. The result changes with each message of the browser,
 /// and closes with the connection.
-fn relay(session: &Session, vnc: &VncServer) -> Result<watch::Receiver<()>> {
+fn relay(session: &Session, vnc: &VncServer, allows_paste: bool) -> Result<watch::Receiver<()>> {
+    let mut keymap = Keymap::new(session, vnc)?;
+    let clipboard = Clipboard::start(session.connect_x()?)?;
     // Unlike standard output, a file has no line buffer.
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     writeln!(output, "{STARTED}{}", session.id)?;
     let to_vnc = vnc.socket.try_clone()?;
     let mut from_vnc = vnc.socket.try_clone()?;
-    let mut keymap = Keymap::new(session.display(), vnc)?;
     let (heard, browser) = watch::channel(());
     thread::spawn(move || {
         // Not `io::copy`: splice(2) locks the pipe while it waits, so that sshd can't read what is in it.
@@ -121,12 +125,14 @@ fn relay(session: &Session, vnc: &VncServer) -> Result<watch::Receiver<()>> {
         io::Result::Ok(())
     });
     thread::spawn(move || {
-        input::forward(io::stdin().lock(), to_vnc, |pressed| {
+        input::forward(io::stdin().lock(), to_vnc, |action| {
             heard.send_replace(());
-            if let Some(keysym) = pressed {
-                // After an error, the key is still sent, and arrives if the layout has it.
-                let _unmapped = keymap.provide(keysym);
-            }
+            // Without a change of the map, the keys of the layout still arrive.
+            let _failed = match action {
+                Action::Key(keysym) => keymap.provide(keysym),
+                Action::Paste(text) if allows_paste => clipboard.set(text),
+                Action::Paste(_) | Action::Other => Ok(()),
+            };
         })
     });
     Ok(browser)

@@ -1,12 +1,22 @@
-//! Forwards the browser's side of VNC (RFC 6143) message by message, to see keys before they arrive.
+//! Forwards the browser's side of VNC (RFC 6143) message by message, to act on keys and the clipboard.
 
 use std::io::{self, Read, Write};
 
-/// Copies until `from` ends. Calls `before` ahead of each message, with the keysym if it presses a key.
+/// What the browser does.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// The key with this keysym is pressed. The VNC server does not know it yet.
+    Key(u32),
+    /// Text for the clipboard, in UTF-8. The VNC server does not get it.
+    Paste(Vec<u8>),
+    Other,
+}
+
+/// Copies until `from` ends, and reports each message.
 pub(super) fn forward(
     mut from: impl Read,
     mut to: impl Write,
-    mut before: impl FnMut(Option<u32>),
+    mut report: impl FnMut(Action),
 ) -> io::Result<()> {
     let mut buffer = [0; 4096];
     // The version, the security type, and ClientInit.
@@ -24,13 +34,22 @@ pub(super) fn forward(
         };
         head.resize(length, 0);
         from.read_exact(head.get_mut(1..).unwrap_or_default())?;
-        before(pressed_key(&head));
-        to.write_all(&head)?;
-        io::copy(&mut from.by_ref().take(body_length(&head)), &mut to)?;
+        let mut body = from.by_ref().take(body_length(&head));
+        // noVNC itself sends only the extended kind, whose length is negative.
+        if let [CUT_TEXT, _, _, _, 0..0x80, ..] = *head {
+            let mut text = Vec::new();
+            body.by_ref().take(MAX_TEXT_BYTES).read_to_end(&mut text)?;
+            io::copy(&mut body, &mut io::sink())?;
+            report(Action::Paste(text));
+        } else {
+            report(pressed_key(&head).map_or(Action::Other, Action::Key));
+            to.write_all(&head)?;
+            io::copy(&mut body, &mut to)?;
+        }
     }
     // After a message of a later noVNC, the boundaries are unknown. The keys of the layout still arrive.
     while let n_read @ 1.. = from.read(&mut buffer)? {
-        before(None);
+        report(Action::Other);
         to.write_all(buffer.get(..n_read).unwrap_or_default())?;
     }
     Ok(())
@@ -72,6 +91,9 @@ fn pressed_key(head: &[u8]) -> Option<u32> {
     }
 }
 
+/// The page refuses to paste more.
+const MAX_TEXT_BYTES: u64 = 1_000_000;
+
 const SET_PIXEL_FORMAT: u8 = 0;
 const SET_ENCODINGS: u8 = 2;
 const UPDATE_REQUEST: u8 = 3;
@@ -87,14 +109,15 @@ const QEMU_KEY: u8 = 255;
 mod tests {
     use proptest::prelude::{any, prop, proptest};
 
-    use super::forward;
+    use super::{Action, forward};
 
     const HANDSHAKE: &[u8] = b"RFB 003.008\n\x01\x01";
 
-    fn forwarded(messages: &[u8]) -> (Vec<u8>, Vec<u32>) {
+    fn forwarded(messages: &[u8]) -> (Vec<u8>, Vec<Action>) {
         let (mut sent, mut keys) = (Vec::new(), Vec::new());
         let input = [HANDSHAKE, messages].concat();
-        let _ended = forward(input.as_slice(), &mut sent, |key| keys.extend(key));
+        let _ended = forward(input.as_slice(), &mut sent, |action| keys.push(action));
+        keys.retain(|action| *action != Action::Other);
         (sent.split_off(HANDSHAKE.len()), keys)
     }
 
@@ -122,12 +145,25 @@ mod tests {
             &key,
         ]
         .concat();
-        assert_eq!(forwarded(&messages), (messages, vec![0xe4, 0x20ac]));
+        let actions = vec![Action::Key(0xe4), Action::Key(0x20ac)];
+        assert_eq!(forwarded(&messages), (messages, actions));
+    }
+
+    #[test]
+    fn text_is_taken_out_and_limited() {
+        let pointer = [5, 0, 0, 1, 0, 1];
+        for (length, kept) in [(2, 2), (1_000_000, 1_000_000), (1_000_001_u32, 1_000_000)] {
+            let text = vec![b'x'; length as usize];
+            let messages = [&[6, 0, 0, 0][..], &length.to_be_bytes(), &text, &pointer].concat();
+            let expected = (pointer.to_vec(), vec![Action::Paste(vec![b'x'; kept])]);
+            assert!(forwarded(&messages) == expected, "{length}");
+        }
     }
 
     proptest! {
         #[test]
-        fn bytes_are_never_changed(messages in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn other_bytes_are_never_changed(mut messages in prop::collection::vec(any::<u8>(), 0..200)) {
+            messages.retain(|byte| *byte != super::CUT_TEXT);
             let (sent, _keys) = forwarded(&messages);
             assert!(messages.starts_with(&sent));
             // Only an incomplete head is held back.

@@ -12,6 +12,7 @@ use x11rb::protocol::xproto::{ConnectionExt as _, Keycode, Keysym};
 use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, run};
+use super::session::Session;
 use super::vnc_server::{Display, VncServer};
 
 /// The keymaps of both displays. That of the session is the original, since desktops change it.
@@ -34,11 +35,10 @@ struct Key {
 }
 
 impl Keymap {
-    pub(super) fn new(session_display: String, vnc: &VncServer) -> Result<Self> {
-        let session = x11rb::connect(Some(&session_display));
+    pub(super) fn new(session: &Session, vnc: &VncServer) -> Result<Self> {
         Ok(Self {
-            session: session.context("the session's display can't be opened")?.0,
-            session_display,
+            session: session.connect_x()?,
+            session_display: session.display(),
             screen: vnc.connect_x()?,
             screen_display: vnc.display.clone(),
             keys: Vec::new(),

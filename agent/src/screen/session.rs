@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use proto::screen::{ScreenRequest, ScreenSession};
 use proto::{Secret, SessionId};
 use tokio::process::{Child, Command};
+use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, run};
 use super::vnc_server::{VncServer, last_words, set_layout};
@@ -71,6 +72,13 @@ impl Session {
     /// Returns the name of the session's X display.
     pub(super) fn display(&self) -> String {
         format!(":{}", self.display)
+    }
+
+    pub(super) fn connect_x(&self) -> Result<RustConnection> {
+        let connected = x11rb::connect(Some(&self.display()));
+        Ok(connected
+            .context("the session's display can't be opened")?
+            .0)
     }
 
     pub(super) fn start_proxy(&self, vnc: &VncServer) -> Result<Child> {

@@ -170,10 +170,8 @@ fn server_command(request: &ScreenRequest, display: &Display, socket: &Path) -> 
     server
         .args(["-rfbunixmode", "0600", "-rfbunixpath"])
         .arg(socket);
-    server.arg(format!(
-        "-AcceptCutText={}",
-        u8::from(clipboard.allows_paste)
-    ));
+    // Pasted text takes another way, see `super::clipboard`.
+    server.arg("-AcceptCutText=0");
     server.arg(format!("-SendCutText={}", u8::from(clipboard.allows_copy)));
     // Selecting the text that a paste is to replace must not overwrite the browser's clipboard.
     server.arg("-SendPrimary=0");

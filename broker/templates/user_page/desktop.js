@@ -15,6 +15,7 @@ const MIN_WIDTH = 720;
 // Asks for changes in an empty rectangle (RFC 6143, 7.5.3).
 const SIGN_OF_LIFE = new Uint8Array([3, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
 const INSERT = 0xff63;
+const MAX_TEXT_BYTES = 1_000_000;
 const LAYOUTS = {
   us: "English (US)", gb: "English (UK)", be: "Belgian", br: "Brazilian", ca: "Canadian", cz: "Czech", dk: "Danish",
   nl: "Dutch", fi: "Finnish", fr: "French", de: "German", gr: "Greek", hu: "Hungarian", it: "Italian", jp: "Japanese",
@@ -22,6 +23,8 @@ const LAYOUTS = {
   tr: "Turkish", ua: "Ukrainian",
 };
 
+let socket = null;
+// noVNC, while it shows the desktop.
 let rfb = null;
 let disconnect = () => {};
 // When the desktop was last seen.
@@ -45,7 +48,7 @@ function connect(attempt = 0) {
   url.searchParams.set("width", Math.floor(width * scale));
   url.searchParams.set("height", Math.floor(height * scale));
   url.searchParams.set("keyboard", $("layout").value);
-  const socket = new WebSocket(url);
+  socket = new WebSocket(url);
   socket.binaryType = "arraybuffer";
   const listening = new AbortController();
   const { signal } = listening;
@@ -81,6 +84,8 @@ function connect(attempt = 0) {
     Object.assign(viewer, { scaleViewport: true, resizeSession: scale === 1, showDotCursor: true, focusOnClick: false });
     viewer.addEventListener("clipboard", (event) => copied(event.detail.text));
     viewer.addEventListener("connect", () => {
+      // The session's clipboard is empty again.
+      localText = "";
       [rfb, attempt] = [viewer, 0];
       heard();
       $("status").hidden = true;
@@ -152,13 +157,13 @@ function offerLayouts() {
 async function readKeys() {
   const field = $("keys");
   const [, Keyboard, keysyms] = await novnc;
-  const sendText = ({ isComposing }) => {
+  const sendTyped = ({ isComposing }) => {
     if (isComposing) return;
     for (const character of field.value) rfb?.sendKey(keysyms.lookup(character.codePointAt(0)));
     field.value = "";
   };
-  field.addEventListener("input", sendText);
-  field.addEventListener("compositionend", sendText);
+  field.addEventListener("input", sendTyped);
+  field.addEventListener("compositionend", sendTyped);
   field.addEventListener("keydown", (event) => {
     // 229 is the code of all keys that an input method handles.
     if (event.isComposing || event.keyCode === 229 || event.key === "Dead") event.stopImmediatePropagation();
@@ -177,8 +182,22 @@ async function readKeys() {
 let localText = "";
 function copied(text) {
   $("clipboard").value = text;
+  // Pasted text comes back, and must not replace an original with formatting.
+  if (text === localText) return;
   // If the browser refuses, the dialog still has the text.
   navigator.clipboard?.writeText(text).then(() => (localText = text), () => {});
+}
+
+// Sends ClientCutText (RFC 6143, 7.5.6), which x2gobroker-screen reads as UTF-8. Returns whether it was sent.
+function sendText(text) {
+  const bytes = new TextEncoder().encode(text);
+  if (bytes.length > MAX_TEXT_BYTES) alert("This text is too long to paste; the limit is 1 MB.");
+  if (bytes.length > MAX_TEXT_BYTES || !rfb) return false;
+  const head = new DataView(Uint8Array.of(6, 0, 0, 0, 0, 0, 0, 0).buffer);
+  head.setUint32(4, bytes.length);
+  [head, bytes].forEach((part) => socket.send(part));
+  $("clipboard").value = text;
+  return true;
 }
 
 // Browsers reveal their clipboard only in the event of a paste. So noVNC gets the key after that event.
@@ -196,13 +215,16 @@ function readPastes() {
   });
   $("keys").addEventListener("paste", (event) => {
     event.preventDefault();
-    const text = event.clipboardData.getData("text/plain");
-    if (text && text !== localText) rfb?.clipboardPasteFrom(($("clipboard").value = localText = text));
+    const text = event.clipboardData.getData("text/plain").replaceAll("\r\n", "\n");
+    if (text && text !== localText) {
+      if (sendText(text)) localText = text;
+      else pasteKey = null;
+    }
     sendPasteKey();
   });
   // For an empty clipboard, there may be no such event.
   $("keys").addEventListener("keyup", sendPasteKey);
-  $("clipboard").oninput = () => rfb?.clipboardPasteFrom($("clipboard").value);
+  $("clipboard").onchange = () => sendText($("clipboard").value);
 }
 $("exchange")?.addEventListener("click", () => $("dialog").showModal());
 $("dialog").onclose = () => $("keys").focus();

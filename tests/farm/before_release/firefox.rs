@@ -24,7 +24,9 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     let user = User::start(&lab, "firefox", |argv| client.command(argv).unwrap());
     user.does("resize(1280, 800), log_in('https://broker1/', 'alice')");
     user.picture("firefox-list");
-    user.does("click('MATE'), desktop()");
+    user.does("click('MATE'), see('Starting your desktop')");
+    user.picture("firefox-start");
+    user.does("desktop()");
     wait_until_typed(&server, "");
     user.does("click_desktop(300, 300), press('adiaeresis', 'odiaeresis', 'udiaeresis', 'EuroSign', 'at')");
     user.does("press('dead_acute', 'e', 'Return'), copy('Grüße\\n'), press('ctrl+shift+v')");
@@ -48,9 +50,14 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     });
     let mut x2goclient = Desktop::log_in(&lab, Login::new("alice", "MATE")).unwrap();
     x2goclient.wait_until_seen("X2GoAgent").unwrap();
-    user.does("visit('https://broker1/'), click('Continue here'), desktop()");
-    user.does("click_desktop(300, 300), press('ssharp', 'Return')");
+    // As on a phone. No window of Firefox is as narrow, but its page can be zoomed.
+    user.does("visit('https://broker1/'), resize(780, 1000), click_at(700, 900), zoom_to(390)");
+    user.picture("phone-list");
+    user.does("click('Continue here'), see('Resuming your desktop')");
+    user.picture("phone-start");
+    user.does("desktop(), click_desktop(100, 100), press('ssharp', 'Return')");
     wait_until_typed(&server, "äöü€@é\nGrüße\nß\n");
+    user.picture("phone-desktop");
 }
 
 #[track_caller]

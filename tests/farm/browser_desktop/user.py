@@ -39,6 +39,9 @@ class Firefox:
 
     def __init__(self):
         profile = tempfile.mkdtemp()
+        # The preferences for automation turn dead keys off.
+        with open(f"{profile}/user.js", "w") as preferences:
+            preferences.write('user_pref("focusmanager.testmode", false);')
         subprocess.Popen(["firefox-esr", "--marionette", "--profile", profile], stdout=subprocess.DEVNULL)
         self.stream = wait(lambda: socket.create_connection(("127.0.0.1", 2828)), "Firefox").makefile("rwb")
         self.read()
@@ -107,10 +110,17 @@ def resize(width, height):
     wait(lambda: js("return [innerWidth, innerHeight]") == [width, height], "the size")
 
 
+def zoom_to(width):
+    while (before := js("return innerWidth")) > width:
+        press("ctrl+plus")
+        wait(lambda: js("return innerWidth") < before, "the zoom")
+
+
 def click_at(x, y, times=1):
-    left, top = js("const side = (outerWidth - innerWidth) / 2;"
-                   "return [screenX + side, screenY + outerHeight - innerHeight - side]")
-    run("xdotool", "mousemove", str(int(left + x)), str(int(top + y)), "click", "--repeat", str(times), "--delay", "30", "1")
+    left, top, zoom = js("const side = (outerWidth - innerWidth) / 2;"
+                         "return [screenX + side, screenY + outerHeight - innerHeight - side, devicePixelRatio]")
+    place = [str(int(value * zoom)) for value in (left + x, top + y)]
+    run("xdotool", "mousemove", *place, "click", "--repeat", str(times), "--delay", "30", "1")
 
 
 def click(label):
@@ -183,6 +193,7 @@ screen = subprocess.Popen(["Xvfb", "-displayfd", "1", "-screen", "0", "1500x1100
 os.environ.update(DISPLAY=f":{int(screen.stdout.readline())}", LANG="C.UTF-8")
 run("setxkbmap", "de")
 browser = {"chromium": Chromium, "firefox": Firefox}[kind]()
+run("sh", "-c", "xdotool search --sync --onlyvisible --class 'chromium|firefox' windowfocus")
 with socket.create_server(path, family=socket.AF_UNIX) as server:
     print("the user is ready", flush=True)
     with server.accept()[0].makefile("rw", encoding="utf-8") as test:
