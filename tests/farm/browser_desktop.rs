@@ -73,10 +73,8 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     user.does("click_desktop(50, 50), press('ssharp', 'Return')");
     wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\nß\n");
     assert_eq!(only_session(&site, "R"), session);
-    user.does(
-        "visit('https://brokers:8443/sessions/'), see('because you logged in with another client')",
-    );
-    drop(client);
+    let told = ["name=Office (continued elsewhere)"];
+    wait_until(|| Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics()));
 }
 
 #[test]
@@ -146,6 +144,7 @@ fn desktop_comes_back_after_faults_and_closes_with_the_login() {
     // As from another tab.
     user.does("js('fetch(`logout`, { method: `POST` })'), see('You are no longer logged in.')");
     wait_until_nothing_is_left(&site);
+    user.does("click('Log in'), see('Password')");
 }
 
 /// Starts a farm with one server that shows desktops in browsers.
@@ -159,7 +158,7 @@ pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> Si
     let setup = Setup {
         brokers,
         servers: 1,
-        http: "https-bind = 0.0.0.0:8443\nbrowser-desktops = yes\nmax-connections-per-client = 600",
+        http: "https-bind = 0.0.0.0:8443\nbrowser-desktops = yes\n[limits]\nmax-connections-per-client = 600",
         global: "default-session-autologin = true",
         web: Some(&ca),
         profiles,

@@ -17,7 +17,7 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let viewer = novnc.join("core/rfb.js");
     if !viewer.exists() {
         let problem = Problem::of_file(&viewer, "this is missing, so browsers show no desktops");
-        let remedy = "run: apt-get install novnc, or set novnc-directory in [http]";
+        let remedy = "install the package novnc, or set novnc-directory in [http]";
         problems.push(problem.with_code("novnc-missing").with_remedy(remedy));
     }
     let profiles = settings.profiles().into_iter().flat_map(|all| all.iter());
@@ -40,7 +40,7 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
     report(
         |server| server.browser_host_key.is_none(),
         "TigerVNC, nxproxy, an Ed25519 host key, or a current agent",
-        "run there: apt-get install x2gobroker-agent tigervnc-standalone-server nxproxy && ssh-keygen -A",
+        "update the agent there, install nxproxy and TigerVNC (Debian: tigervnc-standalone-server), and run ssh-keygen -A",
     );
     report(
         |server| !server.installs_keys,

@@ -14,6 +14,8 @@ pub struct ClientConfig {
     pub session_counts: bool,
     /// Whether the names of profiles mention notices.
     pub notices: bool,
+    /// Whether they also mention that a desktop was just taken over. Only browsers make that an everyday event.
+    pub take_overs: bool,
     /// Which sessions of a user are offered.
     pub offered: Offered,
 }
@@ -45,6 +47,7 @@ impl ClientConfig {
             events: events.then_some(ClientEvents { live }),
             session_counts: raw.flag("global", "session-counts"),
             notices: raw.flag("global", "notices-in-names"),
+            take_overs: raw.flag("http", "browser-desktops"),
             offered: if raw.flag("global", "offer-all-sessions") {
                 Offered::All
             } else {

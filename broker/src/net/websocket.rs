@@ -84,8 +84,15 @@ impl<S> WebSocket<S> {
         self.queue(TEXT, text.as_bytes());
     }
 
+    /// Like a write that sends nothing before the next flush. Returns the number of bytes.
+    pub(crate) fn queue_binary(&mut self, bytes: &[u8]) -> usize {
+        self.queue(BINARY, bytes);
+        bytes.len()
+    }
+
     /// Adds a frame to those that are being sent.
     fn queue(&mut self, opcode: u8, content: &[u8]) {
+        self.out.reserve(MAX_HEAD + content.len());
         self.out.push(FINAL | opcode);
         // 126 and 127 stand for a length of 2 or 8 bytes that follows.
         match (u8::try_from(content.len()), u16::try_from(content.len())) {

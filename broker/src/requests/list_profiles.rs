@@ -54,7 +54,7 @@ pub(super) async fn list_profiles<'a>(
     promise_keys(services, backend, &rules, who, &view, &mut profiles);
     if let Some(user) = who.account().filter(|_| backend.clients.notices) {
         let now = services.clock.since_epoch().as_secs();
-        add_remarks(&mut profiles, &view, user, now);
+        add_remarks(&mut profiles, &view, user, now, backend.clients.take_overs);
     }
     Answer::Profiles {
         profiles,

@@ -11,11 +11,23 @@ use crate::farm::view::FarmView;
 use crate::operator_service::text::span;
 
 /// Gives each profile a remark about the most urgent notice for the user's sessions. `now` is in seconds since 1970.
-pub(super) fn add_remarks(profiles: &mut [Listed<'_>], view: &FarmView, user: &Username, now: u64) {
+pub(super) fn add_remarks(
+    profiles: &mut [Listed<'_>],
+    view: &FarmView,
+    user: &Username,
+    now: u64,
+    with_take_overs: bool,
+) {
     let mut unseen = Vec::new();
     for (server, _) in view.servers_with(user).filter(|(server, _)| server.live) {
         let is_unseen = |it: &&Notice| {
-            it.user == *user && !it.is_shown && !it.is_outcome() && !it.session.is_xpra()
+            let is_news = match it.cause {
+                Cause::TakeOver => {
+                    with_take_overs && now.saturating_sub(it.time) < TAKE_OVER_SECONDS
+                }
+                _ => !it.is_shown && !it.is_outcome(),
+            };
+            it.user == *user && is_news && !it.session.is_xpra()
         };
         unseen.extend(
             server
@@ -44,6 +56,7 @@ fn remark(notice: &Notice, now: u64) -> String {
         (Kind::WillEnd, Cause::FullServer) => "may end",
         (Kind::WillEnd, _) => "ends",
         (Kind::WillSuspend, _) => "closes",
+        (_, Cause::TakeOver) => return "continued elsewhere".to_owned(),
         _ => return "new message".to_owned(),
     };
     match notice.time.saturating_sub(now) {
@@ -51,3 +64,6 @@ fn remark(notice: &Notice, now: u64) -> String {
         left => format!("{what} in {}", span(left)),
     }
 }
+
+/// X2Go Client asks for the list as soon as it has lost its session.
+const TAKE_OVER_SECONDS: u64 = 30;

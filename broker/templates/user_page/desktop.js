@@ -14,6 +14,7 @@ const RECONNECT_LIMIT = 120_000;
 const MIN_WIDTH = 720;
 // Asks for changes in an empty rectangle (RFC 6143, 7.5.3).
 const SIGN_OF_LIFE = new Uint8Array([3, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
+const LOG_IN = "Log in";
 const INSERT = 0xff63;
 const MAX_TEXT_BYTES = 1_000_000;
 const LAYOUTS = {
@@ -97,7 +98,10 @@ function connect(attempt = 0) {
   const read = (news) => {
     if (news.is === "heartbeat" && rfb) socket.send(SIGN_OF_LIFE);
     if (news.is === "progress") show(news.text);
-    if (news.is === "end") end(news.text, news.may_pass, rfb && !news.may_pass ? "Open it here" : undefined);
+    if (news.is === "end") {
+      const action = news.needs_login ? LOG_IN : rfb && !news.may_pass ? "Open it here" : undefined;
+      end(news.text, news.may_pass, action);
+    }
     if (news.is === "shown") {
       // A reconnection must not start a new session.
       wanted.set("session", news.session);
@@ -117,6 +121,7 @@ function connect(attempt = 0) {
 }
 
 $("again").onclick = () => {
+  if ($("again").textContent === LOG_IN) return location.assign("./");
   // The session may have ended. If not, the profile leads to it.
   wanted.delete("session");
   lastSeen = 0;

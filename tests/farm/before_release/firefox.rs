@@ -31,8 +31,8 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     user.does("click_desktop(300, 300), press('adiaeresis', 'odiaeresis', 'udiaeresis', 'EuroSign', 'at')");
     user.does("press('dead_acute', 'e', 'Return'), copy('Grüße\\n'), press('ctrl+shift+v')");
     wait_until_typed(&server, "äöü€@é\nGrüße\n");
-    user.does("click_desktop(300, 300), press('ctrl+shift+a', 'ctrl+shift+c'), wait_for_clipboard('äöü€@é')");
     user.picture("browser-desktop");
+    user.does("click_desktop(300, 300), press('ctrl+shift+a', 'ctrl+shift+c'), wait_for_clipboard('äöü€@é')");
     let size = user.does("resize(1000, 700), desktop()");
     wait_until(|| {
         let found = shell(
@@ -55,7 +55,7 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     user.picture("phone-list");
     user.does("click('Continue here'), see('Resuming your desktop')");
     user.picture("phone-start");
-    user.does("desktop(), click_desktop(100, 100), press('ssharp', 'Return')");
+    user.does("desktop(), click_desktop(170, 170), press('ssharp', 'Return')");
     wait_until_typed(&server, "äöü€@é\nGrüße\nß\n");
     user.picture("phone-desktop");
 }
@@ -81,7 +81,7 @@ const TURN_ON: &str = r#"
 
 const OPEN_A_TERMINAL_AT_THE_START: &str = r#"
     echo LANG=C.UTF-8 >/etc/default/locale
-    printf '[Desktop Entry]\nType=Application\nName=Terminal\nExec=mate-terminal --maximize -x sh -c "cat >typed"\n' \
+    printf '[Desktop Entry]\nType=Application\nName=Terminal\nExec=mate-terminal --geometry 72x16+200+150 -x sh -c "cat >typed"\n' \
         >/etc/xdg/autostart/terminal.desktop"#;
 
 const WITH_MATE_AND_FIREFOX: &str = r#"

@@ -75,6 +75,17 @@ fn browsers_get_only_what_x2go_client_would_get() {
     user.does("see('You are no longer logged in.')");
     wait_until_nothing_is_left(&site);
     assert_eq!(only_session(&site, "S"), session);
+
+    site.script(SERVER, "rm /usr/bin/Xtigervnc; rm -f /usr/bin/Xvnc");
+    wait_until(|| {
+        let problems = site.logged(BROKER, &["browsers get no desktops", "s1", "tigervnc"]);
+        Progress::when(!problems.is_empty(), String::new)
+    });
+    let answer = open_socket(&site, "bob", "profile=open", OWN_SITE);
+    assert!(
+        answer.contains("No server can show this desktop"),
+        "{answer}"
+    );
 }
 
 /// Logs a user in, unless the name is empty, and opens the socket of a desktop. Returns all that the broker sends.

@@ -78,7 +78,14 @@ pub(super) async fn socket(
             let mut browser = Browser::new(TokioIo::new(stream));
             let Err(end) = page.serve(&mut browser, &visit).await;
             let (text, may_pass) = (&end.to_string(), end.may_pass());
-            browser.close(News::End { text, may_pass }).await;
+            let needs_login = matches!(end, End::NoDesktop(NoDesktop::LoggedOut));
+            browser
+                .close(News::End {
+                    text,
+                    may_pass,
+                    needs_login,
+                })
+                .await;
         });
     }
     response
@@ -100,7 +107,7 @@ impl UserPage {
             key.public.clone(),
         );
         let desktop = browser
-            .wait_for("Looking for your desktop…", select)
+            .wait_for("Looking for your desktop…", Box::pin(select))
             .await??;
         let permit = self.desktops.0.try_acquire(desktop.account.clone());
         let _permit = permit.ok_or(End::TooMany)?;
@@ -124,7 +131,10 @@ impl UserPage {
         let sshd = sshd_of(&self.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
         let login = Screen::log_in(&sshd, account, key);
         let text = format!("Logging in to {}…", node.short());
-        let mut screen = browser.wait_for(&text, login).await?.map_err(of_server)?;
+        let mut screen = browser
+            .wait_for(&text, Box::pin(login))
+            .await?
+            .map_err(of_server)?;
 
         let (text, session) = match &desktop.resume {
             Some(record) => (
@@ -143,7 +153,10 @@ impl UserPage {
             clipboard: desktop.options.clipboard,
             client: visit.client,
         });
-        let session = browser.wait_for(text, shown).await?.map_err(of_server)?;
+        let session = browser
+            .wait_for(text, Box::pin(shown))
+            .await?
+            .map_err(of_server)?;
         info!(user = %account, client = %visit.client, %node, %session, "a browser shows a desktop");
         let known = last_notice(&self.feed.view(), node);
 

@@ -1,8 +1,9 @@
 //! The WebSocket of a desktop. Binary messages carry VNC; text messages tell the page what happens.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -15,6 +16,8 @@ use crate::screen::Screen;
 pub(super) struct Browser<S> {
     socket: WebSocket<S>,
     heartbeat: Interval,
+    /// Whether VNC has begun.
+    is_sending: bool,
 }
 
 /// A text message, as `desktop.js` reads it.
@@ -34,6 +37,7 @@ pub(super) enum News<'a> {
     End {
         text: &'a str,
         may_pass: bool,
+        needs_login: bool,
     },
 }
 
@@ -46,18 +50,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = WebSocket::new(stream);
-        Self { socket, heartbeat }
+        Self {
+            socket,
+            heartbeat,
+            is_sending: false,
+        }
     }
 
-    /// Shows `text` until `work` is done.
+    /// Shows `text` until `work` is done. It is boxed, so that an open desktop does not keep the memory of its start.
     pub(super) async fn wait_for<T>(
         &mut self,
         text: &str,
-        work: impl Future<Output = T>,
+        mut work: Pin<Box<impl Future<Output = T>>>,
     ) -> Result<T, Gone> {
         self.tell(News::Progress { text }).await?;
-        // Boxed, so that an open desktop does not keep the memory of its start.
-        let mut work = Box::pin(work);
         loop {
             tokio::select! {
                 done = &mut work => return Ok(done),
@@ -70,12 +76,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
 
     /// Copies VNC in both directions until the screen ends.
     pub(super) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
+        self.is_sending = true;
         let mut input = [0; INPUT_BYTES];
         let mut heard = Instant::now();
         loop {
             tokio::select! {
                 output = screen.receive() => match output {
-                    Some(bytes) => self.send(&bytes).await?,
+                    Some(bytes) => self.send_output(&bytes, screen).await?,
                     None => return Ok(()),
                 },
                 read = self.socket.read(&mut input) => {
@@ -100,30 +107,43 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
     pub(super) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
         let text = serde_json::to_string(&news).or(Err(Gone))?;
         self.socket.queue_text(&text);
-        self.send(&[]).await
+        self.flush().await
     }
 
-    /// Sends last news, and waits for the browser to close. Otherwise, its input could reset the connection first.
+    /// Sends last news. Waits for a browser that sends input to close, or that input could reset the connection first.
+    /// Others are not waited for, so that nobody holds a connection without a login.
     pub(super) async fn close(mut self, news: News<'_>) {
         let closing = pin!(async {
             self.tell(news).await.ok()?;
-            let mut nowhere = tokio::io::sink();
-            tokio::io::copy(&mut self.socket, &mut nowhere).await.ok()
+            if self.is_sending {
+                let mut nowhere = tokio::io::sink();
+                tokio::io::copy(&mut self.socket, &mut nowhere).await.ok()?;
+            }
+            self.socket.shutdown().await.ok()
         });
         let _too_late = timeout(CLOSE_LIMIT, closing).await;
     }
 
-    async fn send(&mut self, bytes: &[u8]) -> Result<(), Gone> {
-        let sent = async {
-            self.socket.write_all(bytes).await?;
-            self.socket.flush().await
-        };
-        let sent = timeout(SILENCE_LIMIT, sent).await;
+    /// Sends `first` with the output that is waiting behind it. Fewer and larger writes need less CPU time.
+    async fn send_output(&mut self, first: &[u8], screen: &mut Screen) -> Result<(), Gone> {
+        let mut n_queued = self.socket.queue_binary(first);
+        while n_queued < MAX_BATCH_BYTES
+            && let Some(Some(more)) = screen.receive().now_or_never()
+        {
+            n_queued += self.socket.queue_binary(&more);
+        }
+        self.flush().await
+    }
+
+    async fn flush(&mut self) -> Result<(), Gone> {
+        let sent = timeout(SILENCE_LIMIT, self.socket.flush()).await;
         sent.or(Err(Gone))?.or(Err(Gone))
     }
 }
 
 /// Browsers send little: keys, and positions of the pointer.
 const INPUT_BYTES: usize = 4096;
+/// Larger writes save no more.
+const MAX_BATCH_BYTES: usize = 256 * 1024;
 /// The page closes the connection as soon as it has read the news.
 const CLOSE_LIMIT: Duration = Duration::from_secs(3);
