@@ -363,7 +363,7 @@ fn server_moves_to_sqlite_with_its_sessions_or_not_at_all() {
         "/usr/bin/perl\0/usr/sbin/x2gocleansessions\0",
     )
     .unwrap();
-    fails("systemctl stop x2goserver");
+    fails("(systemctl stop x2go");
     fs::remove_file(&command_line).unwrap();
     let obstacle = fixture.path("sql.new");
     fs::create_dir(&obstacle).unwrap();

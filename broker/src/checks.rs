@@ -21,6 +21,7 @@ use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, eaccess};
 use pki::{Role, certificate_problem};
 use proto::Problem;
+use runtime::distribution::Distribution;
 use runtime::files::FileError;
 use runtime::{Checks, Clock, chain_text, hidden_units, rfc3339};
 use tokio::runtime::Handle;
@@ -194,8 +195,8 @@ fn web_client(host: &Host) -> Option<Problem> {
         .filter(|path| matches!(path.try_exists(), Ok(false)))
         .min()?;
     let text = "this link leads to no file, so the HTML5 client of xpra can't start";
-    let package = link.file_stem()?.to_string_lossy();
-    let remedy = format!("install the library; on Debian, run: apt-get install libjs-{package}");
+    let library = link.file_stem()?.to_string_lossy();
+    let remedy = Distribution::of_this_host().install_script_library(&library);
     let problem = Problem::of_file(&link, text).as_warning();
     Some(
         problem

@@ -1,6 +1,7 @@
 //! What to do about the problems of X2Go servers.
 //!
-//! Operators run remedies as root. So other hosts show only those of this list, with the paths of our packages.
+//! Operators run remedies as root. So other hosts show only those of this list, with the paths of our packages. They
+//! don't know the distribution of a server, so these texts fit all.
 
 use std::fmt::Display;
 
@@ -75,7 +76,9 @@ fn only_one(code: &str) -> &'static str {
         }
         "certificate-expires" => "see: journalctl -eu x2gobroker-renew",
         "check-hangs" => FIND_HANG,
-        "cleaner-stopped" => "run: systemctl start x2goserver",
+        "cleaner-stopped" => {
+            "run: systemctl start x2goserver; on Enterprise Linux, the unit is x2gocleansessions"
+        }
         "directory-down" => FIND_OUTAGE,
         "disk-full" | "no-room" => "free some space there; see: df; df --inodes",
         "handshake-fails" => {
@@ -117,10 +120,10 @@ fn only_one(code: &str) -> &'static str {
         }
         "user-missing" => "check the spelling, and write commas between names",
         "x2goserver-incomplete" => {
-            "install it; on Debian, x2gobrokerctl doctor on this server names the package for apt-get install"
+            "install it; x2gobrokerctl doctor on this server names the package"
         }
         "xpra-missing" => {
-            "install the package xpra, on Debian 13 from https://xpra.org, or remove xpra_starters"
+            "install xpra, from https://xpra.org if the distribution has none, or remove xpra_starters"
         }
         _ => "on this server, run: x2gobrokerctl doctor",
     }

@@ -217,6 +217,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "owner",
             "disk",
             "displays",
+            "distribution",
             "units",
             "shell",
             "name_service",

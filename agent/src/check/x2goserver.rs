@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use proto::Problem;
+use runtime::distribution::{Distribution, X2GOSERVER_FOLDERS};
 use runtime::program::run;
 use tokio::runtime::Handle;
 
@@ -23,21 +24,19 @@ pub(super) fn missing_modules(runtime: &Handle) -> Vec<Problem> {
     }
     program_by_module
         .into_iter()
-        .map(|(module, program)| problem(&module, &program))
+        .map(|(module, program)| problem(&module, &program, Distribution::of_this_host()))
         .collect()
 }
 
-fn problem(module: &str, program: &Path) -> Problem {
+fn problem(module: &str, program: &Path, distribution: Distribution) -> Problem {
     let text = format!("x2goserver needs the Perl module {module}, which is missing");
-    let package = module.to_lowercase().replace("::", "-");
-    let remedy = format!("install it; on Debian, run: apt-get install lib{package}-perl");
     let problem = Problem::of_file(program, text).with_code("x2goserver-incomplete");
-    problem.with_remedy(remedy)
+    problem.with_remedy(distribution.install_perl_module(module))
 }
 
 fn programs() -> Vec<PathBuf> {
     let mut programs = Vec::new();
-    for folder in ["/usr/bin", "/usr/lib/x2go", "/usr/libexec/x2go"] {
+    for folder in X2GOSERVER_FOLDERS {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             if entry.file_name().as_encoded_bytes().starts_with(b"x2go") {
                 programs.push(entry.path());
@@ -75,7 +74,7 @@ const LIMIT: Duration = Duration::from_secs(100);
 mod tests {
     use std::path::Path;
 
-    use super::{module_in, problem};
+    use super::{Distribution, module_in, problem};
 
     #[test]
     fn missing_module_is_named_with_its_package() {
@@ -83,11 +82,12 @@ mod tests {
         let errors = "Can't locate Encode/Locale.pm in @INC (you may need to install the Encode::Locale \
                       module) (@INC entries checked: /etc/perl) at /usr/bin/x2gooptionsstring line 32.\n";
         let module = module_in(errors).unwrap();
-        let found = problem(&module, Path::new("/usr/bin/x2gooptionsstring"));
+        let program = Path::new("/usr/bin/x2gooptionsstring");
+        let found = problem(&module, program, Distribution::Debian);
         assert_eq!(
             found.to_string(),
             "/usr/bin/x2gooptionsstring: x2goserver needs the Perl module Encode::Locale, which is missing; \
-             install it; on Debian, run: apt-get install libencode-locale-perl"
+             run: apt-get install libencode-locale-perl"
         );
         assert_eq!(module_in("/usr/bin/x2golistsessions syntax OK\n"), None);
     }

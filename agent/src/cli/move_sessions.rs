@@ -14,6 +14,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::Parser;
+use runtime::distribution::Distribution;
 use runtime::process::{block_on, finish};
 
 use crate::host;
@@ -69,9 +70,10 @@ fn run(cli: &Cli) -> anyhow::Result<()> {
         return Ok(());
     }
     let moved = block_on(server.move_sessions())?;
+    let unit = Distribution::of_this_host().x2goserver_unit();
     print(
         &moved.sessions,
-        "moved; x2goserver uses SQLite now. Start it again: systemctl start x2goserver",
+        &format!("moved; x2goserver uses SQLite now. Start it again: systemctl start {unit}"),
     )?;
     if !moved.left.is_empty() {
         print(&moved.left, "started meanwhile and are still in PostgreSQL")?;
@@ -127,9 +129,10 @@ impl Server {
             .context("can't lock the tables in PostgreSQL")?;
         // Programs that started earlier now wait for the lock, and would write to PostgreSQL later.
         if let Some(program) = running_writer(&self.proc)? {
+            let unit = Distribution::of_this_host().x2goserver_unit();
             bail!(
                 "{program} is running and writes to PostgreSQL; stop the service \
-                 (systemctl stop x2goserver), let users wait with logins, and try again"
+                 (systemctl stop {unit}), let users wait with logins, and try again"
             );
         }
         let tables = Tables::read(&transaction, &self.hostname).await?;

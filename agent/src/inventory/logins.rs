@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use runtime::distribution::X2GOSERVER_FOLDERS;
+
 /// What these files say.
 #[derive(Debug)]
 pub(super) struct Host {
@@ -20,18 +22,17 @@ impl Host {
             let at = fs::metadata(folder).ok()?.modified().ok()?;
             at.duration_since(UNIX_EPOCH).ok()
         };
+        let folders = X2GOSERVER_FOLDERS.iter().chain(&SOFTWARE);
         Self {
-            software_changed: SOFTWARE.iter().filter_map(changed).max(),
+            software_changed: folders.filter_map(changed).max(),
             barrier: BARRIERS.into_iter().find(|file| Path::new(file).exists()),
         }
     }
 }
 
-/// Folders that change when a program for sessions is installed, or a setting for logins is replaced.
-const SOFTWARE: [&str; 7] = [
-    "/usr/bin",
+/// Other folders that change when a program for sessions is installed, or a setting for logins is replaced.
+const SOFTWARE: [&str; 5] = [
     "/usr/local/bin",
-    "/usr/lib/x2go",
     "/usr/share/xsessions",
     "/etc/pam.d",
     "/etc/ssh",

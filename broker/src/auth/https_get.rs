@@ -16,6 +16,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use pki::https_client_config;
 use proto::{BrokerUser, Secret};
+use runtime::distribution::system_roots;
 use runtime::files::FileError;
 use tokio_rustls::rustls::ClientConfig;
 use zeroize::Zeroizing;
@@ -85,7 +86,7 @@ impl HttpsGet {
     ) -> Result<bool, HttpsGetError> {
         let server = config.url.authority().map(ToString::to_string);
         let _permit = self.permits.acquire(server).await;
-        let trust = self.trust(config.ca_file.as_deref().unwrap_or(Path::new(SYSTEM_ROOTS)))?;
+        let trust = self.trust(config.ca_file.as_deref().unwrap_or_else(|| system_roots()))?;
         let credentials = basic(user, password);
         let answer = http_client::get(&config.url, Some(trust), Some(&credentials))
             .await
@@ -132,9 +133,6 @@ fn basic(user: &BrokerUser, password: &Secret) -> Zeroizing<String> {
     let encoded = Zeroizing::new(STANDARD.encode(plain.as_bytes()));
     Zeroizing::new(format!("Basic {}", encoded.as_str()))
 }
-
-/// The root certificates of Debian's ca-certificates package.
-const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Timeout for name lookup, connection and answer together.
 const DEADLINE: Duration = Duration::from_secs(10);

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use proto::Problem;
+use runtime::distribution::Distribution;
 
 use crate::config::load;
 
@@ -12,6 +13,7 @@ pub(super) struct PamDirectories {
     services: Vec<PathBuf>,
     /// Empty on a system that has its modules in an unknown place.
     modules: Vec<PathBuf>,
+    distribution: Distribution,
 }
 
 impl PamDirectories {
@@ -24,6 +26,7 @@ impl PamDirectories {
         Self {
             services: SERVICES.map(PathBuf::from).into(),
             modules: modules.filter(|directory| directory.is_dir()).collect(),
+            distribution: Distribution::of_this_host(),
         }
     }
 
@@ -45,6 +48,11 @@ impl PamDirectories {
             let text = load::read(&path).unwrap_or_default().text;
             for line in lines(&text) {
                 match need(&line, kind) {
+                    Some(Need::File(_))
+                        if line.starts_with('@') && self.distribution.lacks_pam_at_include() =>
+                    {
+                        problems.push(unknown_include(&path));
+                    }
                     Some(Need::File(name)) => match find(&self.services, name) {
                         Some(included) => files.push((included, kind)),
                         None => problems.push(missing(&path, "file", name)),
@@ -130,6 +138,15 @@ fn missing(service: &Path, what: &str, name: &str) -> Problem {
         .with_remedy("install it, or remove its line")
 }
 
+fn unknown_include(service: &Path) -> Problem {
+    let text = "only Debian's PAM knows @include, so PAM refuses all passwords";
+    Problem::of_file(service, text)
+        .with_code("pam-service-incomplete")
+        .with_remedy(
+            "replace these lines with the auth, account and password lines of /etc/pam.d/sshd",
+        )
+}
+
 /// The service that x2gobroker-authservice uses by default.
 const SERVICE: &str = "x2gobroker";
 const SERVICES: [&str; 2] = ["/etc/pam.d", "/usr/lib/pam.d"];
@@ -141,7 +158,32 @@ const MAX_FILES: usize = 64;
 mod tests {
     use std::fs;
 
-    use super::PamDirectories;
+    use super::{Distribution, PamDirectories};
+
+    #[test]
+    fn at_include_is_reported_where_pam_does_not_know_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let here = folder.path();
+        fs::write(here.join("common-auth"), "").unwrap();
+        for (distribution, service, is_reported) in [
+            (Distribution::Debian, "@include common-auth", false),
+            (Distribution::Suse, " @include common-auth", true),
+            (Distribution::Suse, "auth include common-auth", false),
+        ] {
+            fs::write(here.join("x2gobroker"), service).unwrap();
+            let directories = PamDirectories {
+                services: vec![here.to_owned()],
+                modules: Vec::new(),
+                distribution,
+            };
+            let problem = directories.problem();
+            assert_eq!(
+                problem.is_some(),
+                is_reported,
+                "{distribution:?}: {service}"
+            );
+        }
+    }
 
     #[test]
     fn missing_modules_are_reported_if_logins_need_them() {
@@ -150,6 +192,7 @@ mod tests {
         let directories = PamDirectories {
             services: vec![here.to_owned()],
             modules: vec![here.to_owned()],
+            distribution: Distribution::Debian,
         };
         assert_eq!(directories.problem().unwrap().code, "pam-service-missing");
         fs::write(here.join("here.so"), "").unwrap();

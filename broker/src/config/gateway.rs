@@ -5,6 +5,8 @@ mod session_url;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use runtime::distribution::system_roots;
+
 pub use session_url::{SessionAddress, SessionUrl};
 
 use super::address::HostAndPort;
@@ -76,7 +78,9 @@ impl GatewayConfig {
         Self {
             users,
             identity: raw.text("gateway", "identity").into(),
-            session_ca: raw.text("gateway", "session-ca-file").into(),
+            session_ca: raw
+                .path("gateway", "session-ca-file")
+                .unwrap_or_else(|| system_roots().to_owned()),
             operator_socket: raw.text("gateway", "operator-socket").into(),
             web_directory: raw.path("gateway", "web-directory"),
             web_server: web_server(raw),

@@ -31,11 +31,12 @@ pub(crate) struct Authorizer {
     #[arg(short = 't', visible_short_alias = 'b', long, value_name = "URL")]
     broker_url: Uri,
 
-    /// The trusted root certificates for the broker's certificate.
+    /// The trusted root certificates for the broker's certificate [default: those of the system].
     #[arg(
         long,
         value_name = "FILE",
-        default_value = "/etc/ssl/certs/ca-certificates.crt"
+        default_value_os_t = runtime::distribution::system_roots().to_owned(),
+        hide_default_value = true
     )]
     ca_file: PathBuf,
 

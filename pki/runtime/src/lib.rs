@@ -7,6 +7,7 @@ mod clock;
 mod digest;
 mod disk;
 mod displays;
+pub mod distribution;
 mod error_chain;
 pub mod files;
 mod local_time;
