@@ -26,6 +26,25 @@ limits 1048576 0 1024 60 16384 4194304
 oom 0
 ";
 
+/// Runs a command as on Linux before 5.9, without close_range(2).
+const OLD_KERNEL: &str = "
+#include <errno.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int main(int argc, char **argv) {
+    struct sock_filter rules[] = {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_close_range, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+    };
+    struct sock_fprog filter = {4, rules};
+    return prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) || execvp(argv[1], argv + 1);
+}";
+
 fn clean() -> crate::sandbox::Outcome {
     ok(CLEAN)
 }
@@ -93,10 +112,14 @@ fn hostile_environment_is_not_inherited() {
 #[ignore = "needs root"]
 fn extra_descriptors_are_not_inherited() {
     let sandbox = Sandbox::up();
-    // Root opens the descriptors and the caller inherits them.
+    sandbox.root_script(&format!(
+        "cc -x c -o /home/old-kernel - <<'END'\n{OLD_KERNEL}\nEND"
+    ));
+    // Root opens the descriptors and the caller inherits them, also one above its limit.
     let found = sandbox.root_script(&format!(
         "exec 7</etc/shadow 9<>/home/x 200</etc
-         setpriv --reuid 990 --regid 990 --clear-groups {PROGRAM} alice listsessions"
+         ulimit -Sn 100
+         /home/old-kernel setpriv --reuid 990 --regid 990 --clear-groups {PROGRAM} alice listsessions"
     ));
     assert_eq!(found, clean().stdout);
 }

@@ -3,25 +3,28 @@
 
 #![expect(unsafe_code, reason = "there are no safe functions for these calls")]
 
-use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
+use std::{fs, io};
 
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-/// Closes all descriptors but the first three. Needs close_range(2) of Linux 5.9.
+/// Closes all descriptors but the first three. Does not use close_range(2), which needs Linux 5.9.
 pub(crate) fn close_other_descriptors() -> io::Result<()> {
-    let last = libc::c_uint::MAX;
-    let no_flags = 0;
-    // SAFETY: no object in this process owns a descriptor yet, and the call takes only numbers.
-    let result = unsafe { libc::syscall(libc::SYS_close_range, 3, last, no_flags) };
-    if result == 0 {
-        Ok(())
-    } else {
-        Err(io::Error::last_os_error())
+    let mut numbers = Vec::new();
+    for entry in fs::read_dir("/proc/self/fd")? {
+        let name = entry?.file_name();
+        let number: RawFd = name.to_string_lossy().parse().map_err(io::Error::other)?;
+        numbers.push(number);
     }
+    for number in numbers.into_iter().filter(|number| *number > 2) {
+        // SAFETY: no object in this process owns a descriptor. The one for the list above is closed
+        // already. Linux releases a descriptor even if this call reports an error.
+        unsafe { libc::close(number) };
+    }
+    Ok(())
 }
 
 /// Resets every signal to its default action.
