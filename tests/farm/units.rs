@@ -347,6 +347,9 @@ pub(crate) fn install_units(lab: &Lab, host: HostName) {
         lab.write(host, "root", &path, &deployed("systemd", unit))
             .unwrap();
     }
+    let path = format!("{FOLDER}/x2gobroker-xpra-.service.d/xpra-login.conf");
+    lab.write(host, "root", &path, &deployed("systemd", "xpra-login.conf"))
+        .unwrap();
     let pam = deployed("pam.d", "x2gobroker-xpra");
     lab.write(host, "root", "/usr/lib/pam.d/x2gobroker-xpra", &pam)
         .unwrap();

@@ -91,6 +91,8 @@ fn logins_follow_pam_and_report_why_they_fail() {
     let command = "echo $HOME ${USER} $$ %u \"a b\" \\n ;";
     assert_eq!(task(&["alice", "startxpralogin", "50", command]), "OK\n");
     check_login(&server, "alice", "xpra");
+    let policy = "systemctl show --property=OOMPolicy x2gobroker-xpra-$(id -u alice)-50";
+    assert_eq!(run(&server, policy), "OOMPolicy=continue\n");
     let process = "/proc/$(pgrep -u alice -x xpra)";
     let arguments = run(&server, &format!("cat {process}/cmdline"));
     assert!(

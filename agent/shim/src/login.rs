@@ -127,11 +127,11 @@ const SYSTEMD_RUN: &str = "/usr/bin/systemd-run";
 /// Has a file for each unit of systemd-run until that has ended, see systemd.unit(5).
 const TRANSIENT_UNITS: &str = "/run/systemd/transient";
 /// Without `Type=exec`, which would report a refusal of PAM: with it, systemd 252 waits for the end of the session.
-const OPTIONS: [&str; 7] = [
+/// `OOMPolicy=` is in a drop-in of the package: systemd 239 ignores it there, but would refuse it here.
+const OPTIONS: [&str; 6] = [
     // The default is the command line, which can contain secrets of the user.
     "--description=X2Go session broker: an xpra session",
     "--property=PAMName=x2gobroker-xpra",
-    "--property=OOMPolicy=continue",
     "--property=SyslogIdentifier=x2gobroker-xpra",
     // What logind shows, see pam_systemd(8). Without a class, this would be a background job.
     "--setenv=XDG_SESSION_CLASS=user",
