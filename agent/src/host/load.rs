@@ -108,16 +108,16 @@ impl LoadReader {
         procfs::pressure(&self.text(&format!("proc/pressure/{of}"))?)
     }
 
-    /// Predicts the CPU demand of `sessions`. None without cgroup v2 with a slice for users.
+    /// Predicts the CPU demand of `sessions`. None if no cgroup counts the CPU time of users.
     fn predicted(&mut self, sessions: &[ActiveSession], mhz: u32) -> Option<f64> {
         let slice = USER_SLICES
             .iter()
             .map(|slice| self.root.join(slice))
-            .find(|slice| slice.join("cpu.stat").is_file())?;
+            .find(|slice| cpu_time(slice).is_some())?;
         let mut usage = BTreeMap::new();
         for session in sessions {
             if let Some(uid) = self.uid(&session.user)
-                && let Some(used) = slice_usage(&slice, uid)
+                && let Some(used) = cpu_time(&slice.join(format!("user-{uid}.slice")))
             {
                 usage.insert(session.user.clone(), used);
             }
@@ -140,9 +140,14 @@ impl LoadReader {
     }
 }
 
-fn slice_usage(user_slice: &Path, uid: u32) -> Option<Duration> {
-    let stat = user_slice.join(format!("user-{uid}.slice/cpu.stat"));
-    cgroup::cpu_usage(&fs::read_to_string(stat).ok()?)
+/// Returns the CPU time that a cgroup of version 2 or 1 has used.
+fn cpu_time(group: &Path) -> Option<Duration> {
+    let read = |name| fs::read_to_string(group.join(name)).ok();
+    let of_version_2 = read("cpu.stat").and_then(|text| cgroup::cpu_usage(&text));
+    of_version_2.or_else(|| {
+        let nanoseconds = read("cpuacct.usage")?.trim().parse().ok()?;
+        Some(Duration::from_nanos(nanoseconds))
+    })
 }
 
 /// Sends the load to the inventory until `stop`.
@@ -184,10 +189,11 @@ pub async fn run(mut reader: LoadReader, inventory: Inventory, stop: Cancellatio
 /// Each reading is sent to all replicas, which count new logins until the next one.
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// The parent of all users' slices, with cgroup v2 alone, or together with version 1.
-const USER_SLICES: [&str; 2] = [
+/// The parent of all users' slices, with cgroup v2, both versions, or version 1.
+const USER_SLICES: [&str; 3] = [
     "sys/fs/cgroup/user.slice",
     "sys/fs/cgroup/unified/user.slice",
+    "sys/fs/cgroup/cpu,cpuacct/user.slice",
 ];
 
 #[cfg(test)]

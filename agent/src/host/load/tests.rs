@@ -119,17 +119,19 @@ fn frequency_sources_are_used_in_order_of_preference() {
 
 #[test]
 fn demand_is_predicted_from_user_slices() {
-    for slice in [
-        "sys/fs/cgroup/user.slice",
-        "sys/fs/cgroup/unified/user.slice",
+    let (stat, nanoseconds) = ("usage_usec 600000000\n", "600000000000\n");
+    for (slice, file, usage) in [
+        ("user.slice", "cpu.stat", stat),
+        ("unified/user.slice", "cpu.stat", stat),
+        ("cpu,cpuacct/user.slice", "cpuacct.usage", nanoseconds),
     ] {
         let root = Root::server();
-        root.write(&format!("{slice}/cpu.stat"), "usage_usec 1\n");
+        let slice = format!("sys/fs/cgroup/{slice}");
+        // Version 1 has a file of this name, too.
+        root.write(&format!("{slice}/cpu.stat"), "nr_periods 0\n");
+        root.write(&format!("{slice}/{file}"), usage);
         // The only user that exists on every machine.
-        root.write(
-            &format!("{slice}/user-0.slice/cpu.stat"),
-            "usage_usec 600000000\n",
-        );
+        root.write(&format!("{slice}/user-0.slice/{file}"), usage);
         let session = |name: &str| ActiveSession {
             id: SessionId::parse(name).unwrap(),
             user: Username::parse(name).unwrap(),
