@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::listed_names;
 use crate::config::Config;
+use crate::host::sockets;
 use crate::inventory::{Backend, Inventory, PostgresDatabase, PostgresError};
 use crate::keys::Keys;
 use crate::keys::sshd_settings;
@@ -251,11 +252,18 @@ fn brokers(server: &Server) -> Vec<Problem> {
     server.runtime.block_on(server.seeds.run())
 }
 
-/// Checks that xpra is installed, if users may start it here.
+/// Checks that xpra is installed and its sessions can be found, if users may start it here.
 fn xpra(server: &Server) -> Vec<Problem> {
     let program = Path::new(shim::xpra::PROGRAM);
-    if server.config.file.xpra_starters.is_empty() || program.exists() {
+    if server.config.file.xpra_starters.is_empty() {
         return Vec::new();
+    }
+    if program.exists() {
+        let unlisted = sockets::unix_listeners(|_, _| {}).err().map(|error| {
+            let text = format!("xpra sessions can't be found here: {error}");
+            Problem::warning("xpra-unlisted", text).with_usual_remedy()
+        });
+        return Vec::from_iter(unlisted);
     }
     let text = "this program is missing, so members of xpra_starters can't start sessions here";
     let problem = Problem::of_file(program, text).as_warning();

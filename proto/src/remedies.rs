@@ -125,6 +125,9 @@ fn only_one(code: &str) -> &'static str {
         "xpra-missing" => {
             "install xpra, from https://xpra.org if the distribution has none, or remove xpra_starters"
         }
+        "xpra-unlisted" => {
+            "use Linux 5.3 or later with the module unix_diag, or remove xpra_starters"
+        }
         _ => "on this server, run: x2gobrokerctl doctor",
     }
 }

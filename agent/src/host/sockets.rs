@@ -14,23 +14,36 @@ use netlink_packet_sock_diag::unix::{ShowFlags, StateFlags, UnixRequest, UnixRes
 use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
-/// Passes the path of each listening Unix socket to `found`, with the ID of its user. Linux before
-/// 5.3 does not tell the user, so none is found. Does not return a list, since users can open any number of sockets.
-pub(crate) fn unix_listeners(mut found: impl FnMut(&Path, u32)) -> io::Result<()> {
+/// Passes the path of each listening Unix socket to `found`, with the ID of its user. Fails on Linux before
+/// 5.3, which does not tell the user. Does not return a list, since users can open any number of sockets.
+pub(crate) fn unix_listeners(found: impl FnMut(&Path, u32)) -> io::Result<()> {
+    let uid = ShowFlags::from_bits_retain(UDIAG_SHOW_UID);
+    unix_listeners_with(ShowFlags::NAME | uid, found)
+}
+
+fn unix_listeners_with(show_flags: ShowFlags, mut found: impl FnMut(&Path, u32)) -> io::Result<()> {
     let request = SockDiagMessage::UnixRequest(UnixRequest {
         state_flags: StateFlags::LISTEN,
         inode: 0,
-        show_flags: ShowFlags::NAME | ShowFlags::from_bits_retain(UDIAG_SHOW_UID),
+        show_flags,
         cookie: [0xff; 8],
     });
+    let mut lacks_users = false;
     query(request, |socket| {
         if let SockDiagMessage::UnixResponse(socket) = socket
             && let Some(UnixDiagName::Pathname(path)) = socket.name()
-            && let Some(uid) = uid_of(&socket)
         {
-            found(Path::new(path), uid);
+            match uid_of(&socket) {
+                Some(uid) => found(Path::new(path), uid),
+                None => lacks_users = true,
+            }
         }
-    })
+    })?;
+    if lacks_users {
+        let text = "the kernel does not tell the users of sockets, which needs Linux 5.3";
+        return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+    }
+    Ok(())
 }
 
 /// Returns the TCP ports on which anything listens.
@@ -121,7 +134,16 @@ mod tests {
 
     use nix::unistd::geteuid;
 
-    use super::unix_listeners;
+    use super::{ShowFlags, unix_listeners, unix_listeners_with};
+
+    #[test]
+    fn answer_without_users_is_an_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let _listener = UnixListener::bind(folder.path().join("socket")).unwrap();
+        // Old kernels ignore the request for users.
+        let error = unix_listeners_with(ShowFlags::NAME, |_, _| {}).unwrap_err();
+        assert!(error.to_string().contains("Linux 5.3"), "{error}");
+    }
 
     #[test]
     fn listening_port_is_found() {

@@ -1,11 +1,12 @@
 //! The xpra sessions of users on this server, and the start of new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use proto::{Session, SessionId, SessionState, Username};
 use runtime::{LogLimit, free_display};
-use shim::xpra::display_at;
+use shim::xpra::{PROGRAM, display_at};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -183,13 +184,11 @@ fn displays_by_uid() -> Option<BTreeMap<u32, BTreeSet<u32>>> {
         }
     });
     if let Err(error) = &listed
+        && Path::new(PROGRAM).exists()
         && WARNINGS.record(()).is_some()
     {
         let error = runtime::chain_text(error);
-        tracing::warn!(
-            error,
-            "can't find xpra sessions: the kernel lists no sockets"
-        );
+        tracing::warn!(error, "can't find xpra sessions");
     }
     listed.is_ok().then_some(found)
 }
