@@ -125,6 +125,16 @@ pub(crate) fn on_request(server: &Server, times: u32) -> Vec<Problem> {
     problems
 }
 
+/// Returns what an operator should know about this server, but need not change. Call it after [`on_request`], with
+/// the rights of the agent.
+pub(crate) fn notes(config: &Config) -> Vec<String> {
+    // Servers can share a file that names accounts of other servers.
+    let accounts = listed_names::missing_accounts(config);
+    let mut notes = Vec::from_iter(accounts.iter().map(Problem::to_string));
+    notes.extend(sshd_settings::unreadable());
+    notes
+}
+
 /// Reports whether sessions start on this server, until `stop`.
 pub(crate) async fn report_starts(inventory: Inventory, board: Board, stop: CancellationToken) {
     let mut snapshots = inventory.snapshots();

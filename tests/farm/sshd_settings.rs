@@ -1,6 +1,6 @@
 //! `x2gobroker-agentd --set-up-sshd`, with a real sshd and its settings.
 
-use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan};
+use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan, SERVICE};
 
 use crate::units::run;
 
@@ -9,18 +9,7 @@ const SERVER: HostName = HostName::server(1);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
-    let plan = Plan {
-        brokers: 0,
-        servers: 1,
-    };
-    let lab = &Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
-    let create_key = "ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat ~/.ssh/*.pub";
-    let create_key = format!("mkdir -p ~/.ssh; {create_key}");
-    let key = lab.exec(CLIENT_HOST, "alice", &["sh", "-ec", &create_key]);
-    lab.write(SERVER, "alice", TEMPORARY_KEYS, &key.unwrap())
-        .unwrap();
-    // That of the lab is no service of systemd.
-    lab.exec(SERVER, "root", &["pkill", "sshd"]).unwrap();
+    let lab = &lab_with_key();
     let server = &lab.boot(SERVER).unwrap();
 
     run(server, START);
@@ -60,6 +49,63 @@ fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
             "systemctl is-active ssh.socket ssh; ! journalctl -u ssh | grep fatal",
         );
     }
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn sshd_with_closed_files_or_without_a_directory_gets_advice_that_works() {
+    let lab = &lab_with_key();
+    let server = &lab.boot(SERVER).unwrap();
+    run(server, START);
+    set_up(server, "files");
+    run(server, &AGENT_WITH_KEYS.replace("ACCOUNT", SERVICE));
+    let agent = format!("{}/x2gobroker-agentd", Lab::PROGRAMS);
+    let check = |change: &str| run(server, &format!("{change}; {agent} --check 2>&1 || true"));
+    let found = check("true");
+    assert!(!found.contains("setfacl"), "{found}");
+    let found = check("chmod 600 /etc/ssh/sshd_config");
+    assert!(
+        found.contains("agent can't read /etc/ssh/sshd_config,"),
+        "{found}"
+    );
+
+    // With the rights of the running agent, sshd finds no file in this directory, and prints its defaults.
+    let closed = "chmod 644 /etc/ssh/sshd_config; chmod 700 /etc/ssh/sshd_config.d";
+    let found = run(
+        server,
+        &format!("{closed}; runuser -u {SERVICE} -- {agent} --check 2>&1 || true"),
+    );
+    assert!(
+        found.contains("can't read /etc/ssh/sshd_config.d,"),
+        "{found}"
+    );
+    assert!(!found.contains("sshd does not read"), "{found}");
+
+    run(server, "rm -r /etc/ssh/sshd_config.d; systemctl reload ssh");
+    log_in(lab).unwrap_err();
+    let advice = run(server, &format!("! {agent} --set-up-sshd 2>&1"));
+    let (_, lines) = advice.split_once("reload sshd:\n").expect(&advice);
+    let edit = format!("cd /etc/ssh; echo '{lines}' | cat - sshd_config >new; cp new sshd_config");
+    run(server, &format!("{edit}; systemctl reload ssh"));
+    log_in(lab).unwrap();
+    assert_eq!(set_up(server, "files"), "");
+}
+
+/// Returns a lab with one server, on which alice has a temporary key.
+fn lab_with_key() -> Lab {
+    let plan = Plan {
+        brokers: 0,
+        servers: 1,
+    };
+    let lab = Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
+    let create_key = "ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat ~/.ssh/*.pub";
+    let create_key = format!("mkdir -p ~/.ssh; {create_key}");
+    let key = lab.exec(CLIENT_HOST, "alice", &["sh", "-ec", &create_key]);
+    lab.write(SERVER, "alice", TEMPORARY_KEYS, &key.unwrap())
+        .unwrap();
+    // That of the lab is no service of systemd.
+    lab.exec(SERVER, "root", &["pkill", "sshd"]).unwrap();
+    lab
 }
 
 /// Ends with the settings as before.
@@ -137,6 +183,15 @@ const START: &str = "
     install -D -m 755 /opt/under-test/x2gobroker-authorizedkeys -t /usr/lib/x2go
     useradd --system x2gobroker-keys
     systemctl start ssh systemd-user-sessions";
+
+/// The files of an agent that has installed a key. `sshd -T` takes its private key as host key.
+const AGENT_WITH_KEYS: &str = "
+    mkdir -p /etc/x2go/pki/agent /var/lib/x2gobroker-agent
+    ssh-keygen -q -t ecdsa -N '' -f /etc/x2go/pki/agent/leaf.key
+    echo %h/.x2go/authorized_keys >/var/lib/x2gobroker-agent/key-files
+    chmod -R a+rX /etc/x2go/*.toml /etc/ssh/sshd_config*
+    chmod 755 /etc/x2go /etc/x2go/pki
+    chown -R ACCOUNT /etc/x2go/pki/agent /var/lib/x2gobroker-agent";
 
 /// Now sshd finds the key only through a program, like that of FreeIPA.
 const USE_DIRECTORY: &str = "

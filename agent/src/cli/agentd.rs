@@ -12,7 +12,6 @@ use proto::Problem;
 use runtime::{Clock, process};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::access::listed_names::missing_accounts;
 use crate::app::App;
 use crate::check::{self, Server};
 use crate::config::{Config, HostDefaults, RawConfig};
@@ -118,8 +117,7 @@ fn check(
             runtime.handle().clone(),
         );
         problems.extend(check::on_request(&server, cli.times));
-        // Notes, not problems: servers can share a file that names accounts of other servers.
-        for note in missing_accounts(&server.config) {
+        for note in check::notes(&server.config) {
             writeln!(io::stdout(), "note: {note}")?;
         }
     }

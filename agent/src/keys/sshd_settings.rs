@@ -16,14 +16,14 @@ use std::process::Stdio;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use nix::unistd::{User, geteuid};
 use proto::{KeyFile, Problem};
-use runtime::files::{PUBLIC, read_optional, write_file};
+use runtime::files::{PUBLIC, directory_of, read_optional, write_file};
 use runtime::program::run;
 
 use super::KeysMode;
 use super::requested::requested_files;
 use super::socket::HELPER_ACCOUNT;
 pub(crate) use printed::print;
-use printed::{HELPER, RUN_LIMIT, Settings, added_files, can_be_named};
+use printed::{HELPER, OWN_FILE, RUN_LIMIT, Settings, added_files, can_be_named};
 use written::Written;
 
 /// Makes sshd find temporary keys in addition to those of the operator's present settings. Returns what was done, for
@@ -82,13 +82,16 @@ async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<a
         mode != KeysMode::Command || User::from_name(HELPER_ACCOUNT)?.is_some(),
         "there is no account {HELPER_ACCOUNT}; run: systemd-sysusers"
     );
+    let by_hand = format!(
+        "sshd does not read {OWN_FILE}; write these lines at the top of /etc/ssh/sshd_config, and reload \
+         sshd:\n{}",
+        lines.trim_end()
+    );
+    ensure!(directory_of(Path::new(OWN_FILE)).is_dir(), by_hand);
     let sources = Written::read(Path::new(OWN_FILE)).sources(&lines);
     replace_own_file(&format!("{TITLE}{sources}{lines}"))?;
     let still_missing = Settings::read().await?.additions(mode, wanted);
-    ensure!(
-        still_missing.is_ok_and(|lines| lines.is_empty()),
-        "sshd does not use {OWN_FILE}; add to /etc/ssh/sshd_config, and reload sshd: {lines}"
-    );
+    ensure!(still_missing.is_ok_and(|lines| lines.is_empty()), by_hand);
     Ok(Ok(()))
 }
 
@@ -183,6 +186,16 @@ async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -
     }
 }
 
+/// Returns a note if this process can't read all settings of sshd.
+pub(crate) fn unreadable() -> Option<String> {
+    let written = Written::read(Path::new(OWN_FILE));
+    Some(format!(
+        "the running agent can't read {}, so only doctor on this server checks the settings of sshd; to change \
+         that, run: setfacl -R -m u:x2gobroker:rX /etc/ssh/sshd_config*",
+        written.forbidden()?.display()
+    ))
+}
+
 /// Returns the content of the files of sshd that this process can read.
 pub(crate) fn as_written() -> String {
     Written::read(Path::new(OWN_FILE)).all_text()
@@ -221,7 +234,5 @@ fn unnamed_file(file: &KeyFile) -> Problem {
     Problem::error("keys-file-invalid", text).with_usual_remedy()
 }
 
-/// sshd uses the first value that it reads, so this file comes before others, such as 04-ipa.conf.
-const OWN_FILE: &str = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
 const TITLE: &str = "# Written by x2gobroker-agentd --set-up-sshd, for temporary keys of the X2Go session \
                      broker.\n# sshd uses these values, not those of later files. After you change those, run that command again.\n";

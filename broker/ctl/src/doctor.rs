@@ -29,6 +29,7 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
     let is_broker = Path::new(DAEMON).exists();
     let is_server = Path::new(AGENT).exists();
     let mut problems = stopped_services();
+    let mut notes = String::new();
     if !is_broker && !is_server && problems.is_empty() {
         // Only the farm is left to check. Fail if there is no certificate for that.
         options.load_identity()?;
@@ -39,12 +40,14 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
         problems.extend(found);
     }
     if is_server {
-        let found = agent_problems();
-        problems.extend(
-            found.unwrap_or_else(|error| {
-                vec![Problem::error("agent-unknown", format!("{error:#}"))]
-            }),
-        );
+        // This crate does not contain the agent.
+        match run_program(AGENT, &["--check"]) {
+            Ok(checked) => {
+                notes += &String::from_utf8_lossy(&checked.stdout);
+                problems.extend(agent_problems(&checked));
+            }
+            Err(error) => problems.push(Problem::error("agent-unknown", format!("{error:#}"))),
+        }
     }
     // x2gobroker.conf names the brokers. Hosts of operators may have it, too.
     let seeds = origin.read().ok().map(|(config, _)| {
@@ -56,7 +59,6 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
         let seeds = config.mesh.seeds.iter().map(ToString::to_string).collect();
         SeedCheck::new(seeds, identity, runtime::Clock::system())
     });
-    let mut notes = String::new();
     let mut replicas = Vec::new();
     block_on(async {
         if let Some(seeds) = seeds {
@@ -72,7 +74,7 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
                 replicas = known;
             }
             Err(error) if !options.identity.exists() => {
-                notes = format!(
+                notes += &format!(
                     "The farm was not checked: {error:#}\n\
                      That is optional: one host with such a certificate can check the whole farm.\n"
                 );
@@ -167,20 +169,19 @@ fn run_program(program: &str, arguments: &[&str]) -> Result<Output> {
         .with_context(|| format!("{program} can't be started"))
 }
 
-/// Returns what the agent of this X2Go server finds. This crate does not contain the agent.
-fn agent_problems() -> Result<Vec<Problem>> {
-    let checked = run_program(AGENT, &["--check"])?;
+/// Returns what the agent of this X2Go server has found.
+fn agent_problems(checked: &Output) -> Vec<Problem> {
     if checked.status.success() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
-    Ok(String::from_utf8_lossy(&checked.stderr)
+    String::from_utf8_lossy(&checked.stderr)
         .trim_end()
         .trim_start_matches("x2gobroker-agentd: ")
         // Indented lines belong to the one before.
         .replace("\n  ", "; ")
         .lines()
         .map(|line| Problem::error("agent", line))
-        .collect())
+        .collect()
 }
 
 /// Returns what the replicas know, and which of them do not answer. Also returns the replicas.

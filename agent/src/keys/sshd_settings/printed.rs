@@ -5,7 +5,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, access};
 use proto::KeyFile;
+use runtime::files::directory_of;
 use runtime::program::run;
 
 use crate::keys::KeysMode;
@@ -25,6 +28,13 @@ pub(super) struct Settings {
 /// Returns the settings of sshd, in general or for a user. sshd needs a host key for that. Only root can read those of
 /// this host, so others name a key of their own.
 pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow::Result<String> {
+    // sshd would silently leave out the files in this directory.
+    let included = directory_of(Path::new(OWN_FILE));
+    ensure!(
+        !is_forbidden(included),
+        "only root can read {}",
+        included.display()
+    );
     let own_key = own_key.map(|path| path.display().to_string());
     let user = user.map(|user| format!("user={user}"));
     let mut arguments = vec!["-T"];
@@ -33,6 +43,11 @@ pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow:
     run(SSHD, &arguments, Stdio::null(), RUN_LIMIT)
         .await
         .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))
+}
+
+/// Returns whether a file or directory exists that this process may not read.
+pub(super) fn is_forbidden(path: &Path) -> bool {
+    access(path, AccessFlags::R_OK) == Err(Errno::EACCES)
 }
 
 impl Settings {
@@ -153,6 +168,9 @@ pub(super) fn added_files(own_text: &str) -> impl Iterator<Item = &str> {
 
 /// Begins the comment that tells our files from those that were copied.
 const ADDED: &str = "#Added";
+
+/// sshd uses the first value that it reads, so this file comes before others, such as 04-ipa.conf.
+pub(super) const OWN_FILE: &str = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
 
 const SSHD: &str = "/usr/sbin/sshd";
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use proto::{KeyFile, Username};
 
-use super::printed::{Settings, added_files, can_be_named, value_of};
+use super::printed::{Settings, added_files, can_be_named, is_forbidden, value_of};
 use crate::host;
 use crate::keys::KeysMode;
 
@@ -13,6 +13,8 @@ use crate::keys::KeysMode;
 pub(super) struct Written {
     own: PathBuf,
     files: Vec<(PathBuf, String)>,
+    /// The first file or directory that this process may not read.
+    forbidden: Option<PathBuf>,
 }
 
 impl Written {
@@ -26,11 +28,18 @@ impl Written {
             .collect();
         paths.sort();
         paths.push(included.with_file_name("sshd_config"));
+        let mut all = paths.iter().cloned().chain([included.to_owned()]);
+        let forbidden = all.find(|path| is_forbidden(path));
         let read = |path: PathBuf| fs::read_to_string(&path).ok().map(|text| (path, text));
         Self {
             own: own.to_owned(),
-            files: paths.into_iter().filter_map(read).collect(),
+            files: paths.iter().cloned().filter_map(read).collect(),
+            forbidden,
         }
+    }
+
+    pub(super) fn forbidden(&self) -> Option<&Path> {
+        self.forbidden.as_deref()
     }
 
     pub(super) fn all_text(&self) -> String {

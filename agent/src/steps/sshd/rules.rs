@@ -19,6 +19,10 @@ pub(super) enum Conditions {
 impl Conditions {
     /// `written` is the content of all files of sshd.
     pub(super) fn of(written: &str) -> Self {
+        // The crypto policy of Enterprise Linux only selects algorithms.
+        let is_known = |file: &str| {
+            file.ends_with("sshd_config.d/*.conf") || file.starts_with("/etc/crypto-policies/")
+        };
         let of_line = |line: &str| {
             let line = line.to_ascii_lowercase();
             let mut words = line.split([' ', '\t', '=']).filter(|word| !word.is_empty());
@@ -28,9 +32,7 @@ impl Conditions {
                 }
                 Some("match") => Self::OfUser,
                 // Other files can have any condition.
-                Some("include") if words.any(|word| !word.ends_with("sshd_config.d/*.conf")) => {
-                    Self::OfConnection
-                }
+                Some("include") if !words.all(is_known) => Self::OfConnection,
                 _ => Self::None,
             }
         };
@@ -195,6 +197,10 @@ mod tests {
         for (written, expected) in [
             (
                 "Include /etc/ssh/sshd_config.d/*.conf\n#Match User a\n",
+                Conditions::None,
+            ),
+            (
+                "Include /etc/crypto-policies/back-ends/opensshserver.config\n",
                 Conditions::None,
             ),
             ("Match Group x2gousers\n", Conditions::OfUser),
