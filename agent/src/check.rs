@@ -1,6 +1,7 @@
 //! What this server lacks. The running agent checks it again and again, and `x2gobroker-agentd --check` once.
 
 mod browsers;
+mod selinux;
 mod x2goserver;
 
 use std::io::{self, ErrorKind};
@@ -12,6 +13,7 @@ use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
 use proto::{Problem, PublicKey, StepResult, remedies};
+use runtime::distribution::selinux_enforces;
 use runtime::{Board, Checks, Clock, OwnerGroups, become_owner, chain_text, hidden_units};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -132,6 +134,10 @@ pub(crate) fn notes(config: &Config) -> Vec<String> {
     let accounts = listed_names::missing_accounts(config);
     let mut notes = Vec::from_iter(accounts.iter().map(Problem::to_string));
     notes.extend(sshd_settings::unreadable());
+    if selinux_enforces() {
+        let starts_xpra = !config.file.xpra_starters.is_empty();
+        notes.extend(selinux::notes(config.file.keys, starts_xpra));
+    }
     notes
 }
 

@@ -1,4 +1,4 @@
-//! `x2gobroker-agentd --set-up-sshd`, with a real sshd and its settings.
+//! `x2gobroker-agentd --set-up-sshd` and the checks of sshd, with a real sshd and its settings.
 
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan, SERVICE};
 
@@ -89,6 +89,31 @@ fn sshd_with_closed_files_or_without_a_directory_gets_advice_that_works() {
     run(server, &format!("{edit}; systemctl reload ssh"));
     log_in(lab).unwrap();
     assert_eq!(set_up(server, "files"), "");
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn doctor_says_what_an_enforcing_selinux_is_likely_to_refuse() {
+    let lab = &lab_with_key();
+    let programs = Lab::PROGRAMS;
+    for (mode, keys, expected) in [
+        (0, "command", None),
+        (1, "command", Some("from asking the agent")),
+        (1, "files", Some("use_nfs_home_dirs")),
+    ] {
+        // Only the file by which the kernel tells the mode.
+        let script = format!(
+            "mount -t tmpfs none /sys/fs; mkdir /sys/fs/selinux; printf {mode} >/sys/fs/selinux/enforce
+             echo 'keys = \"{keys}\"' >/etc/x2go/x2gobroker-agentd.toml
+             ln -sf {programs}/x2gobroker-agentd /usr/sbin
+             {programs}/x2gobrokerctl doctor || true"
+        );
+        let argv = ["unshare", "--mount", "sh", "-ec", &script];
+        let found = lab.exec(SERVER, "root", &argv).unwrap();
+        let note = found.lines().find(|line| line.starts_with("note: SELinux"));
+        assert_eq!(note.is_some(), expected.is_some(), "{found}");
+        assert!(found.contains(expected.unwrap_or_default()), "{found}");
+    }
 }
 
 /// Returns a lab with one server, on which alice has a temporary key.
