@@ -335,7 +335,7 @@ fn mesh_setup(config: &Config) -> MeshSetup {
         // Replicas get everything else from `Watch`.
         advert: Advert {
             names: host::names(&config.node, &config.names),
-            software: env!("CARGO_PKG_VERSION").to_owned(),
+            software: runtime::version().to_owned(),
             labels: config.labels.clone(),
         },
         settings: config.gossip.clone(),

@@ -197,7 +197,7 @@ impl AgentService {
         let gossip_percent = self.members.borrow().list_percent();
         Ok(v1::StatusResponse {
             node: self.node.to_string(),
-            software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            software_version: runtime::version().to_owned(),
             state: Some(snapshot.state.clone().into()),
             sessions: sessions_to_wire(snapshot.sessions.values()),
             reserved_users: users_to_wire(&snapshot.reserved),

@@ -23,7 +23,7 @@ fn text(bytes: &[u8]) -> String {
 fn version_and_configuration_are_printed() {
     let site = Site::create();
     let output = with_config(&site, "", "--version");
-    let version = format!("x2gobroker-agentd {}\n", env!("CARGO_PKG_VERSION"));
+    let version = format!("x2gobroker-agentd {}\n", runtime::version());
     assert_eq!(text(&output.stdout), version);
     let output = with_config(&site, "seeds = ['b1']", "--show-config");
     assert!(output.status.success());

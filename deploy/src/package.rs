@@ -17,7 +17,12 @@ pub(crate) fn build(profile: &str) -> Result<PathBuf> {
         machine::can_link_pam()?,
         "libpam is missing; install it first (Debian: libpam0g-dev)"
     );
-    cargo::build(&["--bins", "--profile", profile])?;
+    let mut build = cargo::cargo(&["build", "--workspace", "--bins", "--profile", profile]);
+    // A source archive has no commit, but its builder can set the variable.
+    if let Some(commit) = commit(&steps::root()) {
+        build.env("X2GOBROKER_COMMIT", commit);
+    }
+    run("build", &build)?;
     let folder = if profile == "dev" { "debug" } else { profile };
     Ok(programs()?.with_file_name(folder))
 }
@@ -65,29 +70,47 @@ pub(crate) fn install(programs: &Path, root: &Path) -> Result<()> {
 /// Adds time and ID of the last commit to the version of the packages. Otherwise, neither apt nor Ansible
 /// would replace packages of an earlier build.
 fn set_version(changelog: &Path) -> Result<()> {
-    let root = steps::root();
-    // A source archive has no history. If it is in a folder of another repository, git would use that.
-    if !root.join(".git").exists() {
-        return Ok(());
-    }
-    let mut log = Command::new("git");
-    log.args([
+    let log = [
         "log",
         "-1",
         "--format=+%cd.%h",
         "--date=format-local:%Y%m%d.%H%M%S",
-    ]);
-    let commit = log.env("TZ", "UTC").current_dir(root).output();
+    ];
     // Without git, the packages get the plain version.
-    let Some(commit) = commit.ok().filter(|done| done.status.success()) else {
+    let Some(commit) = git(&steps::root(), &log) else {
         return Ok(());
     };
-    let commit = String::from_utf8_lossy(&commit.stdout);
     let version = env!("CARGO_PKG_VERSION");
     let text = fs::read_to_string(changelog)
         .with_context(|| format!("can't read {}", changelog.display()))?;
-    let text = text.replacen(version, &format!("{version}{}", commit.trim()), 1);
+    let text = text.replacen(version, &format!("{version}{commit}"), 1);
     fs::write(changelog, text).with_context(|| format!("can't write {}", changelog.display()))
+}
+
+/// Returns the ID of the last commit, with `-dirty` if tracked files differ from it.
+fn commit(sources: &Path) -> Option<String> {
+    git(
+        sources,
+        &[
+            "describe",
+            "--always",
+            "--dirty",
+            "--abbrev=8",
+            "--exclude=*",
+        ],
+    )
+}
+
+/// Returns what git prints about these sources.
+fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
+    // A source archive has no history. If it is in a folder of another repository, git would use that.
+    if !sources.join(".git").exists() {
+        return None;
+    }
+    let mut git = Command::new("git");
+    git.args(arguments).env("TZ", "UTC").current_dir(sources);
+    let done = git.output().ok().filter(|done| done.status.success())?;
+    Some(String::from_utf8_lossy(&done.stdout).trim().to_owned())
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::store::{self, FIRST_CA_DIR, ca_dir};
 
 /// Creates the certificates for a farm of X2Go servers and session brokers.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-ca", version)]
+#[command(name = "x2gobroker-ca", version = runtime::version())]
 pub struct Cli {
     /// Directory with the files of the CA [default: /var/lib/x2gobroker-ca].
     #[arg(long, global = true, default_value_os_t = ca_dir().to_owned(), hide_default_value = true)]

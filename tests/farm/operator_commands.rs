@@ -111,7 +111,7 @@ impl<'a> Transcript<'a> {
     }
 }
 
-/// Replaces what differs between runs: times, IDs and loads, and so the widths of columns.
+/// Replaces what differs between runs: times, IDs, versions and loads, and so the widths of columns.
 fn masked(line: &str) -> String {
     let line = match line.split_once(": load ") {
         Some((before, load)) => {
@@ -127,6 +127,7 @@ fn masked(line: &str) -> String {
         let masked = words.iter().zip(units).map(|(word, unit)| match *word {
             "second" | "seconds" | "minutes" => "seconds",
             _ if matches!(*unit, "%" | "second" | "seconds" | "minutes") => "N",
+            _ if *word == runtime::version() => "V",
             _ if word.starts_with("(20") => "(DATE",
             _ if *unit == "UTC)" => "TIME",
             _ if word.starts_with("alice-") => "SESSION",

@@ -218,6 +218,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "disk",
             "displays",
             "distribution",
+            "version",
             "units",
             "shell",
             "name_service",

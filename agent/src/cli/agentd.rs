@@ -21,7 +21,7 @@ use crate::shim_client::{self, ShimClient};
 /// The agent of the X2Go session broker. It runs on each X2Go server, reports sessions and
 /// load to the brokers of the farm, and admits new sessions.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-agentd", version)]
+#[command(name = "x2gobroker-agentd", version = runtime::version())]
 pub struct Cli {
     /// Configuration file
     #[arg(

@@ -25,7 +25,7 @@ use crate::host;
 ///
 /// sshd should run it as x2gobroker-keys. Under the account of the agent, the agent could change its output.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-authorizedkeys", version)]
+#[command(name = "x2gobroker-authorizedkeys", version = runtime::version())]
 pub struct Cli {
     /// Socket of the agent
     #[arg(long, value_name = "PATH", default_value = KEYS_SOCKET)]

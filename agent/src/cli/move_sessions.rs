@@ -25,7 +25,7 @@ use tables::Tables;
 /// selects SQLite in /etc/x2go/x2gosql/sql. Running and suspended sessions survive. Stop the
 /// service x2goserver before, and start it afterwards.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-move-sessions", version)]
+#[command(name = "x2gobroker-move-sessions", version = runtime::version())]
 pub struct Cli {
     /// Only list the sessions
     #[arg(long)]

@@ -30,7 +30,7 @@ use crate::socket::Socket;
 #[derive(Debug, Parser)]
 #[command(
     name = "x2gobroker-authservice",
-    version,
+    version = runtime::version(),
     args_override_self = true,
     infer_long_args = true
 )]

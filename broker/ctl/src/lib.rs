@@ -42,7 +42,7 @@ use runtime::Clock;
 
 /// Shows the farm, drains X2Go servers, and suspends or terminates sessions.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version, next_help_heading = "Options of all commands")]
+#[command(name = PROGRAM, version = runtime::version(), next_help_heading = "Options of all commands")]
 pub struct Ctl {
     #[command(flatten)]
     members: MemberOptions,

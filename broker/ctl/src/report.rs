@@ -60,7 +60,7 @@ impl SessionsOptions {
 pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
     let now = now.as_secs();
     let heading = [
-        "SERVER", "STATE", "SESSIONS", "LOAD", "CERT", "SINCE", "LABELS",
+        "SERVER", "STATE", "SESSIONS", "LOAD", "CERT", "SINCE", "VERSION", "LABELS",
     ];
     let servers = farm.servers.iter().map(|server| server_row(server, now));
     let mut text = table(heading, servers);
@@ -70,7 +70,7 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
             .iter()
             .map(|replica| replica_row(replica, farm.servers.len(), now));
         text += "\n";
-        text += &table(["REPLICA", "STATE", "CERT"], replicas);
+        text += &table(["REPLICA", "STATE", "CERT", "VERSION"], replicas);
     }
     let problems = by_hosts(&farm.problems);
     if problems.is_empty() {
@@ -114,7 +114,7 @@ pub(crate) fn sessions(sessions: &[Session], now: Duration) -> String {
     table(heading, rows)
 }
 
-fn server_row(server: &Server, now: u64) -> [String; 7] {
+fn server_row(server: &Server, now: u64) -> [String; 8] {
     let Server {
         node,
         state,
@@ -140,11 +140,12 @@ fn server_row(server: &Server, now: u64) -> [String; 7] {
         load,
         remaining(server.certificate_end, now),
         ago(server.since, now),
+        version(&server.version),
         server.labels.clone(),
     ]
 }
 
-fn replica_row(status: &ReplicaStatus, n_servers: usize, now: u64) -> [String; 3] {
+fn replica_row(status: &ReplicaStatus, n_servers: usize, now: u64) -> [String; 4] {
     let replica = &status.replica;
     let state = match status.servers_seen {
         Some(n_seen) => format!("ready, sees {n_seen} of {n_servers} servers"),
@@ -155,7 +156,18 @@ fn replica_row(status: &ReplicaStatus, n_servers: usize, now: u64) -> [String; 3
         replica.node.clone(),
         state,
         remaining(replica.certificate_end, now),
+        version(&replica.version),
     ]
+}
+
+/// A replica does not know the version of a server that has been down since it started.
+fn version(advertised: &str) -> String {
+    if advertised.is_empty() {
+        "-"
+    } else {
+        advertised
+    }
+    .to_owned()
 }
 
 /// More would hide the table of servers.
@@ -193,6 +205,7 @@ mod tests {
                 node: node.to_owned(),
                 live: true,
                 certificate_end: NOW - 1,
+                version: "0.1.0".to_owned(),
                 ..Replica::default()
             },
             servers_seen,
@@ -208,6 +221,7 @@ mod tests {
                     cpu_percent: Some(41),
                     memory_percent: Some(20),
                     labels: "gpu=yes rack=b".to_owned(),
+                    version: "0.2.0+0b986489".to_owned(),
                     ..server("s1", "ready", (12, 3), 9 * DAY)
                 },
                 server("s2", "down", (8, 2), 16 * MINUTE),
@@ -225,14 +239,14 @@ mod tests {
             knows_problems: true,
         };
         expect![[r#"
-            SERVER  STATE                                                             SESSIONS  LOAD  CERT  SINCE       LABELS
-            s1      ready                                                             12 + 3    41 %  9 d   9 days      gpu=yes rack=b
-            s2      down (last seen: 8 + 2)                                           -         -     9 d   16 minutes
-            s3      draining "new disks", suspends in 2 hours (2026-11-28 19:00 UTC)  4 + 0     20 %  9 d   2 hours
+            SERVER  STATE                                                             SESSIONS  LOAD  CERT  SINCE       VERSION         LABELS
+            s1      ready                                                             12 + 3    41 %  9 d   9 days      0.2.0+0b986489  gpu=yes rack=b
+            s2      down (last seen: 8 + 2)                                           -         -     9 d   16 minutes  -
+            s3      draining "new disks", suspends in 2 hours (2026-11-28 19:00 UTC)  4 + 0     20 %  9 d   2 hours     -
 
-            REPLICA  STATE                       CERT
-            broker1  ready, sees 2 of 3 servers  expired
-            broker2  does not answer             expired
+            REPLICA  STATE                       CERT     VERSION
+            broker1  ready, sees 2 of 3 servers  expired  0.1.0
+            broker2  does not answer             expired  0.1.0
 
             PROBLEMS (for what to do, run x2gobrokerctl doctor)
             s1: the disk is full

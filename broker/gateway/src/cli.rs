@@ -26,7 +26,7 @@ use crate::{Gateway, this_host};
 /// x2gobroker.conf(5). The multifile and sqlite files of xpra's own proxy server can be used as they
 /// are.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+#[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub struct GatewayOptions {
     #[command(flatten)]
     sources: SourceOptions,

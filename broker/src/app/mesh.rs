@@ -17,7 +17,7 @@ pub(super) fn mesh_setup(config: &MeshConfig) -> MeshSetup {
         seeds: config.seeds.iter().map(ToString::to_string).collect(),
         state_directory: config.state_directory.clone(),
         advert: Advert {
-            software: env!("CARGO_PKG_VERSION").to_owned(),
+            software: runtime::version().to_owned(),
             ..Advert::default()
         },
         settings: match config.gossip {

@@ -16,7 +16,7 @@ use crate::telemetry::log::Log;
 
 /// Checks the configuration of the X2Go session broker, or serves X2Go clients.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker", version)]
+#[command(name = "x2gobroker", version = runtime::version())]
 pub(super) struct Broker {
     #[command(flatten)]
     sources: SourceOptions,

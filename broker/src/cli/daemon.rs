@@ -30,7 +30,7 @@ use crate::telemetry::log::Log;
 /// Uses the configuration files of x2gobroker 0.0.4.3, with a new section "mesh". Logs to
 /// standard error, or to files with --logdir or --daemonize. RUST_LOG sets the log level.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-daemon", version, after_help = AFTER_HELP)]
+#[command(name = "x2gobroker-daemon", version = runtime::version(), after_help = AFTER_HELP)]
 pub(super) struct Daemon {
     #[command(flatten)]
     sources: SourceOptions,

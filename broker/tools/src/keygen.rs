@@ -19,7 +19,7 @@ use crate::account::{AccountOptions, SshFolder};
 /// Run it once on each broker host, as root. It overwrites an existing key only with --force.
 /// Then run x2gobroker-pubkeyauthorizer on the X2Go servers to install the public key.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+#[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct Keygen {
     /// The key type. DSA is rejected, since OpenSSH no longer supports it.
     // x2gobroker 0.0.4.3 spells it with three dashes.

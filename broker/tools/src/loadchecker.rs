@@ -29,7 +29,7 @@ use tracing::{info, warn};
 /// servers. This requires load-checker-socket in the section [http] of x2gobroker.conf. Under
 /// systemd, x2gobroker-loadchecker.socket creates the socket.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+#[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct LoadChecker {
     #[command(flatten)]
     sources: SourceOptions,

@@ -24,7 +24,7 @@ use crate::account::{AccountOptions, SshFolder};
 /// as root. It adds missing keys to ~x2gobroker/.ssh/authorized_keys and keeps the existing
 /// lines. The keys can run only /usr/lib/x2go/x2gobroker-agent.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+#[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct Authorizer {
     /// The URL of the broker's public keys: https://BROKER:PORT/pubkeys/. With http:// the keys
     /// are not authenticated, which causes a warning only.

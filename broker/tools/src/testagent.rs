@@ -23,7 +23,7 @@ use proto::{KeyFile, PublicKey, SessionId, Username};
 /// with the broker's key. Run it as root or x2gobroker on a broker host. For servers with
 /// x2gobroker-agentd, use x2gobrokerctl.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+#[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct TestAgent {
     #[command(flatten)]
     sources: SourceOptions,

@@ -22,7 +22,7 @@ use proto::{BrokerUser, Secret, remedies};
 /// web server. Run it as root or x2gobroker. It prompts for the password on a terminal, or reads
 /// it from the first line of standard input.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version, after_help = AFTER_HELP)]
+#[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct TestAuth {
     #[command(flatten)]
     sources: SourceOptions,

@@ -24,6 +24,7 @@ mod shell;
 pub mod socket;
 mod text;
 mod units;
+mod version;
 
 pub use board::Board;
 pub use checks::Checks;
@@ -43,3 +44,4 @@ pub use rustls_pki_types::UnixTime;
 pub use shell::runs_commands;
 pub use text::{log_name, printable, printable_lines};
 pub use units::hidden_units;
+pub use version::version;

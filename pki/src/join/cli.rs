@@ -28,7 +28,7 @@ use crate::name::{NodeName, Role};
 /// Exit codes: 0 the host is a member; 1 an error; 2 a wrong command line; 75 the CA service can't be
 /// reached, try again later.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-join", version)]
+#[command(name = "x2gobroker-join", version = runtime::version())]
 pub struct Cli {
     /// The token that x2gobroker-ca token prints on the host of the CA. With -, it is read from
     /// standard input, so that other users of this host can't see it in the list of processes.

@@ -25,7 +25,7 @@ use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR};
 /// x2gobroker-join starts this service. Certificates that were copied to the host by hand are not
 /// renewed.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-renew", version)]
+#[command(name = "x2gobroker-renew", version = runtime::version())]
 pub struct Cli {
     /// Directory with a subdirectory for the certificate of each service.
     #[arg(long, default_value = DEFAULT_NODE_DIR)]

@@ -25,7 +25,7 @@ use crate::requests::request::EventFields;
 #[derive(Clone, Parser)]
 #[command(
     name = "x2gobroker-ssh",
-    version,
+    version = runtime::version(),
     after_help = AFTER_HELP,
     infer_long_args = true,
     args_override_self = true

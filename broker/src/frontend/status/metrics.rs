@@ -121,10 +121,33 @@ fn text(
         ];
         with_problems.get_or_create(&labels).set(1);
     }
+    let help = "1 for each member, with its version and the commit of its build";
+    set_builds(&gauges("build_info", help), servers, replicas);
     let mut text = String::new();
     // Writing to a String can't fail.
     let _ = encode(&mut text, &registry);
     text
+}
+
+fn set_builds(gauges: &Gauges, servers: &[Server], replicas: &[Replica]) {
+    let agents = servers.iter().map(|it| ("agent", &it.node, &it.version));
+    let brokers = replicas.iter().map(|it| ("broker", &it.node, &it.version));
+    // Members choose this text, and the encoder does not escape it.
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".+-~_".contains(c);
+    for (role, node, build) in agents.chain(brokers) {
+        if build.is_empty() || !build.chars().all(is_plain) {
+            continue;
+        }
+        let (version, commit) = build.split_once('+').unwrap_or((build, ""));
+        let labels = [
+            ("role", role),
+            ("node", node),
+            ("version", version),
+            ("commit", commit),
+        ];
+        let labels = labels.map(|(name, value)| (name, value.to_owned()));
+        gauges.get_or_create(&labels.into()).set(1);
+    }
 }
 
 /// Sets a Unix time, unless it is unknown, which is 0.
@@ -157,17 +180,22 @@ mod tests {
             certificate_end: 1_795_885_200,
             since: 1_795_000_000,
             cpu_percent: Some(41),
+            version: "0.1.0".to_owned(),
             ..Server::default()
         };
         let servers = [
             server("s1", "ready"),
             server("s2", "down"),
             server("s3", "stopped"),
-            server("s4", "draining"),
+            Server {
+                version: "\"} 1 forged".to_owned(),
+                ..server("s4", "draining")
+            },
         ];
         let replica = Replica {
             node: "broker1".to_owned(),
             live: true,
+            version: "0.2.0+0b986489".to_owned(),
             ..Replica::default()
         };
         let requests = RequestMetrics::default();
@@ -188,6 +216,8 @@ mod tests {
             "x2gobroker_problem{node=\"s1\",code=\"disk-full\",severity=\"warning\"} 1",
             "x2gobroker_second_desktops_total 1",
             "x2gobroker_gossip_percent 7",
+            r#"x2gobroker_build_info{role="agent",node="s1",version="0.1.0",commit=""} 1"#,
+            r#"x2gobroker_build_info{role="broker",node="broker1",version="0.2.0",commit="0b986489"} 1"#,
             "x2gobroker_settings_old 1",
             "x2gobroker_server_up{node=\"s1\"} 1",
             "x2gobroker_server_up{node=\"s2\"} 0",
@@ -197,6 +227,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }
+        assert!(!text.contains("forged"), "{text}");
         assert!(
             !text.contains("x2gobroker_server_up{node=\"s3\"}"),
             "{text}"

@@ -151,7 +151,7 @@ fn farm_page_names_servers_that_are_not_ready() {
         &[
             "1 down s3 1 draining s5 1 full s7 5 ready 154 running sessions 17 suspended",
             "error s3 no connection to agent/s3 at 10.0.0.23:7464: timeout; check on s3 that",
-            "s1 ready 23 4 41 % 52 % 9 d 9 days",
+            "s1 ready 23 4 41 % 52 % 9 d 9 days 0.1.0",
             "s3 down had 8 running and 2 suspended sessions - - - - 9 d 16 minutes",
             "s5 draining &#34;new disks&#34;, suspends in 2 hours (2026-11-28 19:01 UTC) 4 1 11 % 24 %",
             "broker2 ready 20 d 0.1.0",
