@@ -22,7 +22,13 @@ fn numbers_keep_their_meaning() {
 }
 
 /// For a new release, copy the file `numbers` that the build script writes. Never change an old one.
-const RELEASED: [(&str, &str); 1] = [(
-    "6c24205c",
-    include_str!("../../tests/data/released/6c24205c/proto-numbers"),
-)];
+const RELEASED: [(&str, &str); 2] = [
+    (
+        "6c24205c",
+        include_str!("../../tests/data/released/6c24205c/proto-numbers"),
+    ),
+    (
+        "94f91527",
+        include_str!("../../tests/data/released/94f91527/proto-numbers"),
+    ),
+];

@@ -95,6 +95,8 @@ mod tests {
         for (state, stored) in [
             ("a9e8612/broker-state", 1_798_098_263_525),
             ("6c24205c/agent-state", 1_798_099_624_903),
+            ("94f91527/agent-state", 1_798_265_943_499),
+            ("94f91527/broker-state", 1_798_265_920_611),
         ] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::copy(format!("{released}/{state}/{FILE}"), dir.path().join(FILE)).unwrap();

@@ -131,7 +131,7 @@ fn unknown_key_is_a_warning_with_its_line() {
 #[test]
 fn released_configuration_with_every_key_is_accepted() {
     let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
-    for version in ["a9e8612", "6c24205c"] {
+    for version in ["a9e8612", "6c24205c", "94f91527"] {
         let path = PathBuf::from(format!("{released}/{version}/configuration/full.toml"));
         let (config, warnings) = RawConfig::read(&path).unwrap();
         assert_eq!(warnings, [], "{version}");

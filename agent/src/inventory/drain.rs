@@ -131,6 +131,7 @@ mod tests {
                 AtDeadline::Suspend,
             ),
             ("6c24205c/agent-state", 1_799_827_650, AtDeadline::Terminate),
+            ("94f91527/agent-state", 1_799_993_983, AtDeadline::Terminate),
         ] {
             let drain = load(&Path::new(released).join(state).join("drain")).unwrap();
             assert_eq!(drain.reason, "new disks, ä");

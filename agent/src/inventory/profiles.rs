@@ -85,14 +85,19 @@ mod tests {
         let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("profiles");
-        std::fs::copy(format!("{released}/6c24205c/agent-state/profiles"), &file).unwrap();
-        let session = SessionId::parse("bob-53-1798099642_stDMATE_dp24").unwrap();
-        let profile = SessionProfileId::parse("s1only").unwrap();
-        let expected = Profiles {
-            of_sessions: [(session, profile)].into(),
-            ..Profiles::default()
-        };
-        assert_eq!(load(&file), expected);
+        for (version, session, profile) in [
+            ("6c24205c", "bob-53-1798099642_stDMATE_dp24", "s1only"),
+            ("94f91527", "alice-50-1798265966_stDMATE_dp24", "cad"),
+        ] {
+            std::fs::copy(format!("{released}/{version}/agent-state/profiles"), &file).unwrap();
+            let session = SessionId::parse(session).unwrap();
+            let profile = SessionProfileId::parse(profile).unwrap();
+            let expected = Profiles {
+                of_sessions: [(session, profile)].into(),
+                ..Profiles::default()
+            };
+            assert_eq!(load(&file), expected);
+        }
     }
 
     #[test]

@@ -197,6 +197,7 @@ mod tests {
             ("a9e8612/agent-state-with-keys", "alice alice alice"),
             ("a9e8612/agent-state-with-drain", "carol"),
             ("6c24205c/agent-state", "bob"),
+            ("94f91527/agent-state", "alice"),
         ] {
             let (journal, keys) = Journal::open(&Path::new(released).join(state));
             let found: Vec<&str> = keys.iter().map(|key| key.edit.user.as_str()).collect();

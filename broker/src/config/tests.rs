@@ -73,9 +73,14 @@ fn missing_file_has_defaults_unless_it_is_needed() {
 #[test]
 fn released_configuration_has_only_known_keys() {
     let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
-    for version in ["a9e8612", "6c24205c"] {
-        let [full, defaults] = ["conf", "defaults"].map(|ending| {
-            let path = format!("{released}/{version}/configuration/full.{ending}");
+    for (version, file) in [
+        ("a9e8612", "full.conf"),
+        ("6c24205c", "full.conf"),
+        ("94f91527", "full.conf"),
+        ("94f91527", "gateway-alone.conf"),
+    ] {
+        let [full, defaults] = [file, "full.defaults"].map(|name| {
+            let path = format!("{released}/{version}/configuration/{name}");
             std::fs::read_to_string(path).unwrap()
         });
         let parsed = Origin::for_test().parse(&full, &defaults);

@@ -265,6 +265,17 @@ mod tests {
     }
 
     #[test]
+    fn released_file_is_read() {
+        let text = include_str!("../../../tests/data/released/94f91527/broker-state/servers");
+        let s1 = &parse(text)[&node("s1")];
+        assert_eq!(s1.agent.to_string(), "10.86.0.101:7464");
+        assert_eq!(
+            (&*s1.names, &*s1.labels, s1.seen),
+            ("s1 10.86.0.101", "gpu=yes rack=b", 20_813)
+        );
+    }
+
+    #[test]
     fn lines_and_fields_of_later_versions_are_ignored() {
         let text = "{\"version\":2}\nnonsense\n\
             {\"node\":\"s1\",\"agent\":\"10.0.0.1:7464\",\"seen\":20000,\"rack\":\"b\"}\n\

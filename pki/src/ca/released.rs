@@ -9,9 +9,10 @@ use runtime::{Clock, DAY, ManualClock};
 use rustls_pki_types::UnixTime;
 use tempfile::TempDir;
 
-use super::{IssueRequest, issue, members, revoke};
+use super::{Authority, IssueRequest, issue, members, revoke, tokens};
 use crate::identity::load_identity;
-use crate::name::{NodeName, Role};
+use crate::join_token::JoinToken;
+use crate::name::{FarmName, NodeName, Role, Subject};
 
 /// Copies a folder of a version. Git does not keep the permissions of keys.
 fn copy(from: &Path, to: &Path) {
@@ -33,7 +34,12 @@ fn released(version: &str) -> (TempDir, Clock, ManualClock) {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/released");
     let here = tempfile::tempdir().unwrap();
     copy(&data.join(version), &here.path().join("data"));
-    let stored = UnixTime::since_unix_epoch(Duration::from_secs(1_798_100_000));
+    let seconds = if version == "94f91527" {
+        1_798_266_000
+    } else {
+        1_798_100_000
+    };
+    let stored = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let (clock, manual_clock) = Clock::manual(stored);
     (here, clock, manual_clock)
 }
@@ -49,6 +55,10 @@ fn released_ca_has_all_its_members() {
             "6c24205c",
             "agent/s1 broker/b1 broker/b2 operator/desk auth/b1",
         ),
+        (
+            "94f91527",
+            "agent/s1 agent/s3 broker/broker1 operator/ca gateway/broker1 auth/broker1",
+        ),
     ] {
         let (here, clock, _) = released(version);
         let ca = here.path().join("data/ca");
@@ -61,12 +71,38 @@ fn released_ca_has_all_its_members() {
             names.join(" ")
         };
         assert_eq!(names(), expected, "{version}");
-        let s3 = IssueRequest::new(Role::Agent, NodeName::parse("s3").unwrap());
-        issue(&ca, &s3, &here.path().join("s3"), &clock).unwrap();
-        load_identity(&here.path().join("s3"), &clock).unwrap();
-        revoke(&ca, &s3.node, false, &clock).unwrap();
+        let s9 = IssueRequest::new(Role::Agent, NodeName::parse("s9").unwrap());
+        issue(&ca, &s9, &here.path().join("s9"), &clock).unwrap();
+        load_identity(&here.path().join("s9"), &clock).unwrap();
+        revoke(&ca, &s9.node, false, &clock).unwrap();
         assert_eq!(names(), expected, "{version}");
     }
+}
+
+#[test]
+fn released_tokens_admit_their_hosts() {
+    let (here, clock, _) = released("94f91527");
+    let data = here.path().join("data");
+    let commands = fs::read_to_string(data.join("join-commands.txt")).unwrap();
+    let authority = Authority::open(&data.join("ca"), clock.now()).unwrap();
+    let mut admitted = Vec::new();
+    for command in commands.lines() {
+        let token: JoinToken = command
+            .trim_start_matches("x2gobroker-join ")
+            .parse()
+            .unwrap();
+        for node in ["broker2", "other"] {
+            let member = Subject {
+                farm: FarmName::parse("office").unwrap(),
+                role: token.role,
+                node: NodeName::parse(node).unwrap(),
+            };
+            if tokens::admits(&authority, &token.secret, &member).unwrap() {
+                admitted.push(format!("{}/{node}", token.role));
+            }
+        }
+    }
+    assert_eq!(admitted, ["agent/broker2", "agent/other", "broker/broker2"]);
 }
 
 #[test]
@@ -103,6 +139,11 @@ fn released_certificates_work_until_they_expire() {
         ("a9e8612", "ca/issued/broker-b1", 90),
         ("6c24205c", "identity-broker", 14),
         ("6c24205c", "identity-auth", 14),
+        ("94f91527", "identity-agent", 14),
+        ("94f91527", "identity-auth", 14),
+        ("94f91527", "identity-broker", 14),
+        ("94f91527", "identity-gateway", 14),
+        ("94f91527", "identity-operator", 90),
     ] {
         let (here, clock, manual_clock) = released(version);
         let dir = here.path().join("data").join(member);

@@ -183,8 +183,23 @@ pub(super) const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
 mod tests {
     use proto::KeyFile;
 
-    use super::{ADDED, Settings};
+    use super::{ADDED, Settings, added_files};
     use crate::keys::KeysMode;
+    use crate::keys::requested::requested_files;
+
+    #[test]
+    fn released_file_for_sshd_adds_the_requested_key_file() {
+        let released = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../tests/data/released/94f91527"
+        );
+        let requested = requested_files(format!("{released}/agent-state").as_ref());
+        assert_eq!(requested, [KeyFile::default()]);
+        let own =
+            std::fs::read_to_string(format!("{released}/written-on-server/01-x2gobroker.conf"))
+                .unwrap();
+        assert_eq!(Vec::from_iter(added_files(&own)), [requested[0].as_str()]);
+    }
 
     #[test]
     fn sshd_keeps_its_other_keys() {

@@ -5,6 +5,8 @@ use std::time::Duration;
 use pki::{Identity, IdentityPublisher, Role, Signers, VerifyStatementError};
 use proptest::prelude::*;
 use proto::BrokerUser;
+use runtime::files::{PRIVATE, write_file};
+use runtime::{Clock, UnixTime};
 
 use super::{Draft, Facts, ReadError, begin, verify};
 use crate::auth::testing::{Farm, START};
@@ -36,6 +38,32 @@ fn signers(farm: &Farm) -> Signers {
 /// Verifies an AUTHID for PAM at the main broker.
 fn verified(text: &str, signers: &Signers) -> Result<Facts, ReadError> {
     verify(text, MAIN, &Mechanism::Pam, signers).map(|(facts, _)| facts)
+}
+
+#[test]
+fn released_authid_is_valid() {
+    let released = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/data/released/94f91527"
+    );
+    let read = |name: &str| std::fs::read_to_string(format!("{released}/{name}")).unwrap();
+    // Git does not keep the permissions of keys.
+    let folder = tempfile::tempdir().unwrap();
+    for name in [pki::LEAF_CERTIFICATE, pki::LEAF_KEY, pki::ROOTS] {
+        let text = read(&format!("identity-broker/{name}"));
+        write_file(&folder.path().join(name), text, PRIVATE).unwrap();
+    }
+    let (clock, _manual) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(
+        1_798_266_000,
+    )));
+    let (_publisher, identity) =
+        IdentityPublisher::new(pki::load_identity(folder.path(), &clock).unwrap());
+    let signers = Signers::new(identity, clock, &[Role::Auth]);
+    let authid = read("authid.txt");
+    let facts = verified(authid.trim().trim_start_matches("AUTHID:"), &signers).unwrap();
+    assert_eq!(facts.user, BrokerUser::parse("bob").ok());
+    assert_eq!(facts.client.to_string(), "10.86.0.1");
+    assert_eq!(facts.expires - facts.first, 36_000_000);
 }
 
 #[test]

@@ -52,7 +52,10 @@ fn fields_have_a_fixed_order() {
 
 #[test]
 fn released_records_are_written_the_same_way() {
-    let log = include_str!("../../../../tests/data/released/a9e8612/broker-state/audit.log");
+    let log = concat!(
+        include_str!("../../../../tests/data/released/a9e8612/broker-state/audit.log"),
+        include_str!("../../../../tests/data/released/94f91527/broker-state/audit.log"),
+    );
     let farm = Farm::new("office");
     for line in log.lines().filter(|line| !line.is_empty()) {
         let fields: BTreeMap<&'static str, Value> = serde_json::from_str(line).unwrap();
@@ -61,7 +64,8 @@ fn released_records_are_written_the_same_way() {
             record = record.with(key, value.clone());
         }
         let expected = line.replace(fields["time"].as_str().unwrap(), "2026-11-22T07:30:00.000Z");
-        assert_eq!(record.into_line("b1", &farm.clock), expected);
+        let replica = fields["replica"].as_str().unwrap();
+        assert_eq!(record.into_line(replica, &farm.clock), expected);
     }
 }
 
