@@ -42,6 +42,7 @@ mod broken_links;
 mod browser_desktop;
 mod client_events;
 mod companion_tools;
+mod fail2ban;
 mod faults;
 mod firewall;
 mod forged_sessions;

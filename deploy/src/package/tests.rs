@@ -86,6 +86,7 @@ fn each_file_is_in_one_package() {
     files.push("debian/x2gobroker-daemon-debug".to_owned());
     for folder in [
         "examples",
+        "fail2ban",
         "man",
         "pam.d",
         "prometheus",
