@@ -12,6 +12,7 @@ mod released;
 mod rotation;
 mod serve;
 mod service;
+mod this_host;
 mod tokens;
 mod trusted;
 
@@ -38,6 +39,7 @@ pub use lines::MAX_ISSUED_BYTES;
 pub(crate) use member_files::{next_key, write_member};
 pub(crate) use rotation::rotate;
 pub(crate) use serve::{ServeOptions, serve};
+pub use this_host::has_own_ca;
 pub(crate) use tokens::{TokenRequest, create_token, roles_of_host};
 
 /// Returns the last valid certificate of each member and role.

@@ -2,6 +2,7 @@
 
 pub(crate) mod create;
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ pub(crate) struct CertificateFacts {
     pub(crate) key_info: SubjectPublicKeyInfoDer<'static>,
     /// The type of the public key, for people.
     pub(crate) key_type: String,
+    /// The DNS names and IPv4 addresses among the alternative names.
+    pub(crate) hosts: Vec<String>,
     /// The `x2gofarm` URIs among the alternative names, unparsed.
     farm_uris: Vec<String>,
 }
@@ -87,7 +90,8 @@ impl CertificateFacts {
                 Ok(PublicKey::EC(point)) => format!("ECDSA P-{}", point.key_size().min(521)),
                 _ => "unknown".to_owned(),
             },
-            farm_uris: farm_uris(&parsed),
+            hosts: alternative_names(&parsed, host),
+            farm_uris: alternative_names(&parsed, farm_uri),
         })
     }
 
@@ -133,19 +137,34 @@ pub(crate) fn in_order(bundle: Vec<CertificateDer<'static>>) -> Vec<CertificateD
     chain
 }
 
-fn farm_uris(parsed: &X509Certificate<'_>) -> Vec<String> {
+fn alternative_names(
+    parsed: &X509Certificate<'_>,
+    select: fn(&GeneralName<'_>) -> Option<String>,
+) -> Vec<String> {
     let Ok(Some(names)) = parsed.subject_alternative_name() else {
         return Vec::new();
     };
-    let mut uris = Vec::new();
-    for name in &names.value.general_names {
-        if let GeneralName::URI(uri) = name
-            && uri.starts_with(URI_SCHEME)
-        {
-            uris.push((*uri).to_owned());
-        }
+    names
+        .value
+        .general_names
+        .iter()
+        .filter_map(select)
+        .collect()
+}
+
+fn farm_uri(name: &GeneralName<'_>) -> Option<String> {
+    match name {
+        GeneralName::URI(uri) if uri.starts_with(URI_SCHEME) => Some((*uri).to_owned()),
+        _ => None,
     }
-    uris
+}
+
+fn host(name: &GeneralName<'_>) -> Option<String> {
+    match *name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        GeneralName::IPAddress(&[a, b, c, d]) => Some(Ipv4Addr::new(a, b, c, d).to_string()),
+        _ => None,
+    }
 }
 
 /// Converts a timestamp. Times before 1970 become 0.

@@ -17,8 +17,8 @@ pub use client::{
 };
 pub use failure::HandshakeFailure;
 pub use https::{
-    channel_binding_client_config, https_certificate_validity, https_client_config,
-    https_server_config,
+    channel_binding_client_config, https_certificate_names, https_certificate_validity,
+    https_client_config, https_server_config,
 };
 pub use keep_alive::keep_alive;
 pub use listener::{ListenerLimits, MeshIncoming, MeshListener};

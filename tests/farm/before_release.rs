@@ -8,6 +8,7 @@ mod clocks;
 mod desktops;
 mod faults;
 mod firefox;
+mod first_host;
 mod healthy_farm;
 mod ipv6;
 mod logins;

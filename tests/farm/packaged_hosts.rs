@@ -102,6 +102,13 @@ pub(crate) fn wait_until_placing(broker: &Booted<'_>) {
     });
 }
 
+/// Waits until an operator on this host sees that a server is ready.
+pub(crate) fn wait_until_ready(operator: &Booted<'_>, server: &str) {
+    let status =
+        format!("x2gobrokerctl status >status; cat status >&2; grep '^{server} *ready' status");
+    wait_until(|| Progress::retry(operator.exec(&["sh", "-ec", &status])));
+}
+
 /// Creates a token. Returns the command for the new host.
 pub(crate) fn join_command(ca: &Booted<'_>, options: &str) -> String {
     let printed = shell(ca, &format!("x2gobroker-ca token {options}"));

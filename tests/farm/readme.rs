@@ -3,7 +3,7 @@
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 
 use crate::notices::assert_notified;
-use crate::packaged_hosts::{boot, debian, share, shell, up, wait_until_placing};
+use crate::packaged_hosts::{boot, debian, share, shell, up, wait_until_ready};
 use crate::versions::build;
 
 #[test]
@@ -25,19 +25,18 @@ pub(crate) fn follow_the_readme(lab: &Lab) {
         .rfind(|line| line.contains("x2gobroker-join"));
     let on_server = commands_of_step(3).replace("x2gobroker-join TOKEN", join.unwrap());
     shell(&server, &format!("cd {packages}\n{on_server}"));
-    wait_until_placing(&broker);
+    wait_until_ready(&broker, "s1");
 
     let on_client = commands_of_step(4);
-    let (tunnel, client) = on_client.split_once("\nx2goclient --broker-url=").unwrap();
+    let (copy, client) = on_client.split_once("\nx2goclient --broker-url=").unwrap();
+    let (broker_url, trust) = client.trim().split_once(' ').unwrap();
     allow_ssh(lab, &broker);
-    let tunnel = format!("{tunnel} >/dev/null 2>&1");
-    lab.exec(CLIENT_HOST, "desk", &["sh", "-ec", &tunnel])
-        .unwrap();
+    lab.exec(CLIENT_HOST, "desk", &["sh", "-ec", copy]).unwrap();
     let login = Login {
-        broker_url: client.trim(),
+        broker_url,
         ..Login::new("alice", "Desktop")
     };
-    let mut desktop = Desktop::log_in(lab, login).unwrap();
+    let mut desktop = Desktop::log_in_with(lab, login, &["--no-menu", trust]).unwrap();
     desktop.wait_until_seen("X2GO-alice").unwrap();
     assert_notified(&broker, &server, "alice", "mate-notification-daemon");
     assert_eq!(
@@ -68,9 +67,9 @@ fn allow_ssh(lab: &Lab, broker: &Booted<'_>) {
 
 const MAKE_KEY: &str = r"
     mkdir -p .ssh
-    printf 'Host broker1\nUser alice\nIdentityFile ~/tunnel\nStrictHostKeyChecking no\n' >.ssh/config
-    ssh-keygen -q -t ed25519 -N '' -f tunnel
-    cat tunnel.pub";
+    printf 'Host broker1\nUser alice\nIdentityFile ~/key\nStrictHostKeyChecking no\n' >.ssh/config
+    ssh-keygen -q -t ed25519 -N '' -f key
+    cat key.pub";
 
 /// Hosts of a lab can't download packages, and nobody answers the question of apt. Without manuals and
 /// translations, the desktop is installed faster.

@@ -99,6 +99,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "keygen",
             "loadchecker",
             "pubkeyauthorizer",
+            "setup",
             "testagent",
             "testauth",
         ],

@@ -1,5 +1,5 @@
 //! Creates the certificates of a farm: the root, which only signs issuing CAs, the issuing CA, and the
-//! leaves of members.
+//! leaves of members. Also creates self-signed certificates for HTTPS.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use rustls_pki_types::{PrivateKeyDer, UnixTime};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
-use crate::name::{FarmName, Subject};
+use crate::name::{FarmName, NodeName, Subject};
 
 /// The DNS name in every leaf. TLS checks this name instead of the address of the connection.
 /// The URI in the leaf identifies the member.
@@ -38,6 +38,35 @@ impl NewCa {
             root: root.pem(),
             issuing: issuing_params.signed_by(&issuing_key, &root)?.pem(),
             issuing_key: Zeroizing::new(issuing_key.serialize_pem()),
+        })
+    }
+}
+
+/// A certificate for HTTPS with its key, as PEM.
+#[expect(missing_debug_implementations, reason = "it contains a private key")]
+pub struct WebCertificate {
+    pub certificate: Vec<u8>,
+    pub key: Zeroizing<Vec<u8>>,
+}
+
+impl WebCertificate {
+    /// Creates one for these names or IPv4 addresses. It is no CA, so a client that trusts it trusts no other site.
+    /// It is valid for ten years, because each client would need its successor.
+    pub fn self_signed(names: &[NodeName], now: UnixTime) -> Result<Self, Error> {
+        let key = new_key()?;
+        let mut params =
+            CertificateParams::new(Vec::from_iter(names.iter().map(ToString::to_string)))?;
+        // Clients look for the issuer by this name, and may trust the certificates of several farms.
+        let name = format!("X2Go broker {}", serial_of(&key));
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.serial_number = Some(SerialNumber::from_slice(&serial_bytes(&key)));
+        params.not_before = date(now)? - DAY;
+        params.not_after = date(after(now, DAY * 3650))?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        Ok(Self {
+            certificate: params.self_signed(&key)?.pem().into_bytes(),
+            key: Zeroizing::new(key.serialize_pem().into_bytes()),
         })
     }
 }

@@ -144,6 +144,11 @@ pub fn https_certificate_validity(certificate: &Path) -> Result<Range<UnixTime>,
     Ok(facts.not_before..facts.not_after)
 }
 
+/// Returns the DNS names and IPv4 addresses for which an HTTPS certificate is valid. Names can begin with `*.`.
+pub fn https_certificate_names(certificate: &Path) -> Result<Vec<String>, FileError> {
+    Ok(read_chain(certificate)?.1.hosts)
+}
+
 /// Builds a client configuration that trusts the certificates in a PEM file, and those that they have signed:
 /// TLS 1.2 and 1.3, HTTP/1.1. The caller passes the expected server name when connecting.
 pub fn https_client_config(roots: &Path) -> Result<Arc<ClientConfig>, FileError> {

@@ -55,7 +55,12 @@ impl<'a> Desktop<'a> {
     /// the profile list. The client then starts the profile automatically.
     /// The error contains the client's log and open windows.
     pub fn log_in(lab: &'a Lab, login: Login<'_>) -> anyhow::Result<Self> {
-        let mut desktop = Self::start(lab, Screen::start(lab)?, None, login, &["--no-menu"])?;
+        Self::log_in_with(lab, login, &["--no-menu"])
+    }
+
+    /// Like [`Self::log_in`], with these options of x2goclient.
+    pub fn log_in_with(lab: &'a Lab, login: Login<'_>, options: &[&str]) -> anyhow::Result<Self> {
+        let mut desktop = Self::start(lab, Screen::start(lab)?, None, login, options)?;
         desktop.type_password(&password(login.user))?;
         Ok(desktop)
     }
