@@ -37,7 +37,7 @@ use window::Fit;
 
 /// Shows an X2Go session to a browser. Brokers start this program over SSH; it is not meant to be run by hand.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-screen", version)]
+#[command(name = "x2gobroker-screen", version = runtime::version())]
 struct Options {}
 
 pub fn main() -> ExitCode {
