@@ -47,7 +47,11 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 /// The cryptography provider for certificates that do not come from the farm's CA. Unlike ring, it supports
 /// ECDSA P-521, and RSA keys with more than 4096 bits.
 pub(crate) fn outside_provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
+    Arc::new(CryptoProvider {
+        // The same suites. Those of ring encrypt twice as fast on processors with VAES, but without AVX-512.
+        cipher_suites: rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec(),
+        ..rustls::crypto::aws_lc_rs::default_provider()
+    })
 }
 
 /// The DNS name that TLS checks in the certificates of members.
