@@ -222,6 +222,7 @@ fn config() -> Arc<Config> {
     ];
     let mut config = Config::default();
     config.preferred.cipher = Cow::Borrowed(ciphers);
+    config.maximum_packet_size = MAX_PACKET_BYTES;
     config.channel_buffer_size = MAX_QUEUED_PACKETS;
     config.keepalive_interval = Some(SILENCE_LIMIT / 4);
     config.inactivity_timeout = Some(START_LIMIT);
@@ -245,7 +246,9 @@ const DIRECT_LIMIT: Duration = Duration::from_secs(2);
 const LOGIN_LIMIT: Duration = Duration::from_secs(30);
 /// Longer than the limits of the program, which can tell which step is slow.
 const START_LIMIT: Duration = Duration::from_secs(130);
-/// Of 32 KB each. If a browser is slow, the server waits.
+/// Two records of TLS hold it with its frame. Buffers whose size is a multiple of a page are slow to copy on AMD processors.
+const MAX_PACKET_BYTES: u32 = 32_000;
+/// If a browser is slow, the server waits.
 const MAX_QUEUED_PACKETS: usize = 8;
 /// What the start files of a shell may print before the program runs.
 const MAX_GREETING_BYTES: usize = 64 * 1024;

@@ -66,7 +66,7 @@ pub(super) async fn has_wrong_size(fit: &mut watch::Receiver<Fit>) {
             return;
         }
     }
-    pending().await
+    pending::<()>().await;
 }
 
 /// x2goagent also has windows for input only, and of one pixel.

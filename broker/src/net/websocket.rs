@@ -9,9 +9,10 @@ use std::task::{Context, Poll, ready};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Buf;
 use http::{HeaderMap, StatusCode, header};
 use ring::digest::{Context as Digest, SHA1_FOR_LEGACY_USE_ONLY};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 
 /// The server's side of a WebSocket.
 #[derive(Debug)]
@@ -79,20 +80,13 @@ impl<S> WebSocket<S> {
         }
     }
 
-    /// Adds a text message, which is not part of the byte stream. The next write or flush sends it.
-    pub(crate) fn queue_text(&mut self, text: &str) {
-        self.queue(TEXT, text.as_bytes());
-    }
-
-    /// Like a write that sends nothing before the next flush. Returns the number of bytes.
-    pub(crate) fn queue_binary(&mut self, bytes: &[u8]) -> usize {
-        self.queue(BINARY, bytes);
-        bytes.len()
-    }
-
     /// Adds a frame to those that are being sent.
     fn queue(&mut self, opcode: u8, content: &[u8]) {
-        self.out.reserve(MAX_HEAD + content.len());
+        self.queue_head(opcode, content);
+        self.out.extend(content);
+    }
+
+    fn queue_head(&mut self, opcode: u8, content: &[u8]) {
         self.out.push(FINAL | opcode);
         // 126 and 127 stand for a length of 2 or 8 bytes that follows.
         match (u8::try_from(content.len()), u16::try_from(content.len())) {
@@ -106,11 +100,29 @@ impl<S> WebSocket<S> {
                 self.out.extend((content.len() as u64).to_be_bytes());
             }
         }
-        self.out.extend(content);
     }
 }
 
 impl<S: AsyncWrite + Unpin> WebSocket<S> {
+    /// Sends a text message, which is not part of the byte stream.
+    pub(crate) async fn send_text(&mut self, text: &str) -> io::Result<()> {
+        self.queue(TEXT, text.as_bytes());
+        self.flush().await
+    }
+
+    /// Like a write and a flush, without a copy of the bytes. If the call is cancelled, the stream is unusable.
+    pub(crate) async fn send_binary(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.queue_head(BINARY, bytes);
+        let queued = std::mem::take(&mut self.out);
+        let unsent = queued
+            .get(std::mem::take(&mut self.n_sent)..)
+            .unwrap_or_default();
+        self.stream
+            .write_all_buf(&mut Buf::chain(unsent, bytes))
+            .await?;
+        self.stream.flush().await
+    }
+
     /// Sends all queued frames.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest @ [_, ..]) = self.out.get(self.n_sent..) {

@@ -1,9 +1,9 @@
 //! The WebSocket of a desktop. Binary messages carry VNC; text messages tell the page what happens.
 
+use std::io;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -82,7 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         loop {
             tokio::select! {
                 output = screen.receive() => match output {
-                    Some(bytes) => self.send_output(&bytes, screen).await?,
+                    Some(bytes) => in_time(self.socket.send_binary(&bytes)).await?,
                     None => return Ok(()),
                 },
                 read = self.socket.read(&mut input) => {
@@ -106,8 +106,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
 
     pub(super) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
         let text = serde_json::to_string(&news).or(Err(Gone))?;
-        self.socket.queue_text(&text);
-        self.flush().await
+        in_time(self.socket.send_text(&text)).await
     }
 
     /// Sends last news. Waits for a browser that sends input to close, or that input could reset the connection first.
@@ -123,27 +122,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         });
         let _too_late = timeout(CLOSE_LIMIT, closing).await;
     }
+}
 
-    /// Sends `first` with the output that is waiting behind it. Fewer and larger writes need less CPU time.
-    async fn send_output(&mut self, first: &[u8], screen: &mut Screen) -> Result<(), Gone> {
-        let mut n_queued = self.socket.queue_binary(first);
-        while n_queued < MAX_BATCH_BYTES
-            && let Some(Some(more)) = screen.receive().now_or_never()
-        {
-            n_queued += self.socket.queue_binary(&more);
-        }
-        self.flush().await
-    }
-
-    async fn flush(&mut self) -> Result<(), Gone> {
-        let sent = timeout(SILENCE_LIMIT, self.socket.flush()).await;
-        sent.or(Err(Gone))?.or(Err(Gone))
-    }
+/// Fails if the browser does not read in time.
+async fn in_time(sent: impl Future<Output = io::Result<()>>) -> Result<(), Gone> {
+    let sent = timeout(SILENCE_LIMIT, sent).await;
+    sent.or(Err(Gone))?.or(Err(Gone))
 }
 
 /// Browsers send little: keys, and positions of the pointer.
 const INPUT_BYTES: usize = 4096;
-/// Larger writes save no more.
-const MAX_BATCH_BYTES: usize = 256 * 1024;
 /// The page closes the connection as soon as it has read the news.
 const CLOSE_LIMIT: Duration = Duration::from_secs(3);
