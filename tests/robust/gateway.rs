@@ -141,6 +141,8 @@ fn dead_clients_and_sessions_affect_only_each_other() {
     );
     let limit = format!("[limits]\nmax-connections-per-client = {MAX_CLIENTS}\n");
     let (mut gateway, address) = start_gateway_with(&site, &users, &limit);
+    // The gateway opens this socket after its port.
+    wait_until(|| Progress::when(site.path("operators").exists(), String::new));
     let n_before = n_descriptors(&gateway);
     let mut waiting = connect(address);
     waiting.write_all(HELLO_3).unwrap();
