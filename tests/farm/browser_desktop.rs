@@ -3,7 +3,7 @@
 mod refusals;
 pub(crate) mod user;
 
-use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa};
+use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa, password};
 use tests::wait::{Progress, wait_until};
 
 use crate::autologin::take_keys_only;
@@ -108,7 +108,10 @@ fn full_screen_desktop_of_x2go_client_follows_the_window_and_can_be_taken_back()
     wait_until_typed(&site, "inwards\na\n");
     assert_eq!(user.does("clipboard()"), "inwards");
 
-    let mut client = Desktop::log_in(&site.lab, Login::new("alice", "Full screen")).unwrap();
+    // By its ID, since the name may still have the remark about the take-over.
+    let by_id = ["--no-menu", "--sessionid=full"];
+    let mut client = Desktop::open(&site.lab, Login::new("alice", ""), &by_id).unwrap();
+    client.type_password(&password("alice")).unwrap();
     user.does("see('You have opened this desktop in another browser window or in X2Go Client.')");
     user.picture("taken-over");
     assert_eq!(client.wait_until_running("alice").unwrap().id, session);
