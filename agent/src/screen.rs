@@ -55,7 +55,8 @@ async fn show() -> Result<()> {
     let request = request.context("no request has arrived")???;
     // A start takes seconds, so both run at once. It is not abandoned halfway, which would leave x2goagent waiting.
     let (vnc, session) = tokio::join!(VncServer::start(&request), Session::prepare(&request));
-    let (vnc, mut session) = (vnc?, session?);
+    let vnc = vnc?;
+    let mut session = session?;
     let mut fit = window::keep_fitted(vnc.connect_x()?)?;
     let mut proxy = attach(&session, &vnc, &mut fit).await?;
     session.begin(&request).await?;

@@ -35,9 +35,22 @@ impl Clipboard {
     /// Starts a thread that answers the programs of this display.
     pub(super) fn start(x: RustConnection) -> Result<Self> {
         let root = x.setup().roots.first().context("no screen")?.root;
-        let (window, atoms) = (x.generate_id()?, Atoms::new(&x)?.reply()?);
-        let (class, plain) = (WindowClass::INPUT_ONLY, CreateWindowAux::new());
-        x.create_window(0, window, root, 0, 0, 1, 1, 0, class, 0, &plain)?;
+        let window = x.generate_id()?;
+        let atoms = Atoms::new(&x)?.reply()?;
+        let class = WindowClass::INPUT_ONLY;
+        x.create_window(
+            0,
+            window,
+            root,
+            0,
+            0,
+            1,
+            1,
+            0,
+            class,
+            0,
+            &CreateWindowAux::new(),
+        )?;
         let (text, current) = watch::channel(Vec::new());
         let x = Arc::new(x);
         let of_thread = Arc::clone(&x);

@@ -15,7 +15,7 @@ use super::commands::{command, run};
 use super::session::Session;
 use super::vnc_server::{Display, VncServer};
 
-/// The keymaps of both displays. That of the session is the original, since desktops change it.
+/// The keymaps of both displays. The session's map is the original, since desktops change it.
 pub(super) struct Keymap {
     session: RustConnection,
     session_display: String,

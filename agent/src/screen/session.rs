@@ -87,7 +87,8 @@ impl Session {
             graphics_port: port,
             ..
         } = self;
-        let (folder, cookie) = (vnc.folder().display(), self.cookie.expose());
+        let folder = vnc.folder().display();
+        let cookie = self.cookie.expose();
         // In a file, because all users can read arguments.
         let options = format!(
             "nx/nx,root={folder},connect=localhost,port={port},cookie={cookie},retry=30:{display}"

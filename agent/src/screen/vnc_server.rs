@@ -50,7 +50,7 @@ impl VncServer {
         server.stderr(fs::File::create(&log)?);
         let mut process = Terminated(server.spawn().context("TigerVNC can't be started")?);
         let mut ready = process.0.stdout.take().context("TigerVNC has no output")?;
-        // The pipe stays open, since the server writes the number and the line break separately.
+        // Up to the line break, which the server writes separately. It fails if the pipe is closed before.
         let line = timeout(START_LIMIT, async {
             while ready.read_u8().await? != b'\n' {}
             std::io::Result::Ok(())

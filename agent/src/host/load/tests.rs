@@ -119,7 +119,8 @@ fn frequency_sources_are_used_in_order_of_preference() {
 
 #[test]
 fn demand_is_predicted_from_user_slices() {
-    let (stat, nanoseconds) = ("usage_usec 600000000\n", "600000000000\n");
+    let stat = "usage_usec 600000000\n";
+    let nanoseconds = "600000000000\n";
     for (slice, file, usage) in [
         ("user.slice", "cpu.stat", stat),
         ("unified/user.slice", "cpu.stat", stat),

@@ -77,7 +77,8 @@ pub(super) async fn socket(
             let Ok(stream) = stream.await else { return };
             let mut browser = Browser::new(TokioIo::new(stream));
             let Err(end) = page.serve(&mut browser, &visit).await;
-            let (text, may_pass) = (&end.to_string(), end.may_pass());
+            let text = &end.to_string();
+            let may_pass = end.may_pass();
             let needs_login = matches!(end, End::NoDesktop(NoDesktop::LoggedOut));
             browser
                 .close(News::End {
@@ -167,18 +168,13 @@ impl UserPage {
             .await?;
         browser.relay(&mut screen).await?;
         // Also after a failure: a page that reconnects would take the session back from whoever has it now.
-        Err(
-            match (
-                self.why_disconnected(desktop, &session, known).await,
-                screen.failure(),
-            ) {
-                (Some(why), _) => End::Session(why),
-                (None, Some(error)) => of_server(error),
-                (None, None) => {
-                    End::Session("Your desktop was suspended, or has ended.".to_owned())
-                }
-            },
-        )
+        if let Some(why) = self.why_disconnected(desktop, &session, known).await {
+            return Err(End::Session(why));
+        }
+        Err(match screen.failure() {
+            Some(error) => of_server(error),
+            None => End::Session("Your desktop was suspended, or has ended.".to_owned()),
+        })
     }
 
     /// Returns what the agent reports about the session after the notice `known`.
@@ -190,7 +186,7 @@ impl UserPage {
     ) -> Option<String> {
         let why = |view: &FarmView| {
             let server = view.node(&desktop.node)?;
-            let mut news = server.notices.range(known + 1..).map(|(_, notice)| notice);
+            let mut news = server.notices.values().filter(|notice| notice.id > known);
             if let Some(notice) = news.rfind(|it| it.session == *session && it.is_outcome()) {
                 return Some(match (notice.kind, notice.cause) {
                     (Kind::Suspended, Cause::TakeOver) => TAKEN_OVER.to_owned(),

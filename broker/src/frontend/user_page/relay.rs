@@ -1,7 +1,7 @@
 //! The WebSocket of a desktop. Binary messages carry VNC; text messages tell the page what happens.
 
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::time::Duration;
 
 use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
@@ -112,14 +112,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
     /// Sends last news. Waits for a browser that sends input to close, or that input could reset the connection first.
     /// Others are not waited for, so that nobody holds a connection without a login.
     pub(super) async fn close(mut self, news: News<'_>) {
-        let closing = pin!(async {
+        let closing = async {
             self.tell(news).await.ok()?;
             if self.is_sending {
                 let mut nowhere = tokio::io::sink();
                 tokio::io::copy(&mut self.socket, &mut nowhere).await.ok()?;
             }
             self.socket.shutdown().await.ok()
-        });
+        };
         let _too_late = timeout(CLOSE_LIMIT, closing).await;
     }
 }

@@ -40,7 +40,8 @@ pub(super) async fn page(
     let Some(user) = page.user(&headers, client).await else {
         return to_list();
     };
-    let (settings, view) = (page.gate.settings(), page.feed.view());
+    let settings = page.gate.settings();
+    let view = page.feed.view();
     let id = field(uri.query().unwrap_or_default().as_bytes(), "profile");
     let profile = Offers::new(&settings, &view, &user).profile(&id);
     let Some((profile, options)) = profile.and_then(|it| Some((it, it.browser.as_ref()?))) else {

@@ -152,7 +152,8 @@ impl Plan {
 
     /// Says how clients connect.
     pub(super) fn for_clients(&self, https: &HttpsConfig, base_path: &str) -> String {
-        let (name, port) = (&self.name, https.bind.port());
+        let name = &self.name;
+        let port = https.bind.port();
         format!(
             "Clients connect with:\n  x2goclient --broker-url=https://{name}:{port}{base_path}/plain/\n\
              If the certificate is self-signed, copy {} to them, and add --broker-cacertfile=FILE\n",
