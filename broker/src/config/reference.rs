@@ -185,7 +185,7 @@ const GATEWAY: &[KeyDoc] = &[
     key("allow-from", "list of networks", "127.0.0.0/8, ::1", "The networks whose clients need no password with login = allow. Without TLS, browsers must use the host name or address of the gateway."),
     key("certificate", "path", "", "The certificate for TLS, with its chain. It is read again when it changes."),
     key("key", "path", "", "The private key for TLS."),
-    key("session-ca-file", "path", "", "CA certificates to trust for sessions with ssl://, instead of those of the system."),
+    key("session-ca-file", "path", "", "CA certificates to trust for sessions with ssl://, instead of the system's CA certificates."),
     key("operator-socket", "path", "/run/x2gobroker-gateway/operators", "The socket for x2gobroker-gateway --list, --end and --drain."),
     key("status", "off or [address:]port", "127.0.0.1:7468", "The address of /metrics, /healthz and /readyz of x2gobroker-gateway. They have no password."),
     key("web-directory", "path", "", "The directory with xpra's HTML5 client, such as /usr/share/xpra/www."),

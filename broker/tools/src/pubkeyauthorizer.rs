@@ -31,7 +31,7 @@ pub(crate) struct Authorizer {
     #[arg(short = 't', visible_short_alias = 'b', long, value_name = "URL")]
     broker_url: Uri,
 
-    /// The trusted root certificates for the broker's certificate [default: those of the system].
+    /// The trusted root certificates for the broker's certificate [default: the system's root certificates].
     #[arg(
         long,
         value_name = "FILE",
