@@ -12,9 +12,9 @@ pub(crate) struct Limit {
 }
 
 pub(crate) fn all() -> Vec<Limit> {
-    let file = "The file is refused.";
+    let file = "The file is rejected.";
     let start = "The agent does not start.";
-    let refused = "It is refused.";
+    let refused = "The input is rejected.";
     let limit = |input, most, beyond| Limit {
         input,
         most,
@@ -22,92 +22,88 @@ pub(crate) fn all() -> Vec<Limit> {
     };
     vec![
         limit(
-            "x2gobroker.conf, the file of session profiles",
+            "Size of x2gobroker.conf or the session profile file",
             size(ini::MAX_FILE_BYTES),
             file,
         ),
         limit(
-            "a line of these",
+            "Line length in these files",
             size(ini::MAX_LINE_BYTES),
-            "It is an error. Continue it on an indented line.",
+            "The line is an error. Continue long values on an indented line.",
         ),
-        limit("session profiles", count(ini::MAX_SECTIONS), file),
+        limit("Session profiles", count(ini::MAX_SECTIONS), file),
         limit(
-            "keys that all profiles together inherit",
+            "Inherited keys in all profiles combined",
             count(profiles::MAX_INHERITED_KEYS),
             file,
         ),
         limit(
-            "all profiles as a client gets them",
+            "Total size of the profiles as sent to a client",
             size(profiles::MAX_ANSWER_BYTES),
             file,
         ),
         limit(
-            "the ID of a profile",
+            "Profile ID",
             size(limits::MAX_PROFILE_ID_BYTES),
-            "The profile is left out.",
+            "The profile is ignored.",
         ),
         limit(
-            "host names in acl-clients-*",
+            "Host names in acl-clients-*",
             count(broker::live_config::client_names::MAX_NAMES),
-            "The log has a warning. Further names allow nobody, and deny everybody.",
+            "A warning is logged. Excess names match no client in an allow list and every client in a deny list.",
         ),
-        limit("lines in [logins]", count(config::MAX_LOGIN_RULES), file),
-        limit("lines in [brokers]", count(config::MAX_BROKERS), file),
+        limit("Lines in [logins]", count(config::MAX_LOGIN_RULES), file),
+        limit("Lines in [brokers]", count(config::MAX_BROKERS), file),
         limit(
-            "x2gobroker-agentd.toml",
+            "Size of x2gobroker-agentd.toml",
             size(runtime::files::MAX_FILE_BYTES),
             start,
         ),
-        limit("seeds of an agent", count(agent::config::MAX_SEEDS), start),
-        limit("names of an agent", count(agent::config::MAX_NAMES), start),
-        limit("labels of an agent", count(limits::MAX_LABELS), start),
+        limit("Seeds per agent", count(agent::config::MAX_SEEDS), start),
+        limit("Names per agent", count(agent::config::MAX_NAMES), start),
+        limit("Labels per agent", count(limits::MAX_LABELS), start),
+        limit("Label name or value", size(limits::MAX_LABEL_BYTES), start),
+        limit("Host name", size(limits::MAX_HOST_NAME_BYTES), refused),
+        limit("User name", size(limits::MAX_USER_NAME_BYTES), refused),
         limit(
-            "the name or value of a label",
-            size(limits::MAX_LABEL_BYTES),
-            start,
-        ),
-        limit("a host name", size(limits::MAX_HOST_NAME_BYTES), refused),
-        limit("a user name", size(limits::MAX_USER_NAME_BYTES), refused),
-        limit(
-            "a password",
+            "Password",
             size(proto::MAX_PAM_MESSAGE),
-            "It counts as a wrong one.",
+            "The password is treated as wrong.",
         ),
         limit(
-            "the body of a request",
+            "Request body",
             size(broker::frontend::https::MAX_BODY_BYTES),
             refused,
         ),
         limit(
-            "x2gobrokerctl message",
+            "Text of x2gobrokerctl message",
             size(proto::notice::MAX_MESSAGE_BYTES),
             refused,
         ),
         limit(
-            "the message of a drain",
+            "Drain message",
             size(proto::MAX_DRAIN_MESSAGE_BYTES),
             refused,
         ),
         limit(
-            "the reason of a drain",
+            "Drain reason",
             format!("{} characters", limits::MAX_REASON_CHARS),
-            "It is cut and marked, and x2gobrokerctl says so.",
+            "The reason is truncated and marked as such, and x2gobrokerctl reports this.",
         ),
         limit(
-            "notices of a server",
+            "Notices per server",
             count(proto::notice::MAX_NOTICES),
             "Old notices are dropped: messages first, warnings last.",
         ),
         limit(
-            "a file with certificates or a key",
+            "Certificate or key file",
             size(runtime::files::MAX_FILE_BYTES),
             file,
         ),
         limit(
-            "issued.log of the CA",
+            "Size of the CA's issued.log",
             size(pki::MAX_ISSUED_BYTES),
-            "The CA issues no certificates, but still revokes them.",
+            "The CA stops issuing certificates but can still revoke them.",
         ),
     ]
 }

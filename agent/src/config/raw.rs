@@ -51,113 +51,118 @@ macro_rules! keys {
 }
 
 keys! {
-    /// Host name of this X2Go server, as in its session records. Default: the output of
-    /// `hostname`. The certificate must be issued for this name.
+    /// Host name of this X2Go server, as it appears in session records. The certificate must be
+    /// issued for this name. Default: the output of `hostname`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String> = None,
-    /// Directory with leaf.crt, leaf.key and roots.pem.
+    /// Certificate directory, containing leaf.crt, leaf.key and roots.pem.
     pub identity: PathBuf = PathBuf::from("/etc/x2go/pki/agent"),
-    /// Address to listen on for brokers, operators and other members: `ADDRESS:PORT`. `[::]` stands for all
-    /// addresses, `0.0.0.0` for all IPv4 addresses.
+    /// Address to listen on for connections from brokers, operators and other members, as
+    /// `ADDRESS:PORT`. `[::]` means all addresses, and `0.0.0.0` all IPv4 addresses.
     pub listen: String = "[::]:7464".to_owned(),
-    /// Address that other members connect to: `ADDRESS:PORT`. Default: the address of
-    /// `listen`, or else the source address of the route to the seeds; the agent then follows changes without a
-    /// restart. Set it behind NAT.
+    /// Address that other members connect to, as `ADDRESS:PORT`. Set this if the server is behind
+    /// NAT. Default: the `listen` address, or else the source address of the route to the seeds, in
+    /// which case the agent follows address changes without a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String> = None,
-    /// Brokers of the farm: `HOST` or `HOST:PORT`. The default port is 7465. All addresses of a
-    /// DNS name are used.
+    /// Brokers of the farm, each as `HOST` or `HOST:PORT`. The default port is 7465. If a DNS name
+    /// has several addresses, all of them are used.
     pub seeds: Vec<String> = Vec::new(),
-    /// Additional names of this server in session profiles.
+    /// Additional names by which session profiles refer to this server.
     pub names: Vec<String> = Vec::new(),
-    /// Directory for state that must survive a restart: generation, drain and temporary keys.
+    /// Directory for persistent state: the gossip generation, the drain state and temporary keys.
     pub state_directory: PathBuf = PathBuf::from("/var/lib/x2gobroker-agent"),
-    /// SQLite session database of x2goserver. Default: `x2go_sessions` in the home directory of
-    /// `x2gouser`.
+    /// Path of x2goserver's SQLite session database. Default: `x2go_sessions` in the home directory
+    /// of `x2gouser`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session_database: Option<PathBuf> = None,
-    /// File in which x2goserver selects its session database: `backend=sqlite` or
-    /// `backend=postgres`.
+    /// File that selects x2goserver's database backend: `backend=sqlite` or `backend=postgres`.
     pub x2gosql: PathBuf = PathBuf::from("/etc/x2go/x2gosql/sql"),
-    /// File with the password of the database role `x2gobroker`, with `backend=postgres`: only the
-    /// password, or lines as in PostgreSQL's `.pgpass`. Only the agent's user may read it.
+    /// With `backend=postgres`, the password file for the `x2gobroker` database role. It contains
+    /// either the password alone or lines in PostgreSQL's `.pgpass` format, and must be readable
+    /// only by the agent's user.
     pub postgres_password_file: PathBuf = PathBuf::from("/etc/x2go/x2gobroker-agentd.pgpass"),
-    /// Whether the process of a session must belong to the user of the session, and the steps of a login
-    /// are checked. `false` is only for tests and demos without accounts: local users could then forge
-    /// sessions of others.
+    /// Verify that each session's process belongs to the session's user, and check the login steps.
+    /// Set this to `false` only for tests and demos without real accounts, because local users
+    /// could then forge other users' sessions.
     pub check_session_owners: bool = true,
-    /// Steps of a login that the agent does not check, because they give false alarms at this site: `name`, `port`,
-    /// `account`, `sshd`, `keys`, `home`, `room`, `cleaner` or `desktop`. See STEPS OF A LOGIN.
+    /// Login steps that the agent does not check, for sites where they cause false alarms: `name`,
+    /// `port`, `account`, `sshd`, `keys`, `home`, `room`, `cleaner` or `desktop`. See STEPS OF A
+    /// LOGIN.
     pub skip_steps: Vec<Step> = Vec::new(),
-    /// Setuid program that suspends and terminates sessions and installs temporary keys, as the
-    /// user concerned.
+    /// Path of the setuid helper, which suspends and terminates sessions and installs temporary
+    /// keys with the privileges of the affected user.
     pub agent_program: PathBuf = PathBuf::from("/usr/lib/x2go/x2gobroker-agent"),
-    /// Temporary SSH keys, for brokers that log users in automatically. `files`: the agent writes
-    /// them to the user's own authorized_keys file and removes them later. `command`: sshd looks
-    /// them up, see `AuthorizedKeysCommand` in the examples. `off`: the agent refuses them.
+    /// How the agent provides temporary SSH keys for automatic logins. With `files`, it adds them
+    /// to the user's own authorized_keys file and removes them later. With `command`, sshd looks
+    /// them up; see x2gobroker-authorizedkeys(8). With `off`, the agent refuses temporary keys.
     pub keys: KeysMode = KeysMode::Files,
-    /// Socket for the lookups of sshd, with `keys = "command"`.
+    /// Socket for sshd's key lookups with `keys = "command"`.
     pub keys_socket: PathBuf = PathBuf::from(KEYS_SOCKET),
-    /// Socket where users list their sessions on other servers, see `x2golistsessions`.
+    /// Socket through which `x2golistsessions` lists a user's sessions on other servers.
     pub sessions_socket: PathBuf = PathBuf::from(SESSIONS_SOCKET),
-    /// Whether a temporary key is valid only from the client address that the broker saw
-    /// (`from=`). Do not use this if clients reach the broker or this server through a proxy, an
-    /// SSH proxy or NAT.
+    /// Restrict each temporary key to the client address seen by the broker (`from=`). Do not
+    /// enable this if clients reach the broker or this server through a proxy, an SSH proxy or NAT.
     pub keys_from: bool = false,
-    /// Whether the line of a temporary key has an expiry time (`expiry-time=` in UTC): `on`,
-    /// `off`, or `auto` (on if the sshd of this server is OpenSSH 9.1 or later). Older versions
-    /// reject the whole line. The agent removes the line in any case.
+    /// Add an expiry time to each temporary key (`expiry-time=`, in UTC): `on`, `off` or `auto`.
+    /// `auto` enables it if this server runs OpenSSH 9.1 or later; older versions reject the entire
+    /// key line. The agent removes expired keys regardless of this setting.
     pub keys_expiry: Expiry = Expiry::Auto,
-    /// Speed of one core in MHz, if the detected value is wrong.
+    /// Speed of one CPU core in MHz. Set this if the detected value is wrong.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity_mhz: Option<u32> = None,
-    /// Maximum number of sessions on this server, including suspended ones and those of xpra. A full
-    /// server admits only users who have an X2Go session here. Default: no limit.
+    /// Maximum number of sessions on this server, including suspended sessions and xpra sessions. A
+    /// full server admits only users who already have an X2Go session on it. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_sessions: Option<u32> = None,
-    /// How long an X2Go session may stay suspended, such as `14d`. When a session has reached this limit, the
-    /// agent warns its user, see NOTICES. It ends the session after
-    /// `suspended_session_notice`, unless the user has resumed it. The time counts from when an agent on this
-    /// server first saw the suspension, whatever the clock says. Default: no limit.
+    /// Maximum time that an X2Go session may remain suspended, for example `14d`. When a session
+    /// reaches the limit, the agent warns its user (see NOTICES) and terminates the session after
+    /// `suspended_session_notice`, unless the user resumes it. The time is measured from when an
+    /// agent on this server first saw the suspension, and is not affected by changes to the system
+    /// clock. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended_session_limit: Option<String> = None,
-    /// The limit while this server has `max_sessions`. It then ends only the session that has been suspended
-    /// longest, or the next one if that fails, and looks again after a minute. Default: `suspended_session_limit`.
+    /// Limit for suspended sessions while this server is at `max_sessions`. The agent terminates
+    /// only the session that has been suspended longest, or the next session if that fails, and
+    /// checks again after a minute. Default: `suspended_session_limit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspended_session_limit_if_full: Option<String> = None,
-    /// The time between the limit of a session and its end. During all of it, the agent must see that the
-    /// session is beyond its limit. So a wrong limit that you correct in time ends no session. The
-    /// time pauses while users can't resume here, and begins again when the agent is restarted.
+    /// Grace period before a session that has exceeded its limit is terminated. The session must be
+    /// over its limit for the entire period, so no sessions are lost if you correct a wrong limit
+    /// in time. The period is paused while users cannot resume sessions on this server, and starts
+    /// over when the agent restarts.
     pub suspended_session_notice: String = "1d".to_owned(),
-    /// Program that gets each message and warning for a user, and the reason when a session was suspended or
-    /// ended, for example to send mail. See NOTICES. Default: none.
+    /// Program to run for each message or warning to a user, and with the reason whenever a session
+    /// is suspended or terminated, for example to send mail. See NOTICES. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notice_program: Option<PathBuf> = None,
-    /// Timing of the gossip: `lan`, or `local` for tests and demos on one machine.
+    /// Gossip timing: `lan`, or `local` for tests and demos on a single machine.
     pub gossip: String = "lan".to_owned(),
-    /// Whether brokers need a proof that a user has logged in before they get the sessions of the
-    /// user, suspend one or install a key. `x2gobroker-authservice` issues the proofs, with a
-    /// certificate for the role `auth`. `false` is for brokers that do not check passwords with
-    /// PAM; then each broker can use all accounts of this server.
+    /// Require brokers to prove that a user has logged in before they can list or suspend the
+    /// user's sessions or install a key. x2gobroker-authservice(8) signs these login proofs with a
+    /// certificate for the `auth` role. Set this to `false` if the brokers do not verify passwords
+    /// with PAM; every broker can then access every account on this server.
     pub require_login_proof: bool = true,
-    /// Group whose members may drain this server on the operator page of a broker. They must be in it
-    /// on this server, too.
+    /// Group whose members may drain this server from a broker's operator page. Operators must also
+    /// belong to the group on this server.
     pub operators: String = "x2gobroker-operators".to_owned(),
-    /// Group whose members may start xpra sessions on this server with `xpra start` through
-    /// x2gobroker-gateway, until they have eight here. Needs `x2gobroker-xpra.socket`. By default, no
-    /// user may.
+    /// Group whose members may start xpra sessions on this server by running `xpra start` through
+    /// x2gobroker-gateway, up to eight sessions per user. Requires `x2gobroker-xpra.socket`. By
+    /// default, no user may start sessions.
     pub xpra_starters: String = String::new(),
-    /// Labels by which operators select servers, for example `{ rack = "b", gpu = "yes" }`.
+    /// Labels for selecting this server, for example `{ rack = "b", gpu = "yes" }`.
     pub labels: BTreeMap<String, String> = BTreeMap::new(),
-    /// Other limits for suspended sessions of some groups and session profiles, also on a full server. For
-    /// example `{ "group students" = "3d", "profile cad" = "off" }`. The limit of the profile comes first, then the
-    /// longest of the user's groups. If this server can't look up a group, it ends no session. Sessions that were
-    /// started without a broker, or before the agent had this setting, have no profile. If the user had asked
-    /// for other profiles on this server during the day before a session started, the longest of their limits applies.
+    /// Per-group and per-profile overrides of the limit for suspended sessions, for example
+    /// `{ "group students" = "3d", "profile cad" = "off" }`. They also apply on a full server. A
+    /// profile limit takes precedence; otherwise the longest limit among the user's groups applies.
+    /// If this server cannot look up a group, it terminates no sessions. Sessions that were started
+    /// without a broker, or before this setting was configured, have no profile. If the user
+    /// requested other profiles on this server in the 24 hours before the session started, the
+    /// longest of their limits applies.
     pub suspended_session_limits: BTreeMap<String, String> = BTreeMap::new(),
-    /// Accounts that users may log in with besides their own, as in `[logins]` of x2gobroker.conf.
-    /// For example `{ 'CORP\*' = "%u" }`. Names are right in every spelling that the name service of this
-    /// server accepts.
+    /// Accounts that users may log in to in addition to their own, as in the `[logins]` section of
+    /// x2gobroker.conf(5), for example `{ 'CORP\*' = "%u" }`. Names match in any spelling that NSS
+    /// accepts on this server.
     pub logins: BTreeMap<String, String> = BTreeMap::new(),
 }
 
