@@ -35,7 +35,8 @@ use session::Session;
 use vnc_server::VncServer;
 use window::Fit;
 
-/// Shows an X2Go session to a browser. Brokers start this program over SSH; it is not meant to be run by hand.
+/// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
+/// be run manually.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-screen", version = runtime::version())]
 struct Options {}

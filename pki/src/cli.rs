@@ -20,11 +20,16 @@ use crate::join_token::parse_address;
 use crate::name::{FarmName, NodeName, Role};
 use crate::store::{self, FIRST_CA_DIR, ca_dir};
 
-/// Creates the certificates for a farm of X2Go servers and session brokers.
+/// Certificate authority for an X2Go farm.
+///
+/// Brokers, X2Go servers and operators authenticate each other with certificates from the farm's
+/// own CA. x2gobroker-ca creates this CA, runs the CA service, and issues and revokes certificates.
+/// Anyone with a copy of the CA directory can join the farm, so keep the directory and its backups
+/// secret.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-ca", version = runtime::version())]
 pub struct Cli {
-    /// Directory with the files of the CA [default: /var/lib/x2gobroker-ca].
+    /// CA directory [default: /var/lib/x2gobroker-ca].
     #[arg(long, global = true, default_value_os_t = ca_dir().to_owned(), hide_default_value = true)]
     dir: PathBuf,
     #[command(subcommand)]
@@ -33,88 +38,97 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Creates the root and the issuing CA of a new farm.
+    /// Create the root CA and the issuing CA for a new farm.
     Init {
-        /// Name of the farm: a-z, 0-9, dot and hyphen.
-        #[arg(long, value_parser = FarmName::parse)]
+        /// Farm name. Allowed characters are a-z, 0-9, dot and hyphen.
+        #[arg(long, value_name = "NAME", value_parser = FarmName::parse)]
         farm: FarmName,
     },
-    /// Creates a token, with which a new host joins the farm.
+    /// Create a join token for a new host.
     Token(TokenArgs),
-    /// Runs the CA service, which new hosts and members call for their certificates.
+    /// Run the CA service, which issues certificates to joining hosts and renews them.
     Serve {
         /// Address to listen on.
         #[arg(long, value_name = "ADDRESS:PORT", default_value = "[::]:7467")]
         listen: SocketAddr,
-        /// How long the certificates of agents and brokers are valid. They are renewed after two
-        /// thirds of this time.
+        /// Lifetime of agent and broker certificates. Certificates are renewed after two thirds of
+        /// their lifetime.
         #[arg(long, value_name = "DURATION", default_value = "14d", value_parser = duration)]
         certificate_life: Duration,
     },
-    /// Issues the certificate of a member, and writes it with its key and the trusted roots.
+    /// Issue a member certificate manually.
     ///
-    /// The CA service does not renew it, unless its host runs x2gobroker-join with a token.
+    /// Writes the certificate, its private key and the trusted root certificates to a directory.
+    /// The certificate is not renewed automatically unless its host later runs x2gobroker-join with
+    /// a token.
     Issue {
-        /// Role of the member: agent, broker, operator, gateway, or auth for x2gobroker-authservice.
+        /// Role of the member: agent, broker, operator, gateway, or auth (for
+        /// x2gobroker-authservice).
         #[arg(long, value_parser = Role::parse_of_member)]
         role: Role,
         /// Host name of the member, as printed by `hostname` on that host.
-        #[arg(long, value_parser = NodeName::parse)]
+        #[arg(long, value_name = "NAME", value_parser = NodeName::parse)]
         node: NodeName,
-        /// Directory for the files of the member, where the account of the CA service can write
-        /// [default: DIR/issued/ROLE-NODE].
-        #[arg(long)]
+        /// Output directory. It must be writable by the CA service account [default:
+        /// issued/ROLE-NAME in the CA directory].
+        #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
-        /// Number of days that the certificate is valid.
-        #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u16).range(1..))]
+        /// Certificate lifetime in days.
+        #[arg(long, value_name = "N", default_value_t = 90,
+              value_parser = clap::value_parser!(u16).range(1..))]
         days: u16,
     },
-    /// Revokes the certificates of a host.
+    /// Revoke a host's certificates.
     ///
-    /// While the CA service runs, all members refuse them within 10 seconds, and close open connections.
-    /// Also removes all tokens that the host could use. To let it join again, create a new one.
+    /// While the CA service is running, all members reject the revoked certificates within 10
+    /// seconds and close existing connections. All join tokens that the host could use are deleted
+    /// too; create a new token to let the host rejoin.
     ///
-    /// Revoke also those of a host that is off for good: for 90 days after its certificate has expired, it
-    /// can return with its key.
+    /// Always revoke the certificates of a retired host. Otherwise its key can be used to rejoin
+    /// the farm for up to 90 days after the certificate expires.
     Revoke {
         /// Host name of the member.
-        #[arg(value_parser = NodeName::parse)]
+        #[arg(value_name = "NAME", value_parser = NodeName::parse)]
         node: NodeName,
-        /// Also revoke certificates that the CA does not know, because it was restored from a backup.
+        /// Also revoke certificates that the CA has no record of because it was restored from a
+        /// backup.
         #[arg(long)]
         unknown: bool,
     },
-    /// Replaces the root and the issuing CA.
+    /// Replace the root CA and the issuing CA.
     ///
-    /// All members get the new ones with their next certificates. The old ones sign until then, so this
-    /// interrupts nothing. The CA service does the same a year before they expire.
+    /// Members receive the new CA certificates with their next renewal. The old CA keeps signing
+    /// until then, so rotation causes no downtime. The CA service rotates automatically one year
+    /// before the CA certificates expire.
     Rotate,
-    /// Lists the members with a valid certificate, then those whose expired one can still be renewed.
+    /// List members with a valid certificate, followed by members whose expired certificate can
+    /// still be renewed.
     Members,
-    /// Shows the contents of certificates.
+    /// Show the contents of certificates.
     #[command(hide = true)]
     Show {
-        /// A file, or the directory of a CA or member.
+        /// Certificate file, CA directory or member directory.
         path: Option<PathBuf>,
     },
 }
 
 #[derive(Debug, Args)]
 struct TokenArgs {
-    /// Role of the host: agent for an X2Go server, broker, operator, or gateway.
+    /// Role of the joining host: agent (for an X2Go server), broker, operator or gateway.
     #[arg(long, default_value = "agent", value_parser = Role::parse_of_member)]
     role: Role,
     #[command(flatten)]
     hosts: TokenHosts,
-    /// Number of hosts that can use the token.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..),
-          conflicts_with = "node")]
+    /// Number of hosts that can join with the token.
+    #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "node",
+          value_parser = clap::value_parser!(u16).range(1..))]
     uses: u16,
-    /// How long the token can be used: a number with s, m, h or d.
+    /// Token lifetime: a number followed by s, m, h or d.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]
     valid: Duration,
-    /// Name or address of this host for the new one, optionally with a port. With a DNS name, the CA
-    /// can move to another host [default: the address on the default route, or the only one].
+    /// Name or address at which the joining host reaches the CA, with an optional port. Using a DNS
+    /// name lets you move the CA to another host later [default: this host's address on the default
+    /// route, or its only address].
     #[arg(long, value_name = "HOST", value_parser = host_and_port)]
     address: Option<String>,
 }
@@ -122,12 +136,12 @@ struct TokenArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct TokenHosts {
-    /// The only host that can use the token, as printed by `hostname` on that host. If it gets a new
-    /// certificate, its earlier ones are revoked.
-    #[arg(long, value_parser = NodeName::parse)]
+    /// Restrict the token to this host name, as printed by `hostname` on that host. If the host
+    /// receives a new certificate, its previous certificates are revoked.
+    #[arg(long, value_name = "NAME", value_parser = NodeName::parse)]
     node: Option<NodeName>,
     // Not read: the group requires one of both, so it is set if `node` is not.
-    /// Any host can use the token, unless a member has the same name.
+    /// Allow any host to use the token, unless its name already belongs to a member.
     #[arg(long)]
     any_node: bool,
 }

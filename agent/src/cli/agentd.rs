@@ -18,42 +18,45 @@ use crate::config::{Config, HostDefaults, RawConfig};
 use crate::keys::sshd_settings;
 use crate::shim_client::{self, ShimClient};
 
-/// The agent of the X2Go session broker. It runs on each X2Go server, reports sessions and
-/// load to the brokers of the farm, and admits new sessions.
+/// X2Go session broker agent.
+///
+/// The agent runs on every X2Go server in a farm. It reports the server's sessions and load to the
+/// brokers, and admits new sessions.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-agentd", version = runtime::version())]
 pub struct Cli {
-    /// Configuration file
+    /// Configuration file.
     #[arg(
         long,
         value_name = "FILE",
         default_value = "/etc/x2go/x2gobroker-agentd.toml"
     )]
     config: PathBuf,
-    /// Check the configuration and what the agent needs on this server: certificate, session
-    /// database, setuid program, and connections to the brokers. Root checks with the rights of the
-    /// account that owns the certificate. Exit with 1 if something is wrong
+    /// Check the configuration and the agent's prerequisites on this server: certificate, session
+    /// database, setuid helper and broker connections. When run as root, the checks use the
+    /// privileges of the account that owns the certificate. Exits with status 1 if there is a
+    /// problem.
     #[arg(long)]
     check: bool,
-    /// With --check: check only the configuration file, for example on another host
+    /// With --check, check only the configuration file, for example on a different host.
     #[arg(long, requires = "check")]
     files_only: bool,
     /// With --check: repeat it, for tests that look for false alarms
     #[arg(long, hide = true, value_name = "N", default_value_t = 1)]
     times: u32,
-    /// Let sshd find the temporary keys of users who log in through a broker, and exit. Writes
-    /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; other keys stay valid. Run it again after you have
-    /// changed where sshd finds keys. If sshd does not accept the result, nothing changes
+    /// Configure sshd to accept temporary keys, and exit. Writes
+    /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; existing keys remain valid. If sshd
+    /// rejects the new configuration, nothing is changed. Run this again after changing where sshd
+    /// looks for authorized keys.
     #[arg(long, conflicts_with = "check")]
     set_up_sshd: bool,
-    /// Print the configuration with all defaults and exit
+    /// Print the effective configuration, including defaults, and exit.
     #[arg(long, conflicts_with = "check")]
     show_config: bool,
-    /// Run tasks for users in units of their own, which systemd starts for each connection to this
-    /// socket
+    /// Run user tasks in separate systemd units, one for each connection to this socket.
     #[arg(long, value_name = "SOCKET")]
     task_socket: Option<PathBuf>,
-    /// Run one task, for x2gobroker-task@.service: standard input is the connection
+    /// Run a single task, with the connection on standard input. Used by x2gobroker-task@.service.
     #[arg(long, conflicts_with_all = ["check", "show_config", "task_socket"])]
     run_task: bool,
 }

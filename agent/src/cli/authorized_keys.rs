@@ -20,21 +20,25 @@ use shim::request::KeyLine;
 use crate::config::KEYS_SOCKET;
 use crate::host;
 
-/// Prints the temporary keys of a user, for sshd's AuthorizedKeysCommand. The agent of this
-/// X2Go server must have keys = "command". Root and system accounts get none.
+/// Print a user's temporary SSH keys for sshd.
 ///
-/// sshd should run it as x2gobroker-keys. Under the account of the agent, the agent could change its output.
+/// This program is an AuthorizedKeysCommand for sshd. It gets the keys from the local agent, which
+/// must be configured with keys = "command". It prints no temporary keys for root or system
+/// accounts.
+///
+/// Configure sshd to run it as x2gobroker-keys. If it ran under the agent's account, the agent
+/// could tamper with its output.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-authorizedkeys", version = runtime::version())]
 pub struct Cli {
-    /// Socket of the agent
+    /// Path of the agent's key socket.
     #[arg(long, value_name = "PATH", default_value = KEYS_SOCKET)]
     socket: PathBuf,
-    /// Also run this program with the user name, and print its keys: sshd runs only one
-    /// AuthorizedKeysCommand
+    /// Also run this program with the user name as its argument, and print its keys. Use this
+    /// option to chain commands, because sshd supports only one AuthorizedKeysCommand.
     #[arg(long, value_name = "PROGRAM")]
     also: Option<PathBuf>,
-    /// User who logs in (%u)
+    /// Name of the user who is logging in (%u in sshd_config).
     user: String,
 }
 

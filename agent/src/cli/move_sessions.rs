@@ -21,13 +21,16 @@ use crate::host;
 use crate::inventory::{Backend, Connection, PostgresServer};
 use tables::Tables;
 
-/// Moves the sessions of this X2Go server from the PostgreSQL database of x2goserver to SQLite, and
-/// selects SQLite in /etc/x2go/x2gosql/sql. Running and suspended sessions survive. Stop the
-/// service x2goserver before, and start it afterwards.
+/// Migrate an X2Go server's sessions from PostgreSQL to SQLite.
+///
+/// Moves this server's session records from the PostgreSQL database of x2goserver to the local
+/// SQLite database, and selects the SQLite backend in /etc/x2go/x2gosql/sql. Running and suspended
+/// sessions are preserved. Stop the x2goserver service before the migration and start it again
+/// afterwards.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-move-sessions", version = runtime::version())]
 pub struct Cli {
-    /// Only list the sessions
+    /// List the sessions without changing anything.
     #[arg(long)]
     dry_run: bool,
 }

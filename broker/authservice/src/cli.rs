@@ -23,10 +23,11 @@ use crate::proofs::Proofs;
 use crate::service;
 use crate::socket::Socket;
 
-/// Checks passwords with PAM for the X2Go session broker.
+/// PAM authentication service for the X2Go session broker.
 ///
-/// Must run as root, since pam_unix requires it. Stays in the foreground and notifies systemd
-/// when it is ready. Logs to standard error; RUST_LOG sets the log level.
+/// This service verifies passwords with PAM on behalf of the broker. It must run as root, because
+/// pam_unix requires root privileges. It stays in the foreground and notifies systemd when it is
+/// ready. It logs to standard error; the RUST_LOG environment variable sets the log level.
 #[derive(Debug, Parser)]
 #[command(
     name = "x2gobroker-authservice",
@@ -35,7 +36,7 @@ use crate::socket::Socket;
     infer_long_args = true
 )]
 struct Options {
-    /// The Unix socket for requests of the broker.
+    /// Unix socket on which to accept requests from the broker.
     #[arg(
         short,
         long,
@@ -45,50 +46,51 @@ struct Options {
     )]
     socket_file: PathBuf,
 
-    /// The owner of the socket.
+    /// Owner of the socket.
     #[arg(short, long, value_name = "USER", default_value = "root")]
     owner: String,
 
-    /// The group of the socket. Only root and processes of this group can send requests.
+    /// Group of the socket. Only root and processes in this group can send requests.
     #[arg(short, long, value_name = "GROUP", default_value = "x2gobroker")]
     group: String,
 
-    /// The permissions of the socket.
+    /// Permissions of the socket, in octal.
     #[arg(short, long, value_name = "MODE", default_value = "0660", value_parser = mode)]
     permissions: u32,
 
-    /// The PAM service: the name of a file in /etc/pam.d.
+    /// PAM service name, that is, the name of a file in /etc/pam.d.
     #[arg(long, value_name = "NAME", default_value = "x2gobroker", value_parser = service_name)]
     pam_service: String,
 
-    /// The character that users type between password and one-time code, if PAM asks for both.
-    /// The code answers all prompts after the first. Without this option, each hidden prompt
-    /// gets the whole password.
+    /// Character that users type between the password and the one-time code when PAM asks for both.
+    /// The code is used for every prompt after the first. Without this option, every hidden prompt
+    /// receives the entire password.
     #[arg(long, value_name = "CHARACTER")]
     code_separator: Option<char>,
 
-    /// Timeout of PAM for one login, in seconds.
+    /// PAM timeout for each login, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 20,
           value_parser = clap::value_parser!(u64).range(1..=300))]
     deadline: u64,
 
-    /// Maximum number of logins that PAM checks at the same time, each in its own process.
+    /// Maximum number of concurrent PAM conversations. Each runs in a separate process.
     #[arg(long, value_name = "NUMBER", default_value_t = 32,
           value_parser = clap::value_parser!(u16).range(1..=1024))]
     conversations: u16,
 
-    /// The directory with the certificate of this service, for the role auth. It signs the proofs of
-    /// logins that agents on X2Go servers demand from the broker. Only root may read the key.
+    /// Directory containing this service's certificate, which has the auth role. The service uses
+    /// it to sign the login proofs that agents require from the broker. The private key must be
+    /// readable only by root.
     #[arg(long, value_name = "DIR", default_value = "/etc/x2go/pki/auth")]
     identity: PathBuf,
 
-    /// How long a proof is valid after a login, in seconds. The auth-timeout of the broker can
-    /// shorten this.
+    /// Lifetime of a login proof, in seconds. The broker's auth-timeout setting can shorten it.
     #[arg(long, value_name = "SECONDS", default_value_t = 36_000)]
     proof_lifetime: u32,
 
-    /// The configuration of x2gobroker-gateway on this host. This service opens and starts xpra sessions only as
-    /// far as its section gateway allows it, and only if none but root can change the file.
+    /// Configuration file of the local x2gobroker-gateway. This service opens and starts xpra
+    /// sessions only as permitted by the file's `[gateway]` section, and only if no one but root
+    /// can modify the file.
     #[arg(long, value_name = "FILE", default_value = "/etc/x2go/x2gobroker.conf")]
     gateway_config: PathBuf,
 

@@ -15,16 +15,17 @@ use crate::output::{render, table};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// The name with which the user logs in.
+    /// Login name of the user.
     #[arg(value_parser = BrokerUser::parse)]
     user: BrokerUser,
-    /// Only this session profile: the name of its section.
+    /// Check only this session profile. The ID is the name of the profile's section.
     #[arg(long, value_name = "ID")]
     profile: Option<String>,
-    /// The address of the client. Without it, acl-clients-allow and acl-clients-deny are not checked.
+    /// Client address to assume. Without this option, acl-clients-allow and acl-clients-deny are
+    /// not checked.
     #[arg(long, value_name = "ADDRESS")]
     client: Option<IpAddr>,
-    /// Also list the steps that have passed on the servers.
+    /// Also list the server steps that passed.
     #[arg(long)]
     all: bool,
 }

@@ -15,7 +15,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     pub(crate) servers: Selection,
 
-    /// The user who wants to view a desktop.
+    /// User whose access to desktops is checked.
     #[arg(long, value_name = "NAME", value_parser = Username::parse)]
     user: Username,
 }

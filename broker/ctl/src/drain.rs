@@ -22,12 +22,18 @@ pub(crate) struct Options {
     #[command(flatten)]
     pub(crate) servers: Selection,
 
-    /// The reason, shown to other operators.
-    #[arg(long, default_value = "", hide_default_value = true)]
+    /// Reason for the drain, shown to other operators.
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
     reason: String,
 
-    /// A message for the users of the server: one line. With --then suspend or terminate, they are warned even without
-    /// it: at once, and ten minutes and one minute before the deadline.
+    /// One-line message for the users of the server. With --then suspend or terminate, users are
+    /// warned even without this option: immediately, and again ten minutes and one minute before
+    /// the deadline.
     #[arg(
         long,
         value_name = "TEXT",
@@ -36,16 +42,23 @@ pub(crate) struct Options {
     )]
     message: String,
 
-    /// The deadline: a duration (90s, 30m, 2h, 1d), a local time (18:00, "2026-12-28 18:00") or a time with its
-    /// zone (2026-12-01T18:00:00Z); at most 30 days ahead.
+    /// Deadline of the drain, at most 30 days ahead: a duration (90s, 30m, 2h, 1d), a local time
+    /// (18:00, "2026-12-28 18:00") or a timestamp with a time zone (2026-12-01T18:00:00Z).
     #[arg(long, value_name = "WHEN")]
     deadline: Option<String>,
 
-    /// The action at the deadline.
-    #[arg(long, value_enum, requires = "deadline", default_value = "accept")]
+    /// Action to take at the deadline.
+    #[arg(
+        long,
+        value_name = "ACTION",
+        value_enum,
+        requires = "deadline",
+        default_value = "accept"
+    )]
     then: Then,
 
-    /// Show the number of sessions until none runs. The drain continues if this is interrupted.
+    /// Wait until no sessions are running, and show the remaining count. Interrupting the command
+    /// does not cancel the drain.
     #[arg(long)]
     pub(crate) wait: bool,
 }
@@ -55,10 +68,11 @@ pub(crate) struct Options {
 enum Then {
     /// End the drain and accept new sessions again.
     Accept,
-    /// Suspend all running X2Go sessions. The server stays drained, and none can be resumed there until `undrain`. A
-    /// reboot ends them. xpra sessions continue.
+    /// Suspend all running X2Go sessions. The server stays drained, and the sessions cannot be
+    /// resumed until `undrain`. A reboot ends them. xpra sessions keep running.
     Suspend,
-    /// Terminate all sessions, also suspended ones and those of xpra. The server stays drained.
+    /// Terminate all sessions, including suspended sessions and xpra sessions. The server stays
+    /// drained.
     Terminate,
 }
 

@@ -17,7 +17,7 @@ use crate::{report, when};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// Only logins of this user.
+    /// Show only this user's logins.
     #[arg(
         long,
         value_name = "NAME",
@@ -26,17 +26,17 @@ pub(crate) struct Options {
     )]
     user: String,
 
-    /// Print new events until the command is interrupted.
+    /// Keep printing new events until interrupted.
     #[arg(long)]
     pub(crate) follow: bool,
 }
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ExplainOptions {
-    /// The user.
+    /// Login name of the user.
     user: String,
 
-    /// The last logins until this day or time, for example 2026-12-10.
+    /// Show the last logins up to this date or time, for example 2026-12-10.
     #[arg(long, value_name = "TIME", value_parser = when::end)]
     at: Option<u64>,
 }

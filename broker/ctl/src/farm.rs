@@ -36,15 +36,15 @@ pub(crate) type Client = OperatorClient<Channel>;
 /// The servers that a command is for.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Selection {
-    /// X2Go servers: names or addresses.
+    /// Names or addresses of X2Go servers.
     #[arg(value_name = "SERVER")]
     pub(crate) servers: Vec<String>,
 
-    /// Only servers with this label. Can be given several times.
+    /// Select only servers with this label. May be given more than once.
     #[arg(long = "label", value_name = "KEY[=VALUE]", value_parser = parse_label)]
     pub(crate) labels: Vec<String>,
 
-    /// All servers of the farm.
+    /// Select all servers in the farm.
     #[arg(long, conflicts_with_all = ["servers", "labels"])]
     pub(crate) all: bool,
 }

@@ -40,14 +40,18 @@ use operate::Act;
 use output::{PROGRAM, ask_all, render};
 use runtime::Clock;
 
-/// Shows the farm, drains X2Go servers, and suspends or terminates sessions.
+/// Inspect and control an X2Go farm.
+///
+/// x2gobrokerctl shows the state of servers, brokers and sessions, diagnoses problems, drains
+/// servers, and suspends or terminates sessions. Run it as root on a host that has joined the farm
+/// with the operator role.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM, version = runtime::version(), next_help_heading = "Options of all commands")]
+#[command(name = PROGRAM, version = runtime::version(), next_help_heading = "Global options")]
 pub struct Ctl {
     #[command(flatten)]
     members: MemberOptions,
 
-    /// Print JSON. Events are one object per line.
+    /// Print JSON output. Events are printed as one object per line.
     #[arg(long, global = true)]
     json: bool,
 
@@ -57,79 +61,90 @@ pub struct Ctl {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show what is wrong in the farm and on this host, and say what to do. Run it as root.
+    /// Report problems in the farm and on this host, and suggest fixes.
     ///
-    /// All members check themselves every minute, and report problems that last for half a minute; what keeps users
-    /// from logging in, within half a minute. With the
-    /// certificate of an operator, this command shows them, and members that can't be reached. It also checks
-    /// this host at once: services that do not run; on a broker host, the same as x2gobroker check-config and
-    /// the connections to the other replicas; on an X2Go server, the same as x2gobroker-agentd --check.
+    /// Every farm member checks itself once a minute and reports problems that persist for 30
+    /// seconds. Problems that prevent logins are reported within 30 seconds. With an operator
+    /// certificate, this command lists the reported problems and any unreachable members.
     ///
-    /// Exit codes: 0 no problems; 1 at least one problem; 2 wrong options.
+    /// It also checks the local host directly and reports services that are not running. On a
+    /// broker host, it runs the checks of `x2gobroker check-config` and tests the connections to
+    /// the other brokers. On an X2Go server, it runs the checks of `x2gobroker-agentd --check`. Run
+    /// it as root.
+    ///
+    /// The exit status is 0 if there are no problems, 1 if there is at least one, and 2 if the
+    /// command line is invalid.
     Doctor,
-    /// Follow the steps of a login for one user, without a password, and show where it would stop.
+    /// Trace a user's login, without a password, and show where it would fail.
     ///
-    /// A replica checks the account, PAM's account step and the ACL of each session profile. The agent of each server
-    /// in these profiles checks the other steps, see STEPS OF A LOGIN in x2gobroker-agentd.toml(5). Hook scripts do not run,
-    /// and limits on sessions are not checked. The command uses the main broker, not the brokers of `[brokers]`.
+    /// A broker checks the account, PAM account management and the ACL of each session profile. The
+    /// agents on the servers in those profiles check the remaining steps; see STEPS OF A LOGIN in
+    /// x2gobroker-agentd.toml(5). Hook scripts are not run and session limits are not checked. The
+    /// check uses the main broker configuration, not the additional brokers in `[brokers]`.
     ///
-    /// Exit codes: 0 no step stops the login on at least one server; 1 otherwise; 2 wrong options.
+    /// The exit status is 0 if the login would succeed on at least one server, 1 if it would not,
+    /// and 2 if the command line is invalid.
     CheckLogin(check_login::Options),
-    /// Show the servers and replicas of the farm, or with --node one server in detail.
+    /// Show the servers and brokers of the farm, or one server in detail with --node.
     Status(Selection),
-    /// List sessions, also the last known ones of servers that are down.
+    /// List sessions, including the last known sessions of servers that are down.
     Sessions(report::SessionsOptions),
-    /// Show where a user's sessions are, and why: the last logins with the reasons for each server.
+    /// Show a user's sessions and recent logins, and explain each server selection.
     ///
-    /// Replicas remember logins until they are restarted. The audit log has older ones.
+    /// Brokers keep this login history until they restart. For older logins, see the audit log.
     Explain(events::ExplainOptions),
-    /// Show recent logins, and changes of servers.
+    /// Show recent logins and server state changes.
     Events(events::Options),
-    /// Compute where logins would go, for example without a server, or which sessions a limit would end.
-    /// Changes nothing.
+    /// Simulate session placement, the loss of a server, or a limit on suspended sessions.
     ///
-    /// Logins are those to profiles that all servers can serve.
+    /// This command changes nothing. The simulated logins use a session profile that includes all
+    /// servers.
     Simulate(simulate::Options),
-    /// List the desktops that a user may view or control: their own, and those that other users
-    /// share with them.
+    /// List the desktops that a user may view or control: the user's own and those shared by other
+    /// users.
     Desktops(desktops::Options),
-    /// Accept no new sessions on these servers. Existing sessions continue.
+    /// Stop accepting new sessions on the selected servers.
     ///
-    /// The drain lasts until `undrain` or until its deadline, also across restarts of the agent.
-    /// It replaces an earlier drain, including its deadline.
+    /// Existing sessions keep running. A drain lasts until `undrain` or until its deadline, and
+    /// survives agent restarts. A new drain replaces the previous drain and its deadline.
     Drain(drain::Options),
-    /// Accept new sessions again.
+    /// Accept new sessions on the selected servers again.
     Undrain(Selection),
-    /// Remove a retired server from the lists of all replicas: from `status`, `doctor`, metrics and alerts.
+    /// Remove a retired server from all brokers.
     ///
-    /// It must be down, and returns if its agent is started again. Its certificate stays valid until it expires or
-    /// is revoked, see x2gobroker-ca(8).
+    /// The server no longer appears in `status`, `doctor`, metrics or alerts. It must be down, and
+    /// it reappears if its agent is started again. Its certificate remains valid until it expires
+    /// or is revoked; see x2gobroker-ca(8).
     Forget {
-        /// The name or address of the server.
+        /// Name or address of the server.
         server: String,
     },
-    /// End all logins of a user at all brokers: their AUTHIDs, and their cookies of both pages.
+    /// Log a user out of all brokers.
     ///
-    /// The user can log in again with the password, which X2Go Client does by itself. So lock the account first.
-    /// Sessions and connections to them continue; see `sessions --user` and `terminate`. A replica that is down
-    /// learns it from the others when it starts.
+    /// This invalidates the user's AUTHIDs and the login cookies for the user page and the operator
+    /// page. A broker that is down learns of the logout from the other brokers when it starts.
+    ///
+    /// Lock the account first: otherwise the user can log in again with the password, and X2Go
+    /// Client does so automatically. Sessions and connections to them keep running; see
+    /// `sessions --user` and `terminate`.
     EndLogins {
-        /// The name with which the user logs in.
+        /// Login name of the user.
         #[arg(value_parser = BrokerUser::parse)]
         user: BrokerUser,
     },
-    /// Show a message in the running sessions of X2Go servers.
+    /// Display a message in the running sessions on the selected servers.
     ///
-    /// While a session exists, for up to a day, it is also on the page for users. Suspended sessions show it when they
-    /// are resumed. See NOTICES in x2gobroker-agentd.toml(5).
+    /// Suspended sessions display the message on resume. The message also appears on the user
+    /// page for as long as the session exists, up to one day. See NOTICES in
+    /// x2gobroker-agentd.toml(5).
     Message(message::Options),
-    /// Suspend a session, and wait until it is suspended.
+    /// Suspend a session and wait until it is suspended.
     Suspend(operate::Target),
-    /// Terminate a session, and wait until it has ended.
+    /// Terminate a session and wait until it has ended.
     Terminate(operate::Target),
-    /// Print the completion script of a shell. The package installs the one for bash.
+    /// Print a shell completion script. The package installs the script for bash.
     Completion {
-        /// The shell.
+        /// Shell to generate the script for.
         shell: Shell,
     },
 }

@@ -17,7 +17,7 @@ use crate::output::PROGRAM;
 /// The members of the farm to ask.
 #[derive(Debug, Default, Args)]
 pub(crate) struct MemberOptions {
-    /// The directory with the operator's certificate.
+    /// Directory containing the operator certificate.
     #[arg(
         long,
         global = true,
@@ -26,17 +26,17 @@ pub(crate) struct MemberOptions {
     )]
     pub(crate) identity: PathBuf,
 
-    /// Replicas of the broker, separated by commas. The first that answers is used [default: this
-    /// host, then the seeds in x2gobroker.conf].
+    /// Comma-separated list of brokers to query. The first broker that responds is used [default:
+    /// this host, then the seeds in x2gobroker.conf].
     #[arg(long, global = true, value_name = "HOST[:PORT]", value_delimiter = ',')]
     replica: Vec<String>,
 
-    /// Ask only the agent of this X2Go server, without a replica. This is the name in the agent's
-    /// certificate.
+    /// Query the agent on this X2Go server directly, bypassing the brokers. NAME is the name in the
+    /// agent's certificate.
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "replica")]
     pub(crate) node: Option<String>,
 
-    /// The address of this agent [default: the name of the server, port 7464].
+    /// Address of the agent selected with --node [default: the server name and port 7464].
     #[arg(long, global = true, value_name = "HOST:PORT")]
     address: Option<String>,
 }

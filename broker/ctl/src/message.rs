@@ -12,13 +12,13 @@ use crate::output::Answer;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// The message: one line.
+    /// One-line message to display.
     text: String,
 
     #[command(flatten)]
     pub(crate) servers: Selection,
 
-    /// Only to this user.
+    /// Send the message only to this user.
     #[arg(long, value_name = "NAME", value_parser = Username::parse)]
     user: Option<Username>,
 }

@@ -12,7 +12,7 @@ use crate::output::Answer;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Target {
-    /// The session ID, as shown by `sessions` and by x2golistsessions.
+    /// Session ID, as shown by `sessions` and by x2golistsessions.
     #[arg(value_name = "SESSION")]
     pub(crate) session: String,
 

@@ -14,16 +14,17 @@ use crate::when;
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SessionsOptions {
-    /// Only sessions of this user.
+    /// List only this user's sessions.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
 
-    /// Only sessions on this X2Go server: its name or address.
+    /// List only the sessions on this X2Go server, given by name or address.
     #[arg(long, value_name = "SERVER")]
     server: Option<String>,
 
-    /// Only sessions that have been suspended for at least this time, such as 30m, 2h or 1d.
-    #[arg(long, value_name = "TIME", value_parser = when::duration)]
+    /// List only sessions that have been suspended for at least this long, for example 30m, 2h or
+    /// 1d.
+    #[arg(long, value_name = "DURATION", value_parser = when::duration)]
     idle: Option<Duration>,
 }
 

@@ -14,20 +14,22 @@ use crate::when;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
-    /// X2Go servers that would be missing, separated by commas: names or addresses.
+    /// Simulate the loss of these X2Go servers: a comma-separated list of names or addresses.
     #[arg(long, value_name = "SERVER", value_delimiter = ',')]
     without: Vec<String>,
 
-    /// The number of logins, at most 1000 [default: the running sessions of the missing servers].
+    /// Number of logins to simulate, at most 1000 [default: the number of running sessions on the
+    /// lost servers].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     logins: Option<u32>,
 
-    /// List the sessions that this suspended_session_limit in x2gobroker-agentd.toml(5) would end, such as 14d.
-    /// They end after suspended_session_notice, unless their users resume them. The list ignores the limits of
-    /// groups and profiles in suspended_session_limits.
+    /// List the sessions that would be terminated if suspended_session_limit in
+    /// x2gobroker-agentd.toml(5) had this value, for example 14d. Such sessions are terminated
+    /// after the suspended_session_notice grace period unless their users resume them. The group
+    /// and profile limits in suspended_session_limits are ignored.
     #[arg(
         long,
-        value_name = "TIME",
+        value_name = "DURATION",
         value_parser = when::duration,
         conflicts_with_all = ["without", "logins"]
     )]

@@ -19,12 +19,14 @@ use runtime::socket::query;
 use crate::operators::ERROR;
 use crate::{Gateway, this_host};
 
-/// Gives many xpra sessions one address: for `xpra attach` and for browsers.
+/// Gateway to xpra sessions.
 ///
-/// One port accepts xpra's protocol over TCP, TLS and WebSocket, and HTTP. The section [gateway] of
-/// x2gobroker.conf sets the port, how users log in, and where their sessions are; see
-/// x2gobroker.conf(5). The multifile and sqlite files of xpra's own proxy server can be used as they
-/// are.
+/// The gateway makes many xpra sessions available at a single address, to `xpra attach` and to
+/// browsers. One port accepts HTTP and the xpra protocol over TCP, TLS and WebSocket.
+///
+/// The `[gateway]` section of x2gobroker.conf(5) sets the port, the authentication method and the
+/// location of the sessions. The multifile and sqlite user databases of xpra's own proxy server can
+/// be used unchanged.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub struct GatewayOptions {
@@ -35,16 +37,16 @@ pub struct GatewayOptions {
     #[arg(long, group = "request")]
     list: bool,
 
-    /// End a connection of the running gateway. The client shows the reason.
+    /// Close a connection of the running gateway. The client displays the reason.
     #[arg(long, value_name = "ID", group = "request")]
     end: Option<u64>,
 
-    /// The reason, for --end [default: ended by an operator].
+    /// Reason to display with --end [default: ended by an operator].
     #[arg(long, value_name = "TEXT", requires = "end")]
     message: Option<String>,
 
-    /// Close the port of the running gateway, and stop it when its last client has left. Clients of
-    /// xpra 6 connect again by themselves, to another gateway at the same address.
+    /// Make the running gateway close its listening port and exit after its last client
+    /// disconnects. xpra 6 clients reconnect automatically to another gateway at the same address.
     #[arg(long, group = "request")]
     drain: bool,
 
@@ -52,7 +54,7 @@ pub struct GatewayOptions {
     #[arg(long, value_name = "USER", value_parser = BrokerUser::parse, group = "request", hide = true)]
     rights_of: Option<BrokerUser>,
 
-    /// Log more.
+    /// Enable debug logging.
     #[arg(short, long)]
     debug: bool,
 }
@@ -131,15 +133,19 @@ const PROGRAM: &str = "x2gobroker-gateway";
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 const AFTER_HELP: &str = "\
-Clients: xpra attach tcp://USER@HOST:14500/, or ssl:// with a certificate. With several sessions, add \
-the display: ssl://USER@HOST:14500/DISPLAY. Use --password-file, because clients send passwords in \
-URLs unencrypted with tcp://.
+Clients connect with `xpra attach tcp://USER@HOST:14500/`, or with ssl:// if the gateway has a \
+certificate. Users with several sessions append the display: ssl://USER@HOST:14500/DISPLAY. Use \
+xpra's --password-file option, because a password in a tcp:// URL is sent unencrypted.
 
-xpra start ssl://USER@HOST:14500/ --start=PROGRAM starts a session on an X2Go server of the farm, if \
-xpra_starters in x2gobroker-agentd.toml(5) allows it. Other options of xpra have no effect there.
+`xpra start ssl://USER@HOST:14500/ --start=PROGRAM` starts a session on an X2Go server in the \
+farm, if xpra_starters in x2gobroker-agentd.toml(5) permits it. Other xpra options have no \
+effect on the new session.
 
-Not supported: encryption by xpra itself (--encryption; use ssl://), xpra start-desktop and shadow, \
-clients and sessions of different major versions, and NVENC sharing.
+The gateway does not support xpra's built-in encryption (--encryption; use ssl:// instead), xpra \
+start-desktop, xpra shadow, NVENC sharing, or clients and sessions with different major \
+versions.
 
-Exit codes: 0 stopped by a signal or drained, or the request succeeded; 1 the start or the request failed; 2 \
-wrong options.";
+Exit codes:
+  0  The gateway was drained or stopped by a signal, or the request succeeded.
+  1  The gateway failed to start, or the request failed.
+  2  The command line is invalid.";

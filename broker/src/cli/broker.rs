@@ -14,7 +14,11 @@ use super::{check, daemon, ssh};
 use crate::ini::Problem;
 use crate::telemetry::log::Log;
 
-/// Checks the configuration of the X2Go session broker, or serves X2Go clients.
+/// Check the X2Go session broker's configuration, or serve clients.
+///
+/// The `check-config` command validates the configuration. Without a command, x2gobroker acts like
+/// x2gobroker-daemon(1) if --mode HTTP or --daemonize is given, and like x2gobroker-ssh(1)
+/// otherwise.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker", version = runtime::version())]
 pub(super) struct Broker {
@@ -33,25 +37,26 @@ pub(super) struct Broker {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List all errors and warnings in the configuration.
+    /// Report all errors and warnings in the configuration.
     ///
-    /// Checks x2gobroker.conf, defaults.conf, the session profiles, the files they refer to,
-    /// the environment, and the settings of init scripts. Also checks what the broker needs to
-    /// start and to let users in: certificates, the authservice, and the PAM service with its
-    /// modules. Changes nothing. Run it as root or as the user of the broker.
+    /// Checks x2gobroker.conf, defaults.conf, the session profiles, any files they refer to, the
+    /// environment and the init script settings. It also checks what the broker needs to start and
+    /// to authenticate users: certificates, x2gobroker-authservice, and the PAM service and its
+    /// modules. It changes nothing. Run it as root or as the broker's user.
     ///
-    /// Exit codes: 0 no errors and no warnings, but possibly notes; 1 errors or warnings;
-    /// 2 wrong options.
+    /// The exit status is 0 if there are no errors or warnings (notes do not count), 1 if there
+    /// are, and 2 if the command line is invalid.
     CheckConfig {
-        /// Print the problems as a JSON list.
+        /// Print the problems as a JSON array.
         #[arg(long)]
         json: bool,
 
-        /// Check only files: for a configuration that is made for another host.
+        /// Check only the files, not this host. Use this for a configuration intended for another
+        /// host.
         #[arg(long)]
         files_only: bool,
 
-        /// The directory with the settings of init scripts.
+        /// Directory containing the init script settings.
         #[arg(long, value_name = "DIR", default_value = check::DEFAULT_FILES)]
         default_files: PathBuf,
     },

@@ -25,10 +25,13 @@ use crate::net::socket::Socket;
 use crate::process::{PidFile, Process};
 use crate::telemetry::log::Log;
 
-/// The X2Go session broker: offers session profiles to X2Go clients and selects servers.
+/// X2Go session broker.
 ///
-/// Uses the configuration files of x2gobroker 0.0.4.3, with a new section "mesh". Logs to
-/// standard error, or to files with --logdir or --daemonize. RUST_LOG sets the log level.
+/// The broker offers session profiles to X2Go clients and selects a server for each session. It
+/// uses the configuration files of x2gobroker 0.0.4.3, with an additional `[mesh]` section.
+///
+/// It logs to standard error, or to files if --logdir or --daemonize is given. The RUST_LOG
+/// environment variable sets the log level.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-daemon", version = runtime::version(), after_help = AFTER_HELP)]
 pub(super) struct Daemon {
@@ -195,7 +198,12 @@ fn read_config(origin: &Origin) -> Result<Config> {
 /// The same umask as x2gobroker 0.0.4.3: no access for others, read-only for the group.
 const UMASK: u32 = 0o027;
 
-const AFTER_HELP: &str = "SIGHUP reopens the log files and reloads the configuration and the \
-                          session profiles. Changed files are also reloaded automatically. \
-                          SIGTERM stops the daemon after the running requests.\n\n\
-                          Exit codes: 0 stopped by a signal; 1 the daemon failed; 2 wrong options.";
+const AFTER_HELP: &str = "\
+On SIGHUP, the broker reopens its log files and reloads the configuration and the session \
+profiles. Modified files are also reloaded automatically. On SIGTERM, it completes the requests \
+in progress and exits.
+
+Exit codes:
+  0  The broker was stopped by a signal.
+  1  The broker failed.
+  2  The command line is invalid.";

@@ -7,8 +7,7 @@ use clap::{Args, ValueEnum};
 /// Paths of the configuration files.
 #[derive(Clone, Debug, Args)]
 pub struct SourceOptions {
-    /// The configuration file; overrides X2GOBROKER_CONFIG [default:
-    /// /etc/x2go/x2gobroker.conf].
+    /// Configuration file. Overrides X2GOBROKER_CONFIG [default: /etc/x2go/x2gobroker.conf].
     #[arg(
         short = 'C',
         long,
@@ -18,7 +17,7 @@ pub struct SourceOptions {
     )]
     pub(super) config_file: Option<PathBuf>,
 
-    /// The file with the listen addresses and TLS certificates.
+    /// File that sets the listen address and the TLS certificate.
     #[arg(
         long,
         value_name = "FILE",
@@ -40,16 +39,17 @@ impl Default for SourceOptions {
 /// Options of the daemon.
 #[derive(Clone, Debug, Args)]
 pub(super) struct DaemonOptions {
-    /// Serve clients over HTTP(S), or answer one request over SSH like x2gobroker-ssh, with its options.
+    /// Operating mode. In SSH mode, the program behaves like x2gobroker-ssh and accepts its
+    /// options.
     #[arg(short = 'M', long, value_name = "MODE", value_enum, ignore_case = true)]
     pub(super) mode: Option<Mode>,
 
-    /// The listen address; overrides DAEMON_BIND_ADDRESS.
+    /// Address to listen on. Overrides DAEMON_BIND_ADDRESS.
     #[arg(short, long, value_name = "[ADDRESS:]PORT")]
     pub(super) bind: Option<String>,
 
-    /// Log more, and accept GET requests from web browsers. Proxies may log the passwords in
-    /// their URLs.
+    /// Enable debug logging and accept GET requests from web browsers. GET requests carry the
+    /// password in the URL, where proxies may log it.
     #[arg(short, long)]
     pub(super) debug: bool,
 
@@ -57,7 +57,7 @@ pub(super) struct DaemonOptions {
     #[arg(short = 'i', long)]
     pub(super) debug_interactively: bool,
 
-    /// Run in the background. Has no effect under systemd with Type=notify.
+    /// Run in the background. Ignored under systemd with Type=notify.
     #[arg(short = 'D', long)]
     pub(super) daemonize: bool,
 
@@ -71,7 +71,7 @@ pub(super) struct DaemonOptions {
     #[arg(short = 'L', long, value_name = "DIR")]
     pub(super) logdir: Option<PathBuf>,
 
-    /// When started by root, switch to X2GOBROKER_DAEMON_USER and X2GOBROKER_DAEMON_GROUP.
+    /// When started as root, switch to X2GOBROKER_DAEMON_USER and X2GOBROKER_DAEMON_GROUP.
     #[arg(long)]
     pub(super) drop_privileges: bool,
 
@@ -98,9 +98,9 @@ pub(super) struct RequestOptions {
 /// Transport between clients and the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Mode {
-    /// A daemon, over HTTP or HTTPS.
+    /// Run as a service for HTTP or HTTPS clients.
     Http,
-    /// One process per request, started by sshd.
+    /// Handle a single request, started by sshd.
     Ssh,
 }
 

@@ -17,7 +17,7 @@ use tempfile::NamedTempFile;
 /// Option for the account.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AccountOptions {
-    /// The account of the broker, with the keys in its home.
+    /// Broker account whose home directory holds the SSH keys.
     #[arg(long, value_name = "USER", default_value = "x2gobroker")]
     user: String,
 }

@@ -13,15 +13,18 @@ use clap::{Parser, ValueEnum};
 
 use crate::account::{AccountOptions, SshFolder};
 
-/// Creates the SSH key of the session broker: ~x2gobroker/.ssh/id_rsa and id_rsa.pub.
+/// Generate the X2Go session broker's SSH key pair.
 ///
-/// Needed only if the broker connects to X2Go servers over SSH (broker-agent-query-mode = SSH).
-/// Run it once on each broker host, as root. It overwrites an existing key only with --force.
-/// Then run x2gobroker-pubkeyauthorizer on the X2Go servers to install the public key.
+/// Creates ~x2gobroker/.ssh/id_rsa and id_rsa.pub. The key pair is needed only if the broker
+/// queries X2Go servers over SSH (broker-agent-query-mode = SSH). An existing key is overwritten
+/// only with --force.
+///
+/// Run this program once as root on each broker host. Then run x2gobroker-pubkeyauthorizer(8) on
+/// the X2Go servers to install the public key.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct Keygen {
-    /// The key type. DSA is rejected, since OpenSSH no longer supports it.
+    /// Key type. DSA is rejected because OpenSSH no longer supports it.
     // x2gobroker 0.0.4.3 spells it with three dashes.
     #[arg(
         short = 't',
@@ -33,8 +36,8 @@ pub(crate) struct Keygen {
     )]
     key_type: KeyType,
 
-    /// Replace an existing key. The broker can't connect to X2Go servers until they have the
-    /// new one.
+    /// Replace an existing key. The broker cannot connect to an X2Go server until the new public
+    /// key is installed there.
     #[arg(short, long)]
     force: bool,
 
@@ -152,5 +155,8 @@ const SSH_KEYGEN: &str = "/usr/bin/ssh-keygen";
 /// Sufficient beyond 2030 according to NIST SP 800-57.
 const BITS: &str = "3072";
 
-const AFTER_HELP: &str =
-    "Exit codes: 0 the key exists or was created; 1 an error occurred; 2 wrong options.";
+const AFTER_HELP: &str = "\
+Exit codes:
+  0  The key was created or already exists.
+  1  An error occurred.
+  2  The command line is invalid.";

@@ -23,18 +23,19 @@ use runtime::socket::LocalSocket;
 use tokio::net::UnixStream;
 use tracing::{info, warn};
 
-/// Answers load checks on the socket that scripts and brokers of x2gobroker 0.0.4.3 use.
+/// Load checker service compatible with x2gobroker 0.0.4.3.
 ///
-/// Forwards each load check to the x2gobroker-daemon on this host, which knows the load of all
-/// servers. This requires load-checker-socket in the section [http] of x2gobroker.conf. Under
-/// systemd, x2gobroker-loadchecker.socket creates the socket.
+/// Provides the load checker socket used by x2gobroker 0.0.4.3 brokers and by scripts written for
+/// that version. Each query is forwarded to the local broker, which knows the load of all servers.
+/// This requires load-checker-socket in the `[http]` section of x2gobroker.conf(5). Under systemd,
+/// x2gobroker-loadchecker.socket creates the socket.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct LoadChecker {
     #[command(flatten)]
     sources: SourceOptions,
 
-    /// The Unix socket for load checks.
+    /// Unix socket on which to accept load queries.
     #[arg(
         short,
         long,
@@ -44,19 +45,19 @@ pub(crate) struct LoadChecker {
     )]
     socket_file: PathBuf,
 
-    /// The owner of the socket.
+    /// Owner of the socket.
     #[arg(short, long, value_name = "USER", value_parser = user_id)]
     owner: Option<u32>,
 
-    /// The group of the socket.
+    /// Group of the socket.
     #[arg(short, long, value_name = "GROUP", value_parser = group_id)]
     group: Option<u32>,
 
-    /// The permissions of the socket.
+    /// Permissions of the socket, in octal.
     #[arg(short, long, value_name = "MODE", default_value = "0660", value_parser = mode)]
     permissions: u32,
 
-    /// Log more.
+    /// Enable debug logging.
     #[arg(short, long)]
     debug: bool,
 
@@ -64,7 +65,7 @@ pub(crate) struct LoadChecker {
     #[arg(short = 'i', long)]
     debug_interactively: bool,
 
-    /// Run in the background. Has no effect under systemd with Type=notify.
+    /// Run in the background. Ignored under systemd with Type=notify.
     #[arg(short = 'D', long)]
     daemonize: bool,
 
@@ -194,4 +195,8 @@ const PROGRAM: &str = "x2gobroker-loadchecker";
 /// Maximum duration of a connection. Brokers disconnect after one answer.
 const MAX_DURATION: Duration = Duration::from_secs(60);
 
-const AFTER_HELP: &str = "Exit codes: 0 stopped by a signal; 1 the start failed; 2 wrong options.";
+const AFTER_HELP: &str = "\
+Exit codes:
+  0  The service was stopped by a signal.
+  1  The service failed to start.
+  2  The command line is invalid.";

@@ -17,21 +17,24 @@ use http_body_util::{BodyExt as _, Limited};
 
 use crate::account::{AccountOptions, SshFolder};
 
-/// Installs the public keys of a session broker, so that it can run the agent on this X2Go
-/// server over SSH.
+/// Authorize a broker's SSH keys on an X2Go server.
 ///
-/// Needed only if the broker connects to the server over SSH. Run it once on each X2Go server,
-/// as root. It adds missing keys to ~x2gobroker/.ssh/authorized_keys and keeps the existing
-/// lines. The keys can run only /usr/lib/x2go/x2gobroker-agent.
+/// Downloads the broker's public keys and adds any missing keys to
+/// ~x2gobroker/.ssh/authorized_keys. Existing lines are preserved. The keys are restricted to
+/// running the setuid helper, /usr/lib/x2go/x2gobroker-agent.
+///
+/// This is needed only if the broker queries the server over SSH. Run it once as root on each such
+/// server.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct Authorizer {
-    /// The URL of the broker's public keys: https://BROKER:PORT/pubkeys/. With http:// the keys
-    /// are not authenticated, which causes a warning only.
+    /// URL of the broker's public keys: https://BROKER:PORT/pubkeys/. An http:// URL is accepted
+    /// with a warning, but the keys are then not authenticated.
     #[arg(short = 't', visible_short_alias = 'b', long, value_name = "URL")]
     broker_url: Uri,
 
-    /// The trusted root certificates for the broker's certificate [default: the system's root certificates].
+    /// Trusted root certificates for verifying the broker's certificate [default: the system's root
+    /// certificates].
     #[arg(
         long,
         value_name = "FILE",
@@ -162,5 +165,8 @@ const MAX_BYTES: usize = 256 * 1024;
 /// Timeout for name lookup, connection and download together.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-const AFTER_HELP: &str =
-    "Exit codes: 0 the broker's keys are installed; 1 an error occurred; 2 wrong options.";
+const AFTER_HELP: &str = "\
+Exit codes:
+  0  The broker's keys are installed.
+  1  An error occurred.
+  2  The command line is invalid.";

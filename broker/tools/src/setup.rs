@@ -24,37 +24,43 @@ use runtime::{Clock, process, program};
 
 use https::{Folder, Plan, Wanted};
 
-/// Makes this host the first one of a farm: its CA, its broker, and the host for x2gobrokerctl.
+/// Set up the first host of an X2Go farm.
 ///
-/// Run it as root, after the installation of x2gobroker-ca and x2gobroker-daemon. If x2gobroker-agent is installed, the
-/// host also becomes an X2Go server. The broker gets HTTPS on port 8443, with a self-signed certificate unless you
-/// give it one. The output ends with the address for clients, and the command for the next X2Go server.
+/// Configures this host as the farm's CA, its first broker and an operator host for x2gobrokerctl.
+/// Run it as root after installing the x2gobroker-ca and x2gobroker-daemon packages. If the
+/// x2gobroker-agent package is installed, the host also becomes an X2Go server.
 ///
-/// You can run it again: it keeps the CA, the certificates and your settings, and restarts no service that works. It
-/// never changes an existing /etc/x2go/broker/defaults.conf, and refuses a host that belongs to another farm.
+/// The broker serves HTTPS on port 8443, with a self-signed certificate unless you provide a
+/// certificate. The output ends with the broker URL for clients and the join command for the next
+/// X2Go server.
+///
+/// It is safe to run this program again: it preserves the CA, the certificates and your settings,
+/// and does not restart working services. It never modifies an existing
+/// /etc/x2go/broker/defaults.conf, and refuses to run on a host that belongs to another farm.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version())]
 pub(crate) struct Setup {
-    /// The name of a new farm: a-z, 0-9, dot and hyphen.
-    #[arg(long, value_parser = FarmName::parse, default_value = "x2go")]
+    /// Name of the new farm. Allowed characters are a-z, 0-9, dot and hyphen.
+    #[arg(long, value_name = "NAME", value_parser = FarmName::parse, default_value = "x2go")]
     farm: FarmName,
 
-    /// The name or IPv4 address by which clients reach this broker. Repeat it for further names in a new self-signed
-    /// certificate [default: the names of this host, or those in the certificate].
+    /// Host name or IPv4 address that clients use to reach this broker. Repeat the option to add
+    /// more names to a new self-signed certificate [default: this host's names, or the names in the
+    /// certificate].
     #[arg(long, value_name = "HOST", value_parser = NodeName::parse)]
     name: Vec<NodeName>,
 
-    /// The certificate for HTTPS with its chain, in PEM format. It is copied to /etc/x2go/broker/ssl, and replaces the
-    /// one there. Run the command again after a renewal.
+    /// HTTPS certificate and its chain, in PEM format. The file is copied to /etc/x2go/broker/ssl
+    /// and replaces the current certificate. Run the command again after each renewal.
     #[arg(long, value_name = "FILE", requires = "key")]
     certificate: Option<PathBuf>,
 
-    /// The private key of this certificate.
+    /// Private key for the HTTPS certificate.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
 
-    /// The name or address by which the hosts of the farm reach this one [default: the address on the default route, or
-    /// the only one].
+    /// Name or address that other farm hosts use to reach this host [default: this host's address
+    /// on the default route, or its only address].
     #[arg(long, value_name = "HOST")]
     address: Option<String>,
 }

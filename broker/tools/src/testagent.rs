@@ -17,22 +17,25 @@ use broker::telemetry::log::Log;
 use clap::{Parser, ValueEnum};
 use proto::{KeyFile, PublicKey, SessionId, Username};
 
-/// Tests the agent of an X2Go server: runs one task for a user and prints the answer.
+/// Run a test task on an X2Go server.
 ///
-/// Without --host it runs the agent on this host. With --host it connects to the server over SSH
-/// with the broker's key. Run it as root or x2gobroker on a broker host. For servers with
-/// x2gobroker-agentd, use x2gobrokerctl.
+/// Runs one task through the setuid helper, x2gobroker-agent(8), or through the legacy agent of
+/// x2gobroker 0.0.4.3, and prints the response. With --host, it connects to the server over SSH
+/// using the broker's key; otherwise the task runs locally. Run it as root or x2gobroker on a
+/// broker host.
+///
+/// For servers that run x2gobroker-agentd(8), use x2gobrokerctl(8) instead.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct TestAgent {
     #[command(flatten)]
     sources: SourceOptions,
 
-    /// List the tasks that the agent supports.
+    /// List the tasks that the server supports.
     #[arg(long)]
     list_tasks: bool,
 
-    /// The task.
+    /// Task to run.
     #[arg(
         short,
         long,
@@ -42,27 +45,27 @@ pub(crate) struct TestAgent {
     )]
     task: Task,
 
-    /// The user of the task.
+    /// User to run the task for.
     #[arg(short, long, alias = "username", value_name = "USER", value_parser = Username::parse)]
     user: Option<Username>,
 
-    /// The X2Go server. LOCAL is this host.
+    /// X2Go server to connect to. LOCAL means this host.
     #[arg(short = 'H', long, value_name = "HOST", default_value = LOCAL)]
     host: String,
 
-    /// The port of its SSH server.
+    /// SSH port of the server.
     #[arg(short, long, value_name = "PORT", default_value_t = 22)]
     port: u16,
 
-    /// Accept and store the host key of an unknown server.
+    /// Accept and store the server's host key if it is unknown.
     #[arg(short = 'A', long)]
     add_to_known_hosts: bool,
 
-    /// The session to suspend or terminate.
+    /// Session to suspend or terminate.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     session_id: Option<SessionId>,
 
-    /// The public key to add or remove, as one line.
+    /// Public key to add or remove, as a single line.
     #[arg(long, value_name = "KEY", value_parser = PublicKey::parse)]
     pubkey: Option<PublicKey>,
 
@@ -71,7 +74,7 @@ pub(crate) struct TestAgent {
     #[arg(long, hide = true, requires = "host")]
     mesh: bool,
 
-    /// Log more.
+    /// Enable debug logging.
     #[arg(short, long)]
     debug: bool,
 }
@@ -194,5 +197,8 @@ const LOCAL: &str = "LOCAL";
 /// Timeout of a task. Terminating a session takes up to ten seconds on a busy server.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-const AFTER_HELP: &str = "Exit codes: 0 the agent ran the task; 1 it refused or did not answer; 2 \
-                          wrong options.";
+const AFTER_HELP: &str = "\
+Exit codes:
+  0  The task was run.
+  1  The server refused the task or did not respond.
+  2  The command line is invalid.";

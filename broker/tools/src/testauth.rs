@@ -16,31 +16,31 @@ use broker::telemetry::log::Log;
 use clap::Parser;
 use proto::{BrokerUser, Secret, remedies};
 
-/// Tests whether the session broker accepts a user name and password.
+/// Test a user name and password against the broker's authentication mechanism.
 ///
-/// Uses the authentication mechanism in x2gobroker.conf: PAM through x2gobroker-authservice, or a
-/// web server. Run it as root or x2gobroker. It prompts for the password on a terminal, or reads
-/// it from the first line of standard input.
+/// Uses the mechanism configured in x2gobroker.conf(5): PAM through x2gobroker-authservice(8), or a
+/// web server. Run it as root or x2gobroker. It prompts for the password if standard input is a
+/// terminal, and otherwise reads the first line of standard input.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), after_help = AFTER_HELP)]
 pub(crate) struct TestAuth {
     #[command(flatten)]
     sources: SourceOptions,
 
-    /// The user.
+    /// User to authenticate.
     #[arg(short, long, alias = "username", value_name = "USER")]
     user: String,
 
-    /// The password. Unsafe: other users on this host can read it in the process list, and the
-    /// shell saves it in its history.
+    /// Password to test. This option is insecure: other users on this host can see the password in
+    /// the process list, and the shell saves it in its history.
     #[arg(short, long, value_name = "PASSWORD")]
     password: Option<String>,
 
-    /// The backend: inifile or zeroconf.
+    /// Backend whose authentication settings are used: inifile or zeroconf.
     #[arg(short, long, value_name = "BACKEND", default_value = "inifile")]
     backend: String,
 
-    /// Log more.
+    /// Enable debug logging.
     #[arg(short, long)]
     debug: bool,
 }
@@ -143,5 +143,10 @@ const REFUSED: u8 = 255;
 /// `EX_UNAVAILABLE` of sysexits.h.
 const UNAVAILABLE: u8 = 69;
 
-const AFTER_HELP: &str = "Exit codes: 0 the password is right; 255 it is wrong; 1 an error occurred; 2 \
-                          wrong options; 69 the authentication service can't be reached.";
+const AFTER_HELP: &str = "\
+Exit codes:
+  0    Authentication succeeded.
+  1    An error occurred.
+  2    The command line is invalid.
+  69   The authentication service is unreachable.
+  255  Authentication failed.";

@@ -18,24 +18,21 @@ use crate::certificate::create::signing_request;
 use crate::join_token::{JoinToken, TokenSyntaxError};
 use crate::name::{NodeName, Role};
 
-/// Makes this host a member of a farm: creates keys, gets certificates from the CA service, and
-/// starts the services.
+/// Join this host to an X2Go farm.
 ///
-/// Run it as root, after the installation of x2gobroker-agent or x2gobroker-daemon. It asks no
-/// questions. A host that is a member already keeps its certificates, and only learns the address of
-/// the CA service.
-///
-/// Exit codes: 0 the host is a member; 1 an error; 2 a wrong command line; 75 the CA service can't be
-/// reached, try again later.
+/// Generates private keys, obtains certificates from the CA service, and starts the services. Run
+/// it as root after installing the x2gobroker-agent or x2gobroker-daemon package. It never prompts
+/// for input. A host that is already a member keeps its certificates and only updates the address
+/// of the CA service.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-join", version = runtime::version())]
+#[command(name = "x2gobroker-join", version = runtime::version(), after_help = AFTER_HELP)]
 pub struct Cli {
-    /// The token that x2gobroker-ca token prints on the host of the CA. With -, it is read from
-    /// standard input, so that other users of this host can't see it in the list of processes.
+    /// Join token, as printed by `x2gobroker-ca token` on the CA host. Specify - to read the token
+    /// from standard input, which keeps it out of the process list.
     #[arg(required = true)]
     token: Vec<String>,
-    /// The name of this host [default: the output of hostname].
-    #[arg(long, value_parser = NodeName::parse)]
+    /// Name of this host [default: the output of hostname].
+    #[arg(long, value_name = "NAME", value_parser = NodeName::parse)]
     node: Option<NodeName>,
     /// Write the files below this directory, for tests.
     #[arg(long, value_name = "DIR", default_value = "/", hide = true)]
@@ -194,3 +191,10 @@ fn parse_token(words: &[String]) -> Result<JoinToken, TokenSyntaxError> {
 const MAX_INPUT_BYTES: u64 = 1024;
 /// `EX_TEMPFAIL` of sysexits.h.
 const TEMPORARY_FAILURE: u8 = 75;
+
+const AFTER_HELP: &str = "\
+Exit codes:
+  0   The host is a member of the farm.
+  1   An error occurred.
+  2   The command line is invalid.
+  75  The CA service is unreachable; try again later.";

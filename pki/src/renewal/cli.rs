@@ -17,17 +17,19 @@ use tokio_util::sync::CancellationToken;
 use super::Member;
 use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR};
 
-/// Renews the certificates of this host before they expire, with new keys, and gets the list of
-/// revoked certificates from the CA service. The services use new files without a restart.
+/// Renew this host's farm certificates.
 ///
-/// A certificate that has expired while the host was off is renewed for another 90 days.
+/// This service renews the host's certificates before they expire, with a new key each time, and
+/// fetches the certificate revocation list from the CA service. The other services load the new
+/// files without a restart. A certificate that expired while the host was shut down can still be
+/// renewed for 90 days after its expiry.
 ///
-/// x2gobroker-join starts this service. Certificates that were copied to the host by hand are not
+/// x2gobroker-join starts this service. Certificates that were copied to the host manually are not
 /// renewed.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-renew", version = runtime::version())]
 pub struct Cli {
-    /// Directory with a subdirectory for the certificate of each service.
+    /// Certificate directory, with one subdirectory per service.
     #[arg(long, default_value = DEFAULT_NODE_DIR)]
     dir: PathBuf,
 }

@@ -14,14 +14,14 @@ use crate::cli::options::{DaemonOptions, SourceOptions};
 use crate::frontend::ssh::message::LocalRequest;
 use crate::requests::request::EventFields;
 
-/// Sends one request to the X2Go session broker on this host.
+/// Send a request to the local X2Go session broker.
 ///
-/// X2Go clients run this program over SSH; their broker URL is
+/// X2Go clients run this program over SSH, using the broker URL
 /// ssh://USER@HOST:PORT/usr/bin/x2gobroker-ssh.
 ///
-/// The request is for the user who runs the program, without a further password. The user must be a
-/// member of the group x2gobroker-users. Only the account of the daemon can send requests for other
-/// users. Unknown options in requests of clients are ignored.
+/// The request is made on behalf of the calling user, who must be a member of the x2gobroker-users
+/// group. No further password is required. Only the broker's own account can send requests on
+/// behalf of other users. Unknown options in client requests are ignored.
 #[derive(Clone, Parser)]
 #[command(
     name = "x2gobroker-ssh",
@@ -31,16 +31,16 @@ use crate::requests::request::EventFields;
     args_override_self = true
 )]
 pub struct Options {
-    /// The task: listsessions, selectsession, setpass, testcon or clientevent.
+    /// Task to perform: listsessions, selectsession, setpass, testcon or clientevent.
     #[arg(long, value_name = "TASK", allow_hyphen_values = true)]
     task: Option<String>,
-    /// The broker user.
+    /// User name on the broker.
     #[arg(long, value_name = "USER", allow_hyphen_values = true)]
     user: Option<String>,
-    /// The account on the X2Go servers.
+    /// Account name on the X2Go servers.
     #[arg(long, value_name = "USER", allow_hyphen_values = true)]
     login: Option<String>,
-    /// The AUTHID from the previous answer; also --auth-id, --auth-cookie and --next-authid.
+    /// AUTHID from the previous response.
     #[arg(
         long,
         visible_aliases = ["auth-id", "auth-cookie", "next-authid"],
@@ -48,7 +48,7 @@ pub struct Options {
         allow_hyphen_values = true
     )]
     authid: Option<String>,
-    /// The session profile, or the session of an event; also --profile-id.
+    /// Session profile ID, or the session ID of an event.
     #[arg(
         long,
         visible_alias = "profile-id",
@@ -56,32 +56,32 @@ pub struct Options {
         allow_hyphen_values = true
     )]
     sid: Option<String>,
-    /// A backend other than the default one.
+    /// Backend to use instead of the default backend.
     #[arg(long, value_name = "BACKEND", allow_hyphen_values = true)]
     backend: Option<String>,
-    /// The new password for setpass. With -, it is read from standard input, since other users on
-    /// this host can see command line options.
+    /// New password for the setpass task. Specify - to read it from standard input, because other
+    /// users on this host can see command-line arguments.
     #[arg(long, value_name = "PASSWORD", allow_hyphen_values = true)]
     newpass: Option<String>,
-    /// The session event, for clientevent.
+    /// Session event to report with the clientevent task.
     #[arg(long, value_name = "EVENT", allow_hyphen_values = true)]
     event: Option<String>,
-    /// The X2Go server of the event.
+    /// X2Go server on which the event occurred.
     #[arg(long, value_name = "SERVER", allow_hyphen_values = true)]
     server: Option<String>,
-    /// The command of the session.
+    /// Session command to report with the event.
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     cmd: Option<String>,
-    /// The seconds since the client started.
+    /// Time since the client started, in seconds.
     #[arg(long, value_name = "SECONDS", allow_hyphen_values = true)]
     elapsed: Option<String>,
-    /// The socket of the daemon [default: /run/x2gobroker-ssh/socket].
+    /// Path of the broker's socket [default: /run/x2gobroker-ssh/socket].
     #[arg(long, value_name = "FILE")]
     pub(super) socket: Option<String>,
 
-    #[command(flatten, next_help_heading = "Options of the daemon, without effect")]
+    #[command(flatten, next_help_heading = "Ignored broker options")]
     pub(in crate::cli) sources: SourceOptions,
-    #[command(flatten, next_help_heading = "Options of the daemon, without effect")]
+    #[command(flatten, next_help_heading = "Ignored broker options")]
     pub(in crate::cli) daemon: DaemonOptions,
 }
 
@@ -207,14 +207,20 @@ fn account_name<'a>(args: &mut Peekable<impl Iterator<Item = &'a str>>) -> Strin
 }
 
 const AFTER_HELP: &str = "\
-SSH_CLIENT or SSH_CONNECTION, set by sshd, is the address of the client. If x2gobroker-ssh is a \
-forced command (command=\"/usr/bin/x2gobroker-ssh\" in authorized_keys, or ForceCommand), \
-SSH_ORIGINAL_COMMAND is the command of the client. It must be a call of x2gobroker-ssh, and is not run \
-by a shell. Options on the command line override it.
+The client address is taken from SSH_CLIENT or SSH_CONNECTION, which sshd sets. When \
+x2gobroker-ssh is a forced command (command=\"/usr/bin/x2gobroker-ssh\" in authorized_keys, or \
+ForceCommand), it reads the client's command from SSH_ORIGINAL_COMMAND. That command must invoke \
+x2gobroker-ssh, and is never passed to a shell. Options on the command line override the \
+client's options.
 
-Exit codes: 0 answered, also if access is denied or the backend is disabled, then without output; 1 the \
-backend does not exist, or the daemon has an incompatible version; 2 wrong options; 69 the daemon is \
-not running; 75 the daemon is busy or did not answer; 126 not a member of the group; 254 no task.";
+Exit codes:
+  0    The broker responded. If access is denied or the backend is disabled, stdout is empty.
+  1    The backend does not exist, or the broker's version is incompatible.
+  2    The command line is invalid.
+  69   The broker is not running.
+  75   The broker is busy or did not respond.
+  126  The user is not in the required group, or is otherwise not allowed to use the broker.
+  254  No task was specified.";
 
 #[cfg(test)]
 mod tests {
