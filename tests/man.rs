@@ -1,9 +1,9 @@
 //! Generator and checks of the man pages in `deploy/man`, and checks of the documents.
 //!
 //! `UPDATE_EXPECT=1 cargo xtask test pages_are_up_to_date` generates the pages from the
-//! command-line definitions of the programs. Exceptions: the page of the setuid program, which has
-//! no options, is written by hand, and a test of the authservice crate generates the page of
-//! x2gobroker-authservice. The pages of configuration files are generated from the tables of keys.
+//! command-line definitions of the programs, the tables of configuration keys, and the prose in
+//! `man/notes`. Exceptions: the page of the setuid helper, which has no options, is written in roff,
+//! and a test of the authservice crate generates the page of x2gobroker-authservice.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
@@ -22,13 +22,19 @@ mod examples;
 mod limits;
 #[path = "man/notes.rs"]
 mod notes;
+#[path = "man/program.rs"]
+mod program;
+#[path = "man/roff.rs"]
+mod roff;
+#[path = "man/stored.rs"]
+mod stored;
 
 use clap::{Command, CommandFactory as _};
 use tests::binaries;
 use tests::process::{command, run};
 
-fn folder() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy/man")
+fn root() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 /// Returns the clap commands of all programs except [`NOT_GENERATED`].
@@ -47,16 +53,14 @@ fn programs() -> impl Iterator<Item = Command> {
     of_broker.chain(tools::commands()).chain(others)
 }
 
-/// Returns the generated pages of all programs, by name.
-fn pages() -> impl Iterator<Item = (String, Vec<u8>)> {
-    programs().map(|program| {
-        let name = program.get_name();
-        let section = section(name);
-        (
-            format!("{name}.{section}"),
-            page(&program, section).into_bytes(),
-        )
-    })
+/// Returns the generated pages, by name.
+fn pages() -> impl Iterator<Item = (String, String)> {
+    let of_programs = programs().map(|command| {
+        let name = format!("{}.{}", command.get_name(), section(command.get_name()));
+        let page = program::page(&name, command);
+        (name, page)
+    });
+    of_programs.chain(config::pages())
 }
 
 /// Returns the manual section, which is the same as in x2gobroker 0.0.4.3.
@@ -67,74 +71,26 @@ fn section(name: &str) -> &'static str {
     }
 }
 
-/// Returns the page of a program, with a section for each of its commands.
-fn page(program: &Command, section: &str) -> String {
-    let mut program = program.clone().disable_help_subcommand(true);
-    program.build();
-    let commands = program.get_subcommands().filter(|sub| !sub.is_hide_set());
-    let commands: String = commands.map(command_section).collect();
-    let mut page = render(program.mut_subcommands(|sub| sub.hide(true)), section);
-    let end = page.find(".SH VERSION\n").unwrap_or(page.len());
-    page.insert_str(end, &commands);
-    page
-}
-
-/// Returns the section about a command, without the options of all commands.
-fn command_section(command: &Command) -> String {
-    let heading = command.get_name().to_uppercase();
-    let own = command.clone().mut_args(|arg| {
-        let is_known = arg.is_global_set() || arg.get_id() == "help";
-        if is_known { arg.hide(true) } else { arg }
-    });
-    let page = render(own, "");
-    let (_, text) = page.split_once(".SH SYNOPSIS\n").unwrap();
-    let text = text
-        .replace(".SH DESCRIPTION\n", ".PP\n")
-        .replace(".SH OPTIONS\n", "");
-    format!(".SH {}\n{text}", heading.replace('-', "\\-"))
-}
-
-fn render(command: Command, section: &str) -> String {
-    let mut page = Vec::new();
-    let man = clap_mangen::Man::new(command).section(section);
-    man.render(&mut page).unwrap();
-    String::from_utf8(page).unwrap()
-}
-
-/// Returns the text of a page without the most common roff escapes.
-fn text(name: &str) -> String {
-    let page = fs::read_to_string(folder().join(name)).unwrap();
-    page.replace("\\-", "-")
-        .replace("\\fB", "")
-        .replace("\\fI", "")
-        .replace("\\fR", "")
+/// Returns the names of the files in `deploy/man`.
+fn page_names() -> BTreeSet<String> {
+    let entries = fs::read_dir(stored::folder()).unwrap();
+    entries
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect()
 }
 
 #[test]
 fn pages_are_up_to_date() {
-    let may_write = std::env::var_os("UPDATE_EXPECT").is_some();
-    for (name, wanted) in pages().chain(config::pages()) {
-        let path = folder().join(&name);
-        if fs::read(&path).is_ok_and(|found| found == wanted) {
-            continue;
-        }
-        assert!(
-            may_write,
-            "deploy/man/{name} is outdated; run this test with UPDATE_EXPECT=1 to update it"
-        );
-        fs::write(&path, wanted).unwrap();
+    for (name, wanted) in pages() {
+        stored::expect(&name, &wanted);
     }
 }
 
 #[test]
 fn each_page_belongs_to_a_program() {
-    let found = fs::read_dir(folder()).unwrap();
-    let found: BTreeSet<String> = found
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect();
-    let generated = pages().chain(config::pages()).map(|(name, _)| name);
+    let generated = pages().map(|(name, _)| name);
     let wanted: BTreeSet<String> = generated.chain(NOT_GENERATED.map(str::to_owned)).collect();
-    assert_eq!(found, wanted);
+    assert_eq!(page_names(), wanted);
 }
 
 #[test]
@@ -145,7 +101,7 @@ fn pages_contain_all_options() {
         let program = program.get_name();
         let name = format!("{program}.{}", section(program));
         let help = run(command(folder.join(program)).arg("--help")).unwrap();
-        let text = text(&name);
+        let text = stored::text(&name);
         let words = help.split(|c: char| !(c.is_ascii_alphanumeric() || c == '-'));
         for option in words.filter(|word| word.starts_with("--") && word.len() > 2) {
             n_options += 1;
@@ -159,8 +115,8 @@ fn pages_contain_all_options() {
 }
 
 #[test]
-fn page_of_the_setuid_program_contains_all_tasks() {
-    let text = text("x2gobroker-agent.8");
+fn page_of_the_setuid_helper_contains_all_tasks() {
+    let text = stored::text("x2gobroker-agent.8");
     let tasks = shim::answer::available_tasks(true);
     let others = [
         "ping",

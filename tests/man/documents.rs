@@ -1,16 +1,13 @@
 //! Checks that what the documents name exists: links, files, man pages, and calls of our programs.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 
 use super::calls::refusal;
-use super::{folder, programs};
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
+use super::stored::{folder, words};
+use super::{programs, root};
 
 /// Returns the paths and texts of all documents.
 fn documents() -> impl Iterator<Item = (PathBuf, String)> {
@@ -35,19 +32,6 @@ fn code(text: &str) -> Vec<&str> {
         }
     }
     code
-}
-
-/// Splits a command into words. Quoted ones can contain spaces.
-fn words(command: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    for (number, part) in command.split('"').enumerate() {
-        if number % 2 == 0 {
-            words.extend(part.split_whitespace().map(str::to_owned));
-        } else {
-            words.push(part.to_owned());
-        }
-    }
-    words
 }
 
 /// Returns the anchor of a heading.

@@ -35,7 +35,7 @@ use crate::socket::Socket;
     args_override_self = true,
     infer_long_args = true
 )]
-struct Options {
+pub struct Options {
     /// Unix socket on which to accept requests from the broker.
     #[arg(
         short,
@@ -257,9 +257,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
-    use clap::{CommandFactory as _, Parser as _};
+    use clap::Parser as _;
 
     use super::Options;
 
@@ -283,24 +281,5 @@ mod tests {
             let parsed = Options::try_parse_from(call.split(' '));
             assert!(parsed.is_ok(), "{call}: {parsed:?}");
         }
-    }
-
-    // The other man pages are tested in tests/man.rs. Only this program needs to link libpam.
-    #[test]
-    fn man_page_matches_options() {
-        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let path = here.join("../../deploy/man/x2gobroker-authservice.8");
-        let mut page = Vec::new();
-        let man = clap_mangen::Man::new(Options::command()).section("8");
-        man.render(&mut page).unwrap();
-        if std::fs::read(&path).is_ok_and(|found| found == page) {
-            return;
-        }
-        let may_write = std::env::var_os("UPDATE_EXPECT").is_some();
-        assert!(
-            may_write,
-            "deploy/man is outdated; update it with UPDATE_EXPECT=1"
-        );
-        std::fs::write(path, page).unwrap();
     }
 }
