@@ -28,6 +28,8 @@ mod program;
 mod roff;
 #[path = "man/stored.rs"]
 mod stored;
+#[path = "man/structure.rs"]
+mod structure;
 
 use clap::{Command, CommandFactory as _};
 use tests::binaries;
