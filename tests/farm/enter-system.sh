@@ -29,6 +29,12 @@ exec unshare --mount --propagation private sh -ec '
         mkdir -p "$system$shared"
         mount --bind "$shared" "$system$shared"
     done
+    # Cargo may download crates through a proxy that only this machine trusts.
+    trusted=${CARGO_HTTP_CAINFO:-/etc/ssl/certs/ca-certificates.crt}
+    if [ -f "$trusted" ]; then
+        export CARGO_HTTP_CAINFO=/run/cargo-ca.crt
+        cp "$trusted" "$system$CARGO_HTTP_CAINFO"
+    fi
     shift 4
     # Not chroot: tests enter mount namespaces of their own, which would undo it.
     cd "$system"
