@@ -1,4 +1,4 @@
-//! `cargo xtask`: the demo, all tests, the benches, the Debian packages, and files for other packages.
+//! `cargo xtask`: the demo, all tests, the benches, packages and releases.
 
 #![expect(
     clippy::disallowed_methods,
@@ -9,8 +9,11 @@ mod bench;
 mod cargo;
 mod demo;
 mod farm;
+mod git;
 mod machine;
 mod package;
+mod release;
+mod repository;
 mod steps;
 mod test;
 
@@ -41,15 +44,12 @@ enum Command {
     Test(test::Options),
     /// Runs the benches and compares the results with the performance targets.
     Bench,
-    /// Builds the Debian packages. Needs debhelper.
-    Package {
-        /// The Cargo profile of the programs. Only `release` is meant for real farms.
-        #[arg(long, default_value = "release")]
-        profile: String,
-        /// Don't build. Take the programs in this directory, and don't compress the packages.
-        #[arg(long, value_name = "DIR", conflicts_with = "profile")]
-        programs: Option<PathBuf>,
-    },
+    /// Builds Debian or RPM packages with the tools of this machine, for hosts with the same system.
+    Package(package::Options),
+    /// Builds, tests and signs the packages and repositories of the last commit, for all supported systems.
+    ///
+    /// Needs root, an x86-64 machine, mmdebstrap and micromamba. The other tools are installed below `target`.
+    Release(release::Options),
     /// Installs all files below a directory, for packages of other distributions.
     Install {
         /// The directory that stands for `/`. Configuration files in it are not replaced.
@@ -66,13 +66,8 @@ fn main() -> ExitCode {
         Command::Demo { once } => demo::demo(once),
         Command::Test(options) => test::test(&options),
         Command::Bench => bench::bench(),
-        Command::Package {
-            programs: Some(programs),
-            ..
-        } => package::package(&programs, false),
-        Command::Package { profile, .. } => {
-            package::build(&profile).and_then(|programs| package::package(&programs, true))
-        }
+        Command::Package(options) => package::package(&options),
+        Command::Release(options) => release::release(&options),
         Command::Install { root, programs } => programs
             .map_or_else(|| package::build("release"), Ok)
             .and_then(|programs| package::install(&programs, &root)),

@@ -1,58 +1,122 @@
-//! Builds the Debian packages with debhelper(7), from `deploy/debian` and `deploy/files.txt`.
+//! `cargo xtask package` and `install`: packages for this machine's distribution, from `deploy/files.txt`.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{self, programs};
-use crate::machine;
-use crate::steps::{self, run, say};
+use crate::repository::Signing;
+use crate::steps::{self, empty_folder, run, say};
+use crate::{git, machine};
+
+/// The options of `cargo xtask package`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The Cargo profile of the programs. Only `release` is meant for real farms.
+    #[arg(long, default_value = "release")]
+    profile: String,
+    /// Don't build. Take the programs in this directory, and don't compress Debian packages.
+    #[arg(long, value_name = "DIR", conflicts_with = "profile")]
+    programs: Option<PathBuf>,
+    /// The kind of packages [default: deb on Debian and Ubuntu, otherwise rpm].
+    #[arg(long)]
+    format: Option<Format>,
+    #[command(flatten)]
+    signing: Option<Signing>,
+}
+
+/// A kind of packages.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum Format {
+    Deb,
+    Rpm,
+}
+
+impl Format {
+    fn of_this_machine() -> Self {
+        if Path::new("/etc/debian_version").exists() {
+            Self::Deb
+        } else {
+            Self::Rpm
+        }
+    }
+
+    /// Returns the script that builds such packages.
+    pub(crate) fn script(self) -> &'static str {
+        match self {
+            Self::Deb => "deploy/debian/build.sh",
+            Self::Rpm => "deploy/rpm/build.sh",
+        }
+    }
+
+    /// Fails if this machine lacks a program that builds such packages, or their repository.
+    fn check_tools(self, with_repository: bool) -> Result<()> {
+        let (for_packages, for_repository): (_, &[_]) = match self {
+            Self::Deb => (
+                ("dh", "debhelper"),
+                &[("apt-ftparchive", "apt-utils"), ("gpg", "gnupg")],
+            ),
+            Self::Rpm => (
+                ("rpmbuild", "rpm-build"),
+                &[("createrepo_c", "createrepo_c"), ("rpmsign", "rpm-sign")],
+            ),
+        };
+        let for_repository = for_repository.iter().filter(|_| with_repository);
+        for (program, package) in for_repository.chain([&for_packages]) {
+            ensure!(
+                machine::has_program(program),
+                "{program} is missing; install the package {package}"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Writes packages to the folder `package`, beside the folder of the programs.
+pub(crate) fn package(options: &Options) -> Result<()> {
+    let format = options.format.unwrap_or_else(Format::of_this_machine);
+    format.check_tools(options.signing.is_some())?;
+    let signer = options.signing.as_ref().map(Signing::read).transpose()?;
+    let programs = match &options.programs {
+        Some(programs) => fs::canonicalize(programs)
+            .with_context(|| format!("there is no directory {}", programs.display()))?,
+        None => build(&options.profile)?,
+    };
+    let folder = programs.with_file_name("package");
+    empty_folder(&folder)?;
+
+    let mut script = Command::new("sh");
+    script.args(["-e", format.script(), std::env::consts::ARCH]);
+    script.args([&programs, &folder]);
+    // Without git, the packages get the plain version.
+    script.args(git::build_id(&steps::root()));
+    if options.programs.is_some() {
+        script.env("DPKG_DEB_COMPRESSOR_TYPE", "none");
+    }
+    run("packages", &script)?;
+    if let Some(signer) = signer {
+        signer.create_repository(Command::new("sh"), Path::new("."), &folder)?;
+    }
+    say(&format!("The packages are in {}", folder.display()));
+    Ok(())
+}
 
 /// Builds the programs with a profile of Cargo. Returns their folder.
 pub(crate) fn build(profile: &str) -> Result<PathBuf> {
     ensure!(
         machine::can_link_pam()?,
-        "libpam is missing; install it first (Debian: libpam0g-dev)"
+        "libpam is missing; install it first (Debian: libpam0g-dev, Enterprise Linux: pam-devel)"
     );
     let mut build = cargo::cargo(&["build", "--workspace", "--bins", "--profile", profile]);
     // A source archive has no commit, but its builder can set the variable.
-    if let Some(commit) = commit(&steps::root()) {
+    if let Some(commit) = git::commit(&steps::root()) {
         build.env("X2GOBROKER_COMMIT", commit);
     }
     run("build", &build)?;
     let folder = if profile == "dev" { "debug" } else { profile };
     Ok(programs()?.with_file_name(folder))
-}
-
-/// Builds packages of the programs in a folder, and writes them to the folder `package` beside it.
-pub(crate) fn package(programs: &Path, compress: bool) -> Result<()> {
-    let programs = fs::canonicalize(programs)
-        .with_context(|| format!("there is no directory {}", programs.display()))?;
-    let folder = programs.with_file_name("package");
-    let source = folder.join("x2gobroker");
-    if folder.exists() {
-        fs::remove_dir_all(&folder).with_context(|| format!("can't empty {}", folder.display()))?;
-    }
-    fs::create_dir_all(&source).with_context(|| format!("can't create {}", source.display()))?;
-    symlink(programs, source.join("programs")).context("can't link the programs")?;
-
-    let mut copy = Command::new("cp");
-    copy.args(["--recursive", "deploy/.", "LICENSE"])
-        .arg(&source);
-    run("copy of deploy", &copy)?;
-    set_version(&source.join("debian/changelog"))?;
-    let mut rules = Command::new("debian/rules");
-    rules.arg("binary").current_dir(&source);
-    rules.env("DEB_BUILD_OPTIONS", "parallel=2");
-    if !compress {
-        rules.env("DPKG_DEB_COMPRESSOR_TYPE", "none");
-    }
-    run("packages", &rules).context("this needs the Debian package debhelper")?;
-    say(&format!("The packages are in {}", folder.display()));
-    Ok(())
 }
 
 /// Installs the programs in a folder and all other files below `root`, for packages of other distributions.
@@ -65,52 +129,6 @@ pub(crate) fn install(programs: &Path, root: &Path) -> Result<()> {
     run("installation", install.arg(&root).arg(programs))?;
     say(&format!("The files are in {}", root.display()));
     Ok(())
-}
-
-/// Adds time and ID of the last commit to the version of the packages. Otherwise, neither apt nor Ansible
-/// would replace packages of an earlier build.
-fn set_version(changelog: &Path) -> Result<()> {
-    let log = [
-        "log",
-        "-1",
-        "--format=+%cd.%h",
-        "--date=format-local:%Y%m%d.%H%M%S",
-    ];
-    // Without git, the packages get the plain version.
-    let Some(commit) = git(&steps::root(), &log) else {
-        return Ok(());
-    };
-    let version = env!("CARGO_PKG_VERSION");
-    let text = fs::read_to_string(changelog)
-        .with_context(|| format!("can't read {}", changelog.display()))?;
-    let text = text.replacen(version, &format!("{version}{commit}"), 1);
-    fs::write(changelog, text).with_context(|| format!("can't write {}", changelog.display()))
-}
-
-/// Returns the ID of the last commit, with `-dirty` if tracked files differ from it.
-fn commit(sources: &Path) -> Option<String> {
-    git(
-        sources,
-        &[
-            "describe",
-            "--always",
-            "--dirty",
-            "--abbrev=8",
-            "--exclude=*",
-        ],
-    )
-}
-
-/// Returns what git prints about these sources.
-fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
-    // A source archive has no history. If it is in a folder of another repository, git would use that.
-    if !sources.join(".git").exists() {
-        return None;
-    }
-    let mut git = Command::new("git");
-    git.args(arguments).env("TZ", "UTC").current_dir(sources);
-    let done = git.output().ok().filter(|done| done.status.success())?;
-    Some(String::from_utf8_lossy(&done.stdout).trim().to_owned())
 }
 
 #[cfg(test)]

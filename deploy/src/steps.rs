@@ -1,9 +1,10 @@
 //! Runs the programs that are the steps of a command, and reports their progress.
 
+use std::fs;
 use std::io::Write as _;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
@@ -17,9 +18,24 @@ pub(crate) fn say(line: &str) {
 
 /// Runs a command in the workspace, or in the folder that it names, and prints how long it took.
 pub(crate) fn run(name: &str, command: &Command) -> Result<()> {
+    run_from(name, command, Stdio::inherit())
+}
+
+/// Like [`run`], with these bytes as standard input.
+pub(crate) fn run_with_input(name: &str, command: &Command, input: &[u8]) -> Result<()> {
+    let (reader, mut writer) = std::io::pipe().context("can't create a pipe")?;
+    std::thread::scope(|scope| {
+        // A command that does not read all of its input reports why.
+        scope.spawn(move || writer.write_all(input));
+        run_from(name, command, reader.into())
+    })
+}
+
+fn run_from(name: &str, command: &Command, input: Stdio) -> Result<()> {
     say(&format!("==> {name}"));
     let started = Instant::now();
     let status = tied(command)
+        .stdin(input)
         .status()
         .with_context(|| format!("can't start {}", command.get_program().display()))?;
     if !status.success() {
@@ -71,4 +87,12 @@ fn tied(command: &Command) -> Command {
 pub(crate) fn root() -> PathBuf {
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR"));
     deploy.parent().unwrap_or(deploy).to_path_buf()
+}
+
+/// Creates a folder, or removes all that it contains.
+pub(crate) fn empty_folder(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        fs::remove_dir_all(folder).with_context(|| format!("can't empty {}", folder.display()))?;
+    }
+    fs::create_dir_all(folder).with_context(|| format!("can't create {}", folder.display()))
 }

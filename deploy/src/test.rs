@@ -1,5 +1,6 @@
 //! `cargo xtask test`: the daily checks, and with `--farm` the tests with real software.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -50,6 +51,19 @@ pub(crate) fn test(options: &Options) -> Result<()> {
         say(&format!("  - {line}"));
     }
     Ok(())
+}
+
+/// Runs all tests, also the long ones. Some of them install from this repository.
+pub(crate) fn before_release(repository: &Path) -> Result<()> {
+    let options = Options {
+        farm: true,
+        no_install: false,
+        names: Vec::new(),
+    };
+    test(&options)?;
+    run_tests("tests before a release", &options, |tests| {
+        tests.env("X2GOBROKER_RELEASE", repository).arg(ON_REQUEST)
+    })
 }
 
 fn all_tests(options: &Options) -> Result<()> {
@@ -126,9 +140,7 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
     } else if !farm::has_xpra_6()? {
         lines.push("tests with xpra 6: install micromamba".to_owned());
     }
-    lines.push(format!(
-        "long tests for a release: as root, cargo xtask test --farm {ON_REQUEST}"
-    ));
+    lines.push("long tests for a release: as root, cargo xtask release".to_owned());
     lines.push("benches, which were only compiled: cargo xtask bench".to_owned());
     lines.push("fuzz targets, which were only compiled: see CONTRIBUTING.md".to_owned());
     Ok(lines)

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use super::{commit, git, install};
+use super::install;
 use crate::steps::root;
 
 /// A line of `files.txt`.
@@ -196,28 +196,4 @@ fn packages_have_the_version_of_the_programs() {
     let text = fs::read_to_string(deploy().join("debian/changelog")).unwrap();
     let version = concat!("x2gobroker (", env!("CARGO_PKG_VERSION"), ") ");
     assert!(text.starts_with(version), "{text}");
-}
-
-#[test]
-#[ignore = "needs git"]
-fn commit_tells_changed_sources_and_is_not_that_of_a_surrounding_repository() {
-    let folder = tempfile::tempdir().unwrap();
-    let sources = folder.path();
-    fs::create_dir(sources.join(".git")).unwrap();
-    fs::write(sources.join("file"), "one").unwrap();
-    let author = ["-c", "user.name=a", "-c", "user.email=a@b"];
-    for command in [
-        &["init"][..],
-        &["add", "file"],
-        &["commit", "-m", "one"],
-        &["tag", "-am", "one", "v1"],
-    ] {
-        git(sources, &[&author, command].concat()).unwrap();
-    }
-    let id = git(sources, &["rev-parse", "--short=8", "HEAD"]).unwrap();
-    assert_eq!(commit(sources).unwrap(), id);
-    fs::write(sources.join("file"), "other").unwrap();
-    assert_eq!(commit(sources).unwrap(), format!("{id}-dirty"));
-    fs::create_dir(sources.join("archive")).unwrap();
-    assert_eq!(commit(&sources.join("archive")), None);
 }

@@ -1,0 +1,11 @@
+# Compiles the programs for the CPU $1 (x86_64 or aarch64). Runs in the system of create-system.sh.
+
+for cpu in x86_64 aarch64; do
+    tools=$cpu-conda-linux-gnu
+    export "CC_${cpu}_unknown_linux_gnu=$tools-gcc" "AR_${cpu}_unknown_linux_gnu=$tools-ar"
+    export "CARGO_TARGET_$(echo $cpu | tr a-z A-Z)_UNKNOWN_LINUX_GNU_LINKER=$tools-gcc"
+done
+cd /build/source
+exec cargo build --frozen --release --workspace --exclude tests --exclude fuzz --exclude xtask --bins \
+    --target "$1-unknown-linux-gnu" --target-dir /build/target \
+    --config 'source.crates-io.replace-with = "vendor"' --config 'source.vendor.directory = "/build/vendor"'

@@ -1,0 +1,197 @@
+# The packages for Enterprise Linux 8 and 9. build.sh runs this in a copy of deploy/ that has the programs in programs/.
+# It uses no macros of systemd or Red Hat, so that other distributions can build it, too.
+
+%global debug_package %{nil}
+%global __os_install_post %{nil}
+%global _build_id_links none
+# The same bytes from each build, in formats that Enterprise Linux 8 reads.
+%global _buildhost build
+%global source_date_epoch_from_changelog 0
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+%global _binary_payload w2.xzdio
+%global _binary_filedigest_algorithm 8
+
+# Creates the accounts of a file in sysusers.d, which must exist before files get their groups.
+%define create_accounts() %{expand:
+systemd-sysusers --replace=/usr/lib/sysusers.d/%1 - <<'END'
+%(grep -v '^#' %{_sourcedir}/sysusers.d/%1)
+END
+}
+# After an update, the running ones of these units start again. Packages neither enable nor start any.
+%define restart_units() %{expand:
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload || :
+    [ $1 -eq 1 ] || systemctl try-restart %* || :
+fi
+}
+%define remove_units() %{expand:
+if [ $1 -eq 0 ]; then
+    systemctl disable --quiet %* || :
+    [ ! -d /run/systemd/system ] || systemctl stop %* || :
+fi
+}
+
+Name: x2gobroker
+Version: %{program_version}
+Release: %{build_id}
+Summary: X2Go session broker
+License: AGPL-3.0-or-later
+Group: Applications/Internet
+Packager: x2gobroker as a mesh
+
+%description
+A session broker for X2Go without a central server.
+
+%package daemon
+Summary: X2Go session broker
+Requires: x2gobroker-common >= %{version}-%{release}
+Requires(pre): systemd
+Recommends: openssh-clients
+Suggests: js-jquery, novnc, systemd-pam, xpra
+Provides: x2gobroker = %{version}, x2gobroker-authservice = %{version}
+Provides: x2gobroker-loadchecker = %{version}, x2gobroker-ssh = %{version}
+Obsoletes: x2gobroker < 0.1, x2gobroker-authservice < 0.1, x2gobroker-loadchecker < 0.1, x2gobroker-ssh < 0.1
+
+%description daemon
+Tells X2Go Client which desktops a user may start, and on which X2Go server of
+the farm. Any number of brokers can serve the same farm.
+
+%package agent
+Summary: X2Go session broker: agent of an X2Go server
+Requires: x2gobroker-common >= %{version}-%{release}, x2goserver
+Requires(pre): systemd, x2goserver
+Recommends: libnotify, systemd-pam, xorg-x11-utils, xterm
+Suggests: nxproxy, tigervnc-server-minimal
+
+%description agent
+Reports the sessions and the load of an X2Go server to the brokers of its farm,
+and decides who may start a session there.
+
+The package contains a setuid program, x2gobroker-agent. Only root and the
+user x2gobroker may run it, to suspend and terminate sessions and to install
+temporary SSH keys.
+
+%package common
+Summary: X2Go session broker: tools for all hosts
+
+%description common
+Tools that join a host to a farm, renew its certificates, show the state of
+X2Go servers and drain them.
+
+%package ca
+Summary: X2Go session broker: certification authority of a farm
+Requires(pre): systemd
+
+%description ca
+Issues the certificates with which the brokers and X2Go servers of a farm
+recognise each other. One host of the farm needs it.
+
+%prep
+
+%build
+
+%install
+sh -e install.sh %{buildroot} "$PWD/programs" >/dev/null
+sh -e rpm/file-lists.sh
+rm -r %{buildroot}/usr/lib/pam.d
+install -m 644 -t %{buildroot}/etc/pam.d rpm/pam.d/*
+install -D -m 644 -t %{buildroot}/usr/lib/firewalld/services rpm/firewalld/*
+for package in daemon agent common ca; do
+    install -D -m 644 -t %{buildroot}/usr/share/licenses/x2gobroker-$package LICENSE
+done
+mkdir -p %{buildroot}/usr/share/bash-completion/completions
+$EMULATOR programs/x2gobrokerctl completion bash >%{buildroot}/usr/share/bash-completion/completions/x2gobrokerctl
+cd %{buildroot}/usr
+sed -i 's/^SocketGroup=www-data/SocketGroup=apache/' lib/systemd/system/x2gobroker-daemon.socket
+gzip -9 --no-name share/man/man*/*
+ln -s ../sbin/x2gobroker-daemon bin/x2gobroker-daemon
+ln -s ../man1/x2gobroker-daemon.1.gz share/man/man8/x2gobroker-daemon-debug.8.gz
+
+%pre daemon
+%create_accounts x2gobroker.conf
+
+%post daemon
+systemd-tmpfiles --create x2gobroker-daemon.conf || :
+# The authservice must not stop before the broker has answered its last clients. They would read "Access denied".
+was_active=
+if [ $1 -gt 1 ] && systemctl is-active --quiet x2gobroker-daemon.service; then
+    was_active=yes
+    systemctl stop x2gobroker-daemon.service 2>/dev/null || :
+fi
+%restart_units x2gobroker-authservice.service x2gobroker-gateway.service x2gobroker-loadchecker.service
+[ -z "$was_active" ] || systemctl start x2gobroker-daemon.service || :
+
+%preun daemon
+%remove_units x2gobroker-daemon.socket x2gobroker-loadchecker.socket
+%remove_units x2gobroker-daemon.service x2gobroker-gateway.service x2gobroker-loadchecker.service x2gobroker-authservice.service
+
+%pre agent
+%create_accounts x2gobroker-agent.conf
+
+%post agent
+%restart_units x2gobroker-agentd.service
+
+%preun agent
+%remove_units x2gobroker-agentd.service x2gobroker-task.socket x2gobroker-xpra.socket
+
+%postun agent
+# sshd would run a program that no longer exists.
+settings=/etc/ssh/sshd_config.d/01-x2gobroker.conf
+if [ $1 -eq 0 ] && [ -e $settings ]; then
+    rm $settings
+    systemctl try-reload-or-restart sshd || :
+fi
+
+%post common
+%restart_units x2gobroker-renew.service
+
+%preun common
+%remove_units x2gobroker-renew.service
+
+%pre ca
+%create_accounts x2gobroker-ca.conf
+
+%post ca
+%restart_units x2gobroker-ca.service
+
+%preun ca
+%remove_units x2gobroker-ca.service
+
+%files daemon -f x2gobroker-daemon.files
+%license /usr/share/licenses/x2gobroker-daemon
+%dir /etc/fail2ban
+%dir /etc/fail2ban/filter.d
+%dir /etc/x2go
+%dir /etc/x2go/broker
+%dir /usr/lib/x2gobroker
+%dir /usr/share/doc/x2gobroker-daemon
+%dir /usr/share/doc/x2gobroker-daemon/examples
+/usr/bin/x2gobroker-daemon
+%doc /usr/share/man/man8/x2gobroker-daemon-debug.8.gz
+
+%files agent -f x2gobroker-agent.files
+%license /usr/share/licenses/x2gobroker-agent
+%dir /usr/lib/x2go
+%dir /usr/lib/x2gobroker
+%dir /usr/share/doc/x2gobroker-agent
+%dir /usr/share/doc/x2gobroker-agent/examples
+
+%files common -f x2gobroker-common.files
+%license /usr/share/licenses/x2gobroker-common
+%dir /usr/lib/systemd/system/x2gobroker-xpra-.service.d
+%dir /usr/lib/firewalld
+%dir /usr/lib/firewalld/services
+%dir /usr/share/bash-completion
+%dir /usr/share/bash-completion/completions
+/usr/lib/firewalld/services/x2gobroker.xml
+/usr/lib/firewalld/services/x2gobroker-farm.xml
+/usr/lib/firewalld/services/x2gobroker-gateway.xml
+/usr/share/bash-completion/completions/x2gobrokerctl
+
+%files ca -f x2gobroker-ca.files
+%license /usr/share/licenses/x2gobroker-ca
+
+%changelog
+* Sun Dec 27 2026 x2gobroker as a mesh - %{version}-%{release}
+- See docs/upgrading.md.

@@ -1,0 +1,74 @@
+//! What the history of the repository says about the sources.
+
+use std::path::Path;
+use std::process::Command;
+
+/// Returns the ID of the last commit, with `-dirty` if tracked files differ from it.
+pub(crate) fn commit(sources: &Path) -> Option<String> {
+    let describe = [
+        "describe",
+        "--always",
+        "--dirty",
+        "--abbrev=8",
+        "--exclude=*",
+    ];
+    git(sources, &describe)
+}
+
+/// Returns time and ID of the last commit, for the version of packages. Without them, apt and dnf would not replace
+/// the packages of an earlier build.
+pub(crate) fn build_id(sources: &Path) -> Option<String> {
+    let date = "--date=format-local:%Y%m%d.%H%M%S";
+    git(
+        sources,
+        &["log", "-1", "--abbrev=8", "--format=%cd.%h", date],
+    )
+}
+
+/// Returns the time of the last commit, in seconds since 1970.
+pub(crate) fn commit_time(sources: &Path) -> Option<String> {
+    git(sources, &["log", "-1", "--format=%ct"])
+}
+
+/// Returns what git prints about these sources.
+fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
+    // A source archive has no history. If it is in a folder of another repository, git would use that.
+    if !sources.join(".git").exists() {
+        return None;
+    }
+    let mut git = Command::new("git");
+    git.args(arguments).env("TZ", "UTC").current_dir(sources);
+    let done = git.output().ok().filter(|done| done.status.success())?;
+    Some(String::from_utf8_lossy(&done.stdout).trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::{commit, git};
+
+    #[test]
+    #[ignore = "needs git"]
+    fn commit_tells_changed_sources_and_is_not_that_of_a_surrounding_repository() {
+        let folder = tempfile::tempdir().unwrap();
+        let sources = folder.path();
+        fs::create_dir(sources.join(".git")).unwrap();
+        fs::write(sources.join("file"), "one").unwrap();
+        let author = ["-c", "user.name=a", "-c", "user.email=a@b"];
+        for command in [
+            &["init"][..],
+            &["add", "file"],
+            &["commit", "-m", "one"],
+            &["tag", "-am", "one", "v1"],
+        ] {
+            git(sources, &[&author, command].concat()).unwrap();
+        }
+        let id = git(sources, &["rev-parse", "--short=8", "HEAD"]).unwrap();
+        assert_eq!(commit(sources).unwrap(), id);
+        fs::write(sources.join("file"), "other").unwrap();
+        assert_eq!(commit(sources).unwrap(), format!("{id}-dirty"));
+        fs::create_dir(sources.join("archive")).unwrap();
+        assert_eq!(commit(&sources.join("archive")), None);
+    }
+}

@@ -1,0 +1,260 @@
+//! `cargo xtask release`: signed packages and repositories for all supported systems.
+//!
+//! The steps run in a system with fixed tools and paths, see `deploy/release`, so the same commit and key give the
+//! same bytes.
+
+mod materials;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cargo::{cargo, programs};
+use crate::package::Format;
+use crate::repository::{Signer, Signing};
+use crate::steps::{empty_folder, root, run, say};
+use crate::{git, machine, test};
+
+/// The options of the command.
+#[derive(Debug, clap::Args)]
+#[command(mut_arg("key", |key| key.required(true)))]
+pub(crate) struct Options {
+    #[command(flatten)]
+    signing: Signing,
+    /// Leave out checks, for example to compare the bytes of a published release.
+    #[arg(long, value_name = "CHECK", value_delimiter = ',')]
+    skip: Vec<Check>,
+}
+
+/// A check that can be left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Check {
+    /// Known vulnerabilities of the dependencies. This downloads the RustSec database from GitHub.
+    Advisories,
+    /// All tests, which take about two hours.
+    Tests,
+}
+
+pub(crate) fn release(options: &Options) -> Result<()> {
+    check_machine()?;
+    let signer = options.signing.read()?;
+    let build = Build::of_last_commit()?;
+    build.create_system()?;
+    build.check_dependencies("licenses")?;
+    if !options.skip.contains(&Check::Advisories) {
+        build.check_dependencies("advisories")?;
+    }
+    build.copy_sources()?;
+    let repository = build.folder().join(REPOSITORY);
+    empty_folder(&repository)?;
+    // Before the long steps, an empty repository shows that the key and its passphrase work.
+    build.sign(&signer)?;
+    empty_folder(&repository)?;
+
+    for cpu in CPUS {
+        build.compile_and_package(cpu)?;
+    }
+    build.describe(&repository)?;
+    build.sign(&signer)?;
+    let mut lint = build.shell();
+    run(
+        "checks of the packages",
+        lint.args(["-e", "source/deploy/release/check-packages.sh", REPOSITORY]),
+    )?;
+    if !options.skip.contains(&Check::Tests) {
+        test::before_release(&repository)?;
+    }
+
+    // Only a release that has passed its checks gets this name.
+    let release = build.dist.join(build.name());
+    empty_folder(&release)?;
+    fs::rename(&repository, &release)
+        .with_context(|| format!("can't create {}", release.display()))?;
+    say(&format!("The release is in {}", release.display()));
+    for check in &options.skip {
+        say(&format!("NOT CHECKED: {check:?}"));
+    }
+    Ok(())
+}
+
+fn check_machine() -> Result<()> {
+    ensure!(
+        machine::is_root()?,
+        "this needs root, for namespaces and mounts"
+    );
+    ensure!(
+        std::env::consts::ARCH == "x86_64",
+        "the compilers for releases run only on x86-64"
+    );
+    for program in ["mmdebstrap", "micromamba"] {
+        ensure!(
+            machine::has_program(program),
+            "{program} is missing; install it"
+        );
+    }
+    Ok(())
+}
+
+/// The build of a commit.
+struct Build {
+    /// `target/dist`.
+    dist: PathBuf,
+    commit: String,
+    commit_time: String,
+    id: String,
+}
+
+impl Build {
+    fn of_last_commit() -> Result<Self> {
+        let no_clone = "a release needs a clone of the repository, and git";
+        let commit = git::commit(&root()).context(no_clone)?;
+        ensure!(
+            !commit.ends_with("-dirty"),
+            "commit or undo your changes first; see git status"
+        );
+        Ok(Self {
+            dist: programs()?.with_file_name("dist"),
+            commit,
+            commit_time: git::commit_time(&root()).context(no_clone)?,
+            id: git::build_id(&root()).context(no_clone)?,
+        })
+    }
+
+    fn version(&self) -> String {
+        format!("{}+{}", env!("CARGO_PKG_VERSION"), self.commit)
+    }
+
+    fn name(&self) -> String {
+        format!("x2gobroker-{}", self.version())
+    }
+
+    fn system(&self) -> PathBuf {
+        self.dist.join("system")
+    }
+
+    /// Returns the folder in which [`Self::shell`] starts.
+    fn folder(&self) -> PathBuf {
+        self.dist.join("build")
+    }
+
+    /// Returns a command for `sh` in the system.
+    fn shell(&self) -> Command {
+        let mut shell = Command::new("sh");
+        shell.args(["-e", "deploy/release/enter-system.sh"]);
+        shell.args([self.system(), self.folder()]);
+        shell.arg(format!("SOURCE_DATE_EPOCH={}", self.commit_time));
+        shell.arg(format!("X2GOBROKER_COMMIT={}", self.commit));
+        shell.arg("sh");
+        shell
+    }
+
+    fn create_system(&self) -> Result<()> {
+        fs::create_dir_all(self.folder())
+            .with_context(|| format!("can't create {}", self.folder().display()))?;
+        let mut create = Command::new("sh");
+        create.args(["-e", "deploy/release/create-system.sh"]);
+        run("system for releases", create.arg(self.system()))
+    }
+
+    /// Runs a check of cargo-deny. Not in the system, because it needs the network.
+    fn check_dependencies(&self, check: &str) -> Result<()> {
+        let mut deny = Command::new(self.system().join("opt/toolchain/bin/cargo-deny"));
+        deny.args([
+            "--locked",
+            "--workspace",
+            "check",
+            "--config",
+            "deploy/release/deny.toml",
+        ]);
+        run(&format!("{check} of the dependencies"), deny.arg(check))
+    }
+
+    /// Copies the files of the commit and all crates that it needs, unless an earlier run has done so.
+    fn copy_sources(&self) -> Result<()> {
+        let (source, archive) = (
+            self.folder().join("source"),
+            self.folder().join("source.tar"),
+        );
+        let done = source.join(format!(".{}", self.commit));
+        if done.exists() {
+            return Ok(());
+        }
+        empty_folder(&source)?;
+        let prefix = format!("--prefix={}/", self.name());
+        let mut git = Command::new("git");
+        git.args([
+            "-c",
+            "tar.umask=022",
+            "archive",
+            &prefix,
+            "HEAD",
+            "--output",
+        ]);
+        run("archive of the sources", git.arg(&archive))?;
+        // With the current time, so that cargo never keeps programs of another commit.
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--touch", "--strip-components=1", "--file"]);
+        run("sources", tar.arg(archive).current_dir(source))?;
+        let mut vendor = cargo(&["vendor", "--quiet", "--locked", "--versioned-dirs"]);
+        run(
+            "sources of the dependencies",
+            vendor.arg(self.folder().join("vendor")),
+        )?;
+        fs::write(&done, "").with_context(|| format!("can't write {}", done.display()))
+    }
+
+    fn compile_and_package(&self, cpu: &str) -> Result<()> {
+        let step = |name: &str, script: &str, arguments: &[&str]| {
+            let mut shell = self.shell();
+            shell.args(["-e", &format!("source/{script}"), cpu]);
+            run(&format!("{name} for {cpu}"), shell.args(arguments))
+        };
+        let programs = format!("target/{cpu}-unknown-linux-gnu/release");
+        step("programs", "deploy/release/compile.sh", &[])?;
+        step(
+            "start with glibc 2.28",
+            "deploy/release/check-programs.sh",
+            &[&programs],
+        )?;
+        for format in [Format::Deb, Format::Rpm] {
+            step(
+                &format!("{format:?} packages"),
+                format.script(),
+                &[&programs, REPOSITORY, &self.id],
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Adds the sources, the bill of materials, and the licences of the dependencies.
+    fn describe(&self, repository: &Path) -> Result<()> {
+        let crates = materials::shipped_crates()?;
+        let write = |name: &str, text: String| {
+            fs::write(repository.join(name), text).with_context(|| format!("can't write {name}"))
+        };
+        write(
+            "x2gobroker.cdx.json",
+            materials::bill(&self.version(), &crates),
+        )?;
+        write(
+            "third-party-licences.txt",
+            materials::licences(&self.folder().join("vendor"), &crates)?,
+        )?;
+        let compress = format!("gzip -9 --no-name <source.tar >{REPOSITORY}/x2gobroker.tar.gz");
+        run(
+            "compression of the sources",
+            self.shell().args(["-ec", &compress]),
+        )
+    }
+
+    fn sign(&self, signer: &Signer) -> Result<()> {
+        signer.create_repository(self.shell(), Path::new("source"), Path::new(REPOSITORY))
+    }
+}
+
+/// As `uname -m` prints them.
+const CPUS: [&str; 2] = ["x86_64", "aarch64"];
+/// The folder of the release until it has passed its checks.
+const REPOSITORY: &str = "repository";
