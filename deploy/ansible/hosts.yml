@@ -1,5 +1,7 @@
 # An example: the hosts of a farm, with their settings.
 all:
+  vars:
+    x2gobroker_repository: https://packages.example.org/x2gobroker
   children:
     ca:
       hosts:
@@ -12,7 +14,7 @@ all:
         broker[1:2]:
       vars:
         x2gobroker_https: "{{ inventory_dir }}/https"
-        x2gobroker_files:
+        x2gobroker_broker_files:
           x2gobroker.conf: |
             [global]
             ignore-primary-group-memberships = no
@@ -37,6 +39,6 @@ all:
       hosts:
         s[1:300]:
       vars:
-        x2gobroker_files:
+        x2gobroker_agent_files:
           x2gobroker-agentd.toml: |
             seeds = {{ groups.brokers | to_json }}

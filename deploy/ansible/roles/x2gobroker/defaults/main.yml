@@ -1,8 +1,13 @@
 # What the host is for the farm: agent (an X2Go server), broker, operator or ca.
 x2gobroker_role: agent
-# The folder with the packages, on this computer. `cargo xtask package` writes them there.
+# The address of a repository from `cargo xtask release`, and a copy of its public key on this computer.
+x2gobroker_repository: ""
+x2gobroker_repository_key: "{{ inventory_dir }}/x2gobroker.asc"
+# Without a repository: the folder on this computer to which `cargo xtask package` has written Debian packages.
 x2gobroker_packages: "{{ playbook_dir }}/../../target/package"
-# Files below /etc/x2go, with their text. Files that are not listed don't change.
+# Files below /etc/x2go, with their text: for brokers, for X2Go servers, and for both. Other files don't change.
+x2gobroker_broker_files: {}
+x2gobroker_agent_files: {}
 x2gobroker_files: {}
 # A folder on this computer with broker.crt and broker.key, for HTTPS. If empty, none are copied.
 x2gobroker_https: ""

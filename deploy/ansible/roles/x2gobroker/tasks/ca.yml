@@ -8,3 +8,5 @@
     name: x2gobroker-ca
     enabled: true
     state: started
+  # With --check, the unit may not be installed.
+  when: not (ansible_check_mode and x2gobroker_is_outdated)

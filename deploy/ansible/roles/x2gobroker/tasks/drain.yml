@@ -1,9 +1,3 @@
-- name: Compare the installed package
-  ansible.builtin.apt:
-    deb: /var/cache/x2gobroker/x2gobroker-agent.deb
-  check_mode: true
-  register: x2gobroker_update
-
 - name: Ask for the state of the server
   ansible.builtin.command: x2gobrokerctl status --json {{ x2gobroker_node }}
   delegate_to: "{{ x2gobroker_operator }}"
@@ -16,5 +10,5 @@
   ansible.builtin.command: x2gobrokerctl drain {{ x2gobroker_node }} --reason "{{ x2gobroker_reason }}"
   delegate_to: "{{ x2gobroker_operator }}"
   when: >-
-    x2gobroker_update is changed and x2gobroker_status.rc == 0 and
+    not ansible_check_mode and x2gobroker_status.rc == 0 and
     (x2gobroker_status.stdout | from_json).servers[0].state in ['ready', 'full']

@@ -1,3 +1,9 @@
+- name: Report the role
+  ansible.builtin.debug:
+    msg: would join as {{ x2gobroker_role }}
+  changed_when: true
+  when: ansible_check_mode
+
 - name: Create a token
   ansible.builtin.command: x2gobroker-ca token --role {{ x2gobroker_role }} --node {{ x2gobroker_node }}
   delegate_to: "{{ x2gobroker_ca }}"
@@ -10,3 +16,4 @@
   vars:
     # Otherwise, the journal of the host would contain the token.
     ansible_no_target_syslog: true
+  when: not ansible_check_mode

@@ -1,15 +1,6 @@
-- name: Create the directory of the packages
-  ansible.builtin.file:
-    path: /var/cache/x2gobroker
-    state: directory
-    mode: "0755"
-
-- name: Copy the packages
-  ansible.builtin.copy:
-    src: "{{ lookup('fileglob', x2gobroker_packages ~ '/' ~ item ~ '_*.deb') }}"
-    dest: /var/cache/x2gobroker/{{ item }}.deb
-    mode: "0644"
-  loop: "{{ x2gobroker_packages_of[x2gobroker_role] }}"
+# This sets x2gobroker_is_outdated.
+- name: Look for new packages
+  ansible.builtin.include_tasks: "{{ x2gobroker_family }}-source.yml"
 
 - name: Look for the certificate of the host
   ansible.builtin.stat:
@@ -18,12 +9,11 @@
 
 - name: Drain the server before an update
   ansible.builtin.include_tasks: drain.yml
-  when: x2gobroker_role == 'agent' and x2gobroker_certificate.stat.exists
+  when: x2gobroker_role == 'agent' and x2gobroker_certificate.stat.exists and x2gobroker_is_outdated
 
 - name: Install the packages
-  ansible.builtin.apt:
-    deb: /var/cache/x2gobroker/{{ item }}.deb
-  loop: "{{ x2gobroker_packages_of[x2gobroker_role] }}"
+  ansible.builtin.include_tasks: install.yml
+  when: x2gobroker_is_outdated
 
 - name: Set up the CA
   ansible.builtin.include_tasks: ca.yml
@@ -39,4 +29,4 @@
 
 - name: Check the host
   ansible.builtin.include_tasks: check.yml
-  when: x2gobroker_role in x2gobroker_service_of
+  when: x2gobroker_role in x2gobroker_service_of and not ansible_check_mode

@@ -6,7 +6,7 @@
     group: x2gobroker
     mode: "0640"
   loop: [broker.crt, broker.key]
-  when: x2gobroker_https != ''
+  when: x2gobroker_role == 'broker' and x2gobroker_https != ''
 
 - name: Write the configuration
   ansible.builtin.copy:
@@ -15,7 +15,7 @@
     group: x2gobroker
     # x2gobroker.conf can hold the first AUTHID of clients.
     mode: "{{ '0640' if item.key == 'x2gobroker.conf' else '0644' }}"
-  loop: "{{ x2gobroker_files | dict2items }}"
+  loop: "{{ x2gobroker_files | combine(x2gobroker_files_of[x2gobroker_role]) | dict2items }}"
   loop_control:
     label: "{{ item.key }}"
   register: x2gobroker_written

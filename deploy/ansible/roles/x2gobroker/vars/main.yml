@@ -11,3 +11,11 @@ x2gobroker_service_of:
 x2gobroker_node: "{{ ansible_facts.nodename }}"
 # Tells our drains from those of administrators, which stay.
 x2gobroker_reason: update by Ansible
+x2gobroker_names: "{{ x2gobroker_packages_of[x2gobroker_role] }}"
+x2gobroker_family: "{{ 'apt' if ansible_facts.os_family == 'Debian' else 'dnf' }}"
+x2gobroker_apt_arguments: >-
+  {{ x2gobroker_names | map('regex_replace', '^(.+)$', '\1' if x2gobroker_repository else '/var/cache/x2gobroker/\1.deb') | join(' ') }}
+# A host that is in both groups keeps the files of its roles apart.
+x2gobroker_files_of:
+  agent: "{{ x2gobroker_agent_files }}"
+  broker: "{{ x2gobroker_broker_files }}"
