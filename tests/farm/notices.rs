@@ -145,7 +145,8 @@ pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &s
         broker,
         &format!("x2gobrokerctl message --all --user {user} '{TEXT}'"),
     );
-    assert_eq!(shown, "s1: shown in 1 session\n");
+    let name = shell(server, "hostname");
+    assert_eq!(shown, format!("{}: shown in 1 session\n", name.trim()));
     wait_for_window(class);
     let window = server.exec(&["pgrep", "-u", user, "-f", "X2GoMessage|xmessage"]);
     assert_eq!(window.is_ok(), class == OWN_WINDOW, "{window:?}");

@@ -93,11 +93,9 @@ impl<'a> Transcript<'a> {
         self.text += &output;
     }
 
-    /// Runs a command on the first broker host. Returns it with its output and errors.
+    /// Returns a command with its output.
     fn output(&self, command: &str) -> String {
-        let script = format!("{X2GOBROKERCTL}; {command} 2>&1 || :");
-        let run = ["sh", "-c", &script, &program("x2gobrokerctl"), OPERATOR];
-        let output = self.lab.exec(OPERATOR_HOST, SERVICE, &run).unwrap();
+        let output = run(self.lab, command);
         let lines = output.lines().map(|line| masked(line) + "\n");
         format!("$ {}\n{}\n", masked(command), lines.collect::<String>())
     }
@@ -111,8 +109,15 @@ impl<'a> Transcript<'a> {
     }
 }
 
+/// Runs a command on the first broker host. Returns its output and errors.
+pub(crate) fn run(lab: &Lab, command: &str) -> String {
+    let script = format!("{X2GOBROKERCTL}; {command} 2>&1 || :");
+    let run = ["sh", "-c", &script, &program("x2gobrokerctl"), OPERATOR];
+    lab.exec(OPERATOR_HOST, SERVICE, &run).unwrap()
+}
+
 /// Replaces what differs between runs: times, IDs, versions and loads, and so the widths of columns.
-fn masked(line: &str) -> String {
+pub(crate) fn masked(line: &str) -> String {
     let line = match line.split_once(": load ") {
         Some((before, load)) => {
             let (_, after) = load.split_once(')').unwrap_or_default();

@@ -128,7 +128,7 @@ pub(crate) fn install(host: &Booted<'_>, folder: &str, packages: &[&str]) {
     );
 }
 
-/// Updates all installed packages of ours with those in a folder.
+/// Replaces all installed packages of ours with the newer or older ones in a folder.
 pub(crate) fn update(host: &Booted<'_>, folder: &str) {
     shell(host, &format!("cd {folder}; {UPDATE}"));
 }
@@ -155,7 +155,7 @@ fn request(host: &Booted<'_>, task: &str) -> anyhow::Result<String> {
 const UPDATE: &str = r#"
     format='${db:Status-Status} ./${Package}_*.deb\n'
     files=$(dpkg-query --show --showformat="$format" 'x2gobroker*' | sed -n 's/^installed //p')
-    apt-get install --yes $files"#;
+    apt-get install --yes --allow-downgrades $files"#;
 
 const SELECT_SESSION: &str = "task=selectsession&sid=farm";
 
@@ -165,17 +165,19 @@ const CONFIGURE_BROKER: &str = "
     printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
     sed -i 's/^command=MATE/command=TERMINAL/' x2gobroker-sessionprofiles.conf";
 
-/// The second service lets users log in.
+/// The first service lets users log in. The names of the others depend on the distribution.
 const ADD_USERS: &str = "
     for user in alice bob carol; do
         useradd --create-home --shell /bin/bash $user
         echo $user:pw-$user | chpasswd
     done
-    systemctl start ssh systemd-user-sessions
-    if [ -e /usr/sbin/x2gocleansessions ]; then systemctl start x2goserver; fi";
+    systemctl start systemd-user-sessions
+    for unit in ssh sshd x2goserver x2gocleansessions; do
+        if [ -e /lib/systemd/system/$unit.service ]; then systemctl start $unit; fi
+    done";
 
 /// Ansible needs Python there.
 const READY_SYSTEM: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,python3-apt,libencode-locale-perl,libnotify-bin
+    packages=openssh-server,openssh-client,xterm,curl,x2goserver,python3,libencode-locale-perl,libnotify-bin
     packages=$packages,x11-utils,nftables,postgresql,libdbd-pg-perl
-    mmdebstrap --quiet --variant=important --include=$packages "$1" "$2""#;
+    mmdebstrap --quiet --variant=important --aptopt='Acquire::Retries "0"' --include=$packages "$1" "$2""#;

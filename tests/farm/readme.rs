@@ -1,36 +1,37 @@
-//! The farm of two hosts in README.md, set up with the commands as they stand there.
+//! The first farm in README.md, set up with the commands as they stand there.
+
+use std::path::Path;
 
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 
 use crate::notices::assert_notified;
-use crate::packaged_hosts::{boot, debian, share, shell, up, wait_until_ready};
-use crate::versions::build;
+use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
+use crate::repository::{self, from_the_lab};
 
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
 fn commands_of_the_readme_give_a_user_a_desktop() {
-    follow_the_readme(&up(1, 1));
+    follow_the_readme(&up(1, 1), &repository::of_these_programs());
 }
 
-/// Sets up the hosts broker1 and s1, and logs a user in.
-pub(crate) fn follow_the_readme(lab: &Lab) {
-    let packages = share(lab, "new", &build());
+/// Sets up the first host, logs a user in, and adds a server.
+pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path) {
+    let _web_server = repository::serve(lab, repository);
     let system = debian("readme-system", "trixie", NEW_SYSTEM);
-    let broker = boot(lab, HostName::broker(1), &system);
+    let first = boot(lab, HostName::broker(1), &system);
     let server = boot(lab, HostName::server(1), &system);
+    let [on_first, on_client, on_server] = [1, 2, 3].map(commands_of_step);
+    assert_eq!(
+        [&on_first, &on_client, &on_server].map(|step| step.trim().lines().count()),
+        [2; 3]
+    );
 
-    let printed = shell(&broker, &format!("cd {packages}\n{}", commands_of_step(2)));
-    let join = printed
-        .lines()
-        .rfind(|line| line.contains("x2gobroker-join"));
-    let on_server = commands_of_step(3).replace("x2gobroker-join TOKEN", join.unwrap());
-    shell(&server, &format!("cd {packages}\n{on_server}"));
-    wait_until_ready(&broker, "s1");
+    let printed = shell(&first, &from_the_lab(&on_first));
+    wait_until_ready(&first, "broker1");
 
-    let on_client = commands_of_step(4);
     let (copy, client) = on_client.split_once("\nx2goclient --broker-url=").unwrap();
     let (broker_url, trust) = client.trim().split_once(' ').unwrap();
-    allow_ssh(lab, &broker);
+    allow_ssh(lab, &first);
     lab.exec(CLIENT_HOST, "desk", &["sh", "-ec", copy]).unwrap();
     let login = Login {
         broker_url,
@@ -38,12 +39,25 @@ pub(crate) fn follow_the_readme(lab: &Lab) {
     };
     let mut desktop = Desktop::log_in_with(lab, login, &["--no-menu", trust]).unwrap();
     desktop.wait_until_seen("X2GO-alice").unwrap();
-    assert_notified(&broker, &server, "alice", "mate-notification-daemon");
-    assert_eq!(
-        shell(&broker, "x2gobrokerctl doctor"),
-        "No problems found.\n"
+    assert_notified(&first, &first, "alice", "mate-notification-daemon");
+    assert_healthy(&first);
+
+    // A second installation of the desktop would only take time.
+    let join = printed
+        .lines()
+        .rfind(|line| line.contains("x2gobroker-join"));
+    let on_server = on_server.replace("x2gobroker-join TOKEN", join.unwrap());
+    shell(
+        &server,
+        &from_the_lab(&on_server.replace(" mate-desktop-environment", "")),
     );
-    let found = shell(&server, "x2gobrokerctl doctor");
+    wait_until_ready(&first, "s1");
+    assert_healthy(&server);
+}
+
+#[track_caller]
+fn assert_healthy(host: &Booted<'_>) {
+    let found = shell(host, "x2gobrokerctl doctor");
     assert!(found.ends_with("No problems found.\n"), "{found}");
 }
 
@@ -71,15 +85,14 @@ const MAKE_KEY: &str = r"
     ssh-keygen -q -t ed25519 -N '' -f key
     cat key.pub";
 
-/// Hosts of a lab can't download packages, and nobody answers the question of apt. Without manuals and
-/// translations, the desktop is installed faster.
+/// Hosts of a lab can't reach Debian's mirrors. Without manuals and translations, the desktop is installed faster.
 const NEW_SYSTEM: &str = r#"
-    mmdebstrap --quiet --variant=important --include=openssh-server,curl --dpkgopt=force-unsafe-io \
+    mmdebstrap --quiet --variant=important --include=openssh-server,wget --dpkgopt=force-unsafe-io \
         --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/help/*' \
         --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' "$1" "$2"
     cp /etc/resolv.conf "$2/etc"
-    echo 'APT::Get::Assume-Yes "true";' >"$2/etc/apt/apt.conf.d/lab"
+    echo 'Acquire::Retries "0";' >"$2/etc/apt/apt.conf.d/lab"
     chroot "$2" apt-get update
-    chroot "$2" apt-get install --download-only x2goserver openssh-client libencode-locale-perl libnotify-bin \
-        x11-utils xterm mate-desktop-environment
+    chroot "$2" apt-get install --yes --download-only x2goserver openssh-client libencode-locale-perl libnotify-bin \
+        x11-utils xterm zutty mate-desktop-environment
 "#;

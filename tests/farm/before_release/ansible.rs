@@ -3,81 +3,144 @@
 use std::fs;
 use std::path::Path;
 
-use tests::lab::{Booted, CLIENT_HOST, Lab};
+use tests::lab::{Booted, CLIENT_HOST, HostName, Lab};
 use tests::process::{command, run};
 use tests::wait::now;
 
+use super::enterprise_linux;
 use super::logins::Users;
-use crate::packaged_hosts::{boot, ready_system, share, shell, up};
-use crate::versions::{build, released};
+use crate::packaged_hosts::{boot, ready_system, share, shell, up, wait_until_ready};
+use crate::repository::{self, EXAMPLE_URL, URL};
+use crate::versions::released;
 
 #[test]
-#[ignore = "needs ansible-core, and builds packages of the released version"]
+#[ignore = "needs ansible-core and a release, and builds packages of the released version"]
 fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
     let lab = up(2, 3);
+    let _web_server = repository::serve(&lab, &repository::of_the_release());
     let released = share(&lab, "released", &released());
-    let new = share(&lab, "new", &build());
     let system = ready_system();
     let hosts = [lab.brokers(), lab.servers()].concat();
-    let hosts: Vec<Booted<'_>> = hosts
-        .iter()
-        .map(|name| boot(&lab, *name, &system))
-        .collect();
-    let key = lab.exec(CLIENT_HOST, "root", &["sh", "-ec", CREATE_KEY]);
-    let key = key.unwrap();
-    for host in &hosts {
-        let allow = format!("mkdir -p /root/.ssh; echo '{key}' >/root/.ssh/authorized_keys");
-        shell(host, &allow);
-    }
-    write_playbook(&lab);
+    let hosts = Vec::from_iter(hosts.iter().map(|name| boot(&lab, *name, &system)));
+    shell(&hosts[0], "! python3 -c 'import apt'");
+    allow_ssh(&lab, &hosts);
+    // With the variables that earlier versions of the role had.
+    let earlier = [("_broker_files", "_files"), ("_agent_files", "_files")];
+    write_playbook(&lab, &[&earlier[..], &[("s[1:300]", "s[1:3]")]].concat());
 
     let begun = now();
-    play(&lab, &released, "").unwrap();
+    play(
+        &lab,
+        &format!("-e x2gobroker_repository= -e x2gobroker_packages={released}"),
+    )
+    .unwrap();
     println!("the farm was set up after {:.0?}", begun.elapsed());
     let users = Users::with_sessions(&lab);
     let seen = users.log_in_during(|| {
         let begun = now();
-        play(&lab, &new, "").unwrap();
+        play(&lab, "").unwrap();
         println!("it was updated after {:.0?}", begun.elapsed());
     });
     println!("{seen}");
     seen.assert_unnoticed();
-    let again = play(&lab, &new, "").unwrap();
-    assert_eq!(again.matches(" changed=0 ").count(), hosts.len(), "{again}");
+    let status = shell(&hosts[0], "x2gobrokerctl status");
+    assert_eq!(
+        status.matches(env!("CARGO_PKG_VERSION")).count(),
+        hosts.len(),
+        "{status}"
+    );
+    assert_eq!(n_unchanged(&lab, ""), hosts.len());
 
     let wrong = "--limit servers -e '{x2gobroker_files: {x2gobroker-agentd.toml: wrong}}'";
-    play(&lab, &new, wrong).unwrap_err();
+    play(&lab, wrong).unwrap_err();
     let changed = "grep --count wrong /etc/x2go/x2gobroker-agentd.toml || :";
     let changed = hosts[2..].iter().map(|server| shell(server, changed));
     assert_eq!(changed.collect::<String>(), "1\n0\n0\n");
 }
 
-/// Runs the playbook with the packages in this folder, and returns its output.
-fn play(lab: &Lab, packages: &str, options: &str) -> anyhow::Result<String> {
+#[test]
+#[ignore = "needs ansible-core and a release"]
+fn brokers_of_both_families_are_servers_too_and_a_check_changes_nothing() {
+    let lab = up(2, 0);
+    let _web_server = repository::serve(&lab, &repository::of_the_release());
+    let hosts = [
+        boot(&lab, HostName::broker(1), &enterprise_linux::system()),
+        boot(&lab, HostName::broker(2), &ready_system()),
+    ];
+    allow_ssh(&lab, &hosts);
+    write_playbook(&lab, &[("s[1:300]", "broker[1:2]")]);
+    let traces = || {
+        hosts
+            .each_ref()
+            .map(|host| shell(host, "find /etc /usr/sbin -name '*x2gobroker*'"))
+    };
+
+    let before = traces();
+    let checked = play(&lab, "--check").unwrap();
+    assert_eq!(
+        checked.matches("would join as agent").count(),
+        2,
+        "{checked}"
+    );
+    assert_eq!(traces(), before);
+
+    play(&lab, "").unwrap();
+    for host in &hosts {
+        wait_until_ready(&hosts[0], shell(host, "hostname").trim());
+        shell(
+            host,
+            "grep 8080 /etc/x2go/broker/defaults.conf; grep broker2 /etc/x2go/x2gobroker-agentd.toml",
+        );
+    }
+    assert_eq!(n_unchanged(&lab, "--check"), 2);
+    assert_eq!(n_unchanged(&lab, ""), 2);
+}
+
+/// Runs the playbook, and returns its output.
+fn play(lab: &Lab, options: &str) -> anyhow::Result<String> {
     let play = format!(
         "cd {}/ansible
-        export ANSIBLE_HOST_KEY_CHECKING=False
-        ansible-playbook -i hosts.yml -e x2gobroker_packages={packages} farm.yml {options}",
+        cp ../repository/x2gobroker.asc .
+        export ANSIBLE_HOST_KEY_CHECKING=False ANSIBLE_PIPELINING=True
+        ansible-playbook -i hosts.yml farm.yml {options} >output || {{ tail -n 30 output >&2; exit 1; }}
+        cat output",
         Lab::SHARED
     );
     lab.exec(CLIENT_HOST, "root", &["sh", "-ec", &play])
 }
 
+/// Runs the playbook, and returns the number of hosts for which it reports no change.
+fn n_unchanged(lab: &Lab, options: &str) -> usize {
+    let output = play(lab, options).unwrap();
+    println!("{output}");
+    output.matches(" changed=0 ").count()
+}
+
+fn allow_ssh(lab: &Lab, hosts: &[Booted<'_>]) {
+    let key = lab.exec(CLIENT_HOST, "root", &["sh", "-ec", CREATE_KEY]);
+    let key = key.unwrap();
+    for host in hosts {
+        let allow = format!("mkdir -p /root/.ssh; echo '{key}' >/root/.ssh/authorized_keys");
+        shell(host, &allow);
+    }
+}
+
 /// Copies the playbook with its example, for this farm, whose clients don't use HTTPS.
-fn write_playbook(lab: &Lab) {
+fn write_playbook(lab: &Lab, changes: &[(&str, &str)]) {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/ansible");
     let copy = lab.shared().join("ansible");
     run(command("cp").arg("-r").arg(source).arg(&copy)).unwrap();
     let path = copy.join("hosts.yml");
     let mut text = fs::read_to_string(&path).unwrap();
-    for (old, new) in [
-        ("s[1:300]", "s[1:3]"),
+    let for_the_lab = [
+        (EXAMPLE_URL, URL),
         ("0.0.0.0:8443", "0.0.0.0:8080"),
         ("x2gobroker_https:", "#"),
         ("X2GOBROKER_SSL_CERTFILE=", "#"),
         ("X2GOBROKER_SSL_KEYFILE=", "#"),
         ("command=MATE", "command=TERMINAL"),
-    ] {
+    ];
+    for (old, new) in for_the_lab.iter().chain(changes) {
         assert!(text.contains(old), "{old}");
         text = text.replace(old, new);
     }

@@ -28,11 +28,10 @@ fn first_picture_comes_about_as_fast_as_in_x2go_client() {
         end_sessions(&site);
         user.does("click('All sessions'), see('You have no sessions')");
 
-        // In its favour, the client's time begins after its click, and ends before the terminal is drawn.
-        let typed = site.lab.outside_path(SERVER, "/home/alice/typed").unwrap();
-        let _client = Desktop::log_in(&site.lab, Login::new("alice", "Office")).unwrap();
+        // The client chooses the profile as soon as it has the list.
+        let desktop = Desktop::log_in(&site.lab, Login::new("alice", "Office")).unwrap();
         let begun = now();
-        wait_until(|| Progress::when(typed.exists(), String::new));
+        desktop.wait_until_drawn("X2GO-alice").unwrap();
         client.push(begun.elapsed());
         end_sessions(&site);
     }

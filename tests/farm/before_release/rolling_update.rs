@@ -1,4 +1,4 @@
-//! A farm of the last released version is updated while users log in, in any order.
+//! A farm of the last released version is updated while users log in, in any order, and taken back again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,20 +21,16 @@ fn users_do_not_notice_an_update_of_the_brokers_and_then_the_servers() {
     update_farm(&[&[B1], &[B2], &[S1], &[S2]]).assert_unnoticed();
 }
 
-/// Replicas of the released version don't wait for an agent that restarts. Users with a session on its server
-/// who log in during this second get another one.
 #[test]
 #[ignore = "builds packages of the released version"]
-fn no_login_fails_during_an_update_of_the_servers_and_then_the_brokers() {
-    let seen = update_farm(&[&[S1], &[S2], &[B1], &[B2]]);
-    assert_eq!(seen.failures, Vec::<String>::new());
+fn users_do_not_notice_an_update_of_the_servers_and_then_the_brokers() {
+    update_farm(&[&[S1], &[S2], &[B1], &[B2]]).assert_unnoticed();
 }
 
 #[test]
 #[ignore = "builds packages of the released version"]
-fn no_login_fails_during_an_update_of_brokers_and_servers_in_turn() {
-    let seen = update_farm(&[&[B1], &[S1], &[B2], &[S2]]);
-    assert_eq!(seen.failures, Vec::<String>::new());
+fn users_do_not_notice_an_update_of_brokers_and_servers_in_turn() {
+    update_farm(&[&[B1], &[S1], &[B2], &[S2]]).assert_unnoticed();
 }
 
 #[test]
@@ -44,7 +40,8 @@ fn update_of_all_hosts_at_once_interrupts_logins_only_for_seconds() {
     assert!(seen.longest_gap < LONGEST_GAP, "{seen:#?}");
 }
 
-/// Sets up a farm of the released version, and updates the hosts of each step at once.
+/// Sets up a farm of the released version, and updates the hosts of each step at once. Then goes back, in the
+/// same order.
 fn update_farm(steps: &[&[HostName]]) -> Seen {
     let lab = up(2, 2);
     let released = share(&lab, "released", &released());
@@ -58,22 +55,33 @@ fn update_farm(steps: &[&[HostName]]) -> Seen {
         &[&hosts[&S1], &hosts[&S2]],
     );
     let users = Users::with_sessions(&lab);
-    let seen = users.log_in_during(|| {
+    let install_everywhere = |packages: &str| {
         for step in steps {
             let begun = now();
             let updated = Vec::from_iter(step.iter().map(|name| &hosts[name]));
-            on_all(&updated, |host| update(host, &new));
-            println!("{}: updated after {:.0?}", names(step), begun.elapsed());
+            on_all(&updated, |host| update(host, packages));
+            println!("{}: {packages} after {:.0?}", names(step), begun.elapsed());
             users.work_for(BETWEEN_STEPS);
         }
+        let versions = hosts.values().map(|host| {
+            let found = shell(host, "x2gobrokerctl doctor || :");
+            assert!(found.ends_with("No problems found.\n"), "{found}");
+            assert_eq!(shell(host, "systemctl --failed --no-legend"), "");
+            shell(host, "x2gobrokerctl --version")
+        });
+        Vec::from_iter(versions)
+    };
+    let seen = users.log_in_during(|| {
+        let [new, old] = [&new, &released].map(|packages| install_everywhere(packages));
+        assert!(
+            new.iter()
+                .all(|version| version.contains(env!("CARGO_PKG_VERSION"))),
+            "{new:?}"
+        );
+        assert!(old.iter().all(|version| !new.contains(version)), "{old:?}");
     });
     let order = steps.iter().map(|step| names(step));
     println!("{}: {seen}", order.collect::<Vec<_>>().join(", "));
-    for host in hosts.values() {
-        let found = shell(host, "x2gobrokerctl doctor || :");
-        assert!(found.ends_with("No problems found.\n"), "{found}");
-        assert_eq!(shell(host, "systemctl --failed --no-legend"), "");
-    }
     seen
 }
 

@@ -54,6 +54,14 @@ impl Desktop<'_> {
         Ok(())
     }
 
+    /// Waits until the upper left corner of the window with this title is no longer black.
+    pub fn wait_until_drawn(&self, title: &str) -> anyhow::Result<()> {
+        let limit = LIMIT.as_secs().to_string();
+        let watch = ["timeout", &limit, "python3", "-c", WATCH_CORNER, title];
+        let drawn = self.screen.run(&watch).map(drop);
+        drawn.with_context(|| self.diagnostics())
+    }
+
     /// Waits until a text that contains `part` is on the screen, and returns all texts. The screen
     /// must support [`Desktop::texts`]. The error contains the texts found.
     pub fn wait_for_text(&self, part: &str) -> anyhow::Result<Vec<String>> {
@@ -194,3 +202,16 @@ pub(super) fn main_window(windows: &[(String, String)]) -> Option<String> {
 
 /// Longer than the animations of desktops.
 const STILL: Duration = Duration::from_secs(2);
+
+/// One process, so that it can look as often as the tests of browsers do.
+const WATCH_CORNER: &str = "
+import re, subprocess, sys, time
+from PIL import ImageGrab
+while True:
+    search = ['xdotool', 'search', '--onlyvisible', '--name', sys.argv[1], 'getwindowgeometry']
+    if place := re.search('Position: ([0-9]+),([0-9]+)', subprocess.run(search, capture_output=True, text=True).stdout):
+        x, y = map(int, place.groups())
+        if ImageGrab.grab((x, y, x + 60, y + 60)).getbbox():
+            break
+    time.sleep(0.1)
+";
