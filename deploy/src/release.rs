@@ -230,7 +230,7 @@ impl Build {
 
     /// Adds the sources, the bill of materials, and the licences of the dependencies.
     fn describe(&self, repository: &Path) -> Result<()> {
-        let crates = materials::shipped_crates()?;
+        let crates = materials::shipped_crates(&CPUS)?;
         let write = |name: &str, text: String| {
             fs::write(repository.join(name), text).with_context(|| format!("can't write {name}"))
         };

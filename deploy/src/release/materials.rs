@@ -7,7 +7,6 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use super::CPUS;
 use crate::cargo::cargo;
 use crate::steps::root;
 
@@ -34,7 +33,7 @@ impl Crate {
 }
 
 /// Returns the crates that are compiled into the programs, without those that only the build needs.
-pub(super) fn shipped_crates() -> Result<BTreeSet<Crate>> {
+pub(super) fn shipped_crates(cpus: &[&str]) -> Result<BTreeSet<Crate>> {
     let mut tree = cargo(&[
         "tree",
         "--locked",
@@ -43,7 +42,10 @@ pub(super) fn shipped_crates() -> Result<BTreeSet<Crate>> {
         "normal,no-proc-macro",
     ]);
     tree.args(["--exclude=tests", "--exclude=fuzz", "--exclude=xtask"]);
-    tree.args(CPUS.map(|cpu| format!("--target={cpu}-unknown-linux-gnu")));
+    tree.args(
+        cpus.iter()
+            .map(|cpu| format!("--target={cpu}-unknown-linux-gnu")),
+    );
     tree.args(["--prefix", "none", "--format", "{p}|{l}"]);
     let done = tree
         .current_dir(root())
@@ -134,7 +136,8 @@ mod tests {
 
     #[test]
     fn bill_names_the_crates_of_the_programs_and_no_others() {
-        let bill: Value = serde_json::from_str(&bill("1", &shipped_crates().unwrap())).unwrap();
+        let bill: Value =
+            serde_json::from_str(&bill("1", &shipped_crates(&["x86_64"]).unwrap())).unwrap();
         let components = bill["components"].as_array().unwrap();
         let find = |name: &str| {
             components
