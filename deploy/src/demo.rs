@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{build, programs};
-use crate::steps::run;
+use crate::steps::{run, say};
 
 /// Builds the programs and runs the demo. With `once`, it exits after its last step.
 pub(crate) fn demo(once: bool) -> Result<()> {
@@ -14,8 +14,33 @@ pub(crate) fn demo(once: bool) -> Result<()> {
     run("demo", demo.args(once.then_some("--once")))
 }
 
-/// Returns the command for the demo, which must be built.
-pub(crate) fn command() -> Result<Command> {
+/// Runs the demo, which must be built, and compares its output with the excerpt in the README.
+pub(crate) fn check() -> Result<()> {
+    say("==> demo");
+    let output = command()?.arg("--once").output();
+    let output = output.context("can't start the demo")?;
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    ensure!(output.status.success(), "the demo failed:\n{printed}");
+    let readme = include_str!("../../README.md");
+    let excerpt = readme.split("```text\n").nth(1);
+    let excerpt = excerpt.and_then(|rest| rest.split("```").next());
+    for line in excerpt.context("README.md has no excerpt")?.lines() {
+        ensure!(
+            printed.lines().any(|other| words(other).eq(words(line))),
+            "README.md shows {line:?}, but the demo printed:\n{printed}"
+        );
+    }
+    Ok(())
+}
+
+/// Leaves out the words with figures, which differ between runs.
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    let words = line.split_whitespace();
+    words.filter(|word| !word.starts_with(char::is_numeric))
+}
+
+fn command() -> Result<Command> {
     let mut command = Command::new(programs()?.join("demo"));
     command.env("X2GOBROKER_BIN_DIR", programs()?);
     Ok(command)

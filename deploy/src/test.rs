@@ -44,7 +44,7 @@ pub(crate) fn test(options: &Options) -> Result<()> {
 
     // Most tests wait most of the time, so the source code is checked meanwhile.
     together(|| all_tests(options), || check_source(exclude))?;
-    run("demo", demo::command()?.arg("--once"))?;
+    demo::check()?;
     let seconds = started.elapsed().as_secs();
     say(&format!("PASSED in {seconds} s. Left out:"));
     for line in left_out(options)? {
