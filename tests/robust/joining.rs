@@ -182,8 +182,8 @@ fn users_log_in_while_cas_and_servers_are_replaced() {
     ca.run("rotate", &[]);
     // The CA host is lost. Another one gets the backup, and has another address.
     let (dir, backup) = (farm.site.path("ca"), farm.site.path("backup"));
-    run(command("cp").arg("-a").arg(&dir).arg(&backup)).unwrap();
     ca.process.kill().unwrap();
+    run(command("cp").arg("-a").arg(&dir).arg(&backup)).unwrap();
     std::fs::remove_dir_all(&dir).unwrap();
     let failed = ["the certificate can't be renewed"];
     renewals[0].wait_for_log(&failed).unwrap();
