@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use runtime::files::{self, FileError, PUBLIC};
+use rustls_pki_types::UnixTime;
 
+use crate::name::NodeName;
 use crate::store::REVOCATIONS;
 
-/// The serial numbers of revoked certificates, in hexadecimal.
+/// The serial numbers of revoked certificates, in hexadecimal, and a [`host_entry`] for each revocation of a host.
 ///
 /// The CA service sends the list over authenticated connections, so the list needs no signature. Unlike a CRL, the
 /// list can contain certificates whose issuer no longer exists.
@@ -53,6 +56,16 @@ impl Revocations {
         self.0.contains(serial)
     }
 
+    /// Returns the times at which certificates of this host were revoked.
+    pub(crate) fn of_host(&self, node: &NodeName) -> impl Iterator<Item = UnixTime> {
+        let prefix = format!("{node}@");
+        self.0
+            .range(prefix.clone()..)
+            .map_while(move |entry| entry.strip_prefix(&prefix))
+            .filter_map(|seconds| seconds.parse().ok())
+            .map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &String> {
         self.0.iter()
     }
@@ -62,6 +75,12 @@ impl FromIterator<String> for Revocations {
     fn from_iter<I: IntoIterator<Item = String>>(serials: I) -> Self {
         Self(serials.into_iter().collect())
     }
+}
+
+/// Returns the entry for the revocation of a host. A connection can outlive the certificate that opened it, and
+/// the CA forgets the serial numbers of expired certificates, so only this entry ends such a connection.
+pub(crate) fn host_entry(node: &NodeName, time: UnixTime) -> String {
+    format!("{node}@{}", time.as_secs())
 }
 
 /// Length at which a list takes no more serial numbers from earlier lists, so that it can't grow forever. The file

@@ -18,7 +18,7 @@ use super::lines::{List, MAX_ISSUED_BYTES, write_lines};
 use super::trusted::TrustedCas;
 use crate::certificate::create::{serial_of, sign_leaf};
 use crate::name::{NodeName, Role, Subject};
-use crate::revocation::Revocations;
+use crate::revocation::{Revocations, host_entry};
 use crate::store::{self, ISSUING_CERTIFICATE, ISSUING_KEY, KeyAccess};
 
 pub(super) use super::trusted::DEFAULT_LEAF_VALIDITY;
@@ -93,11 +93,13 @@ impl Authority {
         self.leaves.iter().filter(is_usable)
     }
 
-    /// Returns the serial numbers of revoked leaves, also those in lines that are not understood.
+    /// Returns the entries of [`Revocations`], also those from lines that are not understood.
     pub(super) fn revoked_serials(&self) -> Vec<String> {
         let mut serials = Vec::new();
         for leaf in &self.leaves {
-            if leaf.is_revoked && !leaf.is_host_revocation() {
+            if leaf.is_host_revocation() {
+                serials.push(host_entry(&leaf.node, leaf.not_after));
+            } else if leaf.is_revoked {
                 serials.push(leaf.serial.clone());
             }
         }

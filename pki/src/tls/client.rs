@@ -15,7 +15,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Server, Uri};
 
-use super::end_of_trust::EndOfTrust;
 use super::failure::HandshakeFailure;
 use super::stream::{MeshStream, PeerIdentity};
 use crate::identity::IdentityWatch;
@@ -231,7 +230,7 @@ async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         let found = Box::new(peer.subject);
         return Err(HandshakeFailure::OtherMember { found });
     }
-    let end_of_trust = EndOfTrust::by_revocation(peer.serial.clone(), identity.clone());
+    let end_of_trust = peer.end_of_trust(identity);
     Ok(MeshStream::new(tls.into(), peer, end_of_trust, Vec::new()))
 }
 

@@ -4,8 +4,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use rustls_pki_types::UnixTime;
+
 use super::failure::HandshakeFailure;
 use crate::identity::IdentityWatch;
+use crate::name::NodeName;
+use crate::revocation::Revocations;
 
 /// The end of the trust in a peer, which ends its connection.
 pub(super) struct EndOfTrust {
@@ -16,14 +20,23 @@ pub(super) struct EndOfTrust {
 }
 
 impl EndOfTrust {
-    /// Waits until `identity` contains a revocation of the certificate with this serial number.
-    pub(super) fn by_revocation(serial: String, mut identity: IdentityWatch) -> Self {
+    /// Waits until `identity` contains a revocation of the peer's certificate, or a revocation of its host from
+    /// after the certificate has expired.
+    pub(super) fn by_revocation(
+        serial: String,
+        node: NodeName,
+        not_after: UnixTime,
+        mut identity: IdentityWatch,
+    ) -> Self {
+        // One from a time when the CA's clock was fast must not end every new connection.
+        let earlier: Vec<_> = identity.borrow().revocations().of_host(&node).collect();
         let revoked = async move {
-            if identity
-                .wait_for(|identity| identity.revocations().contains(&serial))
-                .await
-                .is_err()
-            {
+            let is_revoked = |list: &Revocations| {
+                let is_later = |time| not_after < time && !earlier.contains(&time);
+                list.contains(&serial) || list.of_host(&node).any(is_later)
+            };
+            let waiting = identity.wait_for(|identity| is_revoked(identity.revocations()));
+            if waiting.await.is_err() {
                 // The identity is no longer updated.
                 std::future::pending::<()>().await;
             }

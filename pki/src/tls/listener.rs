@@ -328,7 +328,7 @@ impl<P: fmt::Debug> Shared<P> {
             Err(failure) => return Err(failure),
         };
         let end_of_trust = match &member {
-            Some(member) => EndOfTrust::by_revocation(member.serial.clone(), self.identity.clone()),
+            Some(member) => member.end_of_trust(&self.identity),
             None => EndOfTrust::of_stranger(),
         };
         let connection_limits = self.connection_limits(member.as_ref());

@@ -18,7 +18,7 @@ use tonic::transport::server::Connected;
 use super::end_of_trust::EndOfTrust;
 use super::failure::HandshakeFailure;
 use crate::certificate::CertificateFacts;
-use crate::identity::Identity;
+use crate::identity::{Identity, IdentityWatch};
 use crate::name::Subject;
 
 /// The identity of the peer, from its verified certificate. Always a member of our farm.
@@ -78,6 +78,12 @@ impl PeerIdentity {
             not_after: facts.not_after,
             address,
         })
+    }
+
+    /// Starts to wait for the revocation of this peer in our identity `us`.
+    pub(super) fn end_of_trust(&self, us: &IdentityWatch) -> EndOfTrust {
+        let (serial, node) = (self.serial.clone(), self.subject.node.clone());
+        EndOfTrust::by_revocation(serial, node, self.not_after, us.clone())
     }
 }
 

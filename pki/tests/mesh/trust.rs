@@ -401,3 +401,32 @@ async fn revocation_ends_open_connections_and_refuses_new_ones() {
     let error = error.unwrap_err();
     assert!(error.ends_with("its certificate was revoked"), "{error}");
 }
+
+#[tokio::test]
+async fn revocation_ends_a_connection_that_has_outlived_its_certificate() {
+    let farm = Farm::new("office");
+    let dir = farm.issue(Role::Broker, "srv", 300 * DAY).directory;
+    let load = || pki::load_identity(&dir, &farm.clock).unwrap();
+    let (publisher, server) = IdentityPublisher::new(load());
+    let echo = Echo::start(server);
+    let begin = async |name| {
+        let member = farm.member_for(Role::Agent, name, DAY);
+        let begun = Talk::begin(echo.address, &any_member(), &member).await;
+        begun.unwrap().0
+    };
+    let (mut talk, mut others) = (begin("s1").await, begin("s11").await);
+    // After two renewals, the CA no longer knows the first certificate.
+    for _ in 0..2 {
+        farm.manual_clock.advance(2 * DAY);
+        farm.issue(Role::Agent, "s1", DAY);
+    }
+
+    farm.run_ca("revoke s1");
+    std::fs::copy(farm.ca().join("service/revoked"), dir.join("revoked")).unwrap();
+    publisher.publish(load());
+
+    assert!(talk.is_closed().await);
+    assert_eq!(others.ask("still here").await.unwrap(), "still here");
+    let mut rejoined = begin("s1").await;
+    assert_eq!(rejoined.ask("back").await.unwrap(), "back");
+}

@@ -221,7 +221,7 @@ fn members_learn_the_revocation_of_a_host_whose_name_is_damaged_in_the_log() {
     assert!(!list.exists(), "the host is not revoked");
     revoke(&service.dir, &s1.subject.node, true, &service.clock).unwrap();
     renew(&service, &s1, &s1.serial).unwrap_err();
-    assert_eq!(fs::read_to_string(list).unwrap().trim_end(), s1.serial);
+    assert_eq!(serials(&fs::read_to_string(list).unwrap()), [&s1.serial]);
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn revocations_survive_a_clock_that_was_fast() {
     let other = IssueRequest::new(Role::Agent, NodeName::parse("s2").unwrap());
     issue(&service.dir, &other, &here.path().join("s2"), &clock).unwrap();
     let list = fs::read_to_string(service.dir.join("service/revoked")).unwrap();
-    assert_eq!(list.trim_end(), s1.serial);
+    assert_eq!(serials(&list), [&s1.serial]);
 }
 
 #[test]
@@ -384,7 +384,7 @@ fn host_that_joins_again_loses_its_earlier_certificates() {
     let refused = renew(&service, &s1, &s1.serial).unwrap_err();
     assert!(refused.to_string().contains("was revoked"), "{refused}");
     let list = fs::read_to_string(service.dir.join("service/revoked")).unwrap();
-    assert_eq!(list.trim_end(), s1.serial);
+    assert_eq!(serials(&list), [&s1.serial]);
     assert_eq!(members(&service.dir, &service.clock).unwrap().len(), 1);
 
     let (later, hand) = Clock::manual(service.clock.now());
@@ -397,4 +397,9 @@ fn host_that_joins_again_loses_its_earlier_certificates() {
     hand.advance(DAY * 2);
     service.clock = later;
     renew(&service, &s1, "4002").unwrap();
+}
+
+/// Returns the serial numbers in a list of revocations, without the entries for hosts.
+fn serials(list: &str) -> Vec<&str> {
+    list.lines().filter(|line| !line.contains('@')).collect()
 }
