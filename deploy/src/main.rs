@@ -32,7 +32,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs a demo on this machine: three X2Go servers, two broker replicas and twelve logins.
+    /// Runs a demo on this machine: three X2Go servers, two brokers and twelve logins.
     /// Needs only a Rust toolchain and a C compiler.
     Demo {
         /// Exit after the last step, with code 0 if all checks passed.

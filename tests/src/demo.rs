@@ -270,13 +270,13 @@ impl Demo {
             "\nThe farm keeps running until you press Ctrl-C. Try these commands in another terminal:\n\n   \
              # List alice's session profiles; status=S means a suspended session.\n   \
              curl -s -d 'task=listsessions&user=alice' http://{first}/plain/\n\n   \
-             # Ask where a new user can start a session. Any replica can answer.\n   \
+             # Ask where a new user can start a session. Any broker can answer.\n   \
              curl -s -d 'task=selectsession&user=zoe&sid=farm' http://{second}/plain/\n\n   \
              # See the farm, and why alice got her server. Stop new sessions on s1.\n   \
              {ctl} status\n   {ctl} explain alice\n   {ctl} drain s1\n\n   \
              # What this demo has left: no setuid program, sessions of seconds, the old port of broker1.\n   \
              {ctl} doctor\n\n   \
-             # Simulate the crash of an agent, and see what the replicas do.\n   \
+             # Simulate the crash of an agent, and see what the brokers do.\n   \
              kill -9 {pid}; tail -f {logs}\n\n   \
              # Reach an xpra session through the gateway, in bash. Installs xpra if it is missing.\n   \
              command -v xpra || sudo apt install xpra python3-gi-cairo xterm; \

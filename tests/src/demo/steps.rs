@@ -11,7 +11,7 @@ pub(super) const INTRODUCTION: &str = "
 x2gobroker is a session broker for X2Go. When a user logs in with X2Go Client, the broker chooses
 the X2Go server: the one with the user's existing session, or the best one for a new session.
 
-An agent on each X2Go server reports its sessions and its load. Several broker replicas answer
+An agent on each X2Go server reports its sessions and its load. Several brokers answer
 the clients, and a client can use any of them. There is no central server and no extra database.
 
 This demo runs the real programs on this machine, with real certificates, TLS connections and
@@ -36,13 +36,13 @@ fn title(text: &str, explanation: &str) {
 fn start(demo: &mut Demo) {
     title(
         "The farm has started",
-        "Each program has a certificate from the farm's own CA. The agents join through the replicas.",
+        "Each program has a certificate from the farm's own CA. The agents join through the brokers.",
     );
     let [first, second] = [0, 1].map(|replica| &demo.replicas[replica]);
     let [s1, s2, s3] = [0, 1, 2].map(|server| demo.servers[server].mesh.port());
     println!(
         "            X2Go Client (simulated by this demo)
-                    │                 │            a client can use any replica
+                    │                 │            a client can use any broker
             ┌───────┴───────┐ ┌───────┴───────┐
             │ broker1       │ │ broker2       │
             │ HTTP :{:<8}│ │ HTTP :{:<8}│
@@ -60,7 +60,7 @@ fn start(demo: &mut Demo) {
         second.mesh.port(),
     );
     for (server, name) in SERVERS.iter().enumerate() {
-        demo.check_soon(&format!("both replicas see {name}"), |demo| {
+        demo.check_soon(&format!("both brokers see {name}"), |demo| {
             demo.both_see(server, true)
         });
     }
@@ -69,7 +69,7 @@ fn start(demo: &mut Demo) {
 fn log_in_users(demo: &mut Demo) {
     title(
         "Twelve users log in",
-        "The replica ranks the servers by load and asks the best one to accept the session. Then it\n   \
+        "The broker ranks the servers by load and asks the best one to accept the session. Then it\n   \
          sends the client there. The reason ends with the score of the server: its expected load with\n   \
          the new session, where 1 is full. All servers here measure the real load of this machine.",
     );
@@ -112,13 +112,13 @@ fn log_in_users(demo: &mut Demo) {
     let all_same = sessions.iter().enumerate().all(is_same);
     demo.check(
         all_same,
-        "the other replica sends each user to the same server",
+        "the other broker sends each user to the same server",
     );
 }
 
 /// Checks that both replicas list sessions of these users with this state.
 fn check_listed(demo: &mut Demo, users: &[String], state: &str) {
-    let text = format!("both replicas list {} session(s) as {state}", users.len());
+    let text = format!("both brokers list {} session(s) as {state}", users.len());
     demo.check_soon(&text, |demo| {
         let is_listed = |replica, user: &String| {
             let found = demo.listed_state(replica, user);
@@ -135,7 +135,7 @@ fn suspend(demo: &mut Demo) {
     title(
         "A user suspends a session and resumes it",
         "The user closes X2Go Client. x2goserver marks the session as suspended, and the agent informs\n   \
-         all replicas. At the next login, the user can resume the session through any replica.",
+         all brokers. At the next login, the user can resume the session through any broker.",
     );
     let sessions = &demo.servers[first.server].sessions;
     sessions.suspend(&first.id).unwrap();
@@ -158,11 +158,11 @@ fn kill_agent(demo: &mut Demo) -> usize {
     let name = SERVERS[killed];
     title(
         &format!("The agent on {name} crashes (kill -9)"),
-        "Its sessions keep running, but the replicas no longer know the state of this server.",
+        "Its sessions keep running, but the brokers no longer know the state of this server.",
     );
     demo.servers[killed].agent.kill().unwrap();
     let mut logins = Vec::new();
-    demo.check_soon(&format!("both replicas removed {name}"), |demo| {
+    demo.check_soon(&format!("both brokers removed {name}"), |demo| {
         logins.push(demo.log_in_guest(logins.len() % 2));
         demo.both_see(killed, false)
     });
@@ -201,8 +201,8 @@ fn drain(demo: &mut Demo, killed: usize) {
 
 fn kill_replica(demo: &mut Demo, killed: usize) {
     title(
-        "The replica broker1 crashes (kill -9)",
-        "The other replica has the same information about the farm, so nothing is lost.",
+        "broker1 crashes (kill -9)",
+        "The other broker has the same information about the farm, so nothing is lost.",
     );
     demo.replicas[0].process.kill().unwrap();
     let first = demo.sessions[0].clone();
@@ -221,7 +221,7 @@ fn restart(demo: &mut Demo, killed: usize) {
     let name = SERVERS[killed];
     title(
         &format!("broker1 and the agent on {name} restart"),
-        "There is no state to restore: the replica gets all information from the other members, and the\n   \
+        "There is no state to restore: the broker gets all information from the other members, and the\n   \
          agent reads the session database.",
     );
     let replica = demo.start_replica(REPLICAS[0]);
@@ -231,7 +231,7 @@ fn restart(demo: &mut Demo, killed: usize) {
     let server = &mut demo.servers[killed];
     (server.agent, server.mesh) = (agent, mesh);
     for (server, name) in SERVERS.iter().enumerate() {
-        demo.check_soon(&format!("both replicas see {name}"), |demo| {
+        demo.check_soon(&format!("both brokers see {name}"), |demo| {
             demo.both_see(server, true)
         });
     }
