@@ -104,8 +104,9 @@ pub(crate) fn wait_until_placing(broker: &Booted<'_>) {
 
 /// Waits until an operator on this host sees that a server is ready.
 pub(crate) fn wait_until_ready(operator: &Booted<'_>, server: &str) {
+    // A broker on the same host has the line "NAME ready, sees ...".
     let status =
-        format!("x2gobrokerctl status >status; cat status >&2; grep '^{server} *ready' status");
+        format!("x2gobrokerctl status >status; cat status >&2; grep '^{server} *ready ' status");
     wait_until(|| Progress::retry(operator.exec(&["sh", "-ec", &status])));
 }
 
