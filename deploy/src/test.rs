@@ -62,8 +62,12 @@ pub(crate) fn before_release(repository: &Path) -> Result<()> {
     };
     test(&options)?;
     run_tests("tests before a release", &options, |tests| {
-        tests.env("X2GOBROKER_RELEASE", repository).arg(ON_REQUEST)
-    })
+        tests.env("X2GOBROKER_RELEASE", repository);
+        tests.args(["--skip", LARGE_SIMULATION, ON_REQUEST])
+    })?;
+    let mut simulation = cargo(&["test", "--release", "-p", "tests", "--test", "sim"]);
+    simulation.args(["--", "--ignored", LARGE_SIMULATION]);
+    run("simulation of 5,000 servers", &mut simulation)
 }
 
 fn all_tests(options: &Options) -> Result<()> {
@@ -148,6 +152,8 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
 
 /// Part of the names of ignored tests that run only on request, see `tests/farm/before_release.rs`.
 const ON_REQUEST: &str = "before_release::";
+/// One of these, which takes minutes even in a release build.
+const LARGE_SIMULATION: &str = "lecture_on_5000_servers";
 /// Farm tests that run a second time, on hosts with Debian 13: sessions, temporary keys and systemd units.
 const ON_DEBIAN_13: [&str; 5] = [
     "autologin::clients_start_and_take_over_sessions_without_a_password",
