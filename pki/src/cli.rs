@@ -98,8 +98,8 @@ enum Command {
     /// Replace the root CA and the issuing CA.
     ///
     /// Members receive the new CA certificates with their next renewal. The old CA keeps signing
-    /// until then, so rotation causes no downtime. The CA service rotates automatically one year
-    /// before the CA certificates expire.
+    /// until all current certificates have expired, so rotation causes no downtime. The CA service
+    /// rotates automatically one year before the CA certificates expire.
     Rotate,
     /// List members with a valid certificate, followed by members whose expired certificate can
     /// still be renewed.

@@ -91,7 +91,7 @@ enum Command {
     Sessions(report::SessionsOptions),
     /// Show a user's sessions and recent logins, and explain each server selection.
     ///
-    /// Brokers keep this login history until they restart. For older logins, see the audit log.
+    /// Each broker keeps its last 20,000 events until it restarts. For older logins, see the audit log.
     Explain(events::ExplainOptions),
     /// Show recent logins and server state changes.
     Events(events::Options),

@@ -136,7 +136,7 @@ const HTTP: &[KeyDoc] = &[
     key("allow-get", "yes or no", "no", "Allow GET requests. They expose passwords in log files."),
     key("refusal", "401 or login-form", "login-form", "Response from /plain/ to a wrong password."),
     key("anonymous-testcon", "yes or no", "yes", "Respond to connectivity tests without authentication."),
-    key("user-page", "yes or no", "no", "Serve the user page at /sessions/, where users log in with their password to view, suspend and terminate their own sessions. Requires auth-mech = pam. ACLs and hook scripts apply. With require-cookie, the page also asks for the value of my-cookie."),
+    key("user-page", "yes or no", "no", "Serve the user page at /sessions/, where users log in with their password to view, suspend and terminate their own sessions. Requires auth-mech = pam or https_get. ACLs and hook scripts apply. With require-cookie, the page also asks for the value of my-cookie."),
     key("browser-desktops", "yes or no", "no", "Let users open their desktops in a browser from the user page. This enables the page regardless of user-page, and logins to the page then last for auth-timeout instead of 30 minutes. The broker connects to the servers over SSH with temporary keys. The servers need TigerVNC and nxproxy."),
     key("novnc-directory", "path", "/usr/share/novnc", "Installation directory of noVNC 1.3 or later, for browser-desktops."),
     key("public-keys-directory", "path", "/var/lib/x2gobroker/.ssh", "Directory containing the SSH keys for legacy agents."),

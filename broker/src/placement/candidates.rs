@@ -14,7 +14,7 @@ use siphasher::sip::SipHasher24;
 
 use super::server::Server;
 
-/// The farm's secret key for choosing candidates. Outsiders can't predict the candidates.
+/// The key of the hash that chooses candidates. It is derived from the farm's name, and is not secret.
 ///
 /// All replicas should have the same key. Otherwise their candidates for a user differ, which only
 /// affects the load balance on retries.
