@@ -31,7 +31,7 @@ fn first_picture_comes_about_as_fast_as_in_x2go_client() {
         // The client chooses the profile as soon as it has the list.
         let desktop = Desktop::log_in(&site.lab, Login::new("alice", "Office")).unwrap();
         let begun = now();
-        desktop.wait_until_drawn("X2GO-alice").unwrap();
+        desktop.wait_until_drawn().unwrap();
         client.push(begun.elapsed());
         end_sessions(&site);
     }

@@ -54,10 +54,10 @@ impl Desktop<'_> {
         Ok(())
     }
 
-    /// Waits until the upper left corner of the window with this title is no longer black.
-    pub fn wait_until_drawn(&self, title: &str) -> anyhow::Result<()> {
+    /// Waits until the upper left corner of the screen, where the window of a session opens, is no longer black.
+    pub fn wait_until_drawn(&self) -> anyhow::Result<()> {
         let limit = LIMIT.as_secs().to_string();
-        let watch = ["timeout", &limit, "python3", "-c", WATCH_CORNER, title];
+        let watch = ["timeout", &limit, "python3", "-c", WATCH_CORNER];
         let drawn = self.screen.run(&watch).map(drop);
         drawn.with_context(|| self.diagnostics())
     }
@@ -205,13 +205,8 @@ const STILL: Duration = Duration::from_secs(2);
 
 /// One process, so that it can look as often as the tests of browsers do.
 const WATCH_CORNER: &str = "
-import re, subprocess, sys, time
+import time
 from PIL import ImageGrab
-while True:
-    search = ['xdotool', 'search', '--onlyvisible', '--name', sys.argv[1], 'getwindowgeometry']
-    if place := re.search('Position: ([0-9]+),([0-9]+)', subprocess.run(search, capture_output=True, text=True).stdout):
-        x, y = map(int, place.groups())
-        if ImageGrab.grab((x, y, x + 60, y + 60)).getbbox():
-            break
+while not ImageGrab.grab((0, 0, 20, 20)).getbbox():
     time.sleep(0.1)
 ";
