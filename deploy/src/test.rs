@@ -67,7 +67,7 @@ pub(crate) fn before_release(repository: &Path) -> Result<()> {
     })?;
     let mut simulation = cargo(&["test", "--release", "-p", "tests", "--test", "sim"]);
     simulation.args(["--", "--ignored", LARGE_SIMULATION]);
-    run("simulation of 5,000 servers", &mut simulation)
+    run("simulation of 5,000 servers", &simulation)
 }
 
 fn all_tests(options: &Options) -> Result<()> {
