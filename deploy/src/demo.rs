@@ -37,7 +37,7 @@ pub(crate) fn check() -> Result<()> {
 /// Leaves out the words with figures, which differ between runs.
 fn words(line: &str) -> impl Iterator<Item = &str> {
     let words = line.split_whitespace();
-    words.filter(|word| !word.starts_with(char::is_numeric))
+    words.filter(|word| !word.contains(char::is_numeric))
 }
 
 fn command() -> Result<Command> {
