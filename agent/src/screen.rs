@@ -68,7 +68,11 @@ async fn show() -> Result<()> {
             _ = proxy.wait() => return Ok(()),
             heard = timeout(SILENCE_LIMIT, browser.changed()) => match heard {
                 Ok(Ok(())) => {}
-                Ok(Err(_)) | Err(_) => bail!("the connection to the screen was lost"),
+                Ok(Err(_)) | Err(_) => {
+                    // If this fails, x2goserver notices the suspension by itself.
+                    let _failed = session.suspend(proxy).await;
+                    bail!("the connection to the screen was lost");
+                }
             },
             () = window::has_wrong_size(&mut fit) => {
                 session.suspend_and_resume(&request).await?;

@@ -46,8 +46,11 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     assert_follows(&site, &size);
     assert_screen_is_private(&site);
 
+    // The suspension is recorded at once, not at the next round of x2goserver's cleaner.
+    site.script(SERVER, "pkill -STOP x2gocleansessio");
     user.does("close_tab()");
     assert_eq!(only_session(&site, "S"), session);
+    site.script(SERVER, "pkill -CONT x2gocleansessio");
     wait_until_nothing_is_left(&site);
     let modes = in_session(
         &site,

@@ -116,6 +116,20 @@ impl Session {
         set_layout(setxkbmap, &request.keyboard).await
     }
 
+    /// Ends nxproxy, which suspends the session, and records that. x2goserver would need up to two seconds to notice,
+    /// and a browser that reconnects must wait for the record.
+    ///
+    /// x2gosuspend-session won't do: a broker may run it at the same time, and a second signal resumes the session.
+    pub(super) async fn suspend(&self, mut proxy: Child) -> Result<()> {
+        proxy.kill().await?;
+        let mut find = command("x2gopath");
+        find.arg("libexec");
+        let folder = run(find, &[]).await?;
+        let mut record = command(&format!("{folder}/x2gochangestatus"));
+        record.args(["S", self.id.as_str()]);
+        run(record, &[]).await.map(drop)
+    }
+
     /// Disconnects nxproxy, and lets x2goagent wait for a new one.
     pub(super) async fn suspend_and_resume(&mut self, request: &ScreenRequest) -> Result<()> {
         self.graphics_port = resume(request, &self.id).await?;
