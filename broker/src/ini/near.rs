@@ -1,6 +1,6 @@
 //! Suggestions for misspelled keys.
 
-use strsim::damerau_levenshtein;
+use strsim::osa_distance;
 
 /// Returns the known word that is most similar to this one, if it is similar enough.
 pub(crate) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
@@ -10,8 +10,11 @@ pub(crate) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> O
     // In short words, more edits would make another word.
     let max_edits = (word.chars().count() / 3).clamp(1, MAX_EDITS);
     let word = plain(word);
+    let length = word.chars().count();
     let (edits, nearest) = known
-        .map(|known| (damerau_levenshtein(&word, &plain(known)), known))
+        // Much cheaper than the distance, and a file may have thousands of unknown keys.
+        .filter(|known| known.chars().count().abs_diff(length) <= max_edits)
+        .map(|known| (osa_distance(&word, &plain(known)), known))
         .min()?;
     (edits <= max_edits).then_some(nearest)
 }
