@@ -19,7 +19,8 @@ use tests::bench::DESKTOP_OPTIONS;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, median, ms, note};
 use tests::wait::now;
 
-const PARSED: Duration = Duration::from_millis(50);
+/// Twice the usual time, since runs on a virtual machine vary by half.
+const PARSED: Duration = Duration::from_millis(100);
 const LISTED: Duration = Duration::from_millis(20);
 const N_PROFILES: usize = 1000;
 
