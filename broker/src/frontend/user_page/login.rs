@@ -118,7 +118,9 @@ fn read_cookie(value: &str) -> Option<Credentials> {
 
 const COOKIE: &str = "x2go-sessions";
 
-const REFUSED: &str = "User or password is wrong. After several failures, the right password is refused for a while, too.";
+/// The same for all reasons, so that it does not confirm the password of an account without access.
+const REFUSED: &str = "User or password is wrong, or your account has no access. \
+    After several failures, the right password is refused for a while, too.";
 const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
 
 #[cfg(test)]
