@@ -36,29 +36,30 @@ fn continuous_writer_never_fails_and_is_read_completely() {
         let mut writer = Process::start("writes_without_a_pause", &path, &setup);
         let mut reader = reader(&path);
         // The time does not advance, so a locked database is never an error.
-        let now = now();
-        let (mut n_polls, mut n_readings) = (0u32, 0u32);
+        let begun = now();
+        // Without syncs, there are hardly any pauses on a busy machine.
+        let enough = if synchronous == "full" { 10 } else { 1 };
+        let mut n_readings = 0;
         let mut last = None;
         while !writer.has_ended() {
-            n_polls += 1;
-            if let Some(reading) = reader.poll(now).unwrap() {
-                n_readings += 1;
+            assert!(
+                now() < begun + Duration::from_secs(120),
+                "{journal}: only {n_readings} readings"
+            );
+            if let Some(reading) = reader.poll(begun).unwrap() {
                 check_invariant(&reading);
                 last = Some(reading);
+                n_readings += 1;
+                if n_readings == enough {
+                    std::fs::write(path.with_extension(WAS_READ), "").unwrap();
+                }
             }
         }
         let output = writer.output();
         assert_eq!(output.trim(), "all committed", "{journal}");
-        let last = reader.poll(now).unwrap().or(last);
+        let last = reader.poll(begun).unwrap().or(last);
         // The last transaction has an even number, so carol is gone.
         assert_eq!(last.unwrap().sessions.len(), 2, "{journal}");
-        println!("{journal}: {n_polls} polls, {n_readings} readings while written");
-        // Without syncs, there are hardly any pauses on a busy machine.
-        let enough = if synchronous == "full" { 10 } else { 1 };
-        assert!(
-            n_readings >= enough,
-            "{journal}: {n_readings} readings in {n_polls} polls"
-        );
     }
 }
 
@@ -88,15 +89,17 @@ fn writes_without_a_pause() {
     let Some((path, setup)) = helper() else {
         return;
     };
-    let mut writer = Connection::open(path).unwrap();
+    let mut writer = Connection::open(&path).unwrap();
     // As long as x2goserver.
     writer.busy_timeout(Duration::from_secs(2)).unwrap();
     writer.execute_batch(&setup).unwrap();
-    for n in 0..201 {
+    for n in 0u32.. {
         let (alice, bob) = if n % 2 == 0 { ("R", "S") } else { ("S", "R") };
         let transaction = writer.transaction().unwrap();
         let update = "UPDATE sessions SET status = ?1, sound_port = ?2 WHERE uname = ?3";
-        transaction.execute(update, (alice, n, "alice")).unwrap();
+        transaction
+            .execute(update, (alice, n % 1000, "alice"))
+            .unwrap();
         // Fills and empties pages in between, so that the two rows are written at different times.
         if n % 2 == 0 {
             transaction.execute_batch("DELETE FROM filler").unwrap();
@@ -109,8 +112,11 @@ fn writes_without_a_pause() {
             transaction.execute(fill, []).unwrap();
             transaction.execute_batch(&row("carol", 52, "S")).unwrap();
         }
-        transaction.execute(update, (bob, n, "bob")).unwrap();
+        transaction.execute(update, (bob, n % 1000, "bob")).unwrap();
         transaction.commit().unwrap();
+        if n >= 200 && n % 2 == 0 && path.with_extension(WAS_READ).exists() {
+            break;
+        }
     }
     say("all committed");
 }
@@ -167,6 +173,8 @@ fn tells_the_difference_to_utc() {
     say(&reading.utc_offset.to_string());
 }
 
+/// The extension of a file that tells the writer that the database was read often enough.
+const WAS_READ: &str = "read";
 const HELPER_PATH: &str = "AGENT_TEST_HELPER_PATH";
 const HELPER_WORDS: &str = "AGENT_TEST_HELPER_WORDS";
 
