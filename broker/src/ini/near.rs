@@ -1,6 +1,6 @@
 //! Suggestions for misspelled keys.
 
-use strsim::osa_distance;
+use strsim::damerau_levenshtein;
 
 /// Returns the known word that is most similar to this one, if it is similar enough.
 pub(crate) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
@@ -14,7 +14,7 @@ pub(crate) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> O
     let (edits, nearest) = known
         // Much cheaper than the distance, and a file may have thousands of unknown keys.
         .filter(|known| known.chars().count().abs_diff(length) <= max_edits)
-        .map(|known| (osa_distance(&word, &plain(known)), known))
+        .map(|known| (damerau_levenshtein(&word, &plain(known)), known))
         .min()?;
     (edits <= max_edits).then_some(nearest)
 }
