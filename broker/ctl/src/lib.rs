@@ -125,8 +125,8 @@ enum Command {
     /// page. A broker that is down learns of the logout from the other brokers when it starts.
     ///
     /// Lock the account first: otherwise the user can log in again with the password, and X2Go
-    /// Client does so automatically. Sessions and connections to them keep running; see
-    /// `sessions --user` and `terminate`.
+    /// Client does so automatically. Desktops in browsers are suspended. Other sessions and their
+    /// connections keep running; see `sessions --user` and `terminate`.
     EndLogins {
         /// Login name of the user.
         #[arg(value_parser = BrokerUser::parse)]
