@@ -4,14 +4,6 @@ use anyhow::ensure;
 
 use crate::process::{command, run};
 
-/// Returns the names of the Debian packages that a lab needs.
-fn packages() -> impl Iterator<Item = &'static str> {
-    PACKAGES
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-}
-
 /// Checks whether this machine can run a lab. The error lists what to install or change.
 pub(super) fn check() -> anyhow::Result<()> {
     let mut reasons = Vec::new();
@@ -21,9 +13,7 @@ pub(super) fn check() -> anyhow::Result<()> {
     {
         reasons.push("root privileges are required".to_owned());
     }
-    let missing: Vec<&str> = packages()
-        .filter(|package| !is_installed(package))
-        .collect();
+    let missing = missing_packages();
     if !missing.is_empty() {
         reasons.push(format!(
             "run this test with `cargo xtask test --farm NAME`, or install these packages: {}",
@@ -41,9 +31,16 @@ pub(super) fn check() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn is_installed(package: &str) -> bool {
-    let query = run(command("dpkg-query").args(["-W", "-f", "${db:Status-Status}", package]));
-    query.is_ok_and(|status| status == "installed")
+/// Without dpkg, all packages count as missing.
+fn missing_packages() -> Vec<&'static str> {
+    let query = ["-W", "-f", "${db:Status-Status} ${Package}\n"];
+    let known = run(command("dpkg-query").args(query)).unwrap_or_default();
+    let installed: Vec<&str> = known
+        .lines()
+        .filter_map(|line| line.strip_prefix("installed "))
+        .collect();
+    let needed = PACKAGES.split_whitespace();
+    needed.filter(|name| !installed.contains(name)).collect()
 }
 
 const PACKAGES: &str = include_str!("../../farm/packages.txt");
