@@ -6,12 +6,21 @@ use std::path::{Path, PathBuf};
 use tests::binaries::{binary, cargo, folder, own_folder, without_crate_variables};
 use tests::process::{command, run};
 
+use crate::repository;
+
 /// Builds the packages of this version. Returns their files.
 pub(crate) fn build() -> Vec<PathBuf> {
     let programs = folder().unwrap();
     let mut build = command(binary("xtask").unwrap());
     run(build.args(["package", "--programs"]).arg(&programs)).unwrap();
     packages_in(&programs.with_file_name("package"))
+}
+
+/// Returns the packages for the hosts of a lab from the release under test.
+pub(crate) fn candidate() -> Vec<PathBuf> {
+    let mut packages = packages_in(&repository::of_the_release().join("apt"));
+    packages.retain(|file| file.to_string_lossy().ends_with("_amd64.deb"));
+    packages
 }
 
 /// Builds a program as it is shipped, for measurements. Returns its file.

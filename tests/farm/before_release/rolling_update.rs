@@ -8,7 +8,7 @@ use tests::wait::now;
 
 use super::logins::{Seen, Users};
 use crate::packaged_hosts::{boot, on_all, ready_system, set_up, share, shell, up, update};
-use crate::versions::{build, released};
+use crate::versions::{candidate, released};
 
 const B1: HostName = HostName::broker(1);
 const B2: HostName = HostName::broker(2);
@@ -16,25 +16,25 @@ const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
 
 #[test]
-#[ignore = "builds packages of the released version"]
+#[ignore = "needs a release, and builds the previous one"]
 fn users_do_not_notice_an_update_of_the_brokers_and_then_the_servers() {
     update_farm(&[&[B1], &[B2], &[S1], &[S2]]).assert_unnoticed();
 }
 
 #[test]
-#[ignore = "builds packages of the released version"]
+#[ignore = "needs a release, and builds the previous one"]
 fn users_do_not_notice_an_update_of_the_servers_and_then_the_brokers() {
     update_farm(&[&[S1], &[S2], &[B1], &[B2]]).assert_unnoticed();
 }
 
 #[test]
-#[ignore = "builds packages of the released version"]
+#[ignore = "needs a release, and builds the previous one"]
 fn users_do_not_notice_an_update_of_brokers_and_servers_in_turn() {
     update_farm(&[&[B1], &[S1], &[B2], &[S2]]).assert_unnoticed();
 }
 
 #[test]
-#[ignore = "builds packages of the released version"]
+#[ignore = "needs a release, and builds the previous one"]
 fn update_of_all_hosts_at_once_interrupts_logins_only_for_seconds() {
     let seen = update_farm(&[&[B1, B2, S1, S2]]);
     assert!(seen.longest_gap < LONGEST_GAP, "{seen:#?}");
@@ -45,7 +45,7 @@ fn update_of_all_hosts_at_once_interrupts_logins_only_for_seconds() {
 fn update_farm(steps: &[&[HostName]]) -> Seen {
     let lab = up(2, 2);
     let released = share(&lab, "released", &released());
-    let new = share(&lab, "new", &build());
+    let new = share(&lab, "new", &candidate());
     let system = ready_system();
     let hosts = [B1, B2, S1, S2].map(|name| (name, boot(&lab, name, &system)));
     let hosts = BTreeMap::from(hosts);
