@@ -49,12 +49,13 @@ pub(crate) fn run_in_sandbox(test: &str, replay: impl FnOnce()) {
     assert!(status.success(), "see above");
 }
 
-/// Installs the setuid program, x2gobroker-ssh, a fake x2gosuspend-session, and the public key of
+/// Installs the setuid program, x2gobroker-ssh, scripts that replace other programs, and the public key of
 /// the broker.
 fn install(layer: &Path, programs: &Path) {
     let path = |name: &str| layer.join(name);
-    fs::create_dir_all(path("usr/bin")).unwrap();
-    fs::create_dir_all(path("usr/lib/x2go")).unwrap();
+    for folder in ["usr/bin", "usr/lib/x2go", "usr/sbin"] {
+        fs::create_dir_all(path(folder)).unwrap();
+    }
     let keys = path("var/lib/x2gobroker/.ssh");
     fs::create_dir_all(&keys).unwrap();
     fs::write(
@@ -71,9 +72,13 @@ fn install(layer: &Path, programs: &Path) {
     let ssh = "usr/bin/x2gobroker-ssh";
     fs::copy(programs.join("x2gobroker-ssh"), path(ssh)).unwrap();
     set_mode(ssh, 0o755);
-    let suspend = "usr/bin/x2gosuspend-session";
-    fs::write(path(suspend), SUSPEND).unwrap();
-    set_mode(suspend, 0o755);
+    for (name, script) in [
+        ("usr/bin/x2gosuspend-session", SUSPEND),
+        ("usr/sbin/perl", lab::PERL_WITHOUT_CHECKS),
+    ] {
+        fs::write(path(name), script).unwrap();
+        set_mode(name, 0o755);
+    }
 }
 
 /// Writes the files with accounts and host names that are laid over those of this machine.
@@ -134,7 +139,7 @@ while [ -e "$asked" ]; do sleep 0.02; done
 const SETUP: &str = r#"
     mount --make-rprivate /
     chmod 755 "$1"
-    for folder in /etc /usr/bin /usr/lib /var/lib; do
+    for folder in /etc /usr/bin /usr/lib /usr/sbin /var/lib; do
         mount -t overlay overlay -o "lowerdir=$1$folder:$folder" "$folder"
     done
     mount -t tmpfs -o mode=755 run /run

@@ -49,7 +49,7 @@ pub use systemd::Booted;
 pub use web_ca::{WebCa, WebCertificate};
 pub use x2goclient::{Desktop, Login};
 
-pub use x2goserver::ListedSession;
+pub use x2goserver::{ListedSession, PERL_WITHOUT_CHECKS};
 
 use crate::process::{Process, run};
 use crate::wait::now;

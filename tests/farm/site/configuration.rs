@@ -1,6 +1,6 @@
 //! Configuration of the programs of a test farm.
 
-use tests::lab::{HostName, Lab, SERVICE};
+use tests::lab::{HostName, Lab, PERL_WITHOUT_CHECKS, SERVICE};
 
 use super::{AGENT_CONFIG, CONFIG, Setup};
 use crate::mesh::{IDENTITY, PROFILES_PATH, STATE, install_shim, program};
@@ -101,6 +101,10 @@ pub(super) fn prepare_authservice(lab: &Lab, broker: HostName) {
 /// Installs the setuid program on a server, and configures the agent.
 pub(super) fn configure_agent(lab: &Lab, server: HostName, setup: Setup<'_>) {
     install_shim(lab, server);
+    let perl = "/usr/sbin/perl";
+    lab.write(server, "root", perl, PERL_WITHOUT_CHECKS)
+        .unwrap();
+    lab.exec(server, "root", &["chmod", "755", perl]).unwrap();
     let seeds = lab.brokers().into_iter();
     let seeds: Vec<String> = seeds.map(|broker| format!("\"{broker}:7465\"")).collect();
     let is_first = server == HostName::server(1);

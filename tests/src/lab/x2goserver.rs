@@ -110,6 +110,14 @@ fn parse_line(server: HostName, line: &str) -> Option<ListedSession> {
     })
 }
 
+/// A script for `/usr/sbin/perl`, where an agent looks first, that skips `perl -c`.
+///
+/// At startup, an agent compiles all programs of x2goserver to find missing modules. That takes seconds of CPU time,
+/// with the same result on every test host. Hosts that run our units or packages still do the real check.
+pub const PERL_WITHOUT_CHECKS: &str = r#"#!/bin/sh
+[ "$1" = -c ] || exec /usr/bin/perl "$@"
+"#;
+
 /// Runs in a mount namespace of its own, so all other programs get the list as usual.
 const PATIENT_CLEANER: &str = r#"
     list=$(x2gopath libexec)/x2golistsessions_sql
