@@ -1,5 +1,6 @@
 //! A farm in a real Active Directory: Samba, and SSSD with its default settings.
 
+mod browser;
 mod faults;
 
 use tests::lab::{Booted, Desktop, HostName, Lab, Login};
@@ -148,7 +149,7 @@ fn check_outage(farm: &Farm<'_>) {
 impl<'a> Farm<'a> {
     fn up(lab: &'a Lab) -> Self {
         let packages = share(lab, "new", &build());
-        let system = debian("directory-system", "bookworm", WITH_DIRECTORY);
+        let system = system();
         let boot = |host| boot(lab, host, &system);
         let farm = Self {
             lab,
@@ -157,13 +158,7 @@ impl<'a> Farm<'a> {
             s1: boot(HostName::server(1)),
             s2: boot(HostName::server(2)),
         };
-        let address = format!("controller={}", Lab::address(CONTROLLER));
-        shell(&farm.controller, &format!("{address}{CREATE_DOMAIN}"));
-        wait_until(|| Progress::retry(farm.controller.exec(&["sh", "-ec", SHOW_DOMAIN])));
-        shell(&farm.controller, CREATE_ZONE);
-        on_all(&[&farm.broker, &farm.s1, &farm.s2], |host| {
-            shell(host, &format!("{address}{JOIN_DOMAIN}"));
-        });
+        create_domain(&farm.controller, &[&farm.broker, &farm.s1, &farm.s2]);
         set_up(&packages, &[&farm.broker], &[&farm.s1, &farm.s2]);
         shell(
             &farm.broker,
@@ -199,6 +194,20 @@ impl<'a> Farm<'a> {
             Progress::when(found.contains(part), || found)
         });
     }
+}
+
+fn system() -> String {
+    debian("directory-system", "bookworm", WITH_DIRECTORY)
+}
+
+fn create_domain(controller: &Booted<'_>, members: &[&Booted<'_>]) {
+    let address = format!("controller={}", Lab::address(CONTROLLER));
+    shell(controller, &format!("{address}{CREATE_DOMAIN}"));
+    wait_until(|| Progress::retry(controller.exec(&["sh", "-ec", SHOW_DOMAIN])));
+    shell(controller, CREATE_ZONE);
+    on_all(members, |host| {
+        shell(host, &format!("{address}{JOIN_DOMAIN}"));
+    });
 }
 
 const CONTROLLER: HostName = HostName::broker(2);
@@ -271,5 +280,5 @@ const USE_KEYS: &str = "
 const WITH_DIRECTORY: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,libencode-locale-perl,libnotify-bin,x11-utils,nftables
     packages=$packages,libpam-systemd,samba,samba-ad-provision,samba-dsdb-modules,samba-vfs-modules,winbind,sssd-ad
-    packages=$packages,libnss-sss,libpam-sss,adcli
+    packages=$packages,libnss-sss,libpam-sss,adcli,tigervnc-standalone-server,nxproxy,novnc
     mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io "$1" "$2""#;
