@@ -32,7 +32,7 @@ fn slow_connections_from_large_networks_do_not_delay_logins() {
     let farm = SmallFarm::up(Plan {
         // Whether agents answer in time depends on the load of the machine.
         servers: &[],
-        bind: "[::1]:0",
+        bind: Ipv6Addr::LOCALHOST.into(),
         // Only the limits on connections end slow ones before the test does.
         limits: "request-timeout = 3600\nidle-timeout = 3600",
         ..Plan::ONE_SERVER

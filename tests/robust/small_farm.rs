@@ -1,6 +1,6 @@
 //! Test farm on loopback: one replica and a few agents.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(crate) struct Plan {
     /// The text of the session profiles file; `None` creates no file.
     pub(crate) profiles: Option<&'static str>,
     /// Address where the replica serves HTTP.
-    pub(crate) bind: &'static str,
+    pub(crate) bind: IpAddr,
     /// Lines of the section `[global]`.
     pub(crate) global: &'static str,
     /// Lines of the section `[limits]`.
@@ -53,7 +53,7 @@ impl Plan {
     pub(crate) const ONE_SERVER: Self = Self {
         servers: &["s1"],
         profiles: Some(PROFILES),
-        bind: "127.0.0.1:0",
+        bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
         global: "",
         limits: "",
         https: false,
@@ -83,7 +83,7 @@ impl SmallFarm {
         if let Some(profiles) = plan.profiles {
             site.write(PROFILES_FILE, profiles);
         }
-        let mut daemon = site.daemon_at(&config, plan.bind);
+        let mut daemon = site.daemon_at(&config, &site.reserve_port(plan.bind));
         let replica = site.start_replica("daemon", daemon.env("RUST_LOG", plan.log_level));
         let mut farm = Self {
             daemon: replica.process,

@@ -5,10 +5,10 @@
 )]
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use pki::{
@@ -19,6 +19,7 @@ use proto::v1::agent_client::AgentClient;
 use proto::{NodeState, v1};
 use runtime::Clock;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tonic::transport::Channel;
 
 use crate::binaries::binary;
@@ -28,7 +29,11 @@ use crate::wait::{LIMIT, now};
 
 /// A temporary folder with the CA and all files of a farm. The last clone deletes it.
 #[derive(Clone, Debug)]
-pub struct Site(Arc<TempDir>);
+pub struct Site {
+    folder: Arc<TempDir>,
+    /// See [`Self::reserve_port`].
+    ports: Arc<Mutex<Vec<TcpSocket>>>,
+}
 
 /// A running replica.
 #[derive(Debug)]
@@ -60,7 +65,10 @@ impl Site {
 
     /// Creates the folder and the CA.
     pub fn create() -> Self {
-        let site = Self(Arc::new(tempfile::tempdir().unwrap()));
+        let site = Self {
+            folder: Arc::new(tempfile::tempdir().unwrap()),
+            ports: Arc::default(),
+        };
         let farm = FarmName::parse(Self::FARM).unwrap();
         pki::init_ca(&site.path("ca"), &farm, &Clock::system()).unwrap();
         site
@@ -68,7 +76,7 @@ impl Site {
 
     /// Returns the path of a file or folder.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.folder.path().join(name)
     }
 
     /// Writes a file atomically, and returns its path.
@@ -150,9 +158,19 @@ impl Site {
         "[http]\nhttps-bind = 127.0.0.1:0\n"
     }
 
+    /// Returns an address with a free port. It stays bound, so that only a program that names it can listen there.
+    ///
+    /// Port 0 does not do for a replica: one that refuses clients for a while would come back at another port.
+    pub fn reserve_port(&self, ip: IpAddr) -> String {
+        let socket = runtime::network::bind_tcp((ip, 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        self.ports.lock().unwrap().push(socket);
+        address.to_string()
+    }
+
     /// Returns the command for a replica on any free port.
     pub fn daemon(&self, config: &Path) -> Command {
-        self.daemon_at(config, "127.0.0.1:0")
+        self.daemon_at(config, &self.reserve_port(Ipv4Addr::LOCALHOST.into()))
     }
 
     /// Returns the command for a replica on the address `bind`.
