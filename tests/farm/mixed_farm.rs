@@ -142,6 +142,8 @@ fn check_session(site: &Site) {
     assert_eq!(status("old"), Some("R"));
     assert_eq!(status("mesh"), None, "this profile uses the mesh only");
 
+    // The broker gives x2gocleansessions a fixed time to suspend the session, so it must not wait for other tests.
+    site.script(LEGACY, "renice -n -19 $(pgrep x2gocleansessio)");
     // The session is also found through a profile with more servers, and suspended.
     for attempt in ["with a takeover", "of the suspended session"] {
         let call = site.caller.select(BROKER, "alice", "farm");
