@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
+use tests::wait::{Progress, wait_until};
 
 use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
@@ -11,14 +12,30 @@ use crate::repository::{self, from_the_lab};
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
 fn commands_of_the_readme_give_a_user_a_desktop() {
-    follow_the_readme(&up(1, 1), &repository::of_these_programs());
+    follow_the_readme(&up(1, 1), &repository::of_these_programs(), Mate::Small);
+}
+
+/// How much of the desktop the first host gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mate {
+    /// What the README's command installs.
+    Complete,
+    /// Installed beforehand, without the 400 packages that it only recommends.
+    Small,
 }
 
 /// Sets up the first host, logs a user in, and adds a server.
-pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path) {
+pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path, mate: Mate) {
     let _web_server = repository::serve(lab, repository);
-    let system = debian("readme-system", "trixie", NEW_SYSTEM);
+    let (name, desktop) = match mate {
+        Mate::Complete => ("readme-system", "mate-desktop-environment"),
+        Mate::Small => ("small-readme-system", SMALL_MATE),
+    };
+    let system = debian(name, "trixie", &NEW_SYSTEM.replace("DESKTOP", desktop));
     let first = boot(lab, HostName::broker(1), &system);
+    if mate == Mate::Small {
+        shell(&first, &format!("apt-get install --yes {SMALL_MATE}"));
+    }
     let server = boot(lab, HostName::server(1), &system);
     let [on_first, on_client, on_server] = [1, 2, 3].map(commands_of_step);
     assert_eq!(
@@ -39,6 +56,7 @@ pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path) {
     };
     let mut desktop = Desktop::log_in_with(lab, login, &["--no-menu", trust]).unwrap();
     desktop.wait_until_seen("X2GO-alice").unwrap();
+    wait_until(|| Progress::retry(first.exec(&["sh", "-ec", START_NOTIFICATIONS])));
     assert_notified(&first, &first, "alice", "mate-notification-daemon");
     assert_healthy(&first);
 
@@ -79,6 +97,15 @@ fn allow_ssh(lab: &Lab, broker: &Booted<'_>) {
     shell(broker, &install);
 }
 
+const SMALL_MATE: &str =
+    "--no-install-recommends mate-desktop-environment mate-notification-daemon";
+
+/// MATE starts this service on demand. If that takes more than a few seconds, a message gets a window instead.
+const START_NOTIFICATIONS: &str = r#"
+    bus=$(grep -z ^DBUS_SESSION_BUS_ADDRESS= "/proc/$(pgrep -ox mate-panel)/environ" | tr -d '\0')
+    runuser -u alice -- env "$bus" dbus-send --print-reply --dest=org.freedesktop.Notifications \
+        /org/freedesktop/Notifications org.freedesktop.Notifications.GetServerInformation"#;
+
 const MAKE_KEY: &str = r"
     mkdir -p .ssh
     printf 'Host broker1\nUser alice\nIdentityFile ~/key\nStrictHostKeyChecking no\n' >.ssh/config
@@ -93,6 +120,7 @@ const NEW_SYSTEM: &str = r#"
     cp /etc/resolv.conf "$2/etc"
     echo 'Acquire::Retries "0";' >"$2/etc/apt/apt.conf.d/lab"
     chroot "$2" apt-get update
-    chroot "$2" apt-get install --yes --download-only x2goserver openssh-client libencode-locale-perl libnotify-bin \
-        x11-utils xterm zutty mate-desktop-environment
+    servers='x2goserver openssh-client libencode-locale-perl libnotify-bin x11-utils xterm zutty'
+    chroot "$2" apt-get install --yes --download-only $servers
+    chroot "$2" apt-get install --yes --download-only $servers DESKTOP
 "#;

@@ -6,13 +6,13 @@ use tests::lab::HostName;
 
 use super::enterprise_linux;
 use crate::packaged_hosts::{boot, ready_system, shell, up};
-use crate::readme::follow_the_readme;
+use crate::readme::{Mate, follow_the_readme};
 use crate::repository::{self, URL, from_the_lab};
 
 #[test]
 #[ignore = "needs a release, and creates a Debian system with a desktop"]
 fn commands_of_the_readme_install_the_release() {
-    follow_the_readme(&up(1, 1), &repository::of_the_release());
+    follow_the_readme(&up(1, 1), &repository::of_the_release(), Mate::Complete);
 }
 
 #[test]
