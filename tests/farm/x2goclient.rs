@@ -36,7 +36,6 @@ fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
     let taken = ["a running session is taken over", session.id.as_str()];
     let n_taken = site.logged(SECOND, &taken).len();
     assert_eq!(n_taken, desktops.len() - 1);
-    desktops.extend(resume_running_sessions(&site, &session));
 
     // The answer reports S only once the session is suspended on the server.
     wait_until_listed(&site, "R");
@@ -131,11 +130,19 @@ fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
     }
 }
 
-/// Each client takes over a session that the agent can't suspend.
-fn resume_running_sessions<'a>(site: &'a Site, session: &ListedSession) -> Vec<Desktop<'a>> {
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn clients_take_over_a_session_that_the_agent_cannot_suspend() {
+    let mut site = Site::up(Setup {
+        servers: 1,
+        open: true,
+        ..Setup::default()
+    });
+    site.wait_until_placing(FIRST);
+    let (_first, session) = site.start_session(FIRST, "alice", "Farm");
     site.script(session.server, &format!("chmod 0 {AGENT}"));
-    let resumed = ClientRelease::ALL.map(|release| {
-        wait_until_listed(site, "R");
+    let _connected = ClientRelease::ALL.map(|release| {
+        wait_until_listed(&site, "R");
         site.lab.use_client(release).unwrap();
         let login = Login::new("alice", "Farm");
         let mut desktop = Desktop::log_in_with_texts(&site.lab, login).unwrap();
@@ -145,11 +152,9 @@ fn resume_running_sessions<'a>(site: &'a Site, session: &ListedSession) -> Vec<D
             assert!(shown.iter().any(|text| text == column), "{shown:#?}");
         }
         desktop.wait_until_seen("XTerm").unwrap();
-        assert_eq!(desktop.wait_until_running("alice").unwrap(), *session);
+        assert_eq!(desktop.wait_until_running("alice").unwrap(), session);
         desktop
     });
-    site.script(session.server, &format!("chmod 4750 {AGENT}"));
-    resumed.into()
 }
 
 /// Lets a program of bob listen on a port of a suspended session, which x2goserver has to replace.
