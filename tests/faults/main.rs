@@ -18,8 +18,10 @@ mod replica;
 mod turns;
 
 use std::thread;
+use std::time::Duration;
 
-use tests::faults::{History, Schedule, Shape, Summary, check, setting};
+use tests::faults::{Fault, History, Schedule, Shape, Step, Summary, check, setting};
+use tests::lab::HostName;
 use tests::wait::now;
 
 const SHAPE: Shape = Shape {
@@ -101,6 +103,33 @@ fn limits_hold_with_slow_agents() {
         let summary = check(&schedule, &simulate(&schedule)).unwrap_or_else(|why| panic!("{why}"));
         assert!(summary.reaches(950), "seed {seed}: {summary}");
     }
+}
+
+/// One of the exceptions in x2gobroker.conf(5). Random faults are rarely this close together.
+#[test]
+fn agent_that_is_back_only_for_a_moment_hides_sessions_that_it_has_not_admitted() {
+    let fault = Fault::Kill(HostName::server(1));
+    let steps = [
+        (Duration::ZERO, Step::Begin(fault.clone())),
+        (Duration::from_millis(100), Step::End(fault.clone())),
+        (Duration::from_secs(1), Step::Begin(fault)),
+    ];
+    let shape = Shape {
+        users: 30,
+        seconds: 9,
+        ..SHAPE
+    };
+    let mut summary = Summary::default();
+    for seed in 0..3 {
+        let schedule = Schedule {
+            max_of_server: 100,
+            first_limit: 100,
+            steps: steps.to_vec(),
+            ..Schedule::new(seed, shape)
+        };
+        summary.add(check(&schedule, &simulate(&schedule)).unwrap_or_else(|why| panic!("{why}")));
+    }
+    assert!(summary.n_unknown > 0, "{summary}");
 }
 
 #[test]
