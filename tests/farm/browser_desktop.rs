@@ -3,8 +3,10 @@
 mod refusals;
 pub(crate) mod user;
 
+use std::time::Duration;
+
 use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa, password};
-use tests::wait::{Progress, wait_until};
+use tests::wait::{Progress, wait_for, wait_until};
 
 use crate::autologin::take_keys_only;
 use crate::site::{Setup, Site};
@@ -77,7 +79,11 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\nß\n");
     assert_eq!(only_session(&site, "R"), session);
     let told = ["name=Office (continued elsewhere)"];
-    wait_until(|| Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics()));
+    // The remark lasts half as long.
+    wait_for(Duration::from_secs(60), || {
+        Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics())
+    })
+    .unwrap();
 }
 
 #[test]
