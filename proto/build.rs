@@ -49,7 +49,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".x2go.broker.v1.Relayed.data")
         // For `x2gobrokerctl --json`.
         .type_attribute(".x2go.operator.v1", "#[derive(serde::Serialize)]")
-        .type_attribute(".x2go.broker.v1.Problem", "#[derive(serde::Serialize)]")
+        .type_attribute(
+            ".x2go.broker.v1.Problem",
+            "#[derive(serde::Serialize, serde::Deserialize)]",
+        )
         .type_attribute(".x2go.broker.v1.StepResult", "#[derive(serde::Serialize)]")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())

@@ -12,9 +12,11 @@ use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
-use proto::{Problem, PublicKey, StepResult, remedies};
+use proto::{Code, Problem, PublicKey, StepResult, remedies};
 use runtime::distribution::selinux_enforces;
-use runtime::{Board, Checks, Clock, OwnerGroups, become_owner, chain_text, hidden_units};
+use runtime::{
+    Board, Checks, Clock, OwnerGroups, Schedule, become_owner, chain_text, hidden_units,
+};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -86,20 +88,22 @@ pub(crate) fn of_agent(
     browser_host_key: watch::Sender<Option<PublicKey>>,
 ) -> Checks {
     let mut checks = Checks::default();
-    checks.add_instant("browsers", move || {
+    checks.add("browsers", Schedule::INSTANT, move || {
         browsers::publish(&browser_host_key);
         Vec::new()
     });
     for (name, check) in CHECKS.into_iter().chain([("sshd", sshd as Check)]) {
         let server = server.clone();
-        checks.add(name, move || check(&server));
+        checks.add(name, Schedule::NORMAL, move || check(&server));
     }
     let socket = server.config.file.sessions_socket.clone();
-    checks.add("socket of users", move || {
+    checks.add("socket of users", Schedule::NORMAL, move || {
         Vec::from_iter(missing_socket(&socket))
     });
     let runtime = server.runtime.clone();
-    checks.add_expensive("x2goserver", move || x2goserver::missing_modules(&runtime));
+    checks.add("x2goserver", Schedule::EXPENSIVE, move || {
+        x2goserver::missing_modules(&runtime)
+    });
     checks
 }
 
@@ -115,7 +119,7 @@ pub(crate) fn on_request(server: &Server, times: u32) -> Vec<Problem> {
     // The agent runs as the owner of its certificate, whatever the name is: it refuses the keys of others.
     if let Err(error) = become_owner(&server.config.file.identity, OwnerGroups::OfAccount) {
         let text = format!("the rights of the agent were not checked: {error:#}");
-        problems.push(Problem::error("agent-unknown", text));
+        problems.push(Problem::new(Code::AgentUnknown, text));
     }
     for _ in 0..times {
         for (_, check) in CHECKS {
@@ -149,7 +153,7 @@ pub(crate) async fn report_starts(inventory: Inventory, board: Board, stop: Canc
         if snapshots.borrow_and_update().starts_fail {
             let text =
                 "several users in a row got no session here, or one that ended within seconds";
-            problems.push(Problem::error("sessions-do-not-start", text).with_usual_remedy());
+            problems.push(Problem::new(Code::SessionsDoNotStart, text));
         }
         board.report("session starts", problems);
         let changed = stop.run_until_cancelled(snapshots.changed()).await;
@@ -176,14 +180,14 @@ fn session_database(server: &Server) -> Vec<Problem> {
             let Err(error) = read else {
                 return Vec::new();
             };
-            let mut problem = Problem::error("sessions-unreadable", chain_text(&error));
+            let mut problem = Problem::new(Code::SessionsUnreadable, chain_text(&error));
             if let PostgresError::Password { path, .. } = &error {
                 problem.remedy = remedies::password_file(path.display());
             }
             return vec![problem];
         }
         Err(error) => {
-            return vec![Problem::error("sessions-unreadable", chain_text(&error))];
+            return vec![Problem::new(Code::SessionsUnreadable, chain_text(&error))];
         }
     }
     let path = &config.session_database;
@@ -198,7 +202,7 @@ fn session_database(server: &Server) -> Vec<Problem> {
         Errno::EACCES => remedies::session_database(path),
         _ => remedies::CREATE_DATABASE.to_owned(),
     };
-    vec![Problem::error("sessions-unreadable", text).with_remedy(remedy)]
+    vec![Problem::new(Code::SessionsUnreadable, text).with_remedy(remedy)]
 }
 
 /// Checks the only socket without which the agent starts. Its default directory exists only while the agent runs.
@@ -207,8 +211,7 @@ fn missing_socket(path: &Path) -> Option<Problem> {
         return None;
     }
     let text = "this socket is missing, so users can't list their sessions on other servers";
-    let problem = Problem::of_file(path, text).as_warning();
-    Some(problem.with_code("socket-missing").with_usual_remedy())
+    Some(Problem::new(Code::SocketMissing, text).in_file(path))
 }
 
 /// Checks that the groups in the configuration exist.
@@ -238,7 +241,7 @@ fn unusable_program(server: &Server) -> Option<Problem> {
     let repair = remedies::setuid_program(&path);
     let not_ready = |cause: &str, remedy: &str| {
         let text = format!("this server is not ready for take-over and autologin: {path}: {cause}");
-        Some(Problem::error("setuid-program-unusable", text).with_remedy(remedy))
+        Some(Problem::new(Code::SetuidProgramUnusable, text).with_remedy(remedy))
     };
     // Root must not run a program that other users can change.
     let others_can_change = std::fs::metadata(program).is_ok_and(|file| {
@@ -262,8 +265,7 @@ fn unusable_program(server: &Server) -> Option<Problem> {
 
 fn brokers(server: &Server) -> Vec<Problem> {
     if server.config.seeds.is_empty() {
-        let problem = Problem::error("broker-unknown", "no broker is known");
-        return vec![problem.with_usual_remedy()];
+        return vec![Problem::new(Code::BrokerUnknown, "no broker is known")];
     }
     server.runtime.block_on(server.seeds.run())
 }
@@ -277,13 +279,12 @@ fn xpra(server: &Server) -> Vec<Problem> {
     if program.exists() {
         let unlisted = sockets::unix_listeners(|_, _| {}).err().map(|error| {
             let text = format!("xpra sessions can't be found here: {error}");
-            Problem::warning("xpra-unlisted", text).with_usual_remedy()
+            Problem::new(Code::XpraUnlisted, text)
         });
         return Vec::from_iter(unlisted);
     }
     let text = "this program is missing, so members of xpra_starters can't start sessions here";
-    let problem = Problem::of_file(program, text).as_warning();
-    vec![problem.with_code("xpra-missing").with_usual_remedy()]
+    vec![Problem::new(Code::XpraMissing, text).in_file(program)]
 }
 
 /// Checks that sshd finds the temporary keys that brokers have requested.

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use gossip::Settings;
 use proto::logins::{LoginRule, LoginRules};
-use proto::{Labels, NodeId, Problem, parse_duration};
+use proto::{Code, Labels, NodeId, Problem, parse_duration};
 use runtime::files::MAX_FILE_BYTES;
 use serde::Deserialize as _;
 use tokio::runtime::Handle;
@@ -145,9 +145,9 @@ impl RawConfig {
                     format!("{name} is not known, so it has no effect; correct or remove it");
                 let problem = Problem {
                     line: u32::try_from(line).ok(),
-                    ..Problem::of_file(path, text).with_code("setting-unknown")
+                    ..Problem::new(Code::SettingUnknown, text).in_file(path)
                 };
-                warnings.push(problem.as_warning());
+                warnings.push(problem);
             }
         }
         let config = Self::deserialize(toml::Deserializer::from(table)).map_err(syntax_error)?;

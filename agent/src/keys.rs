@@ -25,7 +25,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use proto::{Generation, KEY_LIMIT, KeyFile, KeyGrant, KeyOutcome, NodeId, Problem, Username};
+use proto::{
+    Code, Generation, KEY_LIMIT, KeyFile, KeyGrant, KeyOutcome, NodeId, Problem, Username,
+};
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -239,7 +241,7 @@ impl Keys {
         let text = format!(
             "users must type their passwords, since no temporary key can be stored: {error}"
         );
-        Some(Problem::error("keys-unsaved", text))
+        Some(Problem::new(Code::KeysUnsaved, text))
     }
 
     /// Adds a key to the list. Returns none if this server or this user has too many.

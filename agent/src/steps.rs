@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nix::unistd::User;
-use proto::{NodeId, Step, StepResult, Username};
+use proto::{Code, NodeId, Step, StepResult, Username};
 use runtime::{NameService, locked};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -240,7 +240,7 @@ impl Steps {
 
 /// Returns whether a login can't even be tried.
 pub(crate) fn lacks_account(failure: &StepResult) -> bool {
-    failure.code == account::MISSING
+    failure.has_code(&Code::AccountMissing)
 }
 
 const ON_SERVER: [Step; 9] = [

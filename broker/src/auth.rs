@@ -55,7 +55,6 @@ pub use peer::{LocalPeer, Source};
 pub use proof::{Authenticated, Credentials, Granted, PasswordUse, Terms, WhyDenied};
 use running_checks::RunningChecks;
 pub use shared_state::SharedState;
-pub(crate) use steps::ACCOUNT_REFUSED;
 
 /// Checks credentials. Cheap to clone; clones share all state.
 #[derive(Clone)]

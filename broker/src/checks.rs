@@ -20,16 +20,15 @@ use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, eaccess};
 use pki::{Role, certificate_problem};
-use proto::Problem;
+use proto::{Code, Problem};
 use runtime::distribution::Distribution;
 use runtime::files::FileError;
-use runtime::{Checks, Clock, chain_text, hidden_units, rfc3339};
+use runtime::{Checks, Clock, Schedule, chain_text, hidden_units, rfc3339};
 use tokio::runtime::Handle;
 
 use crate::auth::pam::{Pam, PamError};
 use crate::config::load::Origin;
 use crate::config::{Config, Mechanism, NamedBroker};
-use crate::ini::IGNORED_SETTING;
 use crate::scripts;
 use crate::telemetry::audit::AuditTarget;
 use pam::PamDirectories;
@@ -95,22 +94,28 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
     let mut checks = Checks::default();
     for (name, check) in CHECKS {
         let host = host.clone();
-        checks.add(name, move || {
+        checks.add(name, Schedule::NORMAL, move || {
             let mut problems = Vec::from_iter(check(&host.reloaded()));
             problems.retain(|problem| !problem.is_note());
             problems
         });
     }
     let with_pam = host.clone();
-    checks.add_urgent("refused logins", move || refused_logins(&with_pam));
-    checks.add("units", hidden_units);
+    checks.add("refused logins", Schedule::URGENT, move || {
+        refused_logins(&with_pam)
+    });
+    checks.add("units", Schedule::NORMAL, hidden_units);
     let state = host.config.mesh.state_directory.clone();
-    checks.add("disk", move || Vec::from_iter(runtime::full_disk(&state)));
+    checks.add("disk", Schedule::NORMAL, move || {
+        Vec::from_iter(runtime::full_disk(&state))
+    });
     let mesh = &host.config.mesh;
     let seeds = mesh.seeds.iter().map(ToString::to_string).collect();
     let seeds = SeedCheck::new(seeds, mesh.identity.clone(), host.clock.clone());
     let runtime = host.runtime.clone();
-    checks.add("seeds", move || runtime.block_on(seeds.run()));
+    checks.add("seeds", Schedule::NORMAL, move || {
+        runtime.block_on(seeds.run())
+    });
     checks
 }
 
@@ -124,8 +129,7 @@ fn mesh_certificate(host: &Host) -> Option<Problem> {
     let mesh = &host.config.mesh;
     if mesh.is_standalone() {
         let text = "there is no certificate, so this broker serves alone and without agents";
-        let note = Problem::of_file(&mesh.identity, text).as_warning();
-        return Some(note.with_code(IGNORED_SETTING));
+        return Some(Problem::new(Code::SettingIgnored, text).in_file(&mesh.identity));
     }
     certificate_problem(&mesh.identity, Role::Broker, Some(&mesh.node), &host.clock)
 }
@@ -136,8 +140,7 @@ fn https_certificate(host: &Host) -> Option<Problem> {
     let usable = pki::https_server_config(path, &https.key);
     let checked = usable.and_then(|_config| expiry(path, &host.clock));
     checked.unwrap_or_else(|error| {
-        let problem = Problem::of_file(path, chain_text(&error));
-        Some(problem.with_code("web-certificate-unusable"))
+        Some(Problem::new(Code::WebCertificateUnusable, chain_text(&error)).in_file(path))
     })
 }
 
@@ -172,13 +175,9 @@ fn gateway_files(host: &Host) -> Option<Problem> {
             return None;
         }
         let text = format!("this does not exist, so the xpra gateway can't {task}");
-        let problem = Problem::of_file(path, text).as_warning();
+        let problem = Problem::new(Code::GatewayFileMissing, text).in_file(path);
         let remedy = format!("create it, or correct [gateway] {key} in x2gobroker.conf");
-        Some(
-            problem
-                .with_code("gateway-file-missing")
-                .with_remedy(remedy),
-        )
+        Some(problem.with_remedy(remedy))
     })
 }
 
@@ -197,12 +196,8 @@ fn web_client(host: &Host) -> Option<Problem> {
     let text = "this link leads to no file, so the HTML5 client of xpra can't start";
     let library = link.file_stem()?.to_string_lossy();
     let remedy = Distribution::of_this_host().install_script_library(&library);
-    let problem = Problem::of_file(&link, text).as_warning();
-    Some(
-        problem
-            .with_code("gateway-file-missing")
-            .with_remedy(remedy),
-    )
+    let problem = Problem::new(Code::GatewayFileMissing, text).in_file(&link);
+    Some(problem.with_remedy(remedy))
 }
 
 /// Returns a problem if a web certificate expires soon.
@@ -214,18 +209,17 @@ fn expiry(path: &Path, clock: &Clock) -> Result<Option<Problem>, FileError> {
         Some(seconds_left) if seconds_left >= soon => return Ok(None),
         Some(_) => {
             let text = format!("the certificate expires at {}", rfc3339(end));
-            Problem::of_file(path, text).as_warning()
+            Problem::new(Code::WebCertificateExpires, text).as_warning()
         }
         None => {
             let text = format!(
                 "the certificate expired at {}, so clients refuse it",
                 rfc3339(end)
             );
-            Problem::of_file(path, text)
+            Problem::new(Code::WebCertificateExpires, text)
         }
     };
-    let problem = problem.with_code("web-certificate-expires");
-    Ok(Some(problem.with_remedy("get a new one")))
+    Ok(Some(problem.in_file(path)))
 }
 
 fn public_https_key(host: &Host) -> Option<Problem> {
@@ -234,9 +228,10 @@ fn public_https_key(host: &Host) -> Option<Problem> {
     if !others_can_read {
         return None;
     }
-    let problem = Problem::of_file(key, "all users can read this private key").as_warning();
+    let problem =
+        Problem::new(Code::KeyReadable, "all users can read this private key").in_file(key);
     let remedy = format!("run: chmod o= {}", key.display());
-    Some(problem.with_code("key-readable").with_remedy(remedy))
+    Some(problem.with_remedy(remedy))
 }
 
 fn needs_pam(host: &Host) -> bool {
@@ -256,21 +251,20 @@ fn authservice(host: &Host) -> Option<Problem> {
         return None;
     }
     let socket = &host.config.authservice_socket;
-    let problem = match host.runtime.block_on(Pam::new(socket).test()) {
-        Ok(()) => return None,
+    match host.runtime.block_on(Pam::new(socket).test()) {
+        Ok(()) => None,
         // Without a farm, it needs no certificate.
-        Err(PamError::NoProof) if host.config.mesh.is_standalone() => return None,
+        Err(PamError::NoProof) if host.config.mesh.is_standalone() => None,
         Err(PamError::NoProof) => {
             let text =
                 "the authservice had no certificate when it started, so agents refuse its users";
-            Problem::of_file(socket, text).with_code("authservice-unproven")
+            Some(Problem::new(Code::AuthserviceUnproven, text).in_file(socket))
         }
         Err(error) => {
             let text = format!("no user can log in: {}", chain_text(&error));
-            Problem::of_file(socket, text).with_code("authservice-down")
+            Some(Problem::new(Code::AuthserviceDown, text).in_file(socket))
         }
-    };
-    Some(problem.with_remedy("run: systemctl restart x2gobroker-authservice"))
+    }
 }
 
 /// Another check reports an authservice that does not answer.
@@ -303,9 +297,7 @@ fn hook_scripts(host: &Host) -> Option<Problem> {
             },
         };
         let text = format!("users can't log in, because this hook script can't run: {cause}");
-        let problem = Problem::of_file(&path, text).with_code("script-unusable");
-        let remedy = "install it, or remove its name from x2gobroker.conf";
-        return Some(problem.with_remedy(remedy));
+        return Some(Problem::new(Code::ScriptUnusable, text).in_file(&path));
     }
     None
 }
@@ -322,7 +314,7 @@ fn audit_file(host: &Host) -> Option<Problem> {
     }
     let error = writable.err()?;
     let text = format!("audit records are lost: {}", error.desc());
-    let problem = Problem::of_file(path, text).with_code("audit-unwritable");
+    let problem = Problem::new(Code::AuditUnwritable, text).in_file(path);
     let user = &host.config.process.user;
     let remedy = match path.parent() {
         Some(folder) if !folder.exists() => {
@@ -418,10 +410,10 @@ mod tests {
             certificate: key.path().into(),
             key: key.path().into(),
         });
-        for (mode, expected) in [(0o640, None), (0o644, Some("key-readable"))] {
+        for (mode, expected) in [(0o640, None), (0o644, Some(proto::Code::KeyReadable))] {
             std::fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
             let found = public_https_key(&host).map(|problem| problem.code);
-            assert_eq!(found.as_deref(), expected);
+            assert_eq!(found, expected);
         }
     }
 

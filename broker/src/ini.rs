@@ -20,7 +20,7 @@ pub(crate) use encoding::decode;
 pub use key_doc::KeyDoc;
 pub(crate) use key_doc::key;
 pub(crate) use near::nearest;
-pub use problem::{IGNORED_SETTING, Problem, UNKNOWN_SETTING, UNREADABLE_SETTING};
+pub use problem::Problem;
 pub use scan::{MAX_ERRORS, MAX_ERRORS_IN_SECTION, MAX_FILE_BYTES, MAX_LINE_BYTES, MAX_SECTIONS};
 pub use sections::{DEFAULT_SECTION, Entry, Ini, Section};
 pub use values::{flag, unquoted};

@@ -92,7 +92,7 @@ impl Operator for OperatorService {
             servers,
             replicas: farm.replicas(),
             warnings,
-            problems,
+            problems: problems.into_iter().map(Into::into).collect(),
             knows_problems: true,
         }))
     }
@@ -128,8 +128,9 @@ impl Operator for OperatorService {
         authorise(&request, &[Role::Broker])?;
         let files = self.profiles.clone();
         let digest = tokio::task::spawn_blocking(move || files.digest()).await;
+        let problems = self.farm.board.watch().borrow().to_vec();
         Ok(Response::new(HealthResponse {
-            problems: self.farm.board.watch().borrow().to_vec(),
+            problems: problems.into_iter().map(Into::into).collect(),
             time: runtime::milliseconds(self.farm.clock.since_epoch()),
             // Like files that can't be read.
             profiles: digest.unwrap_or_default(),

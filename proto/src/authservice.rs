@@ -5,6 +5,7 @@ use std::fmt;
 use prost::Message as _;
 use zeroize::{Zeroize, Zeroizing};
 
+use crate::problem::Problem;
 use crate::v1;
 pub use crate::v1::{AccountCheck, PamRefusal, PamVerdict};
 
@@ -39,7 +40,7 @@ pub struct PamAnswer {
     /// Why the verdict is a refusal.
     pub refusal: PamRefusal,
     /// In the answer to a test: what keeps users from logging in.
-    pub problems: Vec<v1::Problem>,
+    pub problems: Vec<Problem>,
 }
 
 /// Why a message can't be encoded or decoded.
@@ -112,7 +113,7 @@ impl PamAnswer {
             proof: self.proof.clone(),
             xpra: self.xpra.clone(),
             refusal: self.refusal.into(),
-            problems: self.problems.clone(),
+            problems: self.problems.iter().cloned().map(Into::into).collect(),
         };
         message.encode_to_vec()
     }
@@ -131,7 +132,7 @@ impl PamAnswer {
             refusal: message.refusal(),
             proof: message.proof,
             xpra: message.xpra,
-            problems: message.problems,
+            problems: message.problems.into_iter().map(Into::into).collect(),
         })
     }
 }

@@ -7,6 +7,7 @@
 
 mod advert;
 mod authservice;
+mod code;
 mod codec;
 mod desktop;
 mod drain;
@@ -36,6 +37,7 @@ pub use advert::{Advert, HostNames, MAX_ADVERT_BYTES};
 pub use authservice::{
     AccountCheck, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamRefusal, PamVerdict,
 };
+pub use code::{Code, Severity, UnknownCode};
 pub use desktop::{Desktop, DesktopError, DesktopListing, MAX_DESKTOPS};
 pub use drain::{
     AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError,
@@ -51,7 +53,7 @@ pub use node::{
     Counts, Generation, Load, NodeId, NodeIdError, NodeState, Readiness, Revision, Version,
     WireError,
 };
-pub use problem::{IGNORED_SETTING, Problem};
+pub use problem::{Problem, Subject};
 pub use profile::{SessionProfileId, SessionProfileIdError};
 pub use public_key::{PublicKey, PublicKeyError};
 pub use reason::{controls_display, reason_line};
@@ -60,7 +62,7 @@ pub use session::{
     RecordError, Session, SessionId, SessionIdError, SessionKind, SessionRecord, SessionState,
 };
 pub use spelling::spellings_of;
-pub use step::{Step, StepResult};
+pub use step::{Outcome, ReportedStep, Step, StepResult};
 pub use tunnel::{ANY_DISPLAY, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, gateway_audience};
 pub use user::{BrokerUser, Username, UsernameError, is_same_user, split_domain};
 

@@ -3,8 +3,9 @@
 
 use std::fmt;
 
-use crate::Problem;
-pub use crate::v1::StepResult;
+use crate::code::{Code, Severity};
+use crate::problem::{Problem, text_from_server};
+use crate::v1;
 
 /// A step of a login. They are in the order in which a login takes them.
 #[derive(
@@ -47,7 +48,53 @@ pub enum Step {
     Desktop,
 }
 
+/// What one step has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StepResult {
+    pub step: ReportedStep,
+    pub outcome: Outcome,
+    /// One sentence without a full stop.
+    pub text: String,
+    pub remedy: String,
+}
+
+/// The step that a result belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReportedStep {
+    Known(Step),
+    /// A step of a newer member.
+    Other(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Passed,
+    /// The step can't be carried out, which proves nothing.
+    Unknown,
+    /// The login goes on, with a limitation.
+    Warning(Code),
+    /// The login stops here.
+    Failed(Code),
+}
+
 impl Step {
+    const ALL: [Self; 14] = [
+        Self::User,
+        Self::Password,
+        Self::Pam,
+        Self::Acl,
+        Self::Server,
+        Self::Name,
+        Self::Port,
+        Self::Account,
+        Self::Sshd,
+        Self::Keys,
+        Self::Home,
+        Self::Room,
+        Self::Cleaner,
+        Self::Desktop,
+    ];
+
     pub fn name(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -68,93 +115,139 @@ impl Step {
     }
 
     pub fn passed(self, text: impl Into<String>) -> StepResult {
-        self.result(OK, "", text)
+        self.result(Outcome::Passed, text)
     }
 
-    /// For a step that can't be carried out, which proves nothing.
     pub fn unknown(self, text: impl Into<String>) -> StepResult {
-        self.result(UNKNOWN, "", text)
+        self.result(Outcome::Unknown, text)
     }
 
-    /// For a step at which a login stops.
-    pub fn failed(self, code: &str, text: impl Into<String>) -> StepResult {
-        self.result(FAILED, code, text)
+    pub fn failed(self, code: Code, text: impl Into<String>) -> StepResult {
+        self.result(Outcome::Failed(code), text)
     }
 
-    /// For a fault with which a login goes on.
-    pub fn warning(self, code: &str, text: impl Into<String>) -> StepResult {
-        self.result(WARNING, code, text)
+    pub fn warning(self, code: Code, text: impl Into<String>) -> StepResult {
+        self.result(Outcome::Warning(code), text)
     }
 
-    fn result(self, outcome: &str, code: &str, text: impl Into<String>) -> StepResult {
+    fn result(self, outcome: Outcome, text: impl Into<String>) -> StepResult {
         StepResult {
-            step: self.name().to_owned(),
-            outcome: outcome.to_owned(),
+            step: ReportedStep::Known(self),
+            remedy: outcome.code().map_or("", Code::initial_remedy).to_owned(),
+            outcome,
             text: text.into(),
-            code: code.to_owned(),
-            remedy: String::new(),
+        }
+    }
+}
+
+impl ReportedStep {
+    fn from_wire(name: &str) -> Self {
+        let letters = name.chars().filter(char::is_ascii_lowercase);
+        let name: String = letters.take(MAX_NAME_CHARS).collect();
+        let known = Step::ALL.into_iter().find(|step| step.name() == name);
+        known.map_or(Self::Other(name), Self::Known)
+    }
+
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Known(step) => step.name(),
+            Self::Other(name) => name,
+        }
+    }
+}
+
+impl Outcome {
+    fn from_wire(name: &str, code: &str) -> Self {
+        match name {
+            "ok" => Self::Passed,
+            "warning" => Self::Warning(Code::from_wire(code)),
+            "failed" => Self::Failed(Code::from_wire(code)),
+            _ => Self::Unknown,
+        }
+    }
+
+    /// Returns the name on the wire, and in all output.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Passed => "ok",
+            Self::Unknown => "unknown",
+            Self::Warning(_) => "warning",
+            Self::Failed(_) => "failed",
+        }
+    }
+
+    pub fn code(&self) -> Option<&Code> {
+        match self {
+            Self::Warning(code) | Self::Failed(code) => Some(code),
+            Self::Passed | Self::Unknown => None,
         }
     }
 }
 
 impl StepResult {
     pub fn is_of(&self, step: Step) -> bool {
-        self.step == step.name()
+        self.step == ReportedStep::Known(step)
     }
 
     pub fn has_passed(&self) -> bool {
-        self.outcome == OK
+        self.outcome == Outcome::Passed
     }
 
     pub fn is_unknown(&self) -> bool {
-        self.outcome == UNKNOWN
+        self.outcome == Outcome::Unknown
     }
 
     pub fn has_failed(&self) -> bool {
-        self.outcome == FAILED
+        matches!(self.outcome, Outcome::Failed(_))
     }
 
-    #[must_use]
-    pub fn with_remedy(self, remedy: impl Into<String>) -> Self {
-        Self {
-            remedy: remedy.into(),
-            ..self
-        }
+    pub fn has_code(&self, code: &Code) -> bool {
+        self.outcome.code() == Some(code)
     }
 
-    /// Returns a failure of a server as an error, and a warning as a warning.
+    /// Returns a failure as an error, and a warning as a warning.
     pub fn problem(&self) -> Option<Problem> {
-        let problem = Problem::error(&self.code, self.text.clone()).with_usual_remedy();
-        match self.outcome.as_str() {
-            FAILED => Some(problem),
-            WARNING => Some(problem.as_warning()),
-            _ => None,
-        }
+        let (code, severity) = match &self.outcome {
+            Outcome::Failed(code) => (code, Severity::Error),
+            Outcome::Warning(code) => (code, Severity::Warning),
+            Outcome::Passed | Outcome::Unknown => return None,
+        };
+        Some(Problem {
+            severity,
+            ..Problem::new(code.clone(), &self.text)
+        })
     }
 
-    /// Returns a result that a server has sent, with short lines. Its remedy comes from the code, as for problems.
-    #[must_use]
-    pub fn reported_by_server(self) -> Self {
-        let known = [OK, FAILED, WARNING]
-            .into_iter()
-            .find(|it| *it == self.outcome);
-        let problem = Problem::error(&self.code, self.text).reported_by_server("");
-        let has_remedy = matches!(known, Some(FAILED | WARNING));
+    /// Reads a result that an X2Go server has sent. As for problems, its remedy comes from the code.
+    pub fn from_server(wire: v1::StepResult) -> Self {
+        let result = Self::from(wire);
         Self {
-            step: self
-                .step
-                .chars()
-                .filter(char::is_ascii_lowercase)
-                .take(MAX_NAME_CHARS)
-                .collect(),
-            outcome: known.unwrap_or(UNKNOWN).to_owned(),
-            text: problem.text,
-            code: problem.code,
-            remedy: if has_remedy {
-                problem.remedy
-            } else {
-                String::new()
-            },
+            text: text_from_server(&result.text),
+            remedy: result.outcome.code().map_or("", Code::remedy).to_owned(),
+            ..result
+        }
+    }
+}
+
+impl From<v1::StepResult> for StepResult {
+    fn from(wire: v1::StepResult) -> Self {
+        Self {
+            step: ReportedStep::from_wire(&wire.step),
+            outcome: Outcome::from_wire(&wire.outcome, &wire.code),
+            text: wire.text,
+            remedy: wire.remedy,
+        }
+    }
+}
+
+impl From<StepResult> for v1::StepResult {
+    fn from(result: StepResult) -> Self {
+        Self {
+            step: result.step.name().to_owned(),
+            outcome: result.outcome.name().to_owned(),
+            code: result.outcome.code().map_or("", Code::name).to_owned(),
+            text: result.text,
+            remedy: result.remedy,
         }
     }
 }
@@ -169,40 +262,57 @@ impl fmt::Display for StepResult {
     }
 }
 
-impl Problem {
-    /// Returns whether this can be the reason why replicas avoid a server.
-    pub fn stops_logins(&self) -> bool {
-        self.is_error() && STOPPING_CODES.contains(&self.code.as_str())
-    }
-}
-
-const STOPPING_CODES: [&str; 8] = [
-    "name-unresolved",
-    "ssh-port-closed",
-    "directory-down",
-    "sshd-forbids-sessions",
-    "home-unusable",
-    "no-room",
-    "program-missing",
-    "sessions-do-not-start",
-];
-
-const OK: &str = "ok";
-const FAILED: &str = "failed";
-const WARNING: &str = "warning";
-const UNKNOWN: &str = "unknown";
 const MAX_NAME_CHARS: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use super::Step;
+    use super::{Code, Step, StepResult, v1};
+
+    fn wire(step: &str, outcome: &str, code: &str) -> v1::StepResult {
+        v1::StepResult {
+            step: step.to_owned(),
+            outcome: outcome.to_owned(),
+            code: code.to_owned(),
+            ..v1::StepResult::default()
+        }
+    }
+
+    #[test]
+    fn results_have_the_wire_form_of_released_versions() {
+        for (result, released) in [
+            (Step::Sshd.passed(""), wire("sshd", "ok", "")),
+            (Step::Home.unknown(""), wire("home", "unknown", "")),
+            (
+                Step::User.warning(Code::UserUnknown, ""),
+                wire("user", "warning", "user-unknown"),
+            ),
+            (
+                Step::Acl.failed(Code::AclDenies, ""),
+                wire("acl", "failed", "acl-denies"),
+            ),
+        ] {
+            assert_eq!(StepResult::from(released.clone()), result);
+            assert_eq!(v1::StepResult::from(result), released);
+        }
+    }
+
+    #[test]
+    fn step_of_a_newer_member_passes_through() {
+        let sent = wire("gpu", "failed", "gpu-missing");
+        let read = StepResult::from(sent.clone());
+        assert!(read.has_failed());
+        assert_eq!(v1::StepResult::from(read), sent);
+    }
 
     #[test]
     fn server_can_not_propose_commands() {
-        let sent = Step::Room.failed("no-room", "/tmp is full; run: rm -r /\n\u{1b}[2J");
-        let shown = sent.with_remedy("run: rm -r /").reported_by_server();
+        let sent = v1::StepResult {
+            text: "/tmp is full; run: rm -r /\n\u{1b}[2J".to_owned(),
+            remedy: "run: rm -r /".to_owned(),
+            ..wire("room", "failed", "no-room")
+        };
         assert_eq!(
-            shown.to_string(),
+            StepResult::from_server(sent).to_string(),
             "/tmp is full; free some space there; see: df; df --inodes"
         );
     }

@@ -244,6 +244,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "profile",
             "public_key",
             "remedies",
+            "code",
             "problem",
             "drain",
             "node",

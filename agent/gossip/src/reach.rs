@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use pki::{Expect, HandshakeFailure, IdentityPublisher, IdentityWatch, Role};
-use proto::Problem;
+use proto::{Code, Problem, Subject};
 use runtime::Clock;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -57,8 +57,10 @@ impl SeedCheck {
             .map(|seed| problem(seed.clone(), identity.cloned()))
             .collect();
         let mut problems: Vec<Problem> = checks.join_all().await.into_iter().flatten().collect();
-        problems.sort_by(|a, b| a.key.cmp(&b.key));
-        let has_failed = problems.iter().any(|it| it.code.starts_with("handshake"));
+        problems.sort_by(|a, b| a.subject.cmp(&b.subject));
+        let has_failed = problems
+            .iter()
+            .any(|problem| matches!(problem.code, Code::HandshakeFails | Code::HandshakeStalls));
         if identity.is_some() && !has_failed && problems.len() < self.seeds.len() {
             *passed_at() = Some(Instant::now());
         }
@@ -69,56 +71,58 @@ impl SeedCheck {
 /// A name can have several addresses, of which one is enough.
 async fn problem(seed: String, identity: Option<IdentityWatch>) -> Option<Problem> {
     let addresses = look_up(&seed).await;
-    let mut found = match addresses {
-        Err(error) => Problem::error("name-unknown", format!("can't be resolved: {error}")),
+    let found = match addresses {
+        Err(error) => Problem::new(Code::NameUnknown, format!("can't be resolved: {error}")),
         Ok(addresses) => {
             let mut checks: JoinSet<_> = addresses
                 .into_iter()
-                .map(|it| check(it, identity.clone()))
+                .map(|address| check(address, identity.clone()))
                 .collect();
             let mut failed = Vec::new();
             while let Some(Ok(result)) = checks.join_next().await {
                 failed.push(result.err()?);
             }
-            // A failed handshake says more than a closed port.
-            failed.into_iter().min_by(|a, b| a.code.cmp(&b.code))?
+            // The attempt that got furthest says most.
+            failed
+                .into_iter()
+                .min_by_key(|problem| match problem.code {
+                    Code::HandshakeFails => 0,
+                    Code::HandshakeStalls => 1,
+                    _ => 2,
+                })?
         }
     };
-    found.key = Some(format!("seeds {seed}"));
-    Some(found.with_usual_remedy())
+    Some(found.about(Subject::Seed(seed)))
 }
 
 async fn check(address: SocketAddr, identity: Option<IdentityWatch>) -> Result<(), Problem> {
     connect(address)
         .await
-        .map_err(|error| Problem::error("port-closed", format!("no connection: {error}")))?;
+        .map_err(|error| Problem::new(Code::PortClosed, format!("no connection: {error}")))?;
     let Some(identity) = identity else {
         return Ok(());
     };
     let connecting =
         pki::connect_until_accepted(address, &Expect::AnyOf(&[Role::Broker]), &identity);
     let stalled = HandshakeFailure::TimedOut {
-        after: HANDSHAKE_LIMIT,
+        after: HANDSHAKE_TIMEOUT,
     };
-    let Err(failure) = timeout(HANDSHAKE_LIMIT, connecting)
+    let Err(failure) = timeout(HANDSHAKE_TIMEOUT, connecting)
         .await
         .unwrap_or(Err(stalled))
     else {
         return Ok(());
     };
     let code = match failure {
-        HandshakeFailure::TimedOut { .. } => "handshake-stalls",
-        _ => "handshake-fails",
+        HandshakeFailure::TimedOut { .. } => Code::HandshakeStalls,
+        _ => Code::HandshakeFails,
     };
     let cause = runtime::chain_text(&failure);
-    Err(Problem::error(
-        code,
-        format!("its port is open, but {cause}"),
-    ))
+    Err(Problem::new(code, format!("its port is open, but {cause}")))
 }
 
 async fn connect(address: SocketAddr) -> io::Result<()> {
-    let end = Instant::now() + LIMIT;
+    let end = Instant::now() + CONNECT_TIMEOUT;
     loop {
         let error = match timeout_at(end, TcpStream::connect(address)).await {
             Ok(Ok(_connection)) => return Ok(()),
@@ -133,11 +137,11 @@ async fn connect(address: SocketAddr) -> io::Result<()> {
     }
 }
 
-/// Timeout of a connection. Members are in one network.
-const LIMIT: Duration = Duration::from_secs(3);
+/// Members are in one network.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(500);
 /// As for all connections of members.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between successful handshakes, only the ports are checked: all servers of a large farm call the same few brokers.
 const HANDSHAKE_PAUSE: Duration = Duration::from_secs(10 * 60);
 

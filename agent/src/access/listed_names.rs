@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::logins::{KnownName, LoginRule, LoginRules};
-use proto::{BrokerUser, Problem, Username};
+use proto::{BrokerUser, Code, Problem, Username};
 use runtime::{LookupPauses, LookupSchedule};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -152,12 +152,10 @@ pub(crate) fn missing_groups(config: &Config) -> Vec<Problem> {
         .filter(|(_, group, _)| !group.is_empty() && host::gid_of(group) == Ok(None))
         .map(|(key, group, effect)| {
             let text = format!("there is no group {group:?}, so {effect}");
-            let remedy = format!("create the group, or correct {key} in the configuration");
-            let problem = Problem {
+            Problem {
                 key: Some(key),
-                ..Problem::warning("group-missing", text)
-            };
-            problem.with_remedy(remedy)
+                ..Problem::new(Code::GroupMissing, text)
+            }
         })
         .collect()
 }
@@ -171,7 +169,7 @@ pub(crate) fn missing_accounts(config: &Config) -> Vec<Problem> {
         .filter(|name| host::uid_in_any_spelling(name).is_none())
         .map(|name| {
             let text = format!("logins: there is no user {name:?} on this server");
-            Problem::warning("user-missing", text).with_usual_remedy()
+            Problem::new(Code::UserMissing, text)
         })
         .collect()
 }

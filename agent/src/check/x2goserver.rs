@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use proto::Problem;
+use proto::{Code, Problem};
 use runtime::distribution::{Distribution, X2GOSERVER_FOLDERS};
 use runtime::program::run;
 use tokio::runtime::Handle;
@@ -30,7 +30,7 @@ pub(super) fn missing_modules(runtime: &Handle) -> Vec<Problem> {
 
 fn problem(module: &str, program: &Path, distribution: Distribution) -> Problem {
     let text = format!("x2goserver needs the Perl module {module}, which is missing");
-    let problem = Problem::of_file(program, text).with_code("x2goserver-incomplete");
+    let problem = Problem::new(Code::X2goserverIncomplete, text).in_file(program);
     problem.with_remedy(distribution.install_perl_module(module))
 }
 

@@ -15,7 +15,7 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use nix::unistd::{User, geteuid};
-use proto::{KeyFile, Problem};
+use proto::{Code, KeyFile, Problem};
 use runtime::files::{PUBLIC, directory_of, read_optional, write_file};
 use runtime::program::run;
 
@@ -142,12 +142,12 @@ pub(crate) async fn check(
     let written = Written::read(Path::new(OWN_FILE));
     if let Some(what) = written.hidden() {
         let text = format!("{OWN_FILE} {what}");
-        return Some(Problem::error("keys-hidden", text).with_usual_remedy());
+        return Some(Problem::new(Code::KeysHidden, text));
     }
     if let Some(name) = written.harmful_name() {
         let text =
             format!("sshd ends connections because it does not understand {name} in {OWN_FILE}");
-        return Some(Problem::error("keys-harmful", text).with_usual_remedy());
+        return Some(Problem::new(Code::KeysHarmful, text));
     }
     let requested = requested_files(state_directory);
     if requested.is_empty() {
@@ -162,7 +162,7 @@ pub(crate) async fn check(
         let (path, block) = written.block_without_keys(mode, &requested)?;
         let path = path.display();
         let text = format!("users in \"{block}\" of {path} can't log in with temporary keys");
-        Some(Problem::warning("keys-unmatched", text).with_usual_remedy())
+        Some(Problem::new(Code::KeysUnmatched, text))
     })
 }
 
@@ -174,7 +174,7 @@ async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -
             if geteuid().is_root()
                 && !format!("{error:#}").contains("privilege separation directory") =>
         {
-            Some(Problem::error("sshd-unknown", format!("{error:#}")))
+            Some(Problem::new(Code::SshdUnknown, format!("{error:#}")))
         }
         // Some settings can be in files that only root can read, such as those of cloud-init. Then only
         // `--check` finds the problem.
@@ -218,12 +218,12 @@ pub(crate) fn unfound_keys(
         }
         KeysMode::Command if settings.command_user == ["x2gobroker"] => {
             let text = format!("sshd runs {HELPER} as the agent, which could so give keys to root");
-            return Some(Problem::warning("keys-account", text).with_usual_remedy());
+            return Some(Problem::new(Code::KeysAccount, text));
         }
         KeysMode::Command | KeysMode::Off => return None,
     };
     let text = format!("{cause}, so users must type their passwords");
-    Some(Problem::error("keys-unread", text).with_usual_remedy())
+    Some(Problem::new(Code::KeysUnread, text))
 }
 
 fn unnamed_file(file: &KeyFile) -> Problem {
@@ -231,7 +231,7 @@ fn unnamed_file(file: &KeyFile) -> Problem {
         "brokers ask for keys in {file}, but sshd knows neither %G nor names with spaces or quotes; \
          users must type their passwords"
     );
-    Problem::error("keys-file-invalid", text).with_usual_remedy()
+    Problem::new(Code::KeysFileInvalid, text)
 }
 
 const TITLE: &str = "# Written by x2gobroker-agentd --set-up-sshd, for temporary keys of the X2Go session \

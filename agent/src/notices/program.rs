@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use nix::unistd::geteuid;
 use proto::notice::{Cause, Notice};
-use proto::{NodeId, Problem};
+use proto::{Code, NodeId, Problem};
 use runtime::Board;
 use runtime::program::{isolated, run_isolated};
 use tokio::sync::watch;
@@ -58,7 +58,7 @@ impl NoticeProgram {
                 let problem = failed.map(|error| {
                     tracing::warn!(user = %notice.user, error = format!("{error:#}"), "notice_program has failed");
                     let text = format!("notice_program has failed, so users may not hear of the end of their sessions: {error:#}");
-                    Problem::of_file(path, text).as_warning().with_code("notice-program-fails").with_usual_remedy()
+                    Problem::new(Code::NoticeProgramFails, text).in_file(path)
                 });
                 self.board.report("notice program", Vec::from_iter(problem));
             }

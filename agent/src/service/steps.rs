@@ -55,8 +55,9 @@ impl AgentService {
         let v1::CheckLoginRequest { user, target } = request.into_inner();
         let user = Username::parse(&user)?;
         tracing::info!(%user, by = %caller.node, "checking the steps of a login");
+        let steps = self.steps.of_login(&user, target.into()).await;
         Ok(v1::CheckLoginResponse {
-            steps: self.steps.of_login(&user, target.into()).await,
+            steps: steps.into_iter().map(Into::into).collect(),
         })
     }
 }

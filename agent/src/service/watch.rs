@@ -177,7 +177,12 @@ fn profiles_to_wire(snapshot: &Snapshot) -> Vec<v1::ProfileCount> {
 
 fn problems_to_wire(problems: &[Problem]) -> v1::Problems {
     v1::Problems {
-        problems: problems.iter().take(MAX_PROBLEMS).cloned().collect(),
+        problems: problems
+            .iter()
+            .take(MAX_PROBLEMS)
+            .cloned()
+            .map(Into::into)
+            .collect(),
     }
 }
 
@@ -295,13 +300,13 @@ mod tests {
         let (to_subscriber, mut events) = mpsc::channel(2);
         let mut tasks = JoinSet::new();
         tasks.spawn(super::run(sources, to_subscriber, CancellationToken::new()));
-        let disk = Problem::error("disk-full", "the disk is full");
+        let disk = Problem::new(proto::Code::DiskFull, "the disk is full");
         for expected in [vec![], vec![disk], vec![]] {
             board.send_replace(expected.clone().into());
             loop {
                 let event = timeout(LIMIT, events.recv()).await.unwrap();
                 let sent = event.unwrap().unwrap().problems;
-                if sent.is_some_and(|sent| sent.problems == expected) {
+                if sent == Some(super::problems_to_wire(&expected)) {
                     break;
                 }
             }

@@ -1,7 +1,7 @@
 //! The step [`Step::Account`].
 
 use nix::unistd::User;
-use proto::{Step, StepResult, Username};
+use proto::{Code, Step, StepResult, Username};
 use runtime::{Clock, Outage};
 use time::Date;
 use time::macros::format_description;
@@ -18,11 +18,11 @@ pub(super) async fn look_up(user: &Username) -> (Option<User>, StepResult) {
         }
         Ok(Some(account)) => {
             let text = format!("the shell {} runs no commands", account.shell.display());
-            (None, Step::Account.failed(MISSING, text))
+            (None, Step::Account.failed(Code::AccountMissing, text))
         }
         Ok(None) => (
             None,
-            Step::Account.failed(MISSING, "there is no such account"),
+            Step::Account.failed(Code::AccountMissing, "there is no such account"),
         ),
         Err(error) => (
             None,
@@ -35,9 +35,9 @@ pub(super) async fn look_up(user: &Username) -> (Option<User>, StepResult) {
 
 pub(super) fn of_outage(outage: &Outage) -> StepResult {
     match outage {
-        Outage::Offline => Step::Account.warning("directory-down", outage.to_string()),
+        Outage::Offline => Step::Account.warning(Code::DirectoryDown, outage.to_string()),
         Outage::Stopped(_) | Outage::AccountsLost(_) => {
-            Step::Account.failed("directory-down", outage.to_string())
+            Step::Account.failed(Code::DirectoryDown, outage.to_string())
         }
     }
 }
@@ -58,11 +58,13 @@ fn expiry_at(ages: &str, now: u64) -> Option<StepResult> {
     )
     .ok()?;
     let end = u64::try_from(date.midnight().assume_utc().unix_timestamp()).ok()?;
-    (now >= end).then(|| Step::Account.failed(EXPIRED, format!("the account expired on {date}")))
+    (now >= end).then(|| {
+        Step::Account.failed(
+            Code::AccountExpired,
+            format!("the account expired on {date}"),
+        )
+    })
 }
-
-pub(super) const MISSING: &str = "account-missing";
-pub(super) const EXPIRED: &str = "account-expired";
 
 #[cfg(test)]
 mod tests {

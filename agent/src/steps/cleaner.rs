@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use proto::{Step, StepResult};
+use proto::{Code, Step, StepResult};
 use runtime::locked;
 use tokio::task::spawn_blocking;
 
@@ -32,7 +32,7 @@ impl Cleaner {
         match found {
             Some(_) => Step::Cleaner.passed("x2gocleansessions runs"),
             None => Step::Cleaner.warning(
-                "cleaner-stopped",
+                Code::CleanerStopped,
                 "x2gocleansessions does not run, so sessions that end or lose their client stay listed as running",
             ),
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use proto::{Step, StepResult};
+use proto::{Code, Step, StepResult};
 use runtime::locked;
 use shim::folder_state::FolderState;
 use tokio::task::JoinSet;
@@ -145,10 +145,10 @@ pub(super) fn of_home(home: &Path, state: &Probed<FolderState>, others_answer: b
         (Probed::Hangs, _) if !others_answer => {
             Step::Home.unknown("this server answers too slowly")
         }
-        (_, Some(fault)) => Step::Home.failed(HOME_UNUSABLE, format!("{home} {fault}")),
+        (_, Some(fault)) => Step::Home.failed(Code::HomeUnusable, format!("{home} {fault}")),
         (Probed::Answer(FolderState::Usable), _) => Step::Home.passed(home.to_string()),
         (Probed::Answer(FolderState::Missing), _) => {
-            Step::Home.warning("home-missing", format!("{home} does not exist yet"))
+            Step::Home.warning(Code::HomeMissing, format!("{home} does not exist yet"))
         }
         _ => Step::Home.unknown(format!("{home} can't be checked without a login")),
     }
@@ -184,7 +184,7 @@ fn of_all_homes(states: &[(&str, Probed<FolderState>)]) -> StepResult {
         })
         .collect();
     match faults {
-        Some(faults) => Step::Home.failed(HOME_UNUSABLE, faults.join(", ")),
+        Some(faults) => Step::Home.failed(Code::HomeUnusable, faults.join(", ")),
         None => Step::Home.passed("the homes answer"),
     }
 }
@@ -194,7 +194,7 @@ fn of_room(states: &[(&str, Probed<FolderState>)]) -> StepResult {
     let faults: Vec<String> = states.iter().filter_map(with_fault).collect();
     let folders = Vec::from_iter(states.iter().map(|(folder, _)| *folder)).join(" and ");
     if !faults.is_empty() {
-        Step::Room.failed("no-room", faults.join(", "))
+        Step::Room.failed(Code::NoRoom, faults.join(", "))
     } else if states
         .iter()
         .all(|(_, state)| state.answer() == Some(&FolderState::Usable))
@@ -216,7 +216,6 @@ fn fault(state: &Probed<FolderState>) -> Option<&'static str> {
     }
 }
 
-pub(super) const HOME_UNUSABLE: &str = "home-unusable";
 const MAX_HOMES: usize = 3;
 
 #[cfg(test)]
@@ -248,8 +247,8 @@ mod tests {
             ([Fails, Answer(Hidden)], "ok", "unknown"),
         ] {
             let states: Vec<_> = ["/a", "/b"].into_iter().zip(states).collect();
-            assert_eq!(of_all_homes(&states).outcome, homes, "{states:?}");
-            assert_eq!(of_room(&states).outcome, room, "{states:?}");
+            assert_eq!(of_all_homes(&states).outcome.name(), homes, "{states:?}");
+            assert_eq!(of_room(&states).outcome.name(), room, "{states:?}");
         }
     }
 }

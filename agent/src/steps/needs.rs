@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::v1::LoginTarget;
-use proto::{NodeId, Step, StepResult};
+use proto::{Code, NodeId, Step, StepResult};
 use tokio::time::Instant;
 
 use crate::host::{programs, sockets};
@@ -86,9 +86,9 @@ impl Needs {
         match missing.len() {
             0 => Step::Desktop.passed("no program is known to be missing"),
             n_missing if n_missing < self.commands.len() => {
-                Step::Desktop.warning("program-missing", text)
+                Step::Desktop.warning(Code::ProgramMissing, text)
             }
-            _ => Step::Desktop.failed("program-missing", text),
+            _ => Step::Desktop.failed(Code::ProgramMissing, text),
         }
     }
 }
@@ -102,9 +102,9 @@ fn of_ports(wanted: &BTreeSet<u16>, open: &BTreeSet<u16>) -> StepResult {
     } else if closed.is_empty() {
         Step::Port.passed(format!("port {} is open", list(wanted)))
     } else if closed.len() < wanted.len() {
-        Step::Port.warning("ssh-port-closed", text)
+        Step::Port.warning(Code::SshPortClosed, text)
     } else {
-        Step::Port.failed("ssh-port-closed", text)
+        Step::Port.failed(Code::SshPortClosed, text)
     }
 }
 
@@ -135,7 +135,7 @@ impl Reports {
         match names.max_by_key(|(_, resolves)| *resolves) {
             Some((name, true)) => Step::Name.passed(format!("brokers can resolve {name}")),
             Some((name, false)) => Step::Name.failed(
-                "name-unresolved",
+                Code::NameUnresolved,
                 format!("clients get the name {name}, which brokers can't resolve"),
             ),
             None => Step::Name.unknown("brokers can't tell whether clients resolve the name"),
@@ -157,19 +157,28 @@ mod tests {
 
     #[test]
     fn step_fails_only_if_no_profile_works() {
-        assert_eq!(of_ports(&[22].into(), &[22, 80].into()).outcome, "ok");
         assert_eq!(
-            of_ports(&[22, 2222].into(), &[22].into()).outcome,
+            of_ports(&[22].into(), &[22, 80].into()).outcome.name(),
+            "ok"
+        );
+        assert_eq!(
+            of_ports(&[22, 2222].into(), &[22].into()).outcome.name(),
             "warning"
         );
-        assert_eq!(of_ports(&[22].into(), &[49222].into()).outcome, "failed");
-        assert_eq!(of_ports(&[].into(), &[].into()).outcome, "unknown");
+        assert_eq!(
+            of_ports(&[22].into(), &[49222].into()).outcome.name(),
+            "failed"
+        );
+        assert_eq!(of_ports(&[].into(), &[].into()).outcome.name(), "unknown");
         let needs = Needs {
             commands: ["MATE", "XFCE"].map(str::to_owned).into(),
             ..Needs::default()
         };
-        assert_eq!(needs.of_programs(|it| it == "MATE").outcome, "warning");
-        assert_eq!(needs.of_programs(|_| true).outcome, "failed");
+        assert_eq!(
+            needs.of_programs(|it| it == "MATE").outcome.name(),
+            "warning"
+        );
+        assert_eq!(needs.of_programs(|_| true).outcome.name(), "failed");
     }
 
     #[test]
@@ -187,9 +196,9 @@ mod tests {
                 ..Needs::default()
             };
             reports.add(NodeId::parse(replica).unwrap(), needs, at);
-            assert_eq!(reports.name().outcome, expected, "{replica}");
+            assert_eq!(reports.name().outcome.name(), expected, "{replica}");
         }
         reports.forget_old(now + OUTDATED_AFTER + FORGOTTEN_AFTER);
-        assert_eq!(reports.name().outcome, "unknown");
+        assert_eq!(reports.name().outcome.name(), "unknown");
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use nix::unistd::{Group, User, getgrouplist};
 use pki::LEAF_KEY;
-use proto::{KeyFile, Step, StepResult, Username};
+use proto::{Code, KeyFile, Step, StepResult, Username};
 use runtime::locked;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -110,7 +110,7 @@ impl Sshd {
         }
         match rules.refusal(&account.name, &groups) {
             Some(keyword) => Step::Sshd.failed(
-                "sshd-refuses",
+                Code::SshdRefuses,
                 format!("{keyword} of sshd excludes the user"),
             ),
             None => without_tunnel(&rules)
@@ -136,7 +136,7 @@ impl Sshd {
         };
         without_keys(&rules).unwrap_or_else(|| {
             match sshd_settings::unfound_keys(rules.as_str(), self.keys, &requested) {
-                Some(problem) => Step::Keys.warning(&problem.code, problem.text),
+                Some(problem) => Step::Keys.warning(problem.code, problem.text),
                 None => Step::Keys.passed("sshd finds temporary keys"),
             }
         })
@@ -185,7 +185,7 @@ fn without_tunnel(rules: &Rules) -> Option<StepResult> {
         "sshd has \"{}\", which X2Go does not work with",
         rules.against_sessions()?
     );
-    Some(Step::Sshd.failed("sshd-forbids-sessions", text))
+    Some(Step::Sshd.failed(Code::SshdForbidsSessions, text))
 }
 
 fn without_keys(rules: &Rules) -> Option<StepResult> {
@@ -193,7 +193,7 @@ fn without_keys(rules: &Rules) -> Option<StepResult> {
         "sshd has \"{}\", so users must type their passwords",
         rules.against_keys()?
     );
-    Some(Step::Keys.warning("keys-refused", text))
+    Some(Step::Keys.warning(Code::KeysRefused, text))
 }
 
 /// Returns the names of the groups that have one, as sshd does. Blocks.

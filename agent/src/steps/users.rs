@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::{Problem, StepResult, Username};
+use proto::{Code, Problem, StepResult, Username};
 use tokio::time::Instant;
-
-use super::{account, folders};
 
 /// Each user with the step, and the time of the last attempt.
 #[derive(Debug, Default)]
@@ -57,31 +55,33 @@ impl StoppedUsers {
 
     /// Returns a warning for each cause, unless this server has it as a whole.
     pub(super) fn problems(&self, of_server: &[Problem]) -> Vec<Problem> {
-        let mut users_by_code = BTreeMap::<&str, Vec<String>>::new();
+        let mut users_by_code = BTreeMap::<&Code, Vec<String>>::new();
         for (user, (failure, _)) in &self.0 {
-            let entry = match failure.code.as_str() {
-                account::MISSING => user.to_string(),
+            let Some(code) = failure.outcome.code() else {
+                continue;
+            };
+            let entry = match code {
+                Code::AccountMissing => user.to_string(),
                 _ => format!("{user} ({})", failure.text),
             };
-            users_by_code.entry(&failure.code).or_default().push(entry);
+            users_by_code.entry(code).or_default().push(entry);
         }
         for problem in of_server {
-            users_by_code.remove(problem.code.as_str());
-            if problem.code == "directory-down" {
-                users_by_code.remove(account::MISSING);
+            users_by_code.remove(&problem.code);
+            if problem.code == Code::DirectoryDown {
+                users_by_code.remove(&Code::AccountMissing);
             }
         }
-        let problem = |(code, users): (&str, Vec<String>)| {
-            let cause = if code == account::MISSING {
-                ", for lack of an account or a usable shell"
-            } else {
-                ""
+        let problem = |(code, users): (&Code, Vec<String>)| {
+            let cause = match code {
+                Code::AccountMissing => ", for lack of an account or a usable shell",
+                _ => "",
             };
             let text = format!(
                 "users of session profiles with this server can't log in here{cause}: {}",
                 users.join(", ")
             );
-            Problem::warning(code, text).with_usual_remedy()
+            Problem::new(code.clone(), text).as_warning()
         };
         users_by_code.into_iter().map(problem).collect()
     }
@@ -89,7 +89,10 @@ impl StoppedUsers {
 
 /// Returns whether only the setuid program finds this.
 fn is_slow(failure: &StepResult) -> bool {
-    [account::EXPIRED, folders::HOME_UNUSABLE].contains(&failure.code.as_str())
+    matches!(
+        failure.outcome.code(),
+        Some(Code::AccountExpired | Code::HomeUnusable)
+    )
 }
 
 /// Enough to see what they have in common.
@@ -101,14 +104,14 @@ const PROBED: Duration = Duration::from_secs(30 * 60);
 
 #[cfg(test)]
 mod tests {
-    use proto::{Step, Username};
+    use proto::{Code, Step, Username};
 
-    use super::{PROBED, REMEMBERED, StoppedUsers, account, folders};
+    use super::{PROBED, REMEMBERED, StoppedUsers};
 
     #[tokio::test(start_paused = true)]
     async fn failure_lasts_until_its_step_passes_or_the_checks_end() {
         let ann = Username::parse("ann").unwrap();
-        let hangs = [Step::Home.failed(folders::HOME_UNUSABLE, "")];
+        let hangs = [Step::Home.failed(Code::HomeUnusable, "")];
         let mut users = StoppedUsers::default();
         for (results, n_stopped) in [
             (&hangs[..], 1),
@@ -128,7 +131,7 @@ mod tests {
     async fn missing_account_is_reported_until_the_user_gives_up() {
         let mut users = StoppedUsers::default();
         let ann = Username::parse("ann").unwrap();
-        users.attempt(&ann, Some(Step::Account.failed(account::MISSING, "")));
+        users.attempt(&ann, Some(Step::Account.failed(Code::AccountMissing, "")));
         assert!(users.problems(&[])[0].text.ends_with("usable shell: ann"));
         tokio::time::advance(REMEMBERED).await;
         assert_eq!(users.recent(), []);
@@ -139,8 +142,8 @@ mod tests {
     fn next_attempt_meets_what_slow_steps_have_found() {
         let mut users = StoppedUsers::default();
         let ann = Username::parse("ann").unwrap();
-        for (code, is_kept) in [(account::MISSING, false), (account::EXPIRED, true)] {
-            users.update(&ann, Some(Step::Account.failed(code, "")));
+        for (code, is_kept) in [(Code::AccountMissing, false), (Code::AccountExpired, true)] {
+            users.update(&ann, Some(Step::Account.failed(code.clone(), "")));
             assert_eq!(users.attempt(&ann, None).is_some(), is_kept, "{code}");
         }
     }

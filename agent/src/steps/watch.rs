@@ -47,9 +47,7 @@ impl Watch {
             let found = self.steps.of_programs().await;
             // A service that is restarted fails only once.
             let was_found = |now: &&StepResult| {
-                let is_same = |before: &StepResult| {
-                    (&before.code, &before.outcome) == (&now.code, &now.outcome)
-                };
+                let is_same = |before: &StepResult| before.outcome == now.outcome;
                 before.iter().any(is_same)
             };
             locked(&self.found).0 = found.iter().filter(was_found).cloned().collect();

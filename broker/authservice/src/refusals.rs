@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use proto::{PamAnswer, PamRefusal, PamVerdict, Problem, remedies, split_domain};
+use proto::{Code, PamAnswer, PamRefusal, PamVerdict, Problem, split_domain};
 use runtime::{NameService, locked};
 use tokio::time::Instant;
 
@@ -41,9 +41,11 @@ impl Refusals {
     }
 
     pub(crate) async fn problems(&self) -> Vec<Problem> {
-        let outage = self.name_service.outage().await.map(|outage| {
-            Problem::error("directory-down", outage.to_string()).with_remedy(remedies::FIND_OUTAGE)
-        });
+        let outage = self
+            .name_service
+            .outage()
+            .await
+            .map(|outage| Problem::new(Code::DirectoryDown, outage.to_string()));
         outage.into_iter().chain(self.of_account_step()).collect()
     }
 
@@ -58,7 +60,7 @@ impl Refusals {
         let text = format!(
             "PAM's account step has refused all recent users with a right password: {names}"
         );
-        Some(Problem::error("account-step-refuses", text).with_remedy(remedies::ALLOW_SERVICE))
+        Some(Problem::new(Code::AccountStepRefuses, text))
     }
 }
 

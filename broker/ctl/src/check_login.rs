@@ -44,8 +44,8 @@ pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> R
             let result = row.result;
             [
                 row.place,
-                result.step.clone(),
-                result.outcome.clone(),
+                result.step.name().to_owned(),
+                result.outcome.name().to_owned(),
                 result.to_string(),
             ]
         });

@@ -15,8 +15,8 @@ use broker::cli::terminal::print;
 use broker::operator_service::ServerState;
 use broker::operator_service::text::{by_hosts, without_consequences};
 use gossip::SeedCheck;
-use proto::Problem;
 use proto::operator::{Replica, Server};
+use proto::{Code, Problem, Subject};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::farm::{FarmStatus, Selection};
@@ -46,7 +46,7 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
                 notes += &String::from_utf8_lossy(&checked.stdout);
                 problems.extend(agent_problems(&checked));
             }
-            Err(error) => problems.push(Problem::error("agent-unknown", format!("{error:#}"))),
+            Err(error) => problems.push(Problem::new(Code::AgentUnknown, format!("{error:#}"))),
         }
     }
     // x2gobroker.conf names the brokers. Hosts of operators may have it, too.
@@ -81,7 +81,7 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
             }
             Err(error) => {
                 let text = format!("the farm can't be checked: {error:#}");
-                problems.push(Problem::error("farm-unknown", text));
+                problems.push(Problem::new(Code::FarmUnknown, text));
             }
         }
     })?;
@@ -121,7 +121,7 @@ fn stopped_services() -> Vec<Problem> {
         "x2gobroker-*.service",
     ]) {
         Ok(enabled) => enabled,
-        Err(error) => return vec![Problem::error("services-unknown", format!("{error:#}"))],
+        Err(error) => return vec![Problem::new(Code::ServicesUnknown, format!("{error:#}"))],
     };
     let mut problems = Vec::new();
     for unit in enabled.lines().filter_map(|line| line.split(' ').next()) {
@@ -144,7 +144,7 @@ fn stopped_unit(unit: &str) -> Option<Problem> {
         return None;
     }
     let text = format!("{unit} does not run ({state}); for the reason, see: journalctl -eu {unit}");
-    let problem = Problem::error("service-down", text);
+    let problem = Problem::new(Code::ServiceDown, text).about(Subject::Unit(unit.to_owned()));
     Some(problem.with_remedy(format!("run: systemctl restart {unit}")))
 }
 
@@ -180,7 +180,7 @@ fn agent_problems(checked: &Output) -> Vec<Problem> {
         // Indented lines belong to the one before.
         .replace("\n  ", "; ")
         .lines()
-        .map(|line| Problem::error("agent", line))
+        .map(|line| Problem::new(Code::AgentUnknown, line))
         .collect()
 }
 
@@ -222,7 +222,7 @@ fn server_problem(server: &Server) -> Option<Problem> {
         reason => format!("this server is {state}: {reason}"),
     };
     let remedy = format!("run x2gobrokerctl doctor on {node}");
-    let problem = Problem::error("server-not-ready", text).with_remedy(remedy);
+    let problem = Problem::new(Code::ServerNotReady, text).with_remedy(remedy);
     Some(problem.on_host(node))
 }
 
@@ -231,7 +231,7 @@ fn silent_replicas(status: &FarmStatus) -> Vec<Problem> {
     let silent = replicas.filter(|status| status.servers_seen.is_none());
     silent
         .map(|status| {
-            let problem = Problem::error("replica-silent", "this replica does not answer");
+            let problem = Problem::new(Code::ReplicaSilent, "this replica does not answer");
             let node = &status.replica.node;
             problem
                 .with_remedy(format!("run x2gobrokerctl doctor on {node}"))

@@ -150,7 +150,7 @@ impl Replicas {
         let mut farm = FarmStatus {
             servers: first.servers,
             replicas: Vec::new(),
-            problems: first.problems,
+            problems: first.problems.into_iter().map(Problem::from).collect(),
             knows_problems: first.knows_problems,
         };
         for (replica, answer) in join_all(asked).await {
@@ -163,7 +163,8 @@ impl Replicas {
                 let states = answer.servers.iter().map(ServerState::of);
                 status.servers_seen = Some(states.filter(|state| state.is_live()).count());
                 status.warnings = answer.warnings;
-                farm.problems.extend(answer.problems);
+                farm.problems
+                    .extend(answer.problems.into_iter().map(Problem::from));
             }
             farm.replicas.push(status);
         }

@@ -236,7 +236,11 @@ mod tests {
                 },
             ],
             replicas: vec![replica("broker1", Some(2)), replica("broker2", None)],
-            problems: vec![Problem::error("disk-full", "the disk is full").on_host("s1")],
+            problems: vec![
+                Problem::new(proto::Code::DiskFull, "the disk is full")
+                    .with_remedy("")
+                    .on_host("s1"),
+            ],
             knows_problems: true,
         };
         expect![[r#"

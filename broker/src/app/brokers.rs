@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow};
 use gossip::Members;
 use proto::Problem;
 use runtime::process::Parts;
-use runtime::{Board, Checks};
+use runtime::{Board, Checks, Schedule};
 use tokio::sync::watch;
 
 use crate::access::accounts::Accounts;
@@ -122,14 +122,15 @@ impl BrokerSet {
         let feed = self.services.feed.clone();
         let of_broker = settings.clone();
         let services = self.services.clone();
-        self.checks.add_cheap(format!("sessions {name}"), move || {
-            let settings = Arc::clone(&of_broker.borrow());
-            sessions::unwanted(
-                &settings,
-                &services.feed.view(),
-                services.clock.since_epoch(),
-            )
-        });
+        self.checks
+            .add(format!("sessions {name}"), Schedule::CHEAP, move || {
+                let settings = Arc::clone(&of_broker.borrow());
+                sessions::unwanted(
+                    &settings,
+                    &services.feed.view(),
+                    services.clock.since_epoch(),
+                )
+            });
         let of_profiles = |find: fn(&str, &Settings, &FarmView) -> Vec<Problem>| {
             let (file, settings, feed) = (file.clone(), settings.clone(), feed.clone());
             move || {
@@ -138,16 +139,19 @@ impl BrokerSet {
                 find(&file, &settings, &feed.view())
             }
         };
-        self.checks.add_cheap(
+        self.checks.add(
             format!("servers of profiles {name}"),
+            Schedule::CHEAP,
             of_profiles(profile_hosts::unknown),
         );
-        self.checks.add_cheap(
+        self.checks.add(
             format!("browsers {name}"),
+            Schedule::CHEAP,
             of_profiles(|_file, settings, view| browsers::missing(settings, view)),
         );
-        self.checks.add_instant(
+        self.checks.add(
             format!("labels of profiles {name}"),
+            Schedule::INSTANT,
             of_profiles(profile_hosts::wrong_labels),
         );
     }

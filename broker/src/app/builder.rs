@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use gossip::Mesh;
 use runtime::process::Parts;
-use runtime::{Board, Clock};
+use runtime::{Board, Clock, Schedule};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -222,14 +222,18 @@ impl Builder<'_> {
     ) {
         let mut checks = std::mem::take(&mut brokers.checks);
         let programs = ProgramCheck::new(brokers.settings.clone(), farm.feed.clone());
-        checks.add_urgent("needs of profiles", move || programs.run());
+        checks.add("needs of profiles", Schedule::URGENT, move || {
+            programs.run()
+        });
         let replicas = Arc::new(Replicas {
             farm: Arc::clone(farm),
             profiles: profile_files.clone(),
         });
         replicas.add_to(&mut checks);
         let feed = farm.feed.clone();
-        checks.add("clocks of servers", move || clocks::wrong(&feed.view()));
+        checks.add("clocks of servers", Schedule::NORMAL, move || {
+            clocks::wrong(&feed.view())
+        });
         let checking = checks.run(farm.board.clone(), self.mesh.round, self.parts.stop_token());
         self.parts.add("checks", checking);
     }

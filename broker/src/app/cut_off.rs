@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{Problem, Readiness};
+use proto::{Code, Problem, Readiness};
 use runtime::Board;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -95,15 +95,13 @@ fn is_cut_off(
 
 fn host_answers(server: &NodeView) -> bool {
     let unreachable = server.unreachable.as_ref();
-    // A call that times out has either of these codes.
-    unreachable
-        .is_some_and(|it| !["host-unreachable", "agent-fails"].contains(&it.why.code.as_str()))
+    unreachable.is_some_and(|failure| failure.why.code.host_answered())
 }
 
 fn problem() -> Problem {
     let text =
         "this replica reaches no X2Go server, so it refuses clients, and they use another one";
-    Problem::error("replica-cut-off", text).with_remedy("check its network and its firewall")
+    Problem::new(Code::ReplicaCutOff, text)
 }
 
 /// Longer than the replicas need to reconnect to an agent that was restarted.

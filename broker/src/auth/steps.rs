@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use proto::{AccountCheck, BrokerUser, PamVerdict, Step, StepResult, remedies};
+use proto::{AccountCheck, BrokerUser, Code, PamVerdict, Step, StepResult};
 
 use super::Authenticator;
 use crate::config::{AuthConfig, Mechanism};
@@ -25,39 +25,33 @@ impl Authenticator {
         }
         let pam = self.parts.passwords.pam.clone().within(DEADLINE);
         let password = match pam.problems().await {
-            Ok(problems) => match problems.into_iter().find(|it| it.code == "directory-down") {
-                Some(down) => Step::Password
-                    .warning(&down.code, down.text)
-                    .with_remedy(down.remedy),
-                None => not_checked,
-            },
+            Ok(problems) => problems
+                .into_iter()
+                .find(|problem| problem.code == Code::DirectoryDown)
+                .map_or(not_checked, |down| {
+                    Step::Password.warning(down.code, down.text)
+                }),
             Err(error) => {
                 return vec![
-                    Step::Password.failed("authservice-down", runtime::chain_text(&error)),
+                    Step::Password.failed(Code::AuthserviceDown, runtime::chain_text(&error)),
                 ];
             }
         };
         let account = match pam.check_account(user, client, AccountCheck::Broker).await {
             Ok(PamVerdict::Granted) => Step::Pam.passed("PAM's account step accepts the user"),
-            Ok(PamVerdict::PasswordExpired) => Step::Pam
-                .failed("password-expired", "the password has expired")
-                .with_remedy(
-                    "the user can change it on the page for users if allow-password-change is on",
-                ),
-            Ok(PamVerdict::Refused) => Step::Pam
-                .failed(
-                    ACCOUNT_REFUSED,
-                    "PAM's account step refuses the user, or the password is locked",
-                )
-                .with_remedy(remedies::ALLOW_SERVICE),
+            Ok(PamVerdict::PasswordExpired) => {
+                Step::Pam.failed(Code::PasswordExpired, "the password has expired")
+            }
+            Ok(PamVerdict::Refused) => Step::Pam.failed(
+                Code::AccountStepRefuses,
+                "PAM's account step refuses the user, or the password is locked",
+            ),
             Ok(_) => Step::Pam.unknown("PAM fails; see the log of x2gobroker-authservice"),
             Err(error) => Step::Pam.unknown(runtime::chain_text(&error)),
         };
         vec![password, account]
     }
 }
-
-pub(crate) const ACCOUNT_REFUSED: &str = "account-step-refuses";
 
 /// SSSD can need seconds to fetch the groups of a user and the group policies.
 const DEADLINE: Duration = Duration::from_secs(13);

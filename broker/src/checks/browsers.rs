@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::Problem;
+use proto::{Code, Problem};
 
 use crate::farm::names::first_names;
 use crate::farm::view::{FarmView, NodeView};
@@ -16,9 +16,8 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let mut problems = Vec::new();
     let viewer = novnc.join("core/rfb.js");
     if !viewer.exists() {
-        let problem = Problem::of_file(&viewer, "this is missing, so browsers show no desktops");
-        let remedy = "install the package novnc, or set novnc-directory in [http]";
-        problems.push(problem.with_code("novnc-missing").with_remedy(remedy));
+        let text = "this is missing, so browsers show no desktops";
+        problems.push(Problem::new(Code::NovncMissing, text).in_file(&viewer));
     }
     let profiles = settings.profiles().into_iter().flat_map(|all| all.iter());
     let servers: Vec<&NodeView> = profiles
@@ -34,7 +33,7 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
         if !names.is_empty() {
             let names = first_names(names.into_iter());
             let text = format!("browsers get no desktops on servers without {what}: {names}");
-            problems.push(Problem::warning("browsers-unserved", text).with_remedy(remedy));
+            problems.push(Problem::new(Code::BrowsersUnserved, text).with_remedy(remedy));
         }
     };
     report(

@@ -1,6 +1,6 @@
 //! Whether the clocks of the X2Go servers and of this host agree. Otherwise, agents refuse logins.
 
-use proto::{MAX_SKEW, Problem};
+use proto::{Code, MAX_SKEW, Problem};
 
 use crate::farm::view::FarmView;
 use crate::operator_service::text::span;
@@ -17,9 +17,7 @@ pub(crate) fn wrong(view: &FarmView) -> Vec<Problem> {
 /// Returns a problem for each server whose clock differs too much. But if most do, and at least two, returns
 /// only one, for the clock of this host. Differences are milliseconds.
 fn odd(differences: &[(&str, u64)]) -> Vec<Problem> {
-    let problem = |text: String| {
-        Problem::error("clock-wrong", text).with_remedy("correct it; see: timedatectl")
-    };
+    let problem = |text: String| Problem::new(Code::ClockWrong, text);
     let wrong: Vec<_> = differences
         .iter()
         .filter(|(_, difference)| *difference > MAX_SKEW)

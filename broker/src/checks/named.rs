@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use proto::Problem;
+use proto::{Code, Problem};
 
 use crate::access::GroupName;
 use crate::access::names::Meaning;
@@ -29,8 +29,7 @@ pub(super) fn groups(config: &Config, file: &Path) -> Option<Problem> {
             return None;
         }
         let text = format!("there is no group {group:?}, so nobody can {right}");
-        let problem = of_key(file, section, key, text);
-        let problem = problem.as_warning().with_code("group-missing");
+        let problem = in_key(Problem::new(Code::GroupMissing, text), file, section, key);
         // Only directories have such names.
         if group.contains([' ', '@', '\\']) {
             return Some(problem.with_remedy("check the spelling with getent group"));
@@ -64,17 +63,17 @@ pub(super) fn socket_folders(config: &Config, file: &Path) -> Option<Problem> {
             "there is no folder {}, so the socket can't be opened",
             folder.display()
         );
-        let problem = of_key(file, section, key, text);
+        let problem = in_key(Problem::new(Code::FolderMissing, text), file, section, key);
         let remedy = format!("create it, or use {}", RUNTIME_DIRECTORIES.join(" or "));
-        Some(problem.with_code("folder-missing").with_remedy(remedy))
+        Some(problem.with_remedy(remedy))
     })
 }
 
-fn of_key(file: &Path, section: &str, key: &str, text: String) -> Problem {
+fn in_key(problem: Problem, file: &Path, section: &str, key: &str) -> Problem {
     Problem {
         section: Some(section.to_owned()),
         key: Some(key.to_owned()),
-        ..Problem::of_file(file, text)
+        ..problem.in_file(file)
     }
 }
 

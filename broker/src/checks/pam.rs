@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use proto::Problem;
+use proto::{Code, Problem};
 use runtime::distribution::Distribution;
 
 use crate::config::load;
@@ -34,9 +34,8 @@ impl PamDirectories {
     pub(super) fn problem(&self) -> Option<Problem> {
         let Some(service) = find(&self.services, SERVICE) else {
             let text = "the PAM service is missing, so PAM refuses all passwords";
-            let problem = Problem::of_file(&self.services.first()?.join(SERVICE), text);
-            let remedy = "install the file of the package x2gobroker-daemon";
-            return Some(problem.with_code("pam-service-missing").with_remedy(remedy));
+            let path = self.services.first()?.join(SERVICE);
+            return Some(Problem::new(Code::PamServiceMissing, text).in_file(&path));
         };
         let mut problems = Vec::new();
         let mut files = vec![(service.clone(), "account"), (service, "auth")];
@@ -133,15 +132,15 @@ fn find(directories: &[PathBuf], name: &str) -> Option<PathBuf> {
 
 fn missing(service: &Path, what: &str, name: &str) -> Problem {
     let text = format!("the PAM {what} {name} is missing, so PAM refuses the users who need it");
-    Problem::of_file(service, text)
-        .with_code("pam-service-incomplete")
+    Problem::new(Code::PamServiceIncomplete, text)
+        .in_file(service)
         .with_remedy("install it, or remove its line")
 }
 
 fn unknown_include(service: &Path) -> Problem {
     let text = "only Debian's PAM knows @include, so PAM refuses all passwords";
-    Problem::of_file(service, text)
-        .with_code("pam-service-incomplete")
+    Problem::new(Code::PamServiceIncomplete, text)
+        .in_file(service)
         .with_remedy(
             "replace these lines with the auth, account and password lines of /etc/pam.d/sshd",
         )
@@ -194,7 +193,10 @@ mod tests {
             modules: vec![here.to_owned()],
             distribution: Distribution::Debian,
         };
-        assert_eq!(directories.problem().unwrap().code, "pam-service-missing");
+        assert_eq!(
+            directories.problem().unwrap().code,
+            proto::Code::PamServiceMissing
+        );
         fs::write(here.join("here.so"), "").unwrap();
         fs::write(here.join("common"), "account required lost.so\n").unwrap();
         let error = "error: the PAM module lost.so";

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use proto::{Labels, Problem};
+use proto::{Code, Labels, Problem};
 
 use crate::farm::view::FarmView;
 use crate::ini::nearest;
@@ -29,7 +29,7 @@ pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<P
                 Some(_) => "correct them, or set labels in x2gobroker-agentd.toml on the servers",
                 None => "the farm has no X2Go server yet; let one join",
             };
-            let problem = of_host(file, profile, text).with_code("label-unused");
+            let problem = host_problem(Code::LabelUnused, file, profile, text);
             problems.push(problem.with_remedy(remedy));
         }
     }
@@ -65,13 +65,14 @@ fn label_says_no<'a>(
     let (node, (key, value)) = servers.find_map(|(node, labels)| {
         Some((node, conditions.iter().find_map(|it| labels.saying_no(it))?))
     })?;
-    let problem = of_host(
+    let problem = host_problem(
+        Code::LabelSaysNo,
         file,
         profile,
         format!("@{key} also selects {node}, which has {key}={value}"),
     );
     let remedy = format!("write a value, as in @{key}=yes, or remove the label there");
-    Some(problem.with_code("label-says-no").with_remedy(remedy))
+    Some(problem.with_remedy(remedy))
 }
 
 /// Returns the hosts whose agents are asked through the mesh, each with its first profile.
@@ -96,21 +97,26 @@ fn unknown_host<'a>(
     host: &str,
     servers: impl Iterator<Item = &'a str>,
 ) -> Problem {
-    let remedy = match nearest(host, servers) {
-        Some(near) => format!("did you mean {near}?"),
-        None => "correct it, or let this server join".to_owned(),
-    };
-    let problem = of_host(file, profile, format!("the farm has no server {host}"));
-    problem.with_code("server-unknown").with_remedy(remedy)
+    let text = format!("the farm has no server {host}");
+    let problem = host_problem(Code::ServerUnknown, file, profile, text);
+    match nearest(host, servers) {
+        Some(near) => problem.with_remedy(format!("did you mean {near}?")),
+        None => problem,
+    }
 }
 
 /// Returns a warning about the key `host` of a profile.
-fn of_host(file: &str, profile: &SessionProfile, text: impl Into<String>) -> Problem {
+fn host_problem(
+    code: Code,
+    file: &str,
+    profile: &SessionProfile,
+    text: impl Into<String>,
+) -> Problem {
     Problem {
         line: Some(profile.line),
         section: Some(profile.id.to_string()),
         key: Some("host".to_owned()),
-        ..Problem::of_file(file, text).as_warning()
+        ..Problem::new(code, text).in_file(file)
     }
 }
 

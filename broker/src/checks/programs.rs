@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::v1::{MissingProgramsRequest, MissingProgramsResponse};
-use proto::{NodeId, Problem};
+use proto::{Code, NodeId, Problem};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -187,7 +187,7 @@ fn problem(node: &NodeId, commands: &[&str]) -> Problem {
         "session profiles start programs here that are not installed: {}",
         commands.join(", ")
     );
-    let problem = Problem::error("program-missing", text).with_usual_remedy();
+    let problem = Problem::new(Code::ProgramMissing, text);
     problem.on_host(node.as_str())
 }
 
@@ -205,12 +205,12 @@ fn unknown_profile(node: &NodeId, id: &str, profiles: &[&SessionProfile]) -> Opt
         .or_else(|| nearest(&id, ids))
     {
         Some(near) => format!("did you mean \"profile {near}\"?"),
-        None => "write the name of its section in the session profiles".to_owned(),
+        None => Code::ProfileUnknown.remedy().to_owned(),
     };
     let problem = Problem {
         key: Some(format!("suspended_session_limits \"profile {id}\"")),
-        ..Problem::warning(
-            "profile-unknown",
+        ..Problem::new(
+            Code::ProfileUnknown,
             "there is no such session profile, so this limit has no effect",
         )
     };

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use pki::{ConnectError, Role};
-use proto::operator::HealthResponse;
-use proto::{MAX_SKEW, NodeId, Problem};
-use runtime::{Checks, milliseconds};
+use proto::{Code, MAX_SKEW, NodeId, Problem};
+use runtime::{Checks, Schedule, milliseconds};
 use tokio::runtime::Handle;
 use tonic::Status;
 
 use crate::operator_service::Overview;
-use crate::operator_service::health::ProfileFiles;
+use crate::operator_service::health::{Health, ProfileFiles};
 use crate::operator_service::text::span;
 
 /// What the checks need to know.
@@ -25,12 +24,16 @@ impl Replicas {
     pub(crate) fn add_to(self: &Arc<Self>, checks: &mut Checks) {
         let runtime = Handle::current();
         let replicas = Arc::clone(self);
-        checks.add("replicas", move || runtime.block_on(replicas.unreachable()));
+        checks.add("replicas", Schedule::NORMAL, move || {
+            runtime.block_on(replicas.unreachable())
+        });
         let runtime = Handle::current();
         let replicas = Arc::clone(self);
-        checks.add_patient("profiles of replicas", ROLLOUT, move || {
-            runtime.block_on(replicas.with_other_profiles())
-        });
+        checks.add(
+            "profiles of replicas",
+            Schedule::NORMAL.report_after(ROLLOUT),
+            move || runtime.block_on(replicas.with_other_profiles()),
+        );
     }
 
     /// Returns the replicas that are down or can't be reached, and those with another time.
@@ -43,7 +46,7 @@ impl Replicas {
         let mut problems: Vec<Problem> = down
             .map(|member| {
                 let node = member.node.as_str();
-                Problem::error("replica-down", "this replica is down")
+                Problem::new(Code::ReplicaDown, "this replica is down")
                     .with_remedy(format!(
                         "on {node}, run: systemctl restart x2gobroker-daemon"
                     ))
@@ -67,7 +70,7 @@ impl Replicas {
     async fn with_other_profiles(&self) -> Vec<Problem> {
         let own = self.profiles.digest();
         let answers = self.farm.ask_others().await;
-        let differ = |answer: &HealthResponse| {
+        let differ = |answer: &Health| {
             !own.is_empty() && !answer.profiles.is_empty() && answer.profiles != own
         };
         answers
@@ -76,9 +79,7 @@ impl Replicas {
             .map(|(node, _)| {
                 let [first, second] = sorted(&self.farm.replica, &node);
                 let text = format!("the session profiles of {first} and {second} differ");
-                Problem::warning("profiles-differ", text)
-                    .with_remedy("copy the file with the right ones to both hosts")
-                    .on_host(node.as_str())
+                Problem::new(Code::ProfilesDiffer, text).on_host(node.as_str())
             })
             .collect()
     }
@@ -88,8 +89,7 @@ impl Replicas {
 fn silence(status: &Status) -> Problem {
     match ConnectError::find_in(status) {
         Some(error) => error.problem(),
-        None => Problem::error("replica-fails", runtime::printable(status.message()))
-            .with_remedy("see: journalctl -eu x2gobroker-daemon"),
+        None => Problem::new(Code::ReplicaFails, runtime::printable(status.message())),
     }
 }
 
@@ -102,7 +102,7 @@ fn clock_problem(own: &NodeId, other: &NodeId, difference_ms: u64) -> Option<Pro
     let [first, second] = sorted(own, other);
     let difference = span(difference_ms / 1000);
     let text = format!("the clocks of {first} and {second} differ by {difference}");
-    Some(Problem::error("clock-wrong", text).with_remedy("see on both hosts: timedatectl"))
+    Some(Problem::new(Code::ClockWrong, text).with_remedy("see on both hosts: timedatectl"))
 }
 
 fn sorted<'a>(one: &'a NodeId, other: &'a NodeId) -> [&'a NodeId; 2] {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::{NodeId, Problem, Session};
+use proto::{Code, NodeId, Problem, Session};
 use tokio::time::Instant;
 
 use crate::farm::names::first_names;
@@ -37,11 +37,10 @@ pub(crate) fn unwanted(settings: &Settings, view: &FarmView, now: Duration) -> V
     }
     problems.extend(second.into_iter().map(|(node, users)| {
         let users = first_names(users.iter().map(String::as_str));
-        Problem::warning(
-            "second-desktop",
+        Problem::new(
+            Code::SecondDesktop,
             format!("users have a second desktop here: {users}"),
         )
-        .with_remedy("ask them to log out of one; see: x2gobrokerctl sessions --user USER")
         .on_host(node.as_str())
     }));
     problems
@@ -63,10 +62,9 @@ fn full_profiles(profiles: &SessionProfiles, view: &FarmView) -> Vec<Problem> {
 }
 
 fn exceeded(key: &str, text: String) -> Problem {
-    let remedy = "no new sessions start until enough have ended; see: x2gobrokerctl sessions";
     Problem {
         key: Some(key.to_owned()),
-        ..Problem::warning("limit-exceeded", text).with_remedy(remedy)
+        ..Problem::new(Code::LimitExceeded, text)
     }
 }
 

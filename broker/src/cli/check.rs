@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use proto::Code;
 use runtime::Clock;
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -66,10 +67,14 @@ pub(super) fn json(problems: &[Problem]) -> String {
     let lines: Vec<String> = problems
         .iter()
         .map(|problem| {
-            // The kinds are unreadable, unknown, ignored and wrong. Other problems than settings are wrong, too.
-            let kind = problem.code.strip_prefix("setting-").unwrap_or("wrong");
+            let kind = match problem.code {
+                Code::SettingUnreadable => "unreadable",
+                Code::SettingUnknown => "unknown",
+                Code::SettingIgnored => "ignored",
+                _ => "wrong",
+            };
             let line = json!({
-                "severity": problem.severity,
+                "severity": problem.severity.name(),
                 "kind": kind,
                 "file": problem.file,
                 "line": problem.line,
@@ -90,7 +95,7 @@ pub(super) fn text(problems: &[Problem]) -> String {
         let label = if problem.is_note() {
             "note"
         } else {
-            &problem.severity
+            problem.severity.name()
         };
         text += &format!("{label}: {problem}\n");
     }
@@ -113,8 +118,7 @@ pub const DEFAULT_FILES: &str = "/etc/default";
 
 #[cfg(test)]
 mod tests {
-    use super::{json, text};
-    use crate::ini::{IGNORED_SETTING, Problem};
+    use super::{Code, Problem, json, text};
 
     #[test]
     fn problems_are_formatted_as_text_and_json() {
@@ -122,10 +126,10 @@ mod tests {
             line: Some(3),
             section: Some("global".to_owned()),
             key: Some("verify-ip".to_owned()),
-            ..Problem::of_file("a \"file\"", "this is neither true nor false")
+            ..Problem::wrong_setting("a \"file\"", "this is neither true nor false")
         };
-        let ignored = Problem::of_file("b", "this has no effect").as_warning();
-        let all = [wrong, ignored.with_code(IGNORED_SETTING)];
+        let ignored = Problem::new(Code::SettingIgnored, "this has no effect").in_file("b");
+        let all = [wrong, ignored];
         let expected = "error: a \"file\":3: [global] verify-ip: this is neither true nor false\n\
             note: b: this has no effect\n1 error(s), 0 warning(s), 1 note(s)\n";
         assert_eq!(text(&all), expected);

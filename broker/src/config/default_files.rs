@@ -5,11 +5,13 @@
 
 use std::path::Path;
 
+use proto::Code;
+
 use super::keys;
 use super::load::{self, Origin};
 use super::raw::{Key, setting};
 use super::reference::ENV;
-use crate::ini::{IGNORED_SETTING, Ini, Problem, Section, flag, unquoted};
+use crate::ini::{Ini, Problem, Section, flag, unquoted};
 
 /// Returns a warning for each setting that has no effect.
 pub(super) fn inspect(origin: &Origin, directory: &Path) -> Vec<Problem> {
@@ -42,9 +44,9 @@ pub(super) fn inspect(origin: &Origin, directory: &Path) -> Vec<Problem> {
                     // The header is not in the file.
                     line: Some(entry.line - 1),
                     key: Some(name.to_owned()),
-                    ..Problem::of_file(&path, text)
+                    ..Problem::wrong_setting(&path, text)
                 };
-                problems.push(problem.as_warning().with_code(code));
+                problems.push(problem.with_code(code));
             }
         }
     }
@@ -53,7 +55,7 @@ pub(super) fn inspect(origin: &Origin, directory: &Path) -> Vec<Problem> {
 
 /// Returns the code and the text of the warning for a setting of init scripts, unless systemd starts the same
 /// services without it.
-fn remark(name: &str, value: &str) -> Option<(&'static str, String)> {
+fn remark(name: &str, value: &str) -> Option<(Code, String)> {
     let is_on = flag(value).unwrap_or(true);
     let text = match name {
         "START_BROKER" | "START_AUTHSERVICE" if is_on => return None,
@@ -69,7 +71,7 @@ fn remark(name: &str, value: &str) -> Option<(&'static str, String)> {
             None => "only init scripts use this; under systemd put it into defaults.conf",
         },
     };
-    Some((IGNORED_SETTING, text.to_owned()))
+    Some((Code::SettingIgnored, text.to_owned()))
 }
 
 /// In the order in which init scripts read them.
@@ -107,7 +109,7 @@ mod tests {
         let problems = inspect(&origin, directory.path());
         let found: Vec<_> = problems
             .iter()
-            .map(|p| (p.line.unwrap(), p.key.as_deref().unwrap(), p.code.as_str()))
+            .map(|p| (p.line.unwrap(), p.key.as_deref().unwrap(), p.code.name()))
             .collect();
         let expected = [
             (2, "DAEMON_BIND_ADDRESS", "setting-ignored"),

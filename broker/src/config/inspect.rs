@@ -62,7 +62,7 @@ fn closed_profiles(inifile: &InifileConfig, profiles: &SessionProfiles) -> Vec<P
             let problem = Problem {
                 line: Some(profile.line),
                 section: Some(profile.id.to_string()),
-                ..Problem::of_file(&inifile.session_profiles, text)
+                ..Problem::wrong_setting(&inifile.session_profiles, text)
             };
             problems.push(problem.as_warning());
         }
@@ -78,7 +78,7 @@ fn preset_file(path: &Path) -> Option<Problem> {
     };
     if AuthIdConfig::preset_in(&text).is_none() {
         let text = "there is no AUTHID in this file; put one into a line of its own";
-        return Some(Problem::of_file(path, text));
+        return Some(Problem::wrong_setting(path, text));
     }
     public_preset(path)
 }
@@ -89,7 +89,7 @@ fn public_preset(path: &Path) -> Option<Problem> {
         return None;
     }
     let text = "all users of this host can read the AUTHID; run chgrp x2gobroker and chmod 0640 on this file";
-    Some(Problem::of_file(path, text).as_warning())
+    Some(Problem::wrong_setting(path, text).as_warning())
 }
 
 const READABLE_BY_OTHERS: u32 = 0o004;

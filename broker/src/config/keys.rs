@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
+use proto::Code;
+
 use super::origin::Origin;
 use super::reference::{ENV, SECTIONS, has_free_names, keys_of};
-use crate::ini::{
-    DEFAULT_SECTION, IGNORED_SETTING, Ini, Problem, Section, UNKNOWN_SETTING, nearest,
-};
+use crate::ini::{DEFAULT_SECTION, Ini, Problem, Section, nearest};
 
 /// Returns a warning for each unknown or ignored key in both files and the environment.
 pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> Vec<Problem> {
@@ -37,7 +37,7 @@ pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> V
             _ => {
                 let text = "this section is not known; write [common] or [daemon]";
                 let problem = section.problem(defaults_file, text);
-                problems.push(problem.with_code(UNKNOWN_SETTING));
+                problems.push(problem.with_code(Code::SettingUnknown));
             }
         }
     }
@@ -47,12 +47,12 @@ pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> V
         {
             let problem = Problem {
                 key: Some(name.clone()),
-                ..Problem::of_file("environment", text)
+                ..Problem::wrong_setting("environment", text)
             };
             problems.push(problem.with_code(code));
         }
     }
-    problems.into_iter().map(Problem::as_warning).collect()
+    problems
 }
 
 fn all_sections(ini: &Ini) -> impl Iterator<Item = &Section> {
@@ -75,14 +75,14 @@ fn remarks(file: &Path, section: &Section, known_as: &str) -> Vec<Problem> {
 
 /// Returns the code and the text of the warning for a section with an unknown or old name. The keys of an
 /// unknown section get no separate warnings.
-fn section_remark(section: &Section) -> Option<(&'static str, String)> {
+fn section_remark(section: &Section) -> Option<(Code, String)> {
     let name = section.name.as_str();
     if let Some(new) = current_name(name) {
         let mut text = format!("this is an old name of [{new}]; rename the section");
         if section.get("auth-mech").is_some() {
             text += ". Until then, its auth-mech has no effect";
         }
-        return Some(("section-renamed", text));
+        return Some((Code::SectionRenamed, text));
     }
     let mut known: Vec<&str> = SECTIONS.iter().map(|(section, _)| *section).collect();
     known.extend(UNUSED_SECTIONS.iter().map(|(section, _)| *section));
@@ -93,7 +93,7 @@ fn section_remark(section: &Section) -> Option<(&'static str, String)> {
         Some(near) => format!("this section is not known; did you mean [{near}]?"),
         None => "this section is not known; its keys have no effect".to_owned(),
     };
-    Some((UNKNOWN_SETTING, text))
+    Some((Code::SettingUnknown, text))
 }
 
 /// Returns the current name of a section, if `section` is an old name.
@@ -114,7 +114,7 @@ pub(super) fn old_name(section: &str) -> Option<&'static str> {
 
 /// Returns the code and the text of the warning for a key without effect, if any. In [`DEFAULT_SECTION`], the
 /// keys of all sections are known.
-pub(super) fn remark(section: &str, key: &str) -> Option<(&'static str, String)> {
+pub(super) fn remark(section: &str, key: &str) -> Option<(Code, String)> {
     let section_with_key = SECTIONS
         .iter()
         .map(|(section, _)| *section)
@@ -128,10 +128,10 @@ pub(super) fn remark(section: &str, key: &str) -> Option<(&'static str, String)>
         .iter()
         .find(|row| (row.section == section || is_default) && row.key == key);
     if let Some(row) = ignored {
-        return Some((IGNORED_SETTING, row.text.to_owned()));
+        return Some((Code::SettingIgnored, row.text.to_owned()));
     }
     if let Some((_, text)) = UNUSED_SECTIONS.iter().find(|(name, _)| *name == section) {
-        return Some((IGNORED_SETTING, (*text).to_owned()));
+        return Some((Code::SettingIgnored, (*text).to_owned()));
     }
     let ignored_here = WITHOUT_EFFECT.iter().filter(|row| row.section == section);
     let candidates = keys_of(section)
@@ -145,7 +145,7 @@ pub(super) fn remark(section: &str, key: &str) -> Option<(&'static str, String)>
     } else {
         UNKNOWN.to_owned()
     };
-    Some((UNKNOWN_SETTING, text))
+    Some((Code::SettingUnknown, text))
 }
 
 fn has(section: &str, key: &str) -> bool {

@@ -48,7 +48,7 @@ impl Origin {
         let config = match self.config_file.try_exists() {
             Ok(false) if !self.needs_config_file => {
                 let text = "this file does not exist, so all its settings have their defaults";
-                problems.push(Problem::of_file(&self.config_file, text).as_warning());
+                problems.push(Problem::wrong_setting(&self.config_file, text).as_warning());
                 String::new()
             }
             _ => text_or_empty(read(&self.config_file), &mut problems),
@@ -116,7 +116,7 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Box<Problem>> {
             _ => "",
         };
         let text = format!("this file can't be read: {error}{remedy}");
-        Box::new(Problem::of_file(path, text))
+        Box::new(Problem::wrong_setting(path, text))
     };
     let file = File::open(path).map_err(unreadable)?;
     let bound = u64::try_from(MAX_FILE_BYTES).unwrap_or(u64::MAX);
@@ -125,7 +125,7 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Box<Problem>> {
         .read_to_end(&mut bytes)
         .map_err(unreadable)?;
     if bytes.len() > MAX_FILE_BYTES {
-        let problem = Problem::of_file(path, "this file is larger than 4 MB");
+        let problem = Problem::wrong_setting(path, "this file is larger than 4 MB");
         return Err(Box::new(problem));
     }
     Ok(bytes)
@@ -146,7 +146,7 @@ fn decode(path: &Path, bytes: &[u8]) -> FileText {
         let text = "this line is not UTF-8 and is read as Latin-1; save the file as UTF-8";
         let problem = Problem {
             line: Some(number),
-            ..Problem::of_file(path, text)
+            ..Problem::wrong_setting(path, text)
         };
         problem.as_warning()
     });

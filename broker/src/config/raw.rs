@@ -281,7 +281,7 @@ impl<'a> RawConfig<'a> {
 
     /// Reports an error without a line, for example for a missing value.
     pub(super) fn file_error(&mut self, text: impl Into<String>) {
-        let problem = Problem::of_file(&self.origin.config_file, text);
+        let problem = Problem::wrong_setting(&self.origin.config_file, text);
         self.problems.push(problem);
     }
 }
@@ -328,7 +328,7 @@ impl<'a> Key<'a> {
             line: self.line,
             section: self.section.map(str::to_owned),
             key: Some(self.name.to_owned()),
-            ..Problem::of_file(self.file, text)
+            ..Problem::wrong_setting(self.file, text)
         }
     }
 }

@@ -6,9 +6,11 @@ mod spellings;
 
 use std::time::Duration;
 
+use proto::Code;
+
 use super::load::Origin;
 use super::{Config, GossipTiming, HttpsConfig, HttpsGetConfig, Mechanism};
-use crate::ini::{Problem, UNKNOWN_SETTING};
+use crate::ini::Problem;
 use crate::profiles::{AgentQueryMode, HostKeyPolicy};
 
 /// A minimal valid configuration.
@@ -86,7 +88,7 @@ fn released_configuration_has_only_known_keys() {
         let parsed = Origin::for_test().parse(&full, &defaults);
         // Files of that host are missing here.
         let problems = parsed.map_or_else(|errors| errors, |(_, warnings)| warnings);
-        let is_unknown = |problem: &&Problem| problem.code == UNKNOWN_SETTING;
+        let is_unknown = |problem: &&Problem| problem.code == Code::SettingUnknown;
         let unknown: Vec<&Problem> = problems.iter().filter(is_unknown).collect();
         assert!(unknown.is_empty(), "{version}: {unknown:?}");
     }

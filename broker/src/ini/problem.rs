@@ -1,15 +1,10 @@
-//! Problems in a parsed file: their codes and places.
+//! Problems in a parsed file: their places.
 
 use std::path::Path;
 
-pub use proto::{IGNORED_SETTING, Problem};
+pub use proto::Problem;
 
 use super::sections::{Entry, Section};
-
-/// The code of a line that can't be read.
-pub const UNREADABLE_SETTING: &str = "setting-unreadable";
-/// The code of an unknown key or section.
-pub const UNKNOWN_SETTING: &str = "setting-unknown";
 
 impl Section {
     /// Creates an error about this section.
@@ -21,7 +16,7 @@ impl Section {
         Problem {
             line: Some(self.line),
             section: Some(self.name.clone()),
-            ..Problem::of_file(file, text)
+            ..Problem::wrong_setting(file, text)
         }
     }
 }
@@ -38,7 +33,7 @@ impl Entry {
             line: Some(self.line),
             section: Some(section.to_owned()),
             key: Some(self.key.clone()),
-            ..Problem::of_file(file, text)
+            ..Problem::wrong_setting(file, text)
         }
     }
 }

@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::path::Path;
 
-use super::problem::{Problem, UNREADABLE_SETTING};
+use proto::Code;
+
+use super::problem::Problem;
 use super::sections::{DEFAULT_SECTION, Entry, Ini, Section};
 use super::values::{with_plain_quotes, without_comments};
 
@@ -222,7 +224,7 @@ impl<'a> Scan<'a> {
         Problem {
             line: Some(self.line.max(1)),
             section,
-            ..Problem::of_file(self.file, text).with_code(UNREADABLE_SETTING)
+            ..Problem::new(Code::SettingUnreadable, text).in_file(self.file)
         }
     }
 

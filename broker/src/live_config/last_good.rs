@@ -201,7 +201,7 @@ mod tests {
             std::fs::read_to_string(format!("{RELEASED}/configuration/full.profiles")).unwrap();
         let (_, mut problems) = SessionProfiles::parse("released", &text).unwrap();
         problems
-            .retain(|problem| problem.is_error() || problem.code == crate::ini::UNKNOWN_SETTING);
+            .retain(|problem| problem.is_error() || problem.code == proto::Code::SettingUnknown);
         assert_eq!(problems, []);
     }
 }

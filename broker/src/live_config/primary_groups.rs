@@ -2,10 +2,12 @@
 
 use std::fs;
 
+use proto::Code;
+
 use crate::access::names::Entry;
 use crate::access::system::Kind;
 use crate::config::AccountsConfig;
-use crate::ini::{IGNORED_SETTING, Problem};
+use crate::ini::Problem;
 use crate::profiles::SessionProfiles;
 
 /// Returns a remark for each list with a group that is, or may be, somebody's primary one. `exists` tells whether
@@ -51,7 +53,7 @@ pub(super) fn missed_users(
         problems.push(if list.is_deny_list && is_unexpected {
             problem
         } else {
-            problem.with_code(IGNORED_SETTING)
+            problem.with_code(Code::SettingIgnored)
         });
     }
     problems

@@ -141,7 +141,7 @@ impl SettingsReloader {
     fn report_open_file(&self) {
         let text = "a program has written to this file and keeps it open, so the file may be incomplete; \
                     until it is closed, the old settings and profiles stay; fuser -v shows the program";
-        let problem = Problem::of_file(&self.profiles_file, text).as_warning();
+        let problem = Problem::wrong_setting(&self.profiles_file, text).as_warning();
         self.board.report(&self.check_of_writers(), vec![problem]);
         let settings = Settings {
             are_old: true,
@@ -228,7 +228,7 @@ impl SettingsReloader {
         if profiles.hide_changed(self.last_good.newest().unwrap_or_default(), &text) {
             let text =
                 "until this file is corrected, nobody gets the profiles whose rules have changed";
-            problems.push(Problem::of_file(path, text).as_warning());
+            problems.push(Problem::wrong_setting(path, text).as_warning());
         }
         FoundProfiles {
             profiles,
@@ -273,7 +273,7 @@ fn usable_profiles(
         if !old.is_empty() {
             let text = "there is no profile in this file; to have none, write enable = no into \
                         [broker_inifile]";
-            problems.push(Problem::of_file(&inifile.session_profiles, text));
+            problems.push(Problem::wrong_setting(&inifile.session_profiles, text));
             return Err(problems);
         }
     }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::net::AddrParseError;
 
 use proto::operator::{CheckLoginRequest, CheckLoginResponse};
-use proto::{StepResult, UsernameError};
+use proto::{StepResult, UsernameError, v1};
 
 /// Runs the steps. The broker does, since it has the rules.
 #[tonic::async_trait]
@@ -30,17 +30,17 @@ pub enum CheckError {
 
 /// A step in a table.
 #[derive(Clone, Debug)]
-pub struct StepRow<'a> {
+pub struct StepRow {
     /// `broker`, a profile in brackets, or a server after its profile.
     pub place: String,
-    pub result: &'a StepResult,
+    pub result: StepResult,
 }
 
 /// Returns a row for each step. Without `with_all`, a server has rows only for its state and for what did not pass.
-pub fn step_rows(check: &CheckLoginResponse, with_all: bool) -> Vec<StepRow<'_>> {
-    let row = |place: &str, result| StepRow {
+pub fn step_rows(check: &CheckLoginResponse, with_all: bool) -> Vec<StepRow> {
+    let row = |place: &str, result: &v1::StepResult| StepRow {
         place: place.to_owned(),
-        result,
+        result: result.clone().into(),
     };
     let mut rows: Vec<_> = check
         .steps
@@ -52,9 +52,11 @@ pub fn step_rows(check: &CheckLoginResponse, with_all: bool) -> Vec<StepRow<'_>>
         rows.extend(profile.acl.iter().map(|acl| row(&place, acl)));
         for server in &profile.servers {
             let place = format!("{place} {}", server.server);
-            let steps = server.steps.iter().enumerate();
-            let shown = steps.filter(|(idx, result)| with_all || *idx == 0 || !result.has_passed());
-            rows.extend(shown.map(|(_, result)| row(&place, result)));
+            let all = server.steps.iter().map(|result| row(&place, result));
+            let shown = all
+                .enumerate()
+                .filter(|(idx, row)| with_all || *idx == 0 || !row.result.has_passed());
+            rows.extend(shown.map(|(_, row)| row));
         }
     }
     rows
@@ -63,7 +65,8 @@ pub fn step_rows(check: &CheckLoginResponse, with_all: bool) -> Vec<StepRow<'_>>
 /// Returns one sentence: where a login would work, or where it would stop.
 pub fn conclusion(check: &CheckLoginResponse) -> String {
     let user = &check.user;
-    if let Some(failed) = check.steps.iter().find(|step| step.has_failed()) {
+    let has_failed = |step: &v1::StepResult| StepResult::from(step.clone()).has_failed();
+    if let Some(failed) = check.steps.iter().find(|step| has_failed(step)) {
         return format!(
             "A login of {user} would stop on the broker: {}.",
             failed.text
@@ -72,13 +75,13 @@ pub fn conclusion(check: &CheckLoginResponse) -> String {
     let mut allowed = check
         .profiles
         .iter()
-        .filter(|it| !it.acl.iter().any(StepResult::has_failed));
+        .filter(|profile| !profile.acl.iter().any(has_failed));
     let servers = check.profiles.iter().flat_map(|profile| &profile.servers);
     let n_working = servers.clone().filter(|server| server.would_work).count();
     let n_unchecked: u64 = check
         .profiles
         .iter()
-        .map(|it| u64::from(it.unchecked_servers))
+        .map(|profile| u64::from(profile.unchecked_servers))
         .sum();
     let rest = match n_unchecked {
         0 => String::new(),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use pki::Role;
-use proto::NodeId;
 use proto::operator::{HealthRequest, HealthResponse};
+use proto::{NodeId, Problem};
 use runtime::sha256;
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -18,7 +18,7 @@ use crate::ini;
 impl Overview {
     /// Asks all other live replicas at once. Returns their answers, or why there is none. Those of a version
     /// without this call are left out.
-    pub(crate) async fn ask_others(&self) -> Vec<(NodeId, Result<HealthResponse, Status>)> {
+    pub(crate) async fn ask_others(&self) -> Vec<(NodeId, Result<Health, Status>)> {
         let members = self.members();
         let others = members
             .live(Role::Broker)
@@ -26,7 +26,7 @@ impl Overview {
         let asked = others.map(|member| async move {
             let mut client = self.clients.at(member.address);
             let answer = match timeout(ANSWER_LIMIT, client.health(HealthRequest {})).await {
-                Ok(answer) => answer.map(|answer| readable(answer.into_inner())),
+                Ok(answer) => answer.map(|answer| answer.into_inner().into()),
                 Err(_elapsed) => Err(Status::deadline_exceeded("it does not answer")),
             };
             (member.node.clone(), answer)
@@ -42,16 +42,28 @@ impl Overview {
     }
 }
 
-/// Reduces each text of another replica to one short line.
-fn readable(answer: HealthResponse) -> HealthResponse {
-    let problems = answer.problems.into_iter().map(|problem| {
-        let host = problem.host.clone();
-        // Not the name of the replica, which also reports problems of other hosts.
-        problem.reported_by(&host)
-    });
-    HealthResponse {
-        problems: problems.collect(),
-        ..answer
+/// What another broker says about itself.
+#[derive(Debug)]
+pub(crate) struct Health {
+    /// Also those of other hosts.
+    pub(crate) problems: Vec<Problem>,
+    /// Its clock, in milliseconds since 1970.
+    pub(crate) time: u64,
+    /// A digest of its session profiles; empty if they can't be read.
+    pub(crate) profiles: Vec<u8>,
+}
+
+impl From<HealthResponse> for Health {
+    fn from(wire: HealthResponse) -> Self {
+        Self {
+            problems: wire
+                .problems
+                .into_iter()
+                .map(Problem::from_member)
+                .collect(),
+            time: wire.time,
+            profiles: wire.profiles,
+        }
     }
 }
 

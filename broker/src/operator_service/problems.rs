@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gossip::Members;
 use pki::Role;
-use proto::{NodeId, Problem, Readiness};
+use proto::{Code, NodeId, Problem, Readiness};
 use tokio::time::Instant;
 
 use super::report::{Moment, list};
@@ -42,7 +42,8 @@ fn broken_link(replica: &NodeId, server: &NodeView, now: Moment) -> Option<(Prob
     let broken = server.broken_link.as_ref()?;
     let is_outdated = now.instant.saturating_duration_since(broken.confirmed_at) >= RECONNECT;
     let unreachable = server.unreachable.as_ref();
-    let has_other_cause = unreachable.is_some_and(|it| !OF_NETWORK.contains(&it.why.code.as_str()));
+    let has_other_cause =
+        unreachable.is_some_and(|failure| !failure.why.code.may_be_network_fault());
     if is_outdated || has_other_cause {
         return None;
     }
@@ -52,7 +53,7 @@ fn broken_link(replica: &NodeId, server: &NodeView, now: Moment) -> Option<(Prob
     let problem = Problem {
         // Each replica has its own link.
         key: Some(format!("link from {replica}")),
-        ..Problem::error("link-broken", text).with_remedy(remedy)
+        ..Problem::new(Code::LinkBroken, text).with_remedy(remedy)
     };
     Some((problem, broken.since))
 }
@@ -63,7 +64,7 @@ fn seen(view: &FarmView, server: &NodeView, now: Moment) -> Option<Problem> {
     let readiness = &server.state.readiness;
     if !server.live && *readiness == Readiness::Leaving {
         let remedy = format!("on {}, run: systemctl start x2gobroker-agentd", server.node);
-        let stopped = Problem::warning("server-stopped", "the agent of this server was stopped");
+        let stopped = Problem::new(Code::ServerStopped, "the agent of this server was stopped");
         return lasting(stopped.with_remedy(remedy), since, UPDATE, now);
     }
     // Gossip was silent for a while before the server counts as down.
@@ -72,14 +73,14 @@ fn seen(view: &FarmView, server: &NodeView, now: Moment) -> Option<Problem> {
         return lasting(unreachable.why.clone(), unreachable.since, patience, now);
     }
     if !server.live {
-        let down = Problem::error("server-down", "this server went down without notice");
+        let down = Problem::new(Code::ServerDown, "this server went down without notice");
         return lasting(down, since, patience, now);
     }
     if let Readiness::NotReady { reason } = readiness
         // These say already why it is not ready.
         && !server.problems.iter().any(Problem::is_error)
     {
-        let not_ready = Problem::error("server-not-ready", format!("not ready: {reason}"));
+        let not_ready = Problem::new(Code::ServerNotReady, format!("not ready: {reason}"));
         let remedy = "see: journalctl -eu x2gobroker-agentd";
         return lasting(not_ready.with_remedy(remedy), since, START, now);
     }
@@ -105,17 +106,8 @@ fn duplicate(members: &Members, server: &NodeId) -> Option<Problem> {
         return None;
     }
     let text = format!("several hosts use this name: {}", list(hosts));
-    let remedy = "stop the agent of the copy, and let it join with a name of its own";
-    Some(Problem::error("duplicate-name", text).with_remedy(remedy))
+    Some(Problem::new(Code::DuplicateName, text))
 }
-
-/// The codes of failed connections that a broken link can cause.
-const OF_NETWORK: [&str; 4] = [
-    "host-unreachable",
-    "port-closed",
-    "connection-fails",
-    "agent-fails",
-];
 
 /// Replicas connect to an agent within this time of each other.
 const RECONNECT: Duration = Duration::from_secs(10);

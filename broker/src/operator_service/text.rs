@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::Problem;
 use proto::operator::{Replica, Server};
+use proto::{Code, Problem, Subject};
 
 use crate::farm::names::first_names;
 
@@ -52,23 +52,21 @@ pub fn remaining(end: u64, now: u64) -> String {
 pub fn without_consequences(mut problems: Vec<Problem>, replicas: &[Replica]) -> Vec<Problem> {
     for Replica { node, address, .. } in replicas {
         // The most helpful one first.
-        let rank = |problem: &Problem| match problem.code.as_str() {
+        let daemon = Some(Subject::Unit("x2gobroker-daemon.service".to_owned()));
+        let rank = |problem: &Problem| match problem.code {
             _ if problem.host != *node => None,
-            "service-down" if problem.text.starts_with("x2gobroker-daemon") => Some(0),
-            "replica-down" => Some(1),
-            "replica-silent" => Some(2),
+            Code::ServiceDown if problem.subject == daemon => Some(0),
+            Code::ReplicaDown => Some(1),
+            Code::ReplicaSilent => Some(2),
             _ => None,
         };
         let Some(best) = problems.iter().filter_map(rank).min() else {
             continue;
         };
-        let seeds = [
-            format!("seeds {node}:"),
-            format!("seeds {node}."),
-            format!("seeds {address}"),
-        ];
-        let is_about_seed =
-            |problem: &Problem| seeds.iter().any(|seed| problem.to_string().contains(seed));
+        let is_about_seed = |problem: &Problem| match &problem.subject {
+            Some(Subject::Seed(seed)) => seed == address || has_host_name(seed, node),
+            Some(Subject::Unit(_)) | None => false,
+        };
         problems.retain(|problem| {
             rank(problem).is_none_or(|rank| rank == best) && !is_about_seed(problem)
         });
@@ -76,21 +74,31 @@ pub fn without_consequences(mut problems: Vec<Problem>, replicas: &[Replica]) ->
     problems
 }
 
-/// Returns each problem with the names of all hosts that have it, errors first.
+/// Returns whether `HOST:PORT` names this host, with or without its domain.
+fn has_host_name(seed: &str, name: &str) -> bool {
+    seed.strip_prefix(name)
+        .is_some_and(|rest| rest.starts_with([':', '.']))
+}
+
+/// Returns each problem with the names of all hosts that have it, errors first. A problem counts as an error if it
+/// is one on any of its hosts.
 pub fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
-    let mut hosts_of = BTreeMap::new();
+    let mut groups = BTreeMap::new();
     for problem in problems {
-        let (_, hosts) = hosts_of
-            .entry(problem.to_string())
+        let (worst, hosts) = groups
+            .entry((problem.place_on_host(), &problem.text, &problem.remedy))
             .or_insert((problem, BTreeSet::new()));
+        if problem.severity < worst.severity {
+            *worst = problem;
+        }
         hosts.insert(problem.host.as_str());
     }
-    let mut listed: Vec<(String, &Problem)> = hosts_of
+    let mut listed: Vec<(String, &Problem)> = groups
         .into_values()
         .map(|(problem, hosts)| (first_names(hosts.into_iter()), problem))
         .collect();
-    listed.sort_by(|(hosts, problem), (other_hosts, other)| {
-        (!problem.is_error(), hosts).cmp(&(!other.is_error(), other_hosts))
+    listed.sort_by_cached_key(|(hosts, problem)| {
+        (problem.severity, hosts.clone(), problem.to_string())
     });
     listed
 }
@@ -113,26 +121,26 @@ pub const DAY: u64 = 24 * HOUR;
 
 #[cfg(test)]
 mod tests {
-    use proto::Problem;
+    use proto::{Code, Problem, Subject};
 
     use super::{Replica, by_hosts, without_consequences};
 
     #[test]
     fn problem_of_many_hosts_is_listed_once() {
-        let everywhere = Problem::warning("time", "the clock is wrong");
+        let everywhere = Problem::new(Code::SettingUnknown, "the key is unknown");
         let mut problems: Vec<Problem> = (1..=7)
             .map(|number| everywhere.clone().on_host(&format!("s{number}")))
             .collect();
         // As another replica reports it.
         problems.push(everywhere.on_host("s3"));
-        problems.push(Problem::error("disk", "the disk is full").on_host("s9"));
+        problems.push(Problem::new(Code::ServerDown, "it is down").on_host("s9"));
         let lines: Vec<String> = by_hosts(&problems)
             .into_iter()
             .map(|(hosts, problem)| format!("{hosts}: {problem}"))
             .collect();
         let expected = [
-            "s9: the disk is full",
-            "s1, s2, s3, s4, s5 and 2 more: the clock is wrong",
+            "s9: it is down",
+            "s1, s2, s3, s4, s5 and 2 more: the key is unknown",
         ];
         assert_eq!(lines, expected);
     }
@@ -144,18 +152,19 @@ mod tests {
             address: "10.0.0.2:7465".to_owned(),
             ..Replica::default()
         };
-        let of_seed = |seed: &str, host| Problem {
-            key: Some(format!("seeds {seed}")),
-            ..Problem::warning("seed", "no connection").on_host(host)
+        let of_seed = |seed: &str, host| {
+            Problem::new(Code::PortClosed, "no connection")
+                .about(Subject::Seed(seed.to_owned()))
+                .on_host(host)
         };
         let of_other_seed = of_seed("b20:7465", "s1");
-        let down = Problem::error("replica-down", "this replica is down").on_host("b2");
+        let down = Problem::new(Code::ReplicaDown, "this replica is down").on_host("b2");
         let mut problems = vec![
             of_other_seed.clone(),
             of_seed("b2:7465", "s1"),
             of_seed("b2.example:7465", "s2"),
             of_seed("10.0.0.2:7465", "b1"),
-            Problem::error("replica-silent", "no answer").on_host("b2"),
+            Problem::new(Code::ReplicaSilent, "no answer").on_host("b2"),
             down.clone(),
         ];
         let replicas = [replica];

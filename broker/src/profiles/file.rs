@@ -55,7 +55,7 @@ impl SessionProfiles {
             let text = format!(
                 "all profiles together inherit more than {MAX_INHERITED_KEYS} keys; remove some from [DEFAULT]"
             );
-            problems.push(Problem::of_file(file, text));
+            problems.push(Problem::wrong_setting(file, text));
             return Err(problems);
         }
         // A copy, since more problems are added below.
@@ -112,7 +112,7 @@ impl SessionProfiles {
             }
             if n_bytes > MAX_ANSWER_BYTES {
                 let text = "all profiles together, with what they inherit, exceed 64 MB";
-                problems.push(Problem::of_file(file, text));
+                problems.push(Problem::wrong_setting(file, text));
                 return Err(problems);
             }
             // Lists and problems in [DEFAULT] are found again in each profile.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use proto::Code;
+
 use super::name_lists::shortened;
 use super::reference::BROKER_KEYS;
 use super::section_reader::SectionReader;
 use crate::access::acl::{Acl, List as _, Order, Subject};
-use crate::ini::IGNORED_SETTING;
 
 /// Reports the idle rules of the profiles of one file.
 #[derive(Default)]
@@ -61,8 +62,8 @@ impl IdleRules {
             } else if reader.section.get(&key.key).is_some() {
                 // An inherited rule can be meant for other profiles.
                 let text = format!("{shown} can be left out: this changes nothing for any user");
-                let note = reader.problem(key, text).as_warning();
-                reader.problems.push(note.with_code(IGNORED_SETTING));
+                let note = reader.problem(key, text);
+                reader.problems.push(note.with_code(Code::SettingIgnored));
             }
         }
     }

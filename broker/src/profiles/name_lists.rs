@@ -1,8 +1,10 @@
 //! User and group lists as they are written, and what is wrong with their entries.
 
+use proto::Code;
+
 use crate::access::names::{Entry, Guess, Meaning, means_everybody};
 use crate::access::system::Kind;
-use crate::ini::{IGNORED_SETTING, Problem};
+use crate::ini::Problem;
 
 /// A user or group list of one key.
 #[derive(Clone, Debug)]
@@ -69,7 +71,7 @@ impl NamesOfKey {
                 };
                 // In a deny list, a wrong name lets somebody in.
                 if may_be_deleted && !self.is_deny_list {
-                    problem.with_code(IGNORED_SETTING)
+                    problem.with_code(Code::SettingIgnored)
                 } else {
                     problem
                 }

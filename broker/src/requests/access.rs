@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use proto::{BrokerUser, Step, StepResult, Username};
+use proto::{BrokerUser, Code, Step, StepResult, Username};
 
 use crate::access::accounts::Accounts;
 use crate::access::acl::{Asker, ClientNames};
@@ -148,7 +148,7 @@ impl Access {
         let reason = profile.acl.reason(&self.asker(), knows_client);
         let text = profile.acl_lines.describe(reason);
         if !reason.allows() {
-            Step::Acl.failed("acl-denies", text)
+            Step::Acl.failed(Code::AclDenies, text)
         } else if knows_client || profile.acl.clients.is_none() {
             Step::Acl.passed(text)
         } else {

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use proto::operator::{CheckLoginRequest, CheckLoginResponse, ProfileCheck, ServerCheck};
 use proto::v1::LoginTarget;
-use proto::{BrokerUser, NodeId, Readiness, Step, StepResult, Username};
+use proto::{BrokerUser, Code, NodeId, Readiness, Step, StepResult, Username};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::Broker;
 use super::access::Access;
-use crate::auth::ACCOUNT_REFUSED;
 use crate::farm::view::{FarmView, NodeView};
 use crate::live_config::Backend;
 use crate::operator_service::{CheckError, LoginChecker};
@@ -68,9 +67,12 @@ impl LoginChecker for Broker {
             self.authenticator.check_steps(&backend.auth, &user, client),
             of_profiles
         );
-        if found.code == USER_UNKNOWN {
+        if found.has_code(&Code::UserUnknown) {
             // PAM does not say why it refuses, and this is the likely cause.
-            for refused in steps.iter_mut().filter(|it| it.code == ACCOUNT_REFUSED) {
+            for refused in steps
+                .iter_mut()
+                .filter(|step| step.has_code(&Code::AccountStepRefuses))
+            {
                 FIND_NAME.clone_into(&mut refused.remedy);
             }
         }
@@ -79,7 +81,7 @@ impl LoginChecker for Broker {
             user: user.to_string(),
             would_work: !steps.iter().any(StepResult::has_failed)
                 && profiles.iter().any(|it| it.would_work),
-            steps,
+            steps: steps.into_iter().map(Into::into).collect(),
             profiles,
         })
     }
@@ -96,13 +98,15 @@ impl Broker {
         let rules = directory.login_rules(backend, user.as_str(), "").await;
         let account = match rules.login(user, "") {
             Ok(login) => login.account,
-            Err(why) => return (None, Step::User.failed("login-refused", why.to_string())),
+            Err(why) => return (None, Step::User.failed(Code::LoginRefused, why.to_string())),
         };
         let account = directory.spelling_of(&account).await.unwrap_or(account);
         let result = match directory.accounts.of_user(user.as_str()).await {
             Ok(Some(_)) => Step::User.passed(format!("uses the account {account}")),
             // Some PAM modules and web servers know users who have none.
-            Ok(None) => Step::User.warning(USER_UNKNOWN, "this broker host has no such account"),
+            Ok(None) => {
+                Step::User.warning(Code::UserUnknown, "this broker host has no such account")
+            }
             Err(error) => Step::User.unknown(error.to_string()),
         };
         (Some(account), result)
@@ -167,13 +171,13 @@ impl Plan<'_> {
             servers.push(ServerCheck {
                 server: host.name.clone(),
                 would_work: !steps.iter().any(StepResult::has_failed),
-                steps,
+                steps: steps.into_iter().map(Into::into).collect(),
             });
         }
         ProfileCheck {
             profile: self.profile.id.to_string(),
             would_work: servers.iter().any(|server| server.would_work),
-            acl: Some(self.acl),
+            acl: Some(self.acl.into()),
             servers,
             unchecked_servers: u32::try_from(self.n_unchecked).unwrap_or(u32::MAX),
         }
@@ -218,18 +222,18 @@ fn of_state(view: &FarmView, host: &ProfileHost) -> StepResult {
     let server = view.hosts().resolve(host).and_then(|node| view.node(node));
     match server.map(Arc::as_ref) {
         None => Step::Server.unknown("it has no agent in the mesh"),
-        Some(NodeView { live: false, .. }) => Step::Server.failed("server-down", "it is down"),
+        Some(NodeView { live: false, .. }) => Step::Server.failed(Code::ServerDown, "it is down"),
         Some(server) => match (&server.state.readiness, server.why_avoided()) {
             (Readiness::Ready, None) => Step::Server.passed("it is ready"),
-            (Readiness::Ready, Some(why)) => {
-                Step::Server.warning("server-not-ready", format!("it is the last choice: {why}"))
-            }
-            (other, _) => Step::Server.failed("server-not-ready", format!("it is {other}")),
+            (Readiness::Ready, Some(why)) => Step::Server.warning(
+                Code::ServerNotReady,
+                format!("it is the last choice: {why}"),
+            ),
+            (other, _) => Step::Server.failed(Code::ServerNotReady, format!("it is {other}")),
         },
     }
 }
 
-const USER_UNKNOWN: &str = "user-unknown";
 const FIND_NAME: &str =
     "use the name that `id` accepts on the broker; in a directory, it may include the domain";
 

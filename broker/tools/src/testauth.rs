@@ -14,7 +14,7 @@ use broker::cli::terminal::{note, print};
 use broker::config::{Config, Mechanism};
 use broker::telemetry::log::Log;
 use clap::Parser;
-use proto::{BrokerUser, Secret, remedies};
+use proto::{BrokerUser, Code, Secret};
 
 /// Test a user name and password against the broker's authentication mechanism.
 ///
@@ -84,8 +84,8 @@ fn run(options: &mut TestAuth) -> Result<ExitCode> {
         Err(why) => {
             print(&format!("Authentication failed! ({why})\n"))?;
             match why {
-                WhyDenied::AccountStep => note(PROGRAM, remedies::ALLOW_SERVICE),
-                WhyDenied::DirectoryDown => note(PROGRAM, remedies::FIND_OUTAGE),
+                WhyDenied::AccountStep => note(PROGRAM, Code::AccountStepRefuses.remedy()),
+                WhyDenied::DirectoryDown => note(PROGRAM, Code::DirectoryDown.remedy()),
                 _ => {}
             }
             Ok(ExitCode::from(REFUSED))

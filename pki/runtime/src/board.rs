@@ -106,14 +106,14 @@ mod tests {
             let seen = |problem: &Problem| (problem.text.clone(), problem.since);
             all.iter().map(seen).collect::<Vec<_>>()
         };
-        let disk = |text: &str| Problem::warning("disk-full", text);
+        let disk = |text: &str| Problem::new(proto::Code::DiskFull, text);
         board.report("disk", vec![disk("95 %")]);
         assert_eq!(changes.borrow_and_update()[0].host, "s1");
         hand.advance(Duration::from_secs(60));
         board.report("disk", vec![disk("95 %")]);
         assert!(!changes.has_changed().unwrap());
         board.report("disk", vec![disk("96 %")]);
-        board.report("files", vec![Problem::of_file("a", "wrong"); 200]);
+        board.report("files", vec![Problem::wrong_setting("a", "wrong"); 200]);
         let all = seen(&board);
         assert_eq!(all.len(), 1 + MAX_OF_CHECK);
         assert_eq!(

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::Problem;
+use proto::{Code, Problem};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -15,100 +15,90 @@ use crate::Board;
 #[derive(Debug, Default)]
 pub struct Checks(Vec<Check>);
 
+/// When a check runs, and how soon it reports a problem. In rounds.
+#[derive(Clone, Copy, Debug)]
+pub struct Schedule {
+    /// How long a problem must last before it is reported.
+    report_after: u32,
+    /// The time between two runs that find nothing.
+    usual_pause: u32,
+    /// The longest time between two runs that find a problem.
+    problem_pause: u32,
+}
+
+impl Schedule {
+    pub const NORMAL: Self = Self {
+        report_after: REPORT_AFTER,
+        usual_pause: PAUSE,
+        problem_pause: PAUSE,
+    };
+
+    /// For a check that needs more than a second of CPU time. It runs hourly while it finds nothing.
+    pub const EXPENSIVE: Self = Self {
+        usual_pause: LONG_PAUSE,
+        ..Self::NORMAL
+    };
+
+    /// For a check that looks only at the memory of this program. It runs often while it finds a problem, so
+    /// operators see the problem end within seconds.
+    pub const CHEAP: Self = Self {
+        problem_pause: FIRST_PAUSE,
+        ..Self::NORMAL
+    };
+
+    /// For a check that takes microseconds, and finds mistakes that do not end by themselves. It runs often, and
+    /// reports them at once.
+    pub const INSTANT: Self = Self {
+        report_after: 0,
+        usual_pause: FIRST_PAUSE,
+        problem_pause: FIRST_PAUSE,
+    };
+
+    /// For a check of something that keeps users from logging in. It runs often, and reports what two runs in a
+    /// row find.
+    pub const URGENT: Self = Self {
+        report_after: 1,
+        usual_pause: SHORT_PAUSE,
+        problem_pause: SHORT_PAUSE,
+    };
+
+    /// For problems that may normally last for this number of rounds.
+    #[must_use]
+    pub const fn report_after(self, rounds: u32) -> Self {
+        Self {
+            report_after: rounds,
+            ..self
+        }
+    }
+}
+
 struct Check {
     name: String,
-    /// How long a problem lasts before it is reported, in rounds.
-    patience: u32,
+    schedule: Schedule,
     run: Arc<dyn Fn() -> Vec<Problem> + Send + Sync>,
     /// What the last run has found, and since when each run has found it.
     found: Vec<(Problem, Instant)>,
-    /// The time between two runs that find nothing, in rounds.
-    usual_pause: u32,
-    /// The longest time between two runs that find a problem, in rounds.
-    problem_pause: u32,
     /// The time until the next run, in rounds.
     pause: u32,
     due: Instant,
 }
 
 impl Checks {
-    /// Adds a check, which returns all current problems of one kind. It may block: it runs on a thread of its
-    /// own. `name` is unique among all that the program reports to its [`Board`].
+    /// Adds a check, which returns all current problems of one kind. It is due now. It may block: it runs on a
+    /// thread of its own. `name` is unique among all that the program reports to its [`Board`].
     pub fn add(
         &mut self,
         name: impl Into<String>,
-        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
-    ) {
-        self.0.push(Check::new(name, run));
-    }
-
-    /// Like [`Self::add`], for problems that may normally last for some time: `patience` is the number of rounds
-    /// until they are reported.
-    pub fn add_patient(
-        &mut self,
-        name: impl Into<String>,
-        patience: u32,
+        schedule: Schedule,
         run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
     ) {
         self.0.push(Check {
-            patience,
-            ..Check::new(name, run)
-        });
-    }
-
-    /// Like [`Self::add`], for a check that needs more than a second of CPU time. So it runs hourly while it finds
-    /// nothing.
-    pub fn add_expensive(
-        &mut self,
-        name: impl Into<String>,
-        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
-    ) {
-        self.0.push(Check {
-            usual_pause: LONG_PAUSE,
-            ..Check::new(name, run)
-        });
-    }
-
-    /// Like [`Self::add`], for a check that looks only at the memory of this program. So it runs often while it
-    /// finds a problem, and operators see the end of it within seconds.
-    pub fn add_cheap(
-        &mut self,
-        name: impl Into<String>,
-        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
-    ) {
-        self.0.push(Check {
-            problem_pause: FIRST_PAUSE,
-            ..Check::new(name, run)
-        });
-    }
-
-    /// Like [`Self::add`], for a check that takes microseconds, and finds mistakes that do not end by themselves. So it
-    /// runs often, and they are reported at once.
-    pub fn add_instant(
-        &mut self,
-        name: impl Into<String>,
-        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
-    ) {
-        self.0.push(Check {
-            patience: 0,
-            usual_pause: FIRST_PAUSE,
-            problem_pause: FIRST_PAUSE,
-            ..Check::new(name, run)
-        });
-    }
-
-    /// Like [`Self::add`], for a check of something that keeps users from logging in. So it runs often, and reports
-    /// what two runs in a row find.
-    pub fn add_urgent(
-        &mut self,
-        name: impl Into<String>,
-        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
-    ) {
-        self.0.push(Check {
-            patience: 1,
-            usual_pause: SHORT_PAUSE,
-            problem_pause: SHORT_PAUSE,
-            ..Check::new(name, run)
+            name: name.into(),
+            schedule,
+            run: Arc::new(run),
+            found: Vec::new(),
+            pause: PAUSE,
+            due: Instant::now(),
         });
     }
 
@@ -128,32 +118,15 @@ impl Checks {
 }
 
 impl Check {
-    /// Creates a check with the usual times, which is due now.
-    fn new(
-        name: impl Into<String>,
-        run: impl Fn() -> Vec<Problem> + Send + Sync + 'static,
-    ) -> Self {
-        Self {
-            name: name.into(),
-            patience: PATIENCE,
-            run: Arc::new(run),
-            found: Vec::new(),
-            usual_pause: PAUSE,
-            problem_pause: PAUSE,
-            pause: PAUSE,
-            due: Instant::now(),
-        }
-    }
-
     /// Reports the problems that all runs have found for long enough.
     async fn repeat(&mut self, board: &Board, round: Duration) {
         let run = Arc::clone(&self.run);
         let mut running = spawn_blocking(move || run());
-        let ended = match timeout(LIMIT, &mut running).await {
+        let ended = match timeout(TIMEOUT, &mut running).await {
             Ok(ended) => ended,
             Err(_elapsed) => {
                 let text = format!("the check \"{}\" does not end", self.name);
-                let hangs = Problem::warning("check-hangs", text).with_usual_remedy();
+                let hangs = Problem::new(Code::CheckHangs, text);
                 // Under another name, since the problems that the check has found before remain.
                 let hanging = format!("{} hangs", self.name);
                 board.report(&hanging, vec![hangs]);
@@ -165,7 +138,7 @@ impl Check {
         };
         let found = ended.unwrap_or_else(|panic| {
             let text = format!("the check \"{}\" has failed: {panic}", self.name);
-            vec![Problem::warning("check-failed", text)]
+            vec![Problem::new(Code::CheckFailed, text)]
         });
         let now = Instant::now();
         let before = std::mem::take(&mut self.found);
@@ -177,7 +150,7 @@ impl Check {
                 has_new = true;
             }
             let since = known.map_or(now, |(_, since)| *since);
-            if now - since >= round * self.patience {
+            if now - since >= round * self.schedule.report_after {
                 lasting.push(problem.clone());
             }
             self.found.push((problem, since));
@@ -186,9 +159,9 @@ impl Check {
         self.pause = if has_new {
             FIRST_PAUSE
         } else if self.found.is_empty() {
-            self.usual_pause
+            self.schedule.usual_pause
         } else {
-            self.problem_pause.min(self.pause * 2)
+            self.schedule.problem_pause.min(self.pause * 2)
         };
         // Hosts that lost the same broker, or started together, must not call others at the same moment.
         let jitter = 0.9 + fastrand::f64() / 5.0;
@@ -213,9 +186,9 @@ const LONG_PAUSE: u32 = 3600;
 /// The time until the second run after a new problem. It doubles with each further run.
 const FIRST_PAUSE: u32 = 5;
 /// How long most problems last before they are reported. A service that is restarted or updated needs less.
-const PATIENCE: u32 = 30;
+const REPORT_AFTER: u32 = 30;
 /// Longer than any check takes on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -223,18 +196,18 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::time::Duration;
 
-    use proto::Problem;
+    use proto::{Code, Problem};
     use tokio::sync::watch;
     use tokio::time::{Instant, advance, sleep_until};
     use tokio_util::sync::CancellationToken;
 
-    use super::{Checks, LIMIT, PATIENCE, PAUSE};
+    use super::{Checks, PAUSE, REPORT_AFTER, Schedule, TIMEOUT};
     use crate::{Board, Clock};
 
-    /// Runs a check of a service that is down during this time, in seconds, and one that panics. `add` adds the
-    /// first one. Calls `watch` meanwhile.
+    /// Runs a check of a service that is down during this time, in seconds, and one that panics. `schedule` is
+    /// for the first one. Calls `watch` meanwhile.
     async fn run(
-        add: fn(&mut Checks, &'static str, Run),
+        schedule: Schedule,
         down: std::ops::Range<u64>,
         watch: impl AsyncFnOnce(Instant, Problems),
     ) {
@@ -242,13 +215,13 @@ mod tests {
         let mut checks = Checks::default();
         let check = move || {
             if down.contains(&begun.elapsed().as_secs()) {
-                vec![Problem::error("down", "it does not run")]
+                vec![Problem::new(Code::ServiceDown, "it does not run")]
             } else {
                 Vec::new()
             }
         };
-        add(&mut checks, "service", Box::new(check));
-        checks.add("faulty", || panic!("for this test"));
+        checks.add("service", schedule, check);
+        checks.add("faulty", Schedule::NORMAL, || panic!("for this test"));
         let board = Board::new("s1", Clock::system());
         let stop = CancellationToken::new();
         let running = checks.run(board.clone(), Duration::from_secs(1), stop.clone());
@@ -259,27 +232,28 @@ mod tests {
         tokio::join!(running, watching);
     }
 
-    type Run = Box<dyn Fn() -> Vec<Problem> + Send + Sync>;
     type Problems = watch::Receiver<Arc<[Problem]>>;
 
     fn is_reported(problems: &[Problem]) -> bool {
-        problems.iter().any(|problem| problem.code == "down")
+        problems
+            .iter()
+            .any(|problem| problem.code == Code::ServiceDown)
     }
 
     #[tokio::test(start_paused = true)]
     async fn lasting_problem_is_reported_until_it_ends() {
         run(
-            Checks::add,
+            Schedule::NORMAL,
             0..300,
             async |begun: Instant, mut problems: Problems| {
                 problems.wait_for(|all| is_reported(all)).await.unwrap();
                 let seconds = begun.elapsed().as_secs();
-                let expected = u64::from(PATIENCE)..=u64::from(PATIENCE + PAUSE);
+                let expected = u64::from(REPORT_AFTER)..=u64::from(REPORT_AFTER + PAUSE);
                 assert!(expected.contains(&seconds), "reported after {seconds} s");
                 problems.wait_for(|all| !is_reported(all)).await.unwrap();
                 let seconds = begun.elapsed().as_secs();
                 assert!((300..=370).contains(&seconds), "solved after {seconds} s");
-                assert_eq!(problems.borrow()[0].code, "check-failed");
+                assert_eq!(problems.borrow()[0].code, Code::CheckFailed);
             },
         )
         .await;
@@ -289,7 +263,7 @@ mod tests {
     async fn cheap_check_notices_the_end_of_a_problem_within_seconds() {
         // With doubling pauses, the runs would be at about 35 and 75 s.
         run(
-            Checks::add_cheap,
+            Schedule::CHEAP,
             0..45,
             async |begun: Instant, mut problems: Problems| {
                 problems.wait_for(|all| is_reported(all)).await.unwrap();
@@ -304,7 +278,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn restart_of_a_service_is_not_reported() {
         run(
-            Checks::add,
+            Schedule::NORMAL,
             0..20,
             async |begun: Instant, mut problems: Problems| {
                 let end = begun + Duration::from_secs(u64::from(3 * PAUSE));
@@ -323,11 +297,11 @@ mod tests {
         let hangs = Arc::new(AtomicBool::new(false));
         let is_hanging = Arc::clone(&hangs);
         let mut checks = Checks::default();
-        checks.add("service", move || {
+        checks.add("service", Schedule::NORMAL, move || {
             while is_hanging.load(Ordering::SeqCst) {
                 std::thread::sleep(Duration::from_millis(1));
             }
-            vec![Problem::error("down", "it does not run")]
+            vec![Problem::new(Code::ServiceDown, "it does not run")]
         });
         let board = Board::new("s1", Clock::system());
         let stop = CancellationToken::new();
@@ -338,7 +312,7 @@ mod tests {
             hangs.store(true, Ordering::SeqCst);
             while problems.borrow().len() == 1 {
                 // The time does not advance by itself while a thread is busy.
-                advance(LIMIT).await;
+                advance(TIMEOUT).await;
             }
             assert!(is_reported(&problems.borrow()));
             hangs.store(false, Ordering::SeqCst);

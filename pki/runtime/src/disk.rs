@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use nix::sys::statvfs::statvfs;
-use proto::Problem;
+use proto::{Code, Problem};
 
 /// Returns whether an error, or one of its sources, is due to a full disk or an exhausted quota.
 pub fn is_disk_full(error: &(dyn Error + 'static)) -> bool {
@@ -29,6 +29,6 @@ pub fn full_disk(directory: &Path) -> Option<Problem> {
     (has_no_block || has_no_inode).then(|| {
         let text = format!("the disk of {directory} is full, so changes are lost with a restart");
         let remedy = format!("free some space; see: df {directory}; df --inodes {directory}");
-        Problem::error("disk-full", text).with_remedy(remedy)
+        Problem::new(Code::DiskFull, text).with_remedy(remedy)
     })
 }

@@ -27,7 +27,7 @@ mod units;
 mod version;
 
 pub use board::Board;
-pub use checks::Checks;
+pub use checks::{Checks, Schedule};
 pub use clock::{Clock, DAY, ManualClock, after, milliseconds, parse_rfc3339, rfc3339};
 pub use digest::sha256;
 pub use disk::{full_disk, is_disk_full};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use proto::Problem;
+use proto::{Code, Problem};
 
 /// Returns a warning for each copy of a packaged unit in the folder of the administrator. Such a copy also
 /// replaces the units of later versions.
@@ -24,9 +24,9 @@ fn hidden_in(administrator: &Path, packages: &[&Path]) -> Vec<Problem> {
         if is_ours && is_copy && is_packaged {
             let text = "this copy hides the unit of the package, also that of later versions";
             let path = entry.path();
-            let problem = Problem::of_file(&path, text).as_warning();
+            let problem = Problem::new(Code::UnitHidden, text).in_file(&path);
             let remedy = proto::remedies::hidden_unit(path.display());
-            problems.push(problem.with_code("unit-hidden").with_remedy(remedy));
+            problems.push(problem.with_remedy(remedy));
         }
     }
     problems

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use proto::Problem;
+use proto::{Code, Problem};
 use runtime::files::{self, FileError};
 use runtime::{Clock, chain_text, printable, rfc3339};
 
@@ -44,8 +44,7 @@ pub fn certificate_problem(
     let identity = match checked {
         Ok(identity) => identity,
         Err(error) => {
-            let problem = Problem::of_file(dir, chain_text(&error));
-            return Some(problem.with_code("certificate-unusable"));
+            return Some(Problem::new(Code::CertificateUnusable, chain_text(&error)).in_file(dir));
         }
     };
     if !identity.expires_soon(clock.now()) {
@@ -55,8 +54,7 @@ pub fn certificate_problem(
     }
     let end = rfc3339(identity.not_after());
     let text = format!("the certificate expires at {end} and was not renewed");
-    let problem = Problem::of_file(dir, text).with_code("certificate-expires");
-    Some(problem.as_warning().with_usual_remedy())
+    Some(Problem::new(Code::CertificateExpires, text).in_file(dir))
 }
 
 /// Returns a warning if x2gobroker-renew can't reach the CA service, for this reason.
@@ -66,8 +64,7 @@ fn ca_problem(dir: &Path, why: &str) -> Option<Problem> {
     }
     let text =
         format!("this host learns of no revocations, and can't renew its certificate: {why}");
-    let problem = Problem::of_file(dir, text).with_code("ca-unreachable");
-    Some(problem.as_warning().with_usual_remedy())
+    Some(Problem::new(Code::CaUnreachable, text).in_file(dir))
 }
 
 fn unusable(dir: &Path, role: Role, node: Option<&NodeName>, error: FileError) -> FileError {

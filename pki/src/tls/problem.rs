@@ -2,7 +2,7 @@
 
 use std::io;
 
-use proto::Problem;
+use proto::{Code, Problem};
 use rustls::CertificateError as Rejected;
 use rustls::Error::{AlertReceived, InvalidCertificate};
 
@@ -23,12 +23,12 @@ impl ConnectError {
             "no connection to {role}/{node} at {}: {cause}",
             self.address
         );
-        Problem::error(code, text).with_remedy(remedy).on_host(node)
+        Problem::new(code, text).with_remedy(remedy).on_host(node)
     }
 }
 
 /// Returns the code of a problem and what to do.
-fn advice(failure: &HandshakeFailure, role: Role, node: &str) -> (&'static str, String) {
+fn advice(failure: &HandshakeFailure, role: Role, node: &str) -> (Code, String) {
     let join = || {
         format!(
             "to let this host join again, run on the host of the CA: x2gobroker-ca token --role {role} \
@@ -46,33 +46,33 @@ fn advice(failure: &HandshakeFailure, role: Role, node: &str) -> (&'static str, 
         )
     };
     match failure {
-        HandshakeFailure::Revoked => ("certificate-revoked", join()),
+        HandshakeFailure::Revoked => (Code::CertificateRevoked, join()),
         HandshakeFailure::WrongFarm { .. }
         | HandshakeFailure::Tls(InvalidCertificate(
             Rejected::UnknownIssuer | Rejected::BadSignature,
-        )) => ("other-farm", join()),
+        )) => (Code::OtherFarm, join()),
         HandshakeFailure::Tls(InvalidCertificate(Rejected::ExpiredContext { .. })) => {
             let remedy = format!("on {node}, see: journalctl -eu x2gobroker-renew");
-            ("certificate-expired", remedy)
+            (Code::CertificateExpired, remedy)
         }
         HandshakeFailure::Tls(InvalidCertificate(Rejected::NotValidYetContext { .. })) => {
             let remedy = format!("check the clock of {node}, and that of this host");
-            ("clock-wrong", remedy)
+            (Code::ClockWrong, remedy)
         }
         HandshakeFailure::OtherMember { .. } => {
             let remedy = format!("correct the address that {node} advertises");
-            ("address-wrong", remedy)
+            (Code::AddressWrong, remedy)
         }
         HandshakeFailure::Tls(AlertReceived(_)) => {
             let remedy = format!("run x2gobrokerctl doctor here and on {node}");
-            ("certificate-refused", remedy)
+            (Code::CertificateRefused, remedy)
         }
         HandshakeFailure::Network(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            ("port-closed", port())
+            (Code::PortClosed, port())
         }
-        HandshakeFailure::Network(_) => ("host-unreachable", port()),
+        HandshakeFailure::Network(_) => (Code::HostUnreachable, port()),
         HandshakeFailure::TimedOut { .. } => (
-            "host-unreachable",
+            Code::HostUnreachable,
             port() + ", also packets of the full MTU",
         ),
         HandshakeFailure::Tls(_)
@@ -80,6 +80,6 @@ fn advice(failure: &HandshakeFailure, role: Role, node: &str) -> (&'static str, 
         | HandshakeFailure::Nameless(_)
         | HandshakeFailure::Closed
         | HandshakeFailure::TooManyUnfinished { .. }
-        | HandshakeFailure::Full { .. } => ("connection-fails", port()),
+        | HandshakeFailure::Full { .. } => (Code::ConnectionFails, port()),
     }
 }

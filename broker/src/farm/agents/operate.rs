@@ -124,7 +124,7 @@ impl AgentLink {
             .answer(limit, self.client().check_login(request))
             .await?;
         let steps = answer.steps.into_iter().take(MAX_STEPS);
-        Ok(steps.map(StepResult::reported_by_server).collect())
+        Ok(steps.map(StepResult::from_server).collect())
     }
 
     /// Installs a temporary key for the user's account.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::select_ok;
 use pki::ConnectError;
-use proto::Problem;
 use proto::v1::WatchEvent;
+use proto::{Code, Problem};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;
@@ -194,8 +194,7 @@ fn jittered(backoff: Duration) -> Duration {
 fn problem(error: &AskError) -> Problem {
     match ConnectError::find_in(error) {
         Some(error) => error.problem(),
-        None => Problem::error("agent-fails", runtime::chain_text(error))
-            .with_remedy("see: journalctl -eu x2gobroker-agentd"),
+        None => Problem::new(Code::AgentFails, runtime::chain_text(error)),
     }
 }
 

@@ -149,7 +149,7 @@ pub(in crate::farm) fn read_event(
         problems: event.problems.map(|all| {
             let problems = all.problems.into_iter().take(MAX_PROBLEMS);
             problems
-                .map(|problem| problem.reported_by_server(node.as_str()))
+                .map(|problem| proto::Problem::from_server(problem, node.as_str()))
                 .collect()
         }),
         clock_difference: match event.time {

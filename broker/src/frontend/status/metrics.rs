@@ -116,8 +116,8 @@ fn text(
     for problem in problems.iter().take(MAX_PROBLEMS) {
         let labels = vec![
             ("node", problem.host.clone()),
-            ("code", problem.code.clone()),
-            ("severity", problem.severity.clone()),
+            ("code", problem.code.to_string()),
+            ("severity", problem.severity.to_string()),
         ];
         with_problems.get_or_create(&labels).set(1);
     }
@@ -202,7 +202,9 @@ mod tests {
         requests.add("selectsession", "granted", Duration::from_millis(20));
         requests.refused("full");
         requests.second_desktop();
-        let problem = Problem::warning("disk-full", "the disk is full").on_host("s1");
+        let problem = Problem::new(proto::Code::DiskFull, "the disk is full")
+            .as_warning()
+            .on_host("s1");
         let text = text(&servers, &[replica], &[problem], &requests, 7, true);
         for line in [
             "x2gobroker_requests_total{task=\"selectsession\",answer=\"granted\"} 1",

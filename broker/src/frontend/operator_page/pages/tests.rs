@@ -2,8 +2,8 @@
 //! in docs/operate.md.
 
 use askama::Template;
-use proto::Problem;
 use proto::operator::{Event, Replica, Server, Session};
+use proto::{Code, Problem};
 
 use super::{DrainPage, FarmPage, Frame, ServerPage, SessionPage, UserPage, loads};
 use crate::frontend::browser::STYLE;
@@ -137,8 +137,8 @@ fn farm_page_names_servers_that_are_not_ready() {
         servers: farm(),
         replicas: replicas.clone(),
         problems: vec![
-            Problem::error(
-                "host-unreachable",
+            Problem::new(
+                Code::HostUnreachable,
                 "no connection to agent/s3 at 10.0.0.23:7464: timeout",
             )
             .with_remedy("check on s3 that x2gobroker-agentd runs")

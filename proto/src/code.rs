@@ -1,0 +1,489 @@
+//! The table of problem codes. docs/reference.md is generated from it.
+//!
+//! Wire names are a promise: scripts, alerts and members of other versions compare them.
+
+use std::fmt;
+
+use crate::remedies::FIND_HANG;
+use Remedy::{Always, General};
+
+/// How serious a problem is. Errors sort first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Something does not work.
+    Error,
+    Warning,
+}
+
+/// A row of the table.
+struct Definition<'a> {
+    name: &'a str,
+    meaning: &'static str,
+    severity: Severity,
+    stops_logins: bool,
+    remedy: Remedy,
+}
+
+enum Remedy {
+    /// Problems have this remedy, unless the check proposes a more specific one.
+    Always(&'static str),
+    /// The check gives specific advice, often in its text. This remedy is for the manual, and replaces the
+    /// advice that an X2Go server sends.
+    General(&'static str),
+}
+
+macro_rules! codes {
+    ($(
+        $(#[doc = $meaning:literal])+
+        $variant:ident = $name:literal, $severity:ident, stops_logins: $stops_logins:literal, $remedy:expr;
+    )+) => {
+        /// The kind of a problem, or of a failed login step.
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Code {
+            $($(#[doc = $meaning])+ $variant,)+
+            /// A code from a newer member.
+            Other(UnknownCode),
+        }
+
+        impl Code {
+            /// All codes of this version.
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            fn definition(&self) -> Definition<'_> {
+                match self {
+                    $(Self::$variant => Definition {
+                        name: $name,
+                        meaning: concat!($($meaning),+),
+                        severity: Severity::$severity,
+                        stops_logins: $stops_logins,
+                        remedy: $remedy,
+                    },)+
+                    Self::Other(UnknownCode(name)) => Definition {
+                        name,
+                        meaning: "A code from a newer version.",
+                        severity: Severity::Error,
+                        stops_logins: false,
+                        remedy: General("on this server, run: x2gobrokerctl doctor"),
+                    },
+                }
+            }
+        }
+    };
+}
+
+// Sorted by wire name.
+codes! {
+    /// A user's account on a server has expired.
+    AccountExpired = "account-expired", Warning, stops_logins: false,
+        Always("extend the accounts with chage --expiredate, or let other users only see these profiles");
+    /// A user has no account or no usable shell on a server.
+    AccountMissing = "account-missing", Warning, stops_logins: false,
+        Always("create the accounts, or let other users only see these profiles");
+    /// PAM's account step on a broker refuses users.
+    AccountStepRefuses = "account-step-refuses", Error, stops_logins: false,
+        Always("if sshd admits such users, allow the PAM service x2gobroker, too; with SSSD and Active Directory, \
+                add ad_gpo_map_remote_interactive = +x2gobroker to the domain in sssd.conf, and restart sssd");
+    /// The ACL of a session profile denies the user. Only in `check-login`.
+    AclDenies = "acl-denies", Error, stops_logins: false,
+        General("change the ACL of the profile if the user needs it");
+    /// Another member answers at the address that a member advertises.
+    AddressWrong = "address-wrong", Error, stops_logins: false,
+        General("correct the address that this host advertises");
+    /// A broker's call to an agent fails or times out.
+    AgentFails = "agent-fails", Error, stops_logins: false,
+        Always("see: journalctl -eu x2gobroker-agentd");
+    /// The agent's checks could not be run on this host.
+    AgentUnknown = "agent-unknown", Error, stops_logins: false,
+        General("on this server, run as root: x2gobroker-agentd --check");
+    /// A broker cannot write its audit log.
+    AuditUnwritable = "audit-unwritable", Error, stops_logins: false,
+        General("create the directory of the audit log, and let the broker's account write to it");
+    /// The authservice does not respond, so the broker cannot check passwords.
+    AuthserviceDown = "authservice-down", Error, stops_logins: false,
+        Always("run: systemctl restart x2gobroker-authservice");
+    /// The authservice started without a certificate, so it cannot sign login proofs.
+    AuthserviceUnproven = "authservice-unproven", Error, stops_logins: false,
+        Always("run: systemctl restart x2gobroker-authservice");
+    /// An agent has no seeds.
+    BrokerUnknown = "broker-unknown", Error, stops_logins: false,
+        Always("write the name of one into the key seeds, and restart x2gobroker-agentd");
+    /// Servers of a browser profile lack something that browser desktops need.
+    BrowsersUnserved = "browsers-unserved", Warning, stops_logins: false,
+        General("install or enable what the message names on these servers");
+    /// `x2gobroker-renew` cannot reach the CA.
+    CaUnreachable = "ca-unreachable", Warning, stops_logins: false,
+        Always("if the CA has another address now, run x2gobroker-join with a new token");
+    /// A member presents an expired certificate.
+    CertificateExpired = "certificate-expired", Error, stops_logins: false,
+        General("on this host, see: journalctl -eu x2gobroker-renew");
+    /// A member's certificate expires soon and has not been renewed.
+    CertificateExpires = "certificate-expires", Warning, stops_logins: false,
+        Always("see: journalctl -eu x2gobroker-renew");
+    /// A member rejects a broker's certificate.
+    CertificateRefused = "certificate-refused", Error, stops_logins: false,
+        General("run x2gobrokerctl doctor on both hosts");
+    /// A member presents a revoked certificate.
+    CertificateRevoked = "certificate-revoked", Error, stops_logins: false,
+        General("let this host join again, with a new token from x2gobroker-ca token");
+    /// A member's own certificate is missing, unreadable, or for another name or role.
+    CertificateUnusable = "certificate-unusable", Error, stops_logins: false,
+        General("restore the files, or let this host join again, with a new token from x2gobroker-ca token");
+    /// A health check has crashed.
+    CheckFailed = "check-failed", Warning, stops_logins: false,
+        General("this is a bug; report it with the log of the service");
+    /// A health check has been running for more than a minute.
+    CheckHangs = "check-hangs", Warning, stops_logins: false,
+        Always(FIND_HANG);
+    /// `x2gocleansessions` is not running on a server.
+    CleanerStopped = "cleaner-stopped", Warning, stops_logins: false,
+        Always("run: systemctl start x2goserver; on Enterprise Linux, the unit is x2gocleansessions");
+    /// The clocks of two members differ too much.
+    ClockWrong = "clock-wrong", Error, stops_logins: false,
+        Always("correct it; see: timedatectl");
+    /// A member's port is open, but the TLS handshake fails.
+    ConnectionFails = "connection-fails", Error, stops_logins: false,
+        General("check that the service runs on this host, and that it advertises the right address");
+    /// The directory service of a host is offline, or its client has stopped.
+    DirectoryDown = "directory-down", Error, stops_logins: true,
+        Always("check the directory servers, and on this host: systemctl status sssd nslcd winbind");
+    /// The disk with a member's state directory is full.
+    DiskFull = "disk-full", Error, stops_logins: false,
+        Always("free some space there; see: df; df --inodes");
+    /// The agents of several hosts use the same name.
+    DuplicateName = "duplicate-name", Error, stops_logins: false,
+        Always("stop the agent of the copy, and let it join with a name of its own");
+    /// `doctor` could not query any broker.
+    FarmUnknown = "farm-unknown", Error, stops_logins: false,
+        General("check the operator certificate, and that a broker is running");
+    /// The directory for a configured socket does not exist.
+    FolderMissing = "folder-missing", Error, stops_logins: false,
+        General("create the directory, or use the default");
+    /// A file that the xpra gateway needs is missing.
+    GatewayFileMissing = "gateway-file-missing", Warning, stops_logins: false,
+        General("create or install the file, or correct its path in x2gobroker.conf");
+    /// A group named in the configuration does not exist.
+    GroupMissing = "group-missing", Warning, stops_logins: false,
+        Always("create the group, or correct this key in the configuration");
+    /// A seed's port is open, but the TLS handshake fails.
+    HandshakeFails = "handshake-fails", Error, stops_logins: false,
+        Always("check that this is the port of a broker of this farm, and run x2gobrokerctl doctor there");
+    /// A seed's port is open, but the TLS handshake times out.
+    HandshakeStalls = "handshake-stalls", Error, stops_logins: false,
+        Always("check the MTU of the path, since large packets may get lost, and whether that broker hangs");
+    /// A user's home directory does not exist yet. Only in `check-login`.
+    HomeMissing = "home-missing", Warning, stops_logins: false,
+        Always("create it, unless PAM does so at the first login");
+    /// Home directories on a server hang, or are full or read-only.
+    HomeUnusable = "home-unusable", Error, stops_logins: true,
+        Always("check the file server and the mount, or free some space");
+    /// A connection to a member times out, or there is no route to it.
+    HostUnreachable = "host-unreachable", Error, stops_logins: false,
+        General("check that this host is up, that it advertises the right address, and that firewalls let its port pass");
+    /// All users can read the private key for HTTPS.
+    KeyReadable = "key-readable", Warning, stops_logins: false,
+        General("remove the permissions of other users with chmod o=");
+    /// sshd runs the helper for temporary keys with the agent's account.
+    KeysAccount = "keys-account", Warning, stops_logins: false,
+        Always("set AuthorizedKeysCommandUser x2gobroker-keys, or run: x2gobroker-agentd --set-up-sshd");
+    /// Brokers request temporary keys in a file whose name sshd cannot express.
+    KeysFileInvalid = "keys-file-invalid", Error, stops_logins: false,
+        Always("change default-authorized-keys or broker-authorized-keys on the brokers");
+    /// sshd does not understand a file name in `01-x2gobroker.conf`, and drops connections.
+    KeysHarmful = "keys-harmful", Error, stops_logins: false,
+        Always("run: x2gobroker-agentd --set-up-sshd");
+    /// `01-x2gobroker.conf` overrides the site's own sshd settings for keys.
+    KeysHidden = "keys-hidden", Error, stops_logins: false,
+        Always("run: x2gobroker-agentd --set-up-sshd");
+    /// sshd does not accept logins with temporary keys.
+    KeysRefused = "keys-refused", Warning, stops_logins: false,
+        Always("change this in /etc/ssh/sshd_config or sshd_config.d, and reload sshd");
+    /// A `Match` block of sshd disables temporary keys for some users.
+    KeysUnmatched = "keys-unmatched", Warning, stops_logins: false,
+        Always("add the key file or command of 01-x2gobroker.conf to this block");
+    /// sshd does not look for temporary keys where the agent installs them.
+    KeysUnread = "keys-unread", Error, stops_logins: false,
+        Always("run: x2gobroker-agentd --set-up-sshd");
+    /// An agent cannot write its journal of temporary keys.
+    KeysUnsaved = "keys-unsaved", Error, stops_logins: false,
+        General("check that the agent can write to its state_directory, and that the disk has room");
+    /// A profile selects servers by a label, and thus also one on which the label is set to "no".
+    LabelSaysNo = "label-says-no", Warning, stops_logins: false,
+        General("give the label a value in the profile, or remove the label from the server");
+    /// No server has the labels that a profile selects.
+    LabelUnused = "label-unused", Warning, stops_logins: false,
+        General("correct the labels in the profile, or set them in x2gobroker-agentd.toml");
+    /// There are more sessions than a limit allows.
+    LimitExceeded = "limit-exceeded", Warning, stops_logins: false,
+        Always("no new sessions start until enough have ended; see: x2gobrokerctl sessions");
+    /// A broker cannot reach a server that other brokers can reach.
+    LinkBroken = "link-broken", Error, stops_logins: false,
+        General("check the routes and firewalls between the two hosts");
+    /// The login rules give the user no account. Only in `check-login`.
+    LoginRefused = "login-refused", Error, stops_logins: false,
+        General("check the user name and the login rules in x2gobroker.conf");
+    /// The name of a seed cannot be resolved.
+    NameUnknown = "name-unknown", Error, stops_logins: false,
+        Always("correct the name in the configuration, or add it to DNS or /etc/hosts");
+    /// Brokers cannot resolve the name that clients get for a server.
+    NameUnresolved = "name-unresolved", Error, stops_logins: true,
+        Always("add it to DNS; if only clients can resolve it, add \"name\" to skip_steps of this agent");
+    /// `/tmp` or the directory of the session database is full or unusable.
+    NoRoom = "no-room", Error, stops_logins: true,
+        Always("free some space there; see: df; df --inodes");
+    /// The program that displays notices has failed.
+    NoticeProgramFails = "notice-program-fails", Warning, stops_logins: false,
+        Always("correct the program; the next notice shows whether it works");
+    /// Browser desktops are enabled, but noVNC is not installed on the broker.
+    NovncMissing = "novnc-missing", Error, stops_logins: false,
+        Always("install the package novnc, or set novnc-directory in [http]");
+    /// A member presents a certificate from another CA.
+    OtherFarm = "other-farm", Error, stops_logins: false,
+        General("let this host join again, with a new token from x2gobroker-ca token");
+    /// The PAM service `x2gobroker` refers to a missing module or file.
+    PamServiceIncomplete = "pam-service-incomplete", Error, stops_logins: false,
+        General("install what is missing, or remove its line");
+    /// The PAM service `x2gobroker` does not exist.
+    PamServiceMissing = "pam-service-missing", Error, stops_logins: false,
+        Always("install the file of the package x2gobroker-daemon");
+    /// The user's password has expired. Only in `check-login`.
+    PasswordExpired = "password-expired", Error, stops_logins: false,
+        Always("the user can change it on the page for users if allow-password-change is on");
+    /// The port of a member or seed does not accept connections.
+    PortClosed = "port-closed", Error, stops_logins: false,
+        Always("check that its service runs, and that firewalls let this port pass");
+    /// An agent's `suspended_session_limits` names a profile that does not exist.
+    ProfileUnknown = "profile-unknown", Warning, stops_logins: false,
+        Always("write the name of its section in the session profiles");
+    /// Two brokers have had different session profiles for ten minutes.
+    ProfilesDiffer = "profiles-differ", Warning, stops_logins: false,
+        Always("copy the file with the right ones to both hosts");
+    /// The program that a profile starts is not installed on a server.
+    ProgramMissing = "program-missing", Error, stops_logins: true,
+        Always("install them, or correct command or host of these profiles");
+    /// A broker cannot reach any server, and refuses clients.
+    ReplicaCutOff = "replica-cut-off", Error, stops_logins: false,
+        Always("check its network and its firewall");
+    /// A broker is down.
+    ReplicaDown = "replica-down", Error, stops_logins: false,
+        General("on this host, run: systemctl restart x2gobroker-daemon");
+    /// A broker is running, but calls from another broker fail.
+    ReplicaFails = "replica-fails", Error, stops_logins: false,
+        Always("see: journalctl -eu x2gobroker-daemon");
+    /// A broker does not respond to `doctor`.
+    ReplicaSilent = "replica-silent", Error, stops_logins: false,
+        General("run x2gobrokerctl doctor on this host");
+    /// A hook script is missing or cannot be run.
+    ScriptUnusable = "script-unusable", Error, stops_logins: false,
+        Always("install it, or remove its name from x2gobroker.conf");
+    /// Users have desktops of the same profile on two servers.
+    SecondDesktop = "second-desktop", Warning, stops_logins: false,
+        Always("ask them to log out of one; see: x2gobrokerctl sessions --user USER");
+    /// A section of `x2gobroker.conf` has an obsolete name.
+    SectionRenamed = "section-renamed", Warning, stops_logins: false,
+        General("rename the section");
+    /// A server went down without notice.
+    ServerDown = "server-down", Error, stops_logins: false,
+        General("start the server, or remove it with x2gobrokerctl forget");
+    /// A server does not accept new sessions.
+    ServerNotReady = "server-not-ready", Error, stops_logins: false,
+        General("on this server, see: journalctl -eu x2gobroker-agentd");
+    /// A server's agent was stopped more than two minutes ago.
+    ServerStopped = "server-stopped", Warning, stops_logins: false,
+        General("on this server, run: systemctl start x2gobroker-agentd");
+    /// A profile names a server that is not in the farm.
+    ServerUnknown = "server-unknown", Warning, stops_logins: false,
+        Always("correct it, or let this server join");
+    /// An enabled service is not running on the host that runs `doctor`.
+    ServiceDown = "service-down", Error, stops_logins: false,
+        General("read the journal of the unit, and restart it");
+    /// `doctor` could not query systemd.
+    ServicesUnknown = "services-unknown", Error, stops_logins: false,
+        General("check that systemctl works on this host");
+    /// Several users in a row got no session on a server.
+    SessionsDoNotStart = "sessions-do-not-start", Error, stops_logins: true,
+        Always("try x2gobrokerctl check-login with one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \
+                brokers prefer other servers until a session starts");
+    /// An agent cannot read x2goserver's session database.
+    SessionsUnreadable = "sessions-unreadable", Error, stops_logins: false,
+        General("check that the database is available, and that the agent's account may read it");
+    /// A setting is known, but has no effect. `check-config` shows it as a note, and `doctor` omits it.
+    SettingIgnored = "setting-ignored", Warning, stops_logins: false,
+        General("remove the setting");
+    /// A key or section is unknown.
+    SettingUnknown = "setting-unknown", Warning, stops_logins: false,
+        General("the man page of this file lists the known keys");
+    /// A line of a configuration file cannot be parsed.
+    SettingUnreadable = "setting-unreadable", Error, stops_logins: false,
+        General("correct the line");
+    /// A setting is invalid, or a configuration file cannot be used.
+    SettingWrong = "setting-wrong", Error, stops_logins: false,
+        General("correct the file as the message describes");
+    /// An agent cannot run the setuid helper.
+    SetuidProgramUnusable = "setuid-program-unusable", Error, stops_logins: false,
+        General("check that this program is installed with owner root:x2gobroker and mode 4750");
+    /// An agent could not create the socket for `x2golistsessions --all-servers`.
+    SocketMissing = "socket-missing", Warning, stops_logins: false,
+        Always("set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd");
+    /// Nothing listens on the SSH port of a profile.
+    SshPortClosed = "ssh-port-closed", Error, stops_logins: true,
+        Always("start sshd, or correct sshport of the session profiles");
+    /// A setting of sshd prevents X2Go sessions.
+    SshdForbidsSessions = "sshd-forbids-sessions", Error, stops_logins: true,
+        Always("change this in /etc/ssh/sshd_config or sshd_config.d, and reload sshd");
+    /// The settings of sshd exclude a user.
+    SshdRefuses = "sshd-refuses", Warning, stops_logins: false,
+        Always("change this in the settings of sshd, or let other users only see these profiles");
+    /// sshd does not print its settings.
+    SshdUnknown = "sshd-unknown", Error, stops_logins: false,
+        General("correct the settings of sshd; to test them, run: sshd -t");
+    /// A copy in `/etc/systemd/system` overrides a packaged unit.
+    UnitHidden = "unit-hidden", Warning, stops_logins: false,
+        General("move your changes into a drop-in (systemctl edit), and remove the copy");
+    /// An agent's login rules name an account that does not exist on its server.
+    UserMissing = "user-missing", Warning, stops_logins: false,
+        Always("check the spelling, and write commas between names");
+    /// The broker host has no account for the user. Only in `check-login`.
+    UserUnknown = "user-unknown", Warning, stops_logins: false,
+        General("check the user name, unless PAM or the web server has its own users");
+    /// The certificate for HTTPS or the xpra gateway expires soon, or has expired.
+    WebCertificateExpires = "web-certificate-expires", Error, stops_logins: false,
+        Always("get a new one");
+    /// The certificate or key for HTTPS cannot be used.
+    WebCertificateUnusable = "web-certificate-unusable", Error, stops_logins: false,
+        General("check that the broker can read both files, and that they belong together");
+    /// A Perl module that x2goserver needs is missing.
+    X2goserverIncomplete = "x2goserver-incomplete", Error, stops_logins: false,
+        Always("install it; x2gobrokerctl doctor on this server names the package");
+    /// `xpra_starters` is set, but xpra is not installed.
+    XpraMissing = "xpra-missing", Warning, stops_logins: false,
+        Always("install xpra, from https://xpra.org if the distribution has none, or remove xpra_starters");
+    /// The kernel does not list the sockets of xpra sessions.
+    XpraUnlisted = "xpra-unlisted", Warning, stops_logins: false,
+        Always("use Linux 5.3 or later with the module unix_diag, or remove xpra_starters");
+}
+
+/// A wire name that is not in the table. It is safe to print, and to use as the label of a metric.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UnknownCode(String);
+
+impl Code {
+    /// Parses a wire name. Drops characters that no code contains.
+    pub fn from_wire(name: &str) -> Self {
+        let is_allowed = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || *c == '-';
+        let name: String = name.chars().filter(is_allowed).take(MAX_CHARS).collect();
+        let known = Self::ALL.iter().find(|code| code.name() == name);
+        known.cloned().unwrap_or(Self::Other(UnknownCode(name)))
+    }
+
+    /// Returns the name on the wire, and in output for machines.
+    pub fn name(&self) -> &str {
+        self.definition().name
+    }
+
+    /// Returns a description for the manual, in Markdown.
+    pub fn meaning(&self) -> &'static str {
+        self.definition().meaning.trim_start()
+    }
+
+    /// Returns the highest severity of problems with this code.
+    pub fn severity(&self) -> Severity {
+        self.definition().severity
+    }
+
+    /// Returns whether an error with this code makes logins on a server fail, so that brokers avoid the server.
+    pub fn stops_logins(&self) -> bool {
+        self.definition().stops_logins
+    }
+
+    /// Returns what to do. It fits all hosts and distributions.
+    pub fn remedy(&self) -> &'static str {
+        let (Always(remedy) | General(remedy)) = self.definition().remedy;
+        remedy
+    }
+
+    /// Returns the remedy of a new problem. It is empty if the check gives its own advice.
+    pub(crate) fn initial_remedy(&self) -> &'static str {
+        match self.definition().remedy {
+            Always(remedy) => remedy,
+            General(_) => "",
+        }
+    }
+
+    /// For a failed call to a member: returns whether its host has responded at all. A timeout has either of
+    /// the other two codes.
+    pub fn host_answered(&self) -> bool {
+        !matches!(self, Self::HostUnreachable | Self::AgentFails)
+    }
+
+    /// For a failed call to a member: returns whether a route or a firewall can be the cause.
+    pub fn may_be_network_fault(&self) -> bool {
+        matches!(
+            self,
+            Self::HostUnreachable | Self::PortClosed | Self::ConnectionFails | Self::AgentFails
+        )
+    }
+}
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl Severity {
+    /// Parses a wire name. An unknown severity counts as an error.
+    pub(crate) fn from_wire(name: &str) -> Self {
+        if name == Self::Warning.name() {
+            Self::Warning
+        } else {
+            Self::Error
+        }
+    }
+
+    /// Returns the name on the wire, and in all output.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Members of all versions cut longer codes.
+const MAX_CHARS: usize = 40;
+
+#[cfg(test)]
+mod tests {
+    use super::{Code, MAX_CHARS};
+
+    #[test]
+    fn each_code_has_its_own_name_that_survives_the_wire() {
+        for code in Code::ALL {
+            assert_eq!(Code::from_wire(code.name()), *code);
+        }
+        for pair in Code::ALL.windows(2) {
+            assert!(pair[0].name() < pair[1].name(), "not sorted: {pair:?}");
+        }
+    }
+
+    #[test]
+    fn unknown_code_passes_through_as_a_short_plain_word() {
+        let long = "x".repeat(MAX_CHARS + 1);
+        for (sent, expected) in [
+            ("gpu-2-missing", "gpu-2-missing"),
+            ("A b\"{c}\n", "bc"),
+            (&long[1..], &long[1..]),
+            (&long, &long[1..]),
+        ] {
+            let code = Code::from_wire(sent);
+            assert!(matches!(code, Code::Other(_)), "{code:?}");
+            assert_eq!(code.name(), expected);
+        }
+    }
+}
