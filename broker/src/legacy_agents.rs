@@ -31,7 +31,7 @@ mod ssh;
 mod take_over;
 
 pub use agent::{LegacyAgent, LegacyHost, legacy_hosts};
-pub use agents::LegacyAgents;
+pub use agents::{LegacyAgents, LegacyNetwork};
 pub use call::{Call, OperandError};
 pub use caller::CallError;
 pub use deadlines::{LIST_DEADLINE, SLOW_DEADLINE};

@@ -126,6 +126,14 @@ impl LegacyAgent {
             })),
         }
     }
+
+    /// Returns the address of its SSH server. None for the agent of this host.
+    pub fn server(&self) -> Option<&ServerAddress> {
+        match &self.transport {
+            Transport::Local => None,
+            Transport::Ssh(login) => Some(&login.server),
+        }
+    }
 }
 
 /// Returns whether `name`, from a session record or a server list, means this host. As in the mesh, a

@@ -1,6 +1,7 @@
 //! Calls of legacy agents (x2gobroker 0.0.4.3) within their limits.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -8,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use proto::Username;
 use runtime::program::ProgramError;
 use tokio::sync::Semaphore;
@@ -27,8 +29,20 @@ pub struct LegacyAgents {
     pub(super) shared: Arc<Shared>,
 }
 
+/// Carries calls in place of ssh and the agent program, for the simulation of faults.
+pub trait LegacyNetwork: Debug + Send + Sync {
+    /// Returns the output of the agent.
+    fn call(
+        &self,
+        agent: &LegacyAgent,
+        call: &Call,
+    ) -> BoxFuture<'static, Result<String, CallError>>;
+}
+
 #[derive(Debug)]
 pub(super) struct Shared {
+    /// None for real programs.
+    network: Option<Box<dyn LegacyNetwork>>,
     /// Directory of the SSH control sockets.
     sockets: PathBuf,
     connections: Mutex<HashMap<LegacyAgent, Arc<AgentConnection>>>,
@@ -50,7 +64,17 @@ impl LegacyAgents {
     /// `sockets` is the directory for control sockets; no other process may use it. [`Self::prepare`]
     /// creates it.
     pub fn new(sockets: PathBuf) -> Self {
+        Self::build(sockets, None)
+    }
+
+    /// Like [`Self::new`], but starts no programs.
+    pub fn simulated(network: Box<dyn LegacyNetwork>) -> Self {
+        Self::build(PathBuf::new(), Some(network))
+    }
+
+    fn build(sockets: PathBuf, network: Option<Box<dyn LegacyNetwork>>) -> Self {
         let shared = Shared {
+            network,
             sockets,
             connections: Mutex::default(),
             n_connections: AtomicU64::default(),
@@ -93,8 +117,12 @@ impl LegacyAgents {
             let connection = Arc::clone(&connection);
             let agent = agent.clone();
             let call = call.clone();
+            let shared = Arc::clone(&self.shared);
             self.shared.tasks.spawn(async move {
-                let answer = caller::call(&connection, &agent, &call, limit).await;
+                let answer = match &shared.network {
+                    Some(network) => network.call(&agent, &call).await,
+                    None => caller::call(&connection, &agent, &call, limit).await,
+                };
                 drop(permits);
                 answer
             })

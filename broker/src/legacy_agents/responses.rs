@@ -129,7 +129,8 @@ fn list_all<'a>(
     limit: Duration,
 ) -> JoinSet<Option<(LegacyAgent, Vec<SessionRecord>)>> {
     let mut listing = JoinSet::new();
-    for agent in to_ask.collect::<HashSet<_>>() {
+    let mut asked = HashSet::new();
+    for agent in to_ask.filter(|agent| asked.insert(*agent)) {
         let agents = agents.clone();
         let agent = agent.clone();
         let user = user.clone();
