@@ -8,7 +8,7 @@ use agent::inventory::{self, Inventory, SessionDatabase};
 use agent::keys::KeysState;
 use agent::service::{verdict_to_wire, watch as stream};
 use proto::v1::agent_server::{Agent, AgentServer};
-use proto::{Generation, Load, Problem, SessionProfileId, Username, v1};
+use proto::{Generation, Load, Problem, PublicKey, SessionProfileId, Username, v1};
 use runtime::{Clock, milliseconds};
 use tests::faults::Schedule;
 use tests::lab::HostName;
@@ -19,12 +19,17 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status};
 use tower::util::BoxCloneSyncService;
 
-use crate::network::{Program, node};
+use crate::database::Databases;
+use crate::network::{Program, Wires, node};
 
 type Answer<T> = Result<Response<T>, Status>;
 
 struct Service {
+    host: HostName,
     inventory: Inventory,
+    databases: Databases,
+    browser_host_key: Option<PublicKey>,
+    has_failing_check: bool,
     keys: watch::Sender<KeysState>,
     problems: watch::Sender<Arc<[Problem]>>,
     is_slow: bool,
@@ -39,8 +44,9 @@ pub(crate) fn start(
     state: &Path,
     schedule: &Schedule,
     clock: &Clock,
-    tasks: &TaskTracker,
+    wires: &Wires,
 ) -> (Program, Inventory) {
+    let tasks = &wires.tasks;
     let generation = Generation(milliseconds(clock.since_epoch()));
     let database = SessionDatabase::new(state.join("unused"), node(host));
     let (inventory, _poller) = Inventory::build(
@@ -59,8 +65,20 @@ pub(crate) fn start(
     let end = CancellationToken::new();
     tasks.spawn(inventory.clone().run(end.clone()));
     let service = Service {
+        host,
         inventory: inventory.clone(),
-        keys: watch::Sender::default(),
+        databases: wires.databases.clone(),
+        browser_host_key: schedule
+            .serves_browsers(host)
+            .then(|| PublicKey::parse(HOST_KEY).unwrap()),
+        has_failing_check: schedule
+            .mix
+            .as_ref()
+            .is_some_and(|mix| mix.failing_check == Some(host)),
+        keys: watch::Sender::new(KeysState {
+            installs: true,
+            n_keys: 0,
+        }),
         problems: watch::Sender::default(),
         is_slow: schedule.has_slow_agents,
         clock: clock.clone(),
@@ -87,7 +105,7 @@ impl Agent for Service {
         let sources = stream::Sources {
             snapshots: self.inventory.snapshots(),
             keys: self.keys.subscribe(),
-            browser_host_key: watch::channel(None).1,
+            browser_host_key: watch::channel(self.browser_host_key.clone()).1,
             problems: self.problems.subscribe(),
             clock: self.clock.clone(),
         };
@@ -113,7 +131,7 @@ impl Agent for Service {
                 only_new: request.only_new,
                 profile: SessionProfileId::parse(&request.profile).ok(),
                 is_limited: request.limited,
-                would_fail: false,
+                would_fail: self.has_failing_check,
             },
         );
         // The poller does this before the agent answers.
@@ -141,8 +159,15 @@ impl Agent for Service {
         Err(Status::unimplemented("logins do not call this"))
     }
 
-    async fn suspend(&self, _: Request<v1::SuspendRequest>) -> Answer<v1::SuspendResponse> {
-        Err(Status::unimplemented("logins do not call this"))
+    async fn suspend(&self, request: Request<v1::SuspendRequest>) -> Answer<v1::SuspendResponse> {
+        tokio::time::sleep(Duration::from_millis(fastrand::u64(200..1500))).await;
+        if fastrand::u8(0..10) == 0 {
+            return Err(Status::internal("x2gosuspend-session failed"));
+        }
+        self.databases
+            .suspend(self.host, &request.get_ref().session_id);
+        self.inventory.apply_reading(self.databases.read(self.host));
+        Ok(Response::new(v1::SuspendResponse::default()))
     }
 
     async fn terminate(&self, _: Request<v1::TerminateRequest>) -> Answer<v1::TerminateResponse> {
@@ -192,3 +217,6 @@ impl Agent for Service {
         Err(Status::unimplemented("logins do not call this"))
     }
 }
+
+const HOST_KEY: &str =
+    "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH";

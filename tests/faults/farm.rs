@@ -2,25 +2,29 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, thread};
 
-use agent::inventory::{Inventory, Reading};
+use agent::inventory::Inventory;
+use broker::config::Config;
+use broker::live_config::Settings;
 use broker::profiles::SessionProfiles;
+use broker::requests::BrowserWish;
 use futures_util::future::join_all;
 use proto::{Drain, SessionRecord, Username};
 use runtime::{Clock, UnixTime};
 use tempfile::TempDir;
-use tests::faults::{Fault, Habits, History, Login, Profile, Schedule, Session, Step};
+use tests::faults::{Client, Fault, Habits, History, Login, Profile, Schedule, Step};
 use tests::lab::{HostName, Lab};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
+use crate::database::Databases;
 use crate::network::{Program, Wires};
-use crate::replica::{Replica, SETTINGS};
+use crate::replica::{Replica, read_config};
 use crate::turns::Turns;
 
 struct Farm<'a> {
@@ -32,7 +36,8 @@ struct Farm<'a> {
     start: Instant,
     inventories: RefCell<BTreeMap<HostName, Inventory>>,
     replicas: RefCell<BTreeMap<HostName, Replica>>,
-    profiles: RefCell<Arc<SessionProfiles>>,
+    config: Config,
+    settings: watch::Sender<Arc<Settings>>,
     history: RefCell<History>,
 }
 
@@ -48,12 +53,14 @@ pub(crate) async fn run(schedule: &Schedule) -> History {
     // A folder in memory is several times as fast.
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     // The product varies its pauses with this generator. Temporary files use it, too, so they come first.
-    LazyLock::force(&SETTINGS);
+    let config = read_config(schedule);
     fastrand::seed(schedule.seed);
     let farm = Farm {
         schedule,
         wires: Arc::new(Wires {
             hosts: schedule.shape.members(),
+            mesh: schedule.mesh(),
+            databases: Databases::default(),
             conditions: watch::Sender::default(),
             programs: std::sync::Mutex::default(),
             tasks: TaskTracker::new(),
@@ -64,7 +71,8 @@ pub(crate) async fn run(schedule: &Schedule) -> History {
         start: begun + START,
         inventories: RefCell::default(),
         replicas: RefCell::default(),
-        profiles: RefCell::default(),
+        settings: watch::Sender::new(Arc::new(Settings::new(&config, Arc::default()))),
+        config,
         history: RefCell::default(),
     };
     farm.set_limit(schedule.first_limit);
@@ -110,13 +118,16 @@ impl Farm<'_> {
             sleep(Duration::from_millis(5)).await;
         }
         self.history.borrow_mut().begin(self.now(), fault);
+        if let Fault::PowerCut(host) = fault {
+            self.write_sessions(*host);
+        }
     }
 
     /// Lets exactly those programs run that no fault has ended.
     fn update_programs(&self) {
         let conditions = self.history.borrow().current();
         let mut programs = self.wires.programs.lock().unwrap();
-        for &host in &self.wires.hosts {
+        for &host in &self.wires.mesh {
             if !conditions.runs(host) {
                 programs.remove(&host).inspect(|it| it.end.cancel());
                 self.inventories.borrow_mut().remove(&host);
@@ -130,30 +141,51 @@ impl Farm<'_> {
 
     fn start(&self, host: HostName) -> Program {
         if host.is_broker() {
-            let (program, replica) = Replica::start(host, &self.wires, &self.clock);
+            let (program, replica) =
+                Replica::start(host, &self.wires, self.settings.subscribe(), &self.clock);
             self.replicas.borrow_mut().insert(host, replica);
             return program;
         }
         let state = &self.folder.path().join(host.to_string());
         fs::create_dir_all(state).unwrap();
         let (program, inventory) =
-            crate::agent::start(host, state, self.schedule, &self.clock, &self.wires.tasks);
+            crate::agent::start(host, state, self.schedule, &self.clock, &self.wires);
         self.inventories.borrow_mut().insert(host, inventory);
         self.read_sessions(host);
         program
     }
 
+    /// Brings the session database of a server up to date with the history.
+    fn write_sessions(&self, server: HostName) {
+        let history = self.history.borrow();
+        let sessions = history.sessions.iter().enumerate();
+        let here = sessions.filter(|(_, it)| it.server == server && it.ended == Duration::MAX);
+        self.wires
+            .databases
+            .write(server, here.map(|(idx, _)| self.row(idx)));
+    }
+
+    /// Returns the first row of the session with this position in the history.
+    fn row(&self, idx: usize) -> SessionRecord {
+        let session = self.history.borrow().sessions[idx];
+        let (user, server, display) = (session.login.user, session.server, 50 + idx);
+        let state = if self.schedule.mix.is_some() {
+            'R'
+        } else {
+            'S'
+        };
+        let started = (EPOCH + session.begun).as_secs();
+        let time = "2026-12-01T12:00:00";
+        let line = format!(
+            "1|user{user}-{display}-{started}_stDMATE_dp24|{display}|{server}|{state}|{time}|c00c1e|10.77.0.20|1|2|{time}|user{user}|0|3"
+        );
+        SessionRecord::parse(&line).unwrap()
+    }
+
     /// Does the work of the poller of an agent.
     fn read_sessions(&self, server: HostName) {
-        let history = self.history.borrow();
-        let sessions = history.sessions.iter().zip(50..);
-        let here = sessions.filter(|(it, _)| it.server == server && it.ended == Duration::MAX);
-        let reading = Reading {
-            sessions: here.map(|(it, display)| record(it, display)).collect(),
-            ..Reading::default()
-        };
         if let Some(inventory) = self.inventories.borrow().get(&server) {
-            inventory.apply_reading(reading);
+            inventory.apply_reading(self.wires.databases.read(server));
         }
     }
 
@@ -177,7 +209,8 @@ impl Farm<'_> {
         let host = |server| format!("{server} ({})", Lab::address(server));
         let text = self.schedule.shape.profiles(limit, host);
         let (profiles, _) = SessionProfiles::parse("profiles", &text).unwrap();
-        self.profiles.replace(Arc::new(profiles));
+        let settings = Settings::new(&self.config, Arc::new(profiles));
+        self.settings.send_replace(Arc::new(settings));
         self.history.borrow_mut().set_limit(self.now(), limit);
     }
 
@@ -187,12 +220,14 @@ impl Farm<'_> {
         while next.as_secs() < self.schedule.shape.seconds {
             sleep_until(self.start + next).await;
             let profile = habits.profile();
-            let clients = habits.clients().into_iter();
-            let logins = join_all(clients.map(|brokers| self.log_in(user, profile, brokers))).await;
+            let client = habits.client(&self.history.borrow());
+            let log_in = |brokers| self.log_in(user, client, profile, brokers);
+            let logins = join_all(habits.clients().into_iter().map(log_in)).await;
             sleep(habits.start_time()).await;
             let changed = habits.act_on(&logins, &mut self.history.borrow_mut(), self.now());
             for idx in changed {
                 let server = self.history.borrow().sessions[idx].server;
+                self.write_sessions(server);
                 self.read_sessions(server);
             }
             next = habits.next_login(self.now());
@@ -200,8 +235,19 @@ impl Farm<'_> {
     }
 
     /// Tries the brokers in this order until one answers.
-    async fn log_in(&self, user: u16, profile: Profile, brokers: Vec<HostName>) -> Option<Login> {
+    async fn log_in(
+        &self,
+        user: u16,
+        client: Client,
+        profile: Profile,
+        brokers: Vec<HostName>,
+    ) -> Option<Login> {
         let name = Username::parse(&format!("user{user}")).unwrap();
+        let wish = match client {
+            Client::X2Go | Client::OldX2Go => None,
+            Client::Browser => Some(BrowserWish::AnyDesktop),
+            Client::BrowserFor(idx) => Some(BrowserWish::Only(self.row(idx).id)),
+        };
         for broker in brokers {
             let replica = self.replicas.borrow().get(&broker).cloned();
             let Some(replica) = replica.filter(|it| it.ready.is_cancelled()) else {
@@ -215,15 +261,13 @@ impl Farm<'_> {
                     }
                     sleep(Duration::from_millis(100)).await;
                 }
-                let profiles = Arc::clone(&self.profiles.borrow());
-                let wanted = profiles.get(profile.id()).unwrap();
-                let has_limit = self.schedule.max_of_user.is_some();
-                Some(replica.select(&name, wanted, has_limit, &self.wires).await)
+                Some(replica.select(&name, profile, client, wish.as_ref()).await)
             };
             let answering = Box::pin(answering);
             if let Some(Some(answer)) = replica.end.run_until_cancelled(answering).await {
                 let login = Login {
                     user,
+                    client,
                     profile,
                     broker,
                     begun,
@@ -236,18 +280,6 @@ impl Farm<'_> {
         }
         None
     }
-}
-
-/// Returns the row of a suspended session.
-fn record(session: &Session, display: u32) -> SessionRecord {
-    let user = session.login.user;
-    let server = session.server;
-    let started = (EPOCH + session.begun).as_secs();
-    let time = "2026-12-01T12:00:00";
-    let line = format!(
-        "1|user{user}-{display}-{started}_stDMATE_dp24|{display}|{server}|S|{time}|c00c1e|10.77.0.20|1|2|{time}|user{user}|0|3"
-    );
-    SessionRecord::parse(&line).unwrap()
 }
 
 const EPOCH: Duration = Duration::from_secs(1_796_126_400);

@@ -1,28 +1,34 @@
 //! A deterministic simulation of a farm under faults.
 //!
 //! It runs the product's own farm view, comparisons between replicas, `selectsession`, inventory and watch streams on
-//! one thread with a simulated clock. Only the network, gossip and the session databases are models.
+//! one thread with a simulated clock. Only the network, gossip, legacy agents and the session databases are models.
 //!
 //! `X2GOBROKER_SEED` is the first seed, and `X2GOBROKER_SEEDS` their number. With only one, the whole history is
-//! printed.
+//! printed. `X2GOBROKER_RECORD` names a directory for recordings of the runs.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
+    clippy::print_stdout,
     reason = "a test fails by panicking"
 )]
 
 mod agent;
+mod database;
 mod farm;
+mod legacy;
 mod network;
+mod recording;
 mod replica;
 mod turns;
 
-use std::thread;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{env, fs, thread};
 
 use tests::faults::{Fault, History, Schedule, Shape, Step, Summary, check, setting};
 use tests::lab::HostName;
 use tests::wait::now;
+use tokio::runtime::Runtime;
 
 const SHAPE: Shape = Shape {
     brokers: 3,
@@ -32,36 +38,54 @@ const SHAPE: Shape = Shape {
     longest_fault: 30,
 };
 
-fn simulate(schedule: &Schedule) -> History {
+fn runtime() -> Runtime {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.event_interval(u32::MAX);
-    let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-    runtime.block_on(farm::run(schedule))
+    runtime.enable_time().start_paused(true).build().unwrap()
 }
 
-#[test]
-fn promises_hold_under_random_faults() {
+fn simulate(schedule: &Schedule) -> History {
+    runtime().block_on(farm::run(schedule))
+}
+
+/// Runs the seeds on all cores.
+fn for_each_seed<T: Send>(n_seeds: u64, run: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let first = setting("X2GOBROKER_SEED", 0);
-    let n_seeds = setting("X2GOBROKER_SEEDS", 100);
     let n_threads = thread::available_parallelism().unwrap().get();
-    let begun = now();
     let run_share = |idx| {
         let seeds = (first..first + n_seeds).skip(idx).step_by(n_threads);
-        let schedules = seeds.map(|seed| Schedule::new(seed, SHAPE));
-        let results = schedules.map(|schedule| {
-            let history = simulate(&schedule);
-            if n_seeds == 1 {
-                println!("{}", history.text());
-            }
-            check(&schedule, &history)
-        });
-        results.collect::<Vec<_>>()
+        seeds.map(&run).collect::<Vec<_>>()
     };
-    let results: Vec<_> = thread::scope(|scope| {
+    thread::scope(|scope| {
         let start = |idx| scope.spawn(move || run_share(idx));
         let threads: Vec<_> = (0..n_threads).map(start).collect();
         let shares = threads.into_iter().map(|thread| thread.join().unwrap());
         shares.flatten().collect()
+    })
+}
+
+#[test]
+fn promises_hold_under_random_faults() {
+    // More than is promised, since simulated hosts are never busy. Without relays, it would be 994.
+    check_seeds(Schedule::new, 998);
+}
+
+#[test]
+fn promises_hold_with_browsers_and_legacy_agents() {
+    check_seeds(Schedule::mixed, 990);
+}
+
+/// Checks the invariants, and that `permille` of the possible logins succeed.
+fn check_seeds(plan: fn(u64, Shape) -> Schedule, permille: usize) {
+    let n_seeds = setting("X2GOBROKER_SEEDS", 100);
+    let begun = now();
+    let results = for_each_seed(n_seeds, |seed| {
+        let schedule = plan(seed, SHAPE);
+        let history = simulate(&schedule);
+        if n_seeds == 1 {
+            println!("{:?}\n{}", schedule.mix, history.text());
+        }
+        check(&schedule, &history)
     });
     let mut summary = Summary::default();
     let mut failures = Vec::new();
@@ -83,8 +107,7 @@ fn promises_hold_under_random_faults() {
         "{} seeds failed:\n{shortest}",
         failures.len()
     );
-    // More than is promised, since simulated hosts are never busy. Without detours, it would be 994.
-    assert!(n_seeds < 100 || summary.reaches(998), "{summary}");
+    assert!(n_seeds < 100 || summary.reaches(permille), "{summary}");
 }
 
 /// A request that times out leaves a reservation, which another login of the user must not take for the valid one.
@@ -130,11 +153,47 @@ fn sessions_are_not_forgotten_if_the_agent_is_back_only_for_a_moment() {
     }
 }
 
+/// With `X2GOBROKER_RECORD`, the second run of a seed is one of an earlier call, and so of another version of the code.
 #[test]
 fn seed_determines_the_whole_run() {
-    for seed in 0..setting("X2GOBROKER_SEEDS", 100) / 10 {
-        let schedule = Schedule::new(seed, SHAPE);
-        let [first, second] = [(); 2].map(|()| simulate(&schedule).logins);
-        assert!(!first.is_empty() && first == second, "seed {seed}");
+    let folder = env::var_os("X2GOBROKER_RECORD").map(PathBuf::from);
+    let n_seeds = setting("X2GOBROKER_SEEDS", 100) / if folder.is_some() { 1 } else { 10 };
+    let differences = for_each_seed(n_seeds, |seed| {
+        let plan = if seed % 3 == 0 {
+            Schedule::new
+        } else {
+            Schedule::mixed
+        };
+        let record = || runtime().block_on(recording::record(&plan(seed, SHAPE)));
+        let new = record();
+        assert!(
+            new.contains("session placed") || new.contains("has an agent"),
+            "{new}"
+        );
+        let old = match &folder {
+            None => record(),
+            Some(folder) => read_or_write(&folder.join(seed.to_string()), &new),
+        };
+        let (old, new) = (
+            old.lines().chain(["the end"]),
+            new.lines().chain(["the end"]),
+        );
+        let (old, new) = old.zip(new).find(|(old, new)| old != new)?;
+        Some(format!("seed {seed}:\n- {old}\n+ {new}"))
+    });
+    let differences: Vec<String> = differences.into_iter().flatten().collect();
+    let n_different = differences.len();
+    assert!(
+        n_different == 0,
+        "{}\n{n_different} of {n_seeds} seeds differ",
+        differences.join("\n")
+    );
+}
+
+fn read_or_write(path: &Path, text: &str) -> String {
+    if !path.exists() {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
     }
+    fs::read_to_string(path).unwrap()
 }

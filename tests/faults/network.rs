@@ -27,6 +27,7 @@ use tonic::body::Body;
 use tower::ServiceExt as _;
 use tower::util::BoxCloneSyncService;
 
+use crate::database::Databases;
 use crate::turns::Turns;
 
 /// A running agent or replica.
@@ -40,6 +41,9 @@ pub(crate) struct Program {
 #[derive(Debug)]
 pub(crate) struct Wires {
     pub(crate) hosts: Vec<HostName>,
+    /// The hosts that run a broker or our agent.
+    pub(crate) mesh: Vec<HostName>,
+    pub(crate) databases: Databases,
     pub(crate) conditions: watch::Sender<Conditions>,
     pub(crate) programs: Mutex<BTreeMap<HostName, Program>>,
     pub(crate) tasks: TaskTracker,
@@ -47,7 +51,7 @@ pub(crate) struct Wires {
 }
 
 /// The network as one replica sees it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Socket {
     pub(crate) host: HostName,
     pub(crate) wires: Arc<Wires>,

@@ -1,27 +1,29 @@
 //! A replica: the product's farm view, comparisons and selection of servers, with a model of gossip.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::autologin::{KeyPair, KeyPairsOwner};
+use broker::config::Config;
 use broker::config::load::Origin;
 use broker::farm::history::History;
 use broker::farm::peers::Peers;
 use broker::farm::peers::service::PeerService;
 use broker::farm::view::feed::Feed;
 use broker::farm::view::startup::wait_for_farm;
-use broker::legacy_agents::LegacyAgents;
-use broker::live_config::Settings;
+use broker::legacy_agents::{LegacyAgents, Poller};
+use broker::live_config::SettingsWatch;
 use broker::placement::{CapacityBounds, PlacementKey};
-use broker::profiles::SessionProfile;
-use broker::requests::{Applicant, Cause, FarmServices, NewSession, Selected, select_server};
+use broker::requests::{
+    Applicant, BrowserWish, Cause, FarmServices, NewSession, Selected, select_server,
+};
 use broker::telemetry::metrics::RequestMetrics;
 use gossip::{Member, Members};
 use pki::Role;
 use proto::{Advert, Generation, HostNames, Username};
 use runtime::Clock;
-use tests::faults::{Answer, Conditions};
+use tests::faults::{Answer, Client, Conditions, Profile, Schedule};
 use tests::lab::HostName;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -30,27 +32,31 @@ use tower::util::BoxCloneSyncService;
 
 use crate::network::{Program, Socket, Wires, address, node};
 
-/// Without a limit for users, and with one.
-pub(crate) static SETTINGS: LazyLock<[Settings; 2]> =
-    LazyLock::new(|| ["", "max-sessions-per-user = 1"].map(settings));
-
 /// A running replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     services: FarmServices,
+    settings: SettingsWatch,
+    wires: Arc<Wires>,
     /// Cancelled when it serves clients.
     pub(crate) ready: CancellationToken,
     pub(crate) end: CancellationToken,
 }
 
 impl Replica {
-    pub(crate) fn start(host: HostName, wires: &Arc<Wires>, clock: &Clock) -> (Program, Self) {
+    pub(crate) fn start(
+        host: HostName,
+        wires: &Arc<Wires>,
+        settings: SettingsWatch,
+        clock: &Clock,
+    ) -> (Program, Self) {
         let (ready, end) = (CancellationToken::new(), CancellationToken::new());
         let (published, members) = watch::channel(Arc::default());
         let socket = Socket {
             host,
             wires: Arc::clone(wires),
         };
+        let legacy_agents = LegacyAgents::simulated(Box::new(socket.clone()));
         let history = History::new(clock.clone());
         let (feed, handle) = Feed::new(
             members.clone(),
@@ -73,6 +79,13 @@ impl Replica {
         tasks.spawn(feed.run(end.clone()));
         tasks.spawn(peers.clone().run(ROUND, end.clone()));
         tasks.spawn(end.clone().run_until_cancelled_owned(starting));
+        let poller = Poller::new(
+            vec![settings.clone()],
+            legacy_agents.clone(),
+            handle.clone(),
+            WARM_UP,
+        );
+        tasks.spawn(poller.run(end.clone()));
         let program = Program {
             service: BoxCloneSyncService::new(PeerService::server(peers.clone(), end.clone())),
             end: end.clone(),
@@ -81,8 +94,8 @@ impl Replica {
             feed: handle,
             peers,
             key: PlacementKey::new([7; 16]),
-            warm_up: ROUND * 10,
-            legacy_agents: LegacyAgents::new("/nonexistent".into()),
+            warm_up: WARM_UP,
+            legacy_agents,
             keys: KeyPairsOwner::new(KeyPair::generate).1,
             requests: RequestMetrics::default(),
             clock: clock.clone(),
@@ -91,6 +104,8 @@ impl Replica {
             program,
             Self {
                 services,
+                settings,
+                wires: Arc::clone(wires),
                 ready,
                 end,
             },
@@ -101,21 +116,22 @@ impl Replica {
     pub(crate) async fn select(
         &self,
         user: &Username,
-        profile: &SessionProfile,
-        has_user_limit: bool,
-        wires: &Wires,
+        profile: Profile,
+        client: Client,
+        browser: Option<&BrowserWish>,
     ) -> Answer {
-        let backend = SETTINGS[usize::from(has_user_limit)].backend("inifile");
+        let settings = Arc::clone(&self.settings.borrow());
+        let backend = settings.backend("inifile").unwrap();
         let applicant = Applicant {
             user,
-            profile,
+            profile: backend.profiles.get(profile.id()).unwrap(),
             proof: None,
             has_account: true,
-            browser: None,
-            can_choose: true,
+            browser,
+            can_choose: client == Client::X2Go,
         };
-        let host_at = |address: &str| wires.host_at(address.parse().unwrap());
-        match select_server(&self.services, backend.unwrap(), applicant).await {
+        let host_at = |address: &str| self.wires.host_at(address.parse().unwrap());
+        match select_server(&self.services, backend, applicant).await {
             Ok(Selected {
                 server,
                 resume,
@@ -135,7 +151,7 @@ impl Replica {
     }
 }
 
-fn settings(global: &str) -> Settings {
+pub(crate) fn read_config(schedule: &Schedule) -> Config {
     let folder = tempfile::tempdir().unwrap();
     let origin = Origin {
         config_file: folder.path().join("x2gobroker.conf"),
@@ -145,9 +161,14 @@ fn settings(global: &str) -> Settings {
         bind: None,
         host_name: "broker".to_owned(),
     };
-    let text = format!("[global]\n{global}\n[broker_inifile]\nenable = true\n");
+    let max = schedule.max_of_user.unwrap_or(0);
+    let offers_all = schedule.mix.as_ref().is_some_and(|mix| mix.offers_all);
+    let text = format!(
+        "[global]\nmax-sessions-per-user = {max}\noffer-all-sessions = {offers_all}\n\
+         default-agent-query-mode = SSH\n[broker_inifile]\nenable = true\n"
+    );
     std::fs::write(&origin.config_file, text).unwrap();
-    Settings::new(&origin.read().unwrap().0, Arc::default())
+    origin.read().unwrap().0
 }
 
 /// Lists all members, as a replica does that remembers them. Those whose heartbeats have lately arrived are live.
@@ -156,13 +177,13 @@ async fn gossip(host: HostName, wires: Arc<Wires>, published: watch::Sender<Arc<
     let mut last = Vec::new();
     loop {
         let conditions = wires.conditions.borrow().clone();
-        for heard in conditions.heard_by(host, &wires.hosts, Conditions::connects) {
+        for heard in conditions.heard_by(host, &wires.mesh, Conditions::connects) {
             heard_at.insert(heard, Instant::now());
         }
         heard_at.retain(|_, at| at.elapsed() < ROUND * 6);
         let live: Vec<HostName> = heard_at.keys().copied().collect();
         if live != last {
-            let members = wires.hosts.iter().map(|it| member(*it, live.contains(it)));
+            let members = wires.mesh.iter().map(|it| member(*it, live.contains(it)));
             published.send_replace(Arc::new(members.collect()));
             last = live;
         }
@@ -190,3 +211,4 @@ fn member(host: HostName, live: bool) -> Arc<Member> {
 }
 
 const ROUND: Duration = Duration::from_secs(1);
+const WARM_UP: Duration = Duration::from_secs(10);

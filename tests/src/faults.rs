@@ -11,9 +11,9 @@ mod schedule;
 mod users;
 
 pub use conditions::{Conditions, Fault, Packets};
-pub use history::{Answer, History, Login, Session};
+pub use history::{Answer, Client, History, Login, Session};
 pub use invariants::{Summary, check};
-pub use schedule::{Profile, Schedule, Shape, Step};
+pub use schedule::{Mix, Profile, Schedule, Shape, Step};
 pub use users::Habits;
 
 /// Returns the number in an environment variable, or the default.

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tests::faults::{Answer, Habits, History, Login, Profile, Schedule};
+use tests::faults::{Answer, Client, Habits, History, Login, Profile, Schedule};
 use tests::lab::{CLIENT_HOST, Caller, Entrance, HostName, Lab, farm_user};
 use tests::plain::PlainAnswer;
 use tests::session_db::SessionDatabase;
@@ -138,6 +138,7 @@ impl<'a> Users<'a> {
                 .map_or(Answer::Failed, |it| self.read(it));
             last = Some(Login {
                 user,
+                client: Client::X2Go,
                 profile,
                 broker,
                 begun,

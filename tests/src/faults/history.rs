@@ -29,6 +29,8 @@ pub struct History {
 pub struct Login {
     /// The number of the user.
     pub user: u16,
+    /// The program that sent the request.
+    pub client: Client,
     /// The profile that the user chose.
     pub profile: Profile,
     /// The broker that answered.
@@ -39,6 +41,26 @@ pub struct Login {
     pub ended: Duration,
     /// The answer.
     pub answer: Answer,
+}
+
+/// The kinds of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Client {
+    /// X2Go Client 4.1.2.2 or later.
+    X2Go,
+    /// An earlier one, which uses only the server of the answer.
+    OldX2Go,
+    /// A browser that opens any desktop of the profile, or a new one.
+    Browser,
+    /// A browser that opens the session with this position in the history.
+    BrowserFor(usize),
+}
+
+impl Client {
+    /// Returns whether it is a browser.
+    pub fn is_browser(self) -> bool {
+        matches!(self, Self::Browser | Self::BrowserFor(_))
+    }
 }
 
 /// What a broker answers.
@@ -158,11 +180,16 @@ impl History {
         let active = self.at(from).0.iter();
         lines.extend(active.map(|fault| (from, format!("active: {fault}"))));
         for login in logins {
-            let Login { user, broker, .. } = login;
+            let Login {
+                user,
+                broker,
+                client,
+                ..
+            } = login;
             let profile = login.profile.id();
             lines.push((
                 login.begun,
-                format!("user {user} asks {broker} for {profile}"),
+                format!("user {user} asks {broker} for {profile} ({client:?})"),
             ));
             let answer = match login.answer {
                 Answer::New(server) => format!("new session on {server}"),

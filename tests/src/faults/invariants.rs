@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use super::conditions::{Conditions, Fault};
-use super::history::{Answer, History, Login, Session};
-use super::knowledge::{may_look_dead, must_know, was_admitted};
+use super::history::{Answer, Client, History, Login, Session};
+use super::knowledge::{may_look_dead, must_know, must_list, was_admitted};
 use super::schedule::{Profile, Schedule};
 use crate::lab::HostName;
 
@@ -44,7 +44,9 @@ pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> 
         summary.n_logins += 1;
         summary.n_possible += usize::from(is_possible);
         summary.n_succeeded += usize::from(is_possible && has_succeeded);
-        if is_new && case.own_desktops().next().is_some() {
+        // Invariant 9 needs our agent.
+        let is_of_mesh = |first: &Session| !schedule.is_legacy(first.server);
+        if is_new && case.own_desktops().any(is_of_mesh) {
             if case.own_desktops().all(|first| case.may_look_dead(first)) {
                 summary.n_looked_dead += 1;
             } else {
@@ -66,17 +68,55 @@ struct Case<'a> {
 
 impl Case<'_> {
     fn check(&self) -> Result<(), Violation> {
+        self.check_client()?;
         match self.login.answer {
             Answer::New(server) => {
                 self.check_own_desktop()?;
                 self.check_limits(server)
             }
             Answer::NoServer if self.schedule.has_slow_agents || self.was_overloaded() => Ok(()),
+            Answer::NoServer if self.may_want_too_much() => Ok(()),
             Answer::NoServer if self.is_calm(RESERVATION) && self.has_room(0) => {
                 Err(("a user was refused although there was room", Vec::new()))
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks that the client can use the answer.
+    fn check_client(&self) -> Result<(), Violation> {
+        let client = self.login.client;
+        let promise = match (client, self.login.answer) {
+            (Client::BrowserFor(_), Answer::New(_)) => {
+                "a browser got another desktop than it chose"
+            }
+            (_, Answer::Resume(_, Some(_))) if client != Client::X2Go => {
+                "a client got two servers, but can use only one"
+            }
+            (_, Answer::New(server) | Answer::Resume(server, _)) if !self.suits_client(server) => {
+                "a browser got a server that can't serve it"
+            }
+            _ => return Ok(()),
+        };
+        Err((promise, Vec::new()))
+    }
+
+    fn suits_client(&self, server: HostName) -> bool {
+        !self.login.client.is_browser() || self.schedule.serves_browsers(server)
+    }
+
+    /// Returns whether a browser may ask for a desktop that has ended, or that only X2Go Client can resume.
+    fn may_want_too_much(&self) -> bool {
+        let login = self.login;
+        let is_out_of_reach = |it: &Session| {
+            it.login.user == login.user
+                && it.ended.saturating_add(NOTICE) >= login.begun
+                && it.begun <= login.ended
+                && !self.suits_client(it.server)
+        };
+        let is_gone =
+            matches!(login.client, Client::BrowserFor(_)) && self.own_desktops().next().is_none();
+        is_gone || self.history.sessions.iter().any(is_out_of_reach)
     }
 
     /// Returns whether the broker gave up on agents that got no CPU time. Such a login still counts as a failed one.
@@ -86,7 +126,15 @@ impl Case<'_> {
 
     fn check_own_desktop(&self) -> Result<(), Violation> {
         let mut desktops = self.own_desktops();
-        match desktops.find(|first| self.must_count(first) && !self.may_look_dead(first)) {
+        let must_get = |first: &&Session| {
+            if self.schedule.is_legacy(first.server) {
+                return must_list(self.history, self.login, first.server);
+            }
+            let may_have_other_profile =
+                self.login.client.is_browser() && self.may_be_overtaken(first);
+            self.must_count(first) && !self.may_look_dead(first) && !may_have_other_profile
+        };
+        match desktops.find(must_get) {
             Some(first) => Err(("a user got a second desktop", vec![first.login])),
             None => Ok(()),
         }
@@ -104,7 +152,9 @@ impl Case<'_> {
         let others = history
             .sessions
             .iter()
-            .filter(|it| it.login.ended <= login.ended && it.ended > login.ended && !is_same(it));
+            .filter(|it| it.login.ended <= login.ended && it.ended > login.ended && !is_same(it))
+            // Limits count only sessions that an agent has admitted.
+            .filter(|it| !schedule.is_legacy(it.server));
         let within = |max: u32, promise, counts: &dyn Fn(&Session) -> bool| {
             let counted: Vec<Login> = others
                 .clone()
@@ -141,7 +191,14 @@ impl Case<'_> {
     /// Returns the sessions that the user could resume during the whole login.
     fn own_desktops(&self) -> impl Iterator<Item = &Session> {
         let login = self.login;
-        self.history.sessions.iter().filter(move |it| {
+        let is_wanted = move |idx: usize, session: &Session| match login.client {
+            Client::X2Go | Client::OldX2Go => true,
+            Client::Browser => session.login.profile == login.profile,
+            Client::BrowserFor(wanted) => idx == wanted && session.login.profile == login.profile,
+        };
+        let sessions = self.history.sessions.iter().enumerate();
+        let wanted = sessions.filter_map(move |(idx, it)| is_wanted(idx, it).then_some(it));
+        wanted.filter(move |it| {
             it.login.user == login.user
                 && login.profile.has(it.server)
                 && it.begun <= login.begun
@@ -155,12 +212,7 @@ impl Case<'_> {
     }
 
     fn may_look_dead(&self, session: &Session) -> bool {
-        may_look_dead(
-            self.history,
-            self.schedule.shape,
-            self.login,
-            session.server,
-        )
+        may_look_dead(self.history, self.schedule, self.login, session.server)
     }
 
     /// Returns whether an earlier request of the user for another profile may have reached the agent late.
@@ -210,6 +262,9 @@ impl Case<'_> {
         let checks_passwords = self.always(Duration::ZERO, |it| {
             !it.has(&Fault::KillAuthservice(broker)) && !it.has(&Fault::StallAuthservice(broker))
         });
+        if self.may_want_too_much() {
+            return false;
+        }
         let mut desktops = self.own_desktops().peekable();
         if desktops.peek().is_none() {
             // Requests that timed out leave reservations.
@@ -220,6 +275,9 @@ impl Case<'_> {
 
     /// Returns whether any replica that the broker reaches, or the broker itself, reaches the agent.
     fn is_reachable(&self, server: HostName) -> bool {
+        if self.schedule.is_legacy(server) {
+            return must_list(self.history, self.login, server);
+        }
         self.always(Duration::ZERO, |it| {
             let reaches = |other: &HostName| {
                 it.works(*other)
@@ -243,6 +301,7 @@ impl Case<'_> {
         };
         let takes_it = |server: HostName| {
             login.profile.has(server)
+                && self.suits_client(server)
                 && self.is_reachable(server)
                 && !history.was_drained(server, login.begun.saturating_sub(NOTICE), login.ended)
                 && fits(schedule.max_of_server, margin, &|it| it.1 == server)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::conditions::Conditions;
 use super::history::{History, Login, Session};
-use super::schedule::{Profile, Shape};
+use super::schedule::{Profile, Schedule, Shape};
 use crate::lab::HostName;
 
 /// Returns whether the broker of a login had a way to learn of a session: from the agent, or from another replica.
@@ -54,6 +54,13 @@ pub(super) fn must_know(history: &History, shape: Shape, login: &Login, session:
     }
 }
 
+/// Returns whether the broker of a login has certainly got a list of the user's sessions from a legacy agent.
+pub(super) fn must_list(history: &History, login: &Login, server: HostName) -> bool {
+    let answers = |it: &Conditions| it.works(login.broker) && it.can_call(login.broker, server);
+    let from = login.begun.saturating_sub(RECONNECTION);
+    login.begun >= START && history.always(from, login.ended, answers)
+}
+
 /// Returns whether an agent has certainly decided on a login. The only host of a profile is also handed out without.
 pub(super) fn was_admitted(history: &History, login: &Login) -> bool {
     let answers = |it: &Conditions| it.can_call(login.broker, HostName::server(1));
@@ -65,14 +72,14 @@ pub(super) fn was_admitted(history: &History, login: &Login) -> bool {
 /// hear its agent.
 pub(super) fn may_look_dead(
     history: &History,
-    shape: Shape,
+    schedule: &Schedule,
     login: &Login,
     server: HostName,
 ) -> bool {
     let broker = login.broker;
     let answers = |it: &Conditions| it.connects_to_sshd(broker, server);
     let is_heard = |it: &Conditions| {
-        let heard = it.heard_by(broker, &shape.members(), Conditions::can_call);
+        let heard = it.heard_by(broker, &schedule.mesh(), Conditions::can_call);
         it.works(broker) && heard.contains(&server)
     };
     !history.always(login.begun, login.ended, answers)

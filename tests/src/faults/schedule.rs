@@ -39,8 +39,23 @@ pub struct Schedule {
     pub has_slow_agents: bool,
     /// Whether other programs can slow the farm down, as they do with real processes.
     pub shares_the_machine: bool,
+    /// None if all clients are X2Go Client, and all servers have our agent.
+    pub mix: Option<Mix>,
     /// Sorted by their times.
     pub steps: Vec<(Duration, Step)>,
+}
+
+/// A farm with all kinds of clients and servers. Its sessions run until another login takes them over.
+#[derive(Clone, Debug)]
+pub struct Mix {
+    /// Servers with the agent of x2gobroker 0.0.4.3.
+    pub legacy_servers: Vec<HostName>,
+    /// A server with our agent that can't show desktops in browsers.
+    pub without_browsers: Option<HostName>,
+    /// A server on which a login check fails, so that it is the last choice.
+    pub failing_check: Option<HostName>,
+    /// `offer-all-sessions`.
+    pub offers_all: bool,
 }
 
 /// A change of the farm.
@@ -151,8 +166,55 @@ impl Schedule {
             first_limit: limit(rng),
             has_slow_agents: false,
             shares_the_machine: false,
+            mix: None,
             steps,
         }
+    }
+
+    /// Plans a run with browsers, old clients and legacy agents.
+    pub fn mixed(seed: u64, shape: Shape) -> Self {
+        let rng = &mut Rng::with_seed(!seed);
+        let mut legacy_servers = shape.servers();
+        rng.shuffle(&mut legacy_servers);
+        legacy_servers.truncate(match rng.u8(0..8) {
+            0..=2 => 0,
+            3..=5 => 1,
+            6 => 2,
+            _ => usize::MAX,
+        });
+        let mut sometimes_a_server = || rng.choice(shape.servers()).filter(|_| rng.u8(0..3) == 0);
+        let mix = Mix {
+            legacy_servers,
+            without_browsers: sometimes_a_server(),
+            failing_check: sometimes_a_server(),
+            offers_all: rng.u8(0..3) == 0,
+        };
+        let plain = Self::new(seed, shape);
+        Self {
+            max_of_user: plain.max_of_user.or((rng.u8(0..4) == 0).then_some(2)),
+            has_slow_agents: rng.u8(0..4) == 0,
+            mix: Some(mix),
+            ..plain
+        }
+    }
+
+    /// Returns whether a server has the agent of x2gobroker 0.0.4.3.
+    pub fn is_legacy(&self, server: HostName) -> bool {
+        let mix = self.mix.as_ref();
+        mix.is_some_and(|mix| mix.legacy_servers.contains(&server))
+    }
+
+    /// Returns whether a server can show desktops in browsers.
+    pub fn serves_browsers(&self, server: HostName) -> bool {
+        let mix = self.mix.as_ref();
+        !self.is_legacy(server) && mix.is_some_and(|mix| mix.without_browsers != Some(server))
+    }
+
+    /// Returns the brokers, and the servers with our agent.
+    pub fn mesh(&self) -> Vec<HostName> {
+        let mut members = self.shape.members();
+        members.retain(|host| !self.is_legacy(*host));
+        members
     }
 }
 

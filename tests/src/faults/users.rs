@@ -5,7 +5,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::conditions::Fault;
-use super::history::{Answer, History, Login, Session};
+use super::history::{Answer, Client, History, Login, Session};
 use super::schedule::{Profile, Schedule, Shape};
 use crate::lab::HostName;
 
@@ -14,7 +14,9 @@ use crate::lab::HostName;
 pub struct Habits {
     rng: Rng,
     shape: Shape,
+    user: u16,
     clicks_twice: bool,
+    changes_clients: bool,
 }
 
 impl Habits {
@@ -23,8 +25,10 @@ impl Habits {
         Self {
             rng: Rng::with_seed(schedule.seed.rotate_left(16) ^ u64::from(user)),
             shape: schedule.shape,
+            user,
+            changes_clients: schedule.mix.is_some(),
             // Only this limit promises one session for simultaneous logins of a user.
-            clicks_twice: schedule.max_of_user.is_some(),
+            clicks_twice: schedule.max_of_user == Some(1),
         }
     }
 
@@ -34,6 +38,25 @@ impl Habits {
             0 => Profile::First,
             1..=5 => Profile::Limited,
             _ => Profile::Farm,
+        }
+    }
+
+    /// Returns the kind of client for the next login.
+    pub fn client(&mut self, history: &History) -> Client {
+        if !self.changes_clients {
+            return Client::X2Go;
+        }
+        let is_own = |session: &Session| session.login.user == self.user;
+        match self.rng.u8(0..10) {
+            0..=3 => Client::X2Go,
+            4 => Client::OldX2Go,
+            5..=8 => Client::Browser,
+            // The session may have ended.
+            _ => history
+                .sessions
+                .iter()
+                .rposition(is_own)
+                .map_or(Client::Browser, Client::BrowserFor),
         }
     }
 
