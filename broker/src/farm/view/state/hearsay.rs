@@ -148,11 +148,13 @@ impl NodeView {
     }
 
     fn replace_sessions(&mut self, snapshot: WatchUpdate, sent_at: Instant, now: Instant) {
+        let (revision, users) = (self.revision, Arc::clone(&self.users));
         self.confirm(&snapshot, sent_at);
         self.profiles = Arc::new(snapshot.profiles);
         self.users = Arc::default();
         self.apply(snapshot.changes, now);
         self.reserve_unconfirmed();
+        self.date_reservations(revision, &users);
     }
 
     /// Returns whether the stream seems open, but has failed to report a reservation.

@@ -166,11 +166,16 @@ impl FarmState {
 }
 
 impl NodeView {
-    /// Notes for each reservation the last state without it. `users` are those of the previous `revision`.
-    fn date_reservations(&mut self, revision: Revision, users: &HashMap<Username, UserOnServer>) {
+    /// Gives each reservation its age and the last state without it. `users` are those of the previous `revision`.
+    pub(super) fn date_reservations(
+        &mut self,
+        revision: Revision,
+        users: &HashMap<Username, UserOnServer>,
+    ) {
         let all = Arc::make_mut(&mut self.users).iter_mut();
         for (user, here) in all.filter(|(_, here)| here.reserved.is_some()) {
             let known = users.get(user).filter(|it| it.reserved.is_some());
+            here.reserved = known.map_or(here.reserved, |it| it.reserved);
             here.reserved_after = known.map_or(revision, |it| it.reserved_after);
         }
     }

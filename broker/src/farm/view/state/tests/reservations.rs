@@ -105,3 +105,15 @@ fn session_without_admission_is_expected_for_a_minute_or_until_the_agent_is_back
     farm.watched(&node("s1"), snapshot(3, 1, vec![]), now + after(62));
     assert_eq!(n_expected(&farm, now), (0, 0));
 }
+
+#[test]
+fn reservation_keeps_its_age_when_the_stream_is_reopened() {
+    let (mut farm, now) = farm();
+    let reserved = |farm: &FarmState| s1(farm).users[&user("bob")].reserved;
+    let mut update = snapshot(1, 5, vec![]);
+    update.changes.reserved.push(user("bob"));
+    farm.watched(&node("s1"), update.clone(), now);
+    farm.watch_broke(&node("s1"), now);
+    farm.watched(&node("s1"), update, now + SUSPICION);
+    assert_eq!(reserved(&farm), Some(now));
+}
