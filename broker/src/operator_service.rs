@@ -185,7 +185,10 @@ impl Operator for OperatorService {
         let feed = &self.farm.feed;
         let view = feed.view();
         let node = report::resolve(&view, &request.get_ref().server)?;
-        if let Some(server) = view.node(node).filter(|server| server.live) {
+        if let Some(server) = view
+            .node(node)
+            .filter(|server| server.reachability.is_live())
+        {
             let text = if server.state.readiness == Readiness::Leaving {
                 format!("the agent of {node} has only just stopped; try again in half a minute")
             } else {

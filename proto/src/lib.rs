@@ -50,8 +50,8 @@ pub use key_grant::{
 pub use labels::{LabelCondition, LabelError, Labels};
 pub use login_proof::{LoginFacts, LoginProof, MAX_SKEW, SecretDigest};
 pub use node::{
-    Counts, Generation, Load, NodeId, NodeIdError, NodeState, Readiness, Revision, Version,
-    WireError,
+    Counts, Generation, Load, NodeId, NodeIdError, NodeState, RESERVATION_LIFE, Readiness,
+    Revision, Version, WireError,
 };
 pub use problem::{Problem, Subject};
 pub use profile::{SessionProfileId, SessionProfileIdError};

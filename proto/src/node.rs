@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use crate::v1::{Counts, Load};
 use crate::{Deadline, Drain, reason_line, v1};
@@ -72,6 +73,9 @@ impl fmt::Display for Generation {
 /// Version of an agent's state. Increases with each change within one generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Version(pub u64);
+
+/// How long an agent keeps a slot for a user whom it has admitted. A client starts its session well within this time.
+pub const RESERVATION_LIFE: Duration = Duration::from_secs(60);
 
 /// Identifies a state of a server. Later ones are greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -94,7 +94,7 @@ fn is_cut_off(
 }
 
 fn host_answers(server: &NodeView) -> bool {
-    let unreachable = server.unreachable.as_ref();
+    let unreachable = server.reachability.unreachable();
     unreachable.is_some_and(|failure| failure.why.code.host_answered())
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
         .filter(|profile| profile.browser.is_some())
         .flat_map(|profile| profile.hosts.iter())
         .filter_map(|host| view.node(view.hosts().resolve(host)?))
-        .filter(|server| server.followed)
+        .filter(|server| server.reachability.is_streaming())
         .map(AsRef::as_ref)
         .collect();
     let mut report = |lacks: fn(&NodeView) -> bool, what: &str, remedy: &str| {

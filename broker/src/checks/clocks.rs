@@ -7,7 +7,9 @@ use crate::operator_service::text::span;
 
 /// Returns the problems with the clocks of all connected servers.
 pub(crate) fn wrong(view: &FarmView) -> Vec<Problem> {
-    let connected = view.nodes().filter(|server| server.followed);
+    let connected = view
+        .nodes()
+        .filter(|server| server.reachability.is_streaming());
     let differences: Vec<(&str, u64)> = connected
         .map(|server| (server.node.as_str(), server.clock_difference))
         .collect();

@@ -48,7 +48,7 @@ pub(crate) fn wrong_labels(file: &str, settings: &Settings, view: &FarmView) -> 
         .iter()
         .filter(|it| !it.host_labels.is_empty());
     for profile in labelled.filter(|it| seen.insert(it.host_labels.as_ptr())) {
-        let members = view.nodes().filter_map(|server| server.member.as_ref());
+        let members = view.nodes().map(|server| &server.member);
         let labels = members.map(|member| (member.node.as_str(), &member.advert.labels));
         problems.extend(label_says_no(file, profile, labels));
     }

@@ -128,7 +128,7 @@ impl Peers {
                         .feed
                         .view()
                         .counted(Instant::now())
-                        .all(|server| server.followed)
+                        .all(|server| server.reachability.is_streaming())
             };
             !is_fresh && peer.standing != Some(Standing::Older) && !streams_tell()
         };

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use gossip::{Member, Members};
 use pki::Role;
-use proto::{Advert, Generation, HostNames, Labels, NodeId, Readiness};
+use proto::{Advert, Generation, HostNames, Labels, NodeId};
 use runtime::files::{PRIVATE, read_optional, write_file};
 use runtime::{Clock, chain_text};
 use serde::{Deserialize, Serialize};
@@ -149,11 +149,9 @@ impl RememberedServers {
         let today = today(&self.clock);
         let mut lines = BTreeMap::new();
         for server in view.nodes().take(MAX_SERVERS) {
-            let Some(member) = &server.member else {
-                continue;
-            };
+            let member = &server.member;
             let seen = match self.saved.get(&server.node) {
-                Some(saved) if !server.live => saved.seen,
+                Some(saved) if !server.reachability.is_live() => saved.seen,
                 _ => today,
             };
             let line = Line {
@@ -162,7 +160,7 @@ impl RememberedServers {
                 names: member.advert.names.to_value(),
                 labels: member.advert.labels.to_string(),
                 seen,
-                stopped: !server.live && server.state.readiness == Readiness::Leaving,
+                stopped: server.is_stopped(),
             };
             lines.insert(server.node.clone(), line);
         }

@@ -4,13 +4,16 @@
 //! decides on one consistent state. Only the [`feed`] writes it, and publishes new snapshots. They share
 //! all parts that did not change, so a change costs almost the same in a farm of any size.
 //!
-//! Each agent reports the sessions and the load of its server in a watch stream.
+//! Each agent reports the sessions and the load of its server in a watch stream. Of each server, [`Reachability`] says
+//! whether it is there, and [`Occupancy`] which of its slots are taken.
 
 mod event;
 pub mod feed;
 mod follower;
 mod nodes;
+mod occupancy;
 mod profile_servers;
+mod reachability;
 pub mod startup;
 mod state;
 pub(super) mod stream;
@@ -18,7 +21,7 @@ pub(super) mod stream;
 pub(crate) mod testing;
 mod user_index;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,8 +30,8 @@ use gossip::Member;
 use proto::notice::Notices;
 use proto::v1::LoginTarget;
 use proto::{
-    NodeId, NodeState, Problem, PublicKey, Readiness, Revision, Session, SessionProfileId,
-    SessionState, Username,
+    NodeId, NodeState, Problem, PublicKey, Readiness, Session, SessionProfileId, SessionState,
+    Username,
 };
 use tokio::time::Instant;
 
@@ -39,126 +42,66 @@ use crate::placement::Averages;
 use crate::profiles::{ProfileHost, SessionProfile};
 pub use event::Admitted;
 use nodes::Nodes;
+pub use occupancy::{Occupancy, Reservation, UserOnServer};
 use profile_servers::{Cache, Kind, LookedUp};
+pub use reachability::{BrokenLink, Reachability, State, Unreachable};
 use user_index::UserIndex;
-pub use user_index::UserOnServer;
 
-/// One server, as known to this replica.
+/// One server of the mesh, as known to this broker.
 #[derive(Clone, Debug)]
 pub struct NodeView {
     pub node: NodeId,
     /// Where its agent listens.
     pub address: SocketAddr,
-    /// The client of its agent; None for legacy agents.
+    /// The client of its agent; None until it is first called.
     pub link: Option<Arc<AgentLink>>,
-    /// What gossip said last about its agent; None for legacy agents.
-    pub member: Option<Arc<Member>>,
-    /// Whether gossip lists it. Gossip drops dead servers after some minutes.
-    pub listed: bool,
+    /// What gossip said last about its agent.
+    pub member: Arc<Member>,
+    /// Whether it is there.
+    pub reachability: Reachability,
+    /// Its sessions and reservations.
+    pub occupancy: Occupancy,
     /// The newest known state, from any source.
     pub state: NodeState,
-    /// How many users this replica sent there within the last minute. None for legacy agents.
-    pub placed: Option<u32>,
-    /// Whether gossip hears it or its watch stream is open.
-    pub live: bool,
+    /// How many users this broker sent there within the last minute.
+    pub placed: u32,
     /// Whether its agent installs temporary keys.
     pub installs_keys: bool,
     /// The key of its sshd, if it has the programs to show desktops in browsers.
     pub browser_host_key: Option<PublicKey>,
-    /// Whether the stream of its sessions is open. If not, the sessions in the view are outdated.
-    pub followed: bool,
-    /// Since when its stream is closed, or its agent has failed all logins.
-    pub silent_since: Option<Instant>,
-    /// Why and since when the stream can't be opened.
-    pub unreachable: Option<Arc<Unreachable>>,
-    /// Set while another replica reaches it directly, and this one does not.
-    pub broken_link: Option<Arc<BrokenLink>>,
     /// What is wrong, as its agent reports.
     pub problems: Arc<[Problem]>,
-    /// The difference between its clock and that of this replica, in milliseconds.
+    /// The difference between its clock and this broker's, in milliseconds.
     pub clock_difference: u64,
-    /// Set when the server did not answer. Logins avoid it at least until this time, and longer if it
-    /// stays silent.
-    pub suspect_until: Option<Instant>,
-    /// When it last joined, went down or changed its readiness. None if that was before the start of
-    /// this replica.
-    pub changed_at: Option<Instant>,
-    /// The number of its sessions and reservations of each profile.
-    pub profiles: Arc<BTreeMap<SessionProfileId, u32>>,
-    /// Its sessions and reservations. If it is down, those that it had before.
-    pub users: Arc<HashMap<Username, UserOnServer>>,
     /// What its users are told.
     pub notices: Notices,
-    /// The state that `profiles` and `users` are from.
-    pub revision: Revision,
-    /// Reservations that this state does not have. They are in `users`, but not in `profiles`.
-    pub unconfirmed: Arc<Vec<Unconfirmed>>,
-}
-
-/// A reservation that the server has not reported.
-#[derive(Clone, Debug)]
-pub struct Unconfirmed {
-    admitted: Admitted,
-    since: Instant,
-    /// Whether the agent was not asked. It then reports nothing until the session starts.
-    is_unasked: bool,
-}
-
-/// Shows that the fault is in the link between this replica and a server.
-#[derive(Clone, Debug)]
-pub struct BrokenLink {
-    pub since: Instant,
-    /// When another replica last said that it reaches the server.
-    pub confirmed_at: Instant,
-}
-
-/// Why an agent can't be reached.
-#[derive(Clone, Debug)]
-pub struct Unreachable {
-    pub since: Instant,
-    pub why: Problem,
 }
 
 impl NodeView {
-    /// Returns whether a replica can log in there for a user, and show a desktop in a browser.
+    /// Returns whether a broker can log in there for a user, and show a desktop in a browser.
     #[must_use]
     pub fn serves_browsers(&self) -> bool {
         self.installs_keys && self.browser_host_key.is_some()
     }
 
-    /// Returns whether it failed to answer, and no new data has arrived since.
+    /// Returns whether its agent has announced its stop.
     #[must_use]
-    pub fn is_suspect(&self) -> bool {
-        self.suspect_until.is_some()
+    pub fn is_leaving(&self) -> bool {
+        self.state.readiness == Readiness::Leaving
     }
 
-    /// Returns whether its stream is open, and no other replica carries it.
+    /// Returns whether it is down on purpose.
     #[must_use]
-    pub fn is_reached_directly(&self) -> bool {
-        let is_direct = |link: &Arc<AgentLink>| link.through().is_none();
-        self.followed && self.link.as_ref().is_none_or(is_direct)
+    pub fn is_stopped(&self) -> bool {
+        !self.reachability.is_live() && self.is_leaving()
     }
 
-    /// Returns the reservations that its agent could not report any more, or does not know.
-    pub fn unreported(&self) -> impl Iterator<Item = &Admitted> {
-        let is_unknown = |one: &Unconfirmed| one.is_unasked && self.expects(&one.admitted.user);
-        let unconfirmed = self.unconfirmed.iter();
-        let unreported = unconfirmed.filter(move |one| !self.followed || is_unknown(one));
-        unreported.map(|one| &one.admitted)
-    }
-
-    fn expects(&self, user: &Username) -> bool {
-        self.users.get(user).is_some_and(|here| here.is_expected)
-    }
-
-    /// Returns whether a drain has suspended this session, and its deadline has passed. The server refuses to resume
-    /// it, so the user needs another one.
+    /// Returns whether a session can be resumed. The server refuses one that a drain has suspended once its deadline
+    /// has passed, so the user needs another one.
     #[must_use]
-    pub fn has_locked(&self, session: &Session, since_epoch: Duration) -> bool {
-        let Readiness::Draining(drain) = &self.state.readiness else {
-            return false;
-        };
-        drain.is_closed(since_epoch) && session.state == SessionState::Suspended
+    pub fn can_resume(&self, session: &Session, since_epoch: Duration) -> bool {
+        let is_closed = matches!(&self.state.readiness, Readiness::Draining(drain) if drain.is_closed(since_epoch));
+        session.is_resumable() && !(is_closed && session.state == SessionState::Suspended)
     }
 
     /// Returns why a server that would take new sessions gets them only if no other one is left.
@@ -166,12 +109,6 @@ impl NodeView {
         let cause = self.problems.iter().find(|problem| problem.stops_logins());
         (self.state.counts.failed_starts > 0)
             .then(|| cause.map_or("sessions do not start", |it| it.text.as_str()))
-    }
-
-    /// Returns whether gossip hears its agent, directly or through other members.
-    #[must_use]
-    pub fn is_heard(&self) -> bool {
-        self.listed && self.member.as_ref().is_some_and(|member| member.live)
     }
 }
 
@@ -234,7 +171,7 @@ impl FarmView {
             let place = self.nodes.place(node)?;
             let server = self.nodes.at(place)?;
             let installs_keys = server.installs_keys;
-            let kind = if server.live {
+            let kind = if server.reachability.is_live() {
                 Kind::Live { installs_keys }
             } else {
                 Kind::Down
@@ -248,7 +185,7 @@ impl FarmView {
     #[must_use]
     pub fn link(&self, node: &NodeId) -> Option<&AgentLink> {
         self.node(node)
-            .filter(|server| server.live)?
+            .filter(|server| server.reachability.is_live())?
             .link
             .as_deref()
     }
@@ -282,7 +219,7 @@ impl FarmView {
     #[must_use]
     pub fn installs_keys(&self, host: &ProfileHost) -> Option<bool> {
         let node = self.hosts.resolve(host)?;
-        let node = self.node(node).filter(|node| node.live)?;
+        let node = self.node(node).filter(|node| node.reachability.is_live())?;
         Some(node.installs_keys)
     }
 
@@ -323,7 +260,7 @@ impl FarmView {
     /// Returns whether this replica has a direct stream to any server.
     #[must_use]
     pub fn reaches_any(&self) -> bool {
-        self.nodes().any(|server| server.is_reached_directly())
+        self.nodes().any(|server| server.reachability.is_direct())
     }
 
     /// All users with sessions or reservations.
@@ -338,14 +275,13 @@ impl FarmView {
         user: &'a Username,
         since_epoch: Duration,
     ) -> impl Iterator<Item = (&'a NodeId, &'a Session)> {
-        let live = self.servers_with(user).filter(|(server, _)| server.live);
-        live.flat_map(move |(server, here)| {
-            let can_resume = move |session: &&Session| {
-                session.is_resumable() && !server.has_locked(session, since_epoch)
-            };
-            let sessions = here.sessions.iter().filter(can_resume);
-            sessions.map(|session| (&server.node, session))
-        })
+        self.live_servers_with(user)
+            .flat_map(move |(server, here)| {
+                let sessions = here.sessions.iter();
+                let resumable =
+                    sessions.filter(move |session| server.can_resume(session, since_epoch));
+                resumable.map(|session| (&server.node, session))
+            })
     }
 
     /// Users with sessions or reservations whose names differ from this one in case only.
@@ -357,34 +293,36 @@ impl FarmView {
             .collect()
     }
 
-    /// The sessions and reservations of one user on all live servers.
+    /// Returns the sessions of a user on all live servers, sorted by server.
     #[must_use]
-    pub fn of_user(&self, user: &Username) -> UserSessions {
-        let mut sessions = Vec::new();
-        let mut reserved = Vec::new();
-        for (server, here) in self.servers_with(user).filter(|(server, _)| server.live) {
-            let node = &server.node;
-            sessions.extend(here.placed_on(node));
-            if let Some(since) = here.reserved {
-                reserved.push((since, node.clone()));
-            }
-        }
-        reserved.sort_unstable();
-        UserSessions {
-            sessions,
-            reservations: reserved.into_iter().map(|(_, node)| node).collect(),
-        }
+    pub fn sessions_of(&self, user: &Username) -> Vec<PlacedSession> {
+        let placed = self.live_servers_with(user).flat_map(|(server, here)| {
+            here.sessions.iter().map(|session| PlacedSession {
+                node: server.node.clone(),
+                session: session.clone(),
+            })
+        });
+        placed.collect()
     }
 
     /// Returns the servers on which a user has sessions or a reservation, or had them when the server went down.
     pub fn servers_with<'a>(
         &'a self,
         user: &'a Username,
-    ) -> impl Iterator<Item = (&'a NodeView, &'a UserOnServer)> {
+    ) -> impl Iterator<Item = (&'a NodeView, UserOnServer<'a>)> {
         self.user_index.servers(user).filter_map(move |node| {
             let server = self.node(node)?;
-            Some((&**server, server.users.get(user)?))
+            Some((&**server, server.occupancy.of_user(user)))
         })
+    }
+
+    /// Like [`Self::servers_with`], without the servers that are down.
+    pub fn live_servers_with<'a>(
+        &'a self,
+        user: &'a Username,
+    ) -> impl Iterator<Item = (&'a NodeView, UserOnServer<'a>)> {
+        self.servers_with(user)
+            .filter(|(server, _)| server.reachability.is_live())
     }
 
     /// Returns since when no session can be resumed on a server. None if this replica knows of no such fault.
@@ -394,44 +332,46 @@ impl FarmView {
             Readiness::NotReady { .. } | Readiness::Leaving => self.unchanged_since(server),
             Readiness::Ready | Readiness::Full | Readiness::Draining(_) => None,
         };
-        server.silent_since.into_iter().chain(refuses_since).min()
+        server
+            .reachability
+            .silent_since()
+            .into_iter()
+            .chain(refuses_since)
+            .min()
     }
 
     /// Returns the servers that are live, or went down in the last 15 minutes.
     pub fn counted(&self, now: Instant) -> impl Iterator<Item = &Arc<NodeView>> {
-        let was_live =
-            move |node: &NodeView| node.changed_at.is_some_and(|at| now < at + STILL_COUNTED);
+        let was_live = move |node: &NodeView| {
+            node.reachability
+                .changed_at()
+                .is_some_and(|at| now < at + STILL_COUNTED)
+        };
         self.nodes
             .iter()
-            .filter(move |node| node.live || was_live(node))
+            .filter(move |node| node.reachability.is_live() || was_live(node))
     }
 
     /// The number of sessions and reservations of a profile on the [counted](Self::counted) servers.
     #[must_use]
     pub fn n_sessions_of(&self, profile: &SessionProfileId, now: Instant) -> u32 {
         self.counted(now)
-            .flat_map(|node| {
-                let unreported = node.unreported().filter(|one| one.profile == *profile);
-                let reported = node.profiles.get(profile).copied();
-                unreported.map(|_| 1).chain(reported)
-            })
+            .map(|server| server.occupancy.count_slots(profile, &server.reachability))
             .fold(0, u32::saturating_add)
     }
 
     /// Returns whether [`Self::n_sessions_of`] includes this reservation, or what has become of it.
     #[must_use]
     pub fn counts(&self, admitted: &Admitted) -> bool {
-        self.node(&admitted.node).is_some_and(|server| {
-            server.revision >= admitted.revision
-                || server.unreported().any(|it| it.covers(admitted))
-        })
+        self.node(&admitted.node)
+            .is_some_and(|server| server.occupancy.counts(admitted, &server.reachability))
     }
 
     /// Returns since when a server has its state. For one that has not changed since the start of this replica,
     /// that is this start.
     #[must_use]
     pub fn unchanged_since(&self, node: &NodeView) -> Option<Instant> {
-        node.changed_at.or(self.started)
+        node.reachability.changed_at().or(self.started)
     }
 
     /// The average load per session, as observed.
@@ -474,30 +414,11 @@ impl<'a> ProfileServers<'a> {
     }
 }
 
-/// The sessions and reservations of one user.
-#[derive(Clone, Debug, Default)]
-pub struct UserSessions {
-    /// Sorted by server.
-    pub sessions: Vec<PlacedSession>,
-    /// Servers with a reservation for the user, the latest one last.
-    pub reservations: Vec<NodeId>,
-}
-
 /// A session and its server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedSession {
     pub node: NodeId,
     pub session: Session,
-}
-
-impl UserOnServer {
-    /// Returns the sessions, each with the name of their server.
-    pub fn placed_on(&self, node: &NodeId) -> impl Iterator<Item = PlacedSession> {
-        self.sessions.iter().map(|session| PlacedSession {
-            node: node.clone(),
-            session: session.clone(),
-        })
-    }
 }
 
 /// Longer than an outage of an agent or a link usually lasts, and short enough that a dead server does not keep a

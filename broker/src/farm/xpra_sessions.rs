@@ -24,14 +24,15 @@ pub(crate) async fn xpra_sessions(
     let now = Instant::now();
     let mut asked = JoinSet::new();
     for node in view.nodes() {
-        let has_sessions = node
-            .users
-            .get(user)
-            .is_some_and(|here| here.sessions.iter().any(|session| session.id.is_xpra()));
-        let may_restart =
-            has_sessions && node.changed_at.is_some_and(|at| now < at + RESTART_LIMIT);
+        let sessions = node.occupancy.of_user(user).sessions;
+        let has_sessions = sessions.iter().any(|session| session.id.is_xpra());
+        let may_restart = has_sessions
+            && node
+                .reachability
+                .changed_at()
+                .is_some_and(|at| now < at + RESTART_LIMIT);
         if let Some(link) = &node.link
-            && (node.live || may_restart)
+            && (node.reachability.is_live() || may_restart)
         {
             let until = if has_sessions { now + PATIENCE } else { now };
             asked.spawn(ask(Arc::clone(link), user.clone(), until));

@@ -104,7 +104,7 @@ fn factor_of(host: &ProfileHost, view: &FarmView) -> String {
     let Some(node) = view.hosts().resolve(host).and_then(|node| view.node(node)) else {
         return UNAVAILABLE.to_owned();
     };
-    if !node.live || node.is_suspect() {
+    if !node.reachability.is_responsive() {
         return "HOST-UNREACHABLE".to_owned();
     }
     match &node.state.load {

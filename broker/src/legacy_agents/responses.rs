@@ -2,8 +2,6 @@
 //! x2gobroker 0.0.4.3.
 
 use std::collections::{HashMap, HashSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use proto::{NodeId, SessionRecord, Username};
@@ -208,32 +206,12 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
         .figures
         .n_sessions(|name| host_has_name(host.host, name));
     let in_flight = state.in_flight(&host.node, now);
-    NodeView {
-        node: host.node.clone(),
-        address: NO_ADDRESS,
-        link: None,
-        member: None,
-        listed: false,
-        state: figures::state(load, n_sessions, in_flight),
-        placed: None,
-        live: true,
-        installs_keys: false,
-        browser_host_key: None,
-        followed: true,
-        silent_since: None,
-        unreachable: None,
-        broken_link: None,
-        problems: Arc::default(),
-        clock_difference: 0,
-        // Any `Some` marks the server as suspect, so that placement avoids it. The time in it does not matter here.
-        suspect_until: if answered { None } else { Some(now) },
-        changed_at: None,
-        profiles: Arc::default(),
-        users: Arc::default(),
-        notices: Arc::default(),
-        revision: proto::Revision::default(),
-        unconfirmed: Arc::default(),
-    }
+    NodeView::legacy(
+        &host.node,
+        figures::state(load, n_sessions, in_flight),
+        answered,
+        now,
+    )
 }
 
 /// Records that a user was sent to this server for a new session.
@@ -242,9 +220,6 @@ pub(crate) fn record_placement(agents: &LegacyAgents, server: &LegacyServer<'_>)
     let node = &server.view.node;
     connection.state().record_placement(node, Instant::now());
 }
-
-/// Legacy servers have no mesh agent, and so no address.
-const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 #[cfg(test)]
 mod tests {
@@ -328,7 +303,7 @@ mod tests {
         assert!(
             servers
                 .iter()
-                .all(|server| server.sessions.is_none() && server.view.is_suspect())
+                .all(|server| server.sessions.is_none() && server.view.reachability.is_suspect())
         );
         let (server, sessions) = first_answer(&agents, &servers, &alice).await.unwrap();
         assert_eq!((server.host.name.as_str(), sessions.len()), ("s2", 1));

@@ -99,8 +99,8 @@ impl LabelledHosts {
 fn labelled(members: &Members, view: &FarmView) -> Vec<LabelledServer> {
     let connected = view
         .nodes()
-        .filter(|server| server.live)
-        .filter_map(|server| server.member.as_ref());
+        .filter(|server| server.reachability.is_live())
+        .map(|server| &server.member);
     let listed = members
         .iter()
         .filter(|member| member.role == Role::Agent && !view.forgotten().contains(&member.node));

@@ -19,7 +19,7 @@ pub(super) fn of_servers(
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
     for server in view.nodes() {
-        if server.live {
+        if server.reachability.is_live() {
             problems.extend_from_slice(&server.problems);
         }
         let node = &server.node;
@@ -39,9 +39,9 @@ pub(super) fn of_servers(
 
 /// Returns a problem and its start if another replica reaches a server, and only the network keeps this one from it.
 fn broken_link(replica: &NodeId, server: &NodeView, now: Moment) -> Option<(Problem, Instant)> {
-    let broken = server.broken_link.as_ref()?;
+    let broken = server.reachability.broken_link()?;
     let is_outdated = now.instant.saturating_duration_since(broken.confirmed_at) >= RECONNECT;
-    let unreachable = server.unreachable.as_ref();
+    let unreachable = server.reachability.unreachable();
     let has_other_cause =
         unreachable.is_some_and(|failure| !failure.why.code.may_be_network_fault());
     if is_outdated || has_other_cause {
@@ -62,17 +62,21 @@ fn broken_link(replica: &NodeId, server: &NodeView, now: Moment) -> Option<(Prob
 fn seen(view: &FarmView, server: &NodeView, now: Moment) -> Option<Problem> {
     let since = view.unchanged_since(server)?;
     let readiness = &server.state.readiness;
-    if !server.live && *readiness == Readiness::Leaving {
+    if server.is_stopped() {
         let remedy = format!("on {}, run: systemctl start x2gobroker-agentd", server.node);
         let stopped = Problem::new(Code::ServerStopped, "the agent of this server was stopped");
         return lasting(stopped.with_remedy(remedy), since, UPDATE, now);
     }
     // Gossip was silent for a while before the server counts as down.
-    let patience = if server.live { RESTART } else { Duration::ZERO };
-    if let Some(unreachable) = &server.unreachable {
+    let patience = if server.reachability.is_live() {
+        RESTART
+    } else {
+        Duration::ZERO
+    };
+    if let Some(unreachable) = server.reachability.unreachable() {
         return lasting(unreachable.why.clone(), unreachable.since, patience, now);
     }
-    if !server.live {
+    if !server.reachability.is_live() {
         let down = Problem::new(Code::ServerDown, "this server went down without notice");
         return lasting(down, since, patience, now);
     }

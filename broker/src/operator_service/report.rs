@@ -51,10 +51,8 @@ pub(super) fn servers(
     let mut selected = Vec::new();
     for node in view.nodes() {
         let is_named = named.is_empty() || named.contains(&&node.node);
-        let labels = node.member.as_ref().map(|member| &member.advert.labels);
-        let has_labels = conditions
-            .iter()
-            .all(|condition| labels.is_some_and(|labels| labels.fulfil(condition)));
+        let labels = &node.member.advert.labels;
+        let has_labels = conditions.iter().all(|condition| labels.fulfil(condition));
         if is_named && has_labels {
             let mut server = server(node, now);
             let hosts = members.hosts(Role::Agent, &node.node);
@@ -101,7 +99,7 @@ pub(crate) fn sessions(
         if server.is_some_and(|server| *server != node.node) {
             continue;
         }
-        for known in node.users.values().flat_map(|of_user| &of_user.sessions) {
+        for known in node.occupancy.sessions() {
             if is_wanted(known) {
                 found.push(session(node, known));
             }
@@ -157,19 +155,17 @@ pub fn live_state(readiness: &Readiness) -> Server {
 }
 
 fn server(node: &NodeView, now: Moment) -> Server {
-    let member = node.member.as_deref();
+    let member = &node.member;
     let state = &node.state;
     let avoided = node.why_avoided().filter(|_| state.readiness.is_ready());
-    let with_state = if let Some(why) = avoided.filter(|_| node.live) {
+    let with_state = if let Some(why) = avoided.filter(|_| node.reachability.is_live()) {
         live_state(&Readiness::NotReady {
             reason: why.to_owned(),
         })
-    } else if node.live {
+    } else if node.reachability.is_live() {
         live_state(&state.readiness)
     } else {
-        // A server that announced its end was stopped on purpose.
-        let is_stopped = state.readiness == Readiness::Leaving;
-        let gone = if is_stopped {
+        let gone = if node.is_stopped() {
             ServerState::Stopped
         } else {
             ServerState::Down
@@ -179,7 +175,11 @@ fn server(node: &NodeView, now: Moment) -> Server {
             ..Server::default()
         }
     };
-    let load = if node.live { state.load } else { None };
+    let load = if node.reachability.is_live() {
+        state.load
+    } else {
+        None
+    };
     Server {
         node: node.node.to_string(),
         agent: node.address.to_string(),
@@ -188,9 +188,9 @@ fn server(node: &NodeView, now: Moment) -> Server {
         suspended: state.counts.suspended,
         cpu_percent: load.map(|load| cpu_percent(&load)),
         memory_percent: load.map(|load| memory_percent(&load)),
-        certificate_end: member.map_or(0, certificate_end),
-        version: member.map_or_else(String::new, |member| member.advert.software.clone()),
-        labels: member.map_or_else(String::new, |member| member.advert.labels.to_string()),
+        certificate_end: certificate_end(member),
+        version: member.advert.software.clone(),
+        labels: member.advert.labels.to_string(),
         ..with_state
     }
 }
@@ -198,13 +198,13 @@ fn server(node: &NodeView, now: Moment) -> Server {
 /// Returns since when a server has its state, as Unix time; 0 if unknown. For a server that was ready
 /// before this replica started, that is the start of its agent.
 fn since(node: &NodeView, now: Moment) -> u64 {
-    if let Some(changed_at) = node.changed_at {
+    if let Some(changed_at) = node.reachability.changed_at() {
         let ago = now.instant.saturating_duration_since(changed_at);
         return now.unix.saturating_sub(ago.as_secs());
     }
     // The generation is the time of the agent's start in milliseconds.
     let started = node.state.generation.0 / 1000;
-    if node.live && node.state.readiness.is_ready() && started <= now.unix {
+    if node.reachability.is_live() && node.state.readiness.is_ready() && started <= now.unix {
         started
     } else {
         0
@@ -223,7 +223,7 @@ fn session(node: &NodeView, session: &proto::Session) -> Session {
         agent: node.address.to_string(),
         state: state.to_owned(),
         since: session.last_used,
-        server_down: !node.live,
+        server_down: !node.reachability.is_live(),
     }
 }
 

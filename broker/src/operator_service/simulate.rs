@@ -16,7 +16,7 @@ pub(super) fn simulate(
     let without = resolve_all(view, &request.without)?;
     let (lost, remaining): (Vec<_>, Vec<_>) = view
         .nodes()
-        .filter(|node| node.live)
+        .filter(|node| node.reachability.is_live())
         .partition(|node| without.contains(&&node.node));
     // A faulty agent can report any numbers.
     let sum = |count: fn(&Counts) -> u32| {

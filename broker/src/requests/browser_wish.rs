@@ -37,7 +37,7 @@ impl BrowserWish {
         let of_profile = view.servers_of(profile);
         let with_desktop = view.servers_with(user).filter(|(server, here)| {
             of_profile.position(&server.node).is_some()
-                && server.followed
+                && server.reachability.is_streaming()
                 && here
                     .sessions
                     .iter()

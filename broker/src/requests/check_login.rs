@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Broker;
 use super::access::Access;
-use crate::farm::view::{FarmView, NodeView};
+use crate::farm::view::FarmView;
 use crate::live_config::Backend;
 use crate::operator_service::{CheckError, LoginChecker};
 use crate::profiles::{ProfileHost, SessionProfile};
@@ -220,9 +220,11 @@ async fn ask_agents<'a>(
 /// Returns the result of [`Step::Server`].
 fn of_state(view: &FarmView, host: &ProfileHost) -> StepResult {
     let server = view.hosts().resolve(host).and_then(|node| view.node(node));
-    match server.map(Arc::as_ref) {
+    match server {
         None => Step::Server.unknown("it has no agent in the mesh"),
-        Some(NodeView { live: false, .. }) => Step::Server.failed(Code::ServerDown, "it is down"),
+        Some(server) if !server.reachability.is_live() => {
+            Step::Server.failed(Code::ServerDown, "it is down")
+        }
         Some(server) => match (&server.state.readiness, server.why_avoided()) {
             (Readiness::Ready, None) => Step::Server.passed("it is ready"),
             (Readiness::Ready, Some(why)) => Step::Server.warning(

@@ -30,7 +30,7 @@ pub(super) fn log_client_event(
     let server = safe_to_log(&fields.server);
     let command = safe_to_log(&fields.command);
     let elapsed: Option<u64> = fields.elapsed.parse().ok();
-    let sessions = view.of_user(user).sessions;
+    let sessions = view.sessions_of(user);
     let node = sessions
         .iter()
         .find(|placed| placed.session.id == session)

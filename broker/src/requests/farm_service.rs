@@ -38,8 +38,7 @@ impl Farm for FarmService {
             .services
             .feed
             .view()
-            .of_user(&user)
-            .sessions
+            .sessions_of(&user)
             .into_iter()
             .take(MAX_SESSIONS)
             .map(|placed| v1::PlacedSession {

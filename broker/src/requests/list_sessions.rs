@@ -70,13 +70,13 @@ pub fn list_sessions<'a>(
     mode: AgentQueryMode,
     include_counts: bool,
 ) -> Vec<Listed<'a>> {
-    let of_user = user.map(|user| view.of_user(user)).unwrap_or_default();
+    let sessions = user.map(|user| view.sessions_of(user)).unwrap_or_default();
     profiles
         .map(|profile| {
             let mut on_hosts = if profile.is_shadow() {
                 Vec::new()
             } else {
-                view.servers_of(profile).resumable(&of_user.sessions)
+                view.servers_of(profile).resumable(&sessions)
             };
             on_hosts.extend(legacy.get(&profile.id).into_iter().flatten());
             Listed {

@@ -19,7 +19,7 @@ pub(super) fn add_remarks(
     with_take_overs: bool,
 ) {
     let mut unseen = Vec::new();
-    for (server, _) in view.servers_with(user).filter(|(server, _)| server.live) {
+    for (server, _) in view.live_servers_with(user) {
         let is_unseen = |it: &&Notice| {
             let is_news = match it.cause {
                 Cause::TakeOver => {

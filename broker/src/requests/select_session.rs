@@ -49,7 +49,7 @@ use new_session::server_for_new_session;
 use offer::has_second_desktop;
 use place::{any_server_refused, place};
 pub use selection::{Cause, NoServer};
-use selection::{LOGIN_LIMIT, Progress, Selection, UserLimit};
+use selection::{LOGIN_LIMIT, Progress, Selection, UserLimit, UserSessions};
 use shadow::select_shadow;
 use silent_servers::{check_silent_servers, report_second_desktop};
 use without_agent::{hand_out_silent_host, pick_without_agent};
@@ -261,7 +261,7 @@ async fn try_select(
         view: &view,
         profile,
         user,
-        of_user: view.of_user(user),
+        of_user: UserSessions::collect(&view, user),
         offered: backend.clients.offered,
         other_server_after: backend.accounts.other_server_after,
         max_of_user: backend.accounts.max_sessions.map(|max| UserLimit {

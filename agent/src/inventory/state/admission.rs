@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 pub use proto::v1::refused::Reason as Refusal;
-use proto::{Readiness, SessionProfileId, SessionRecord, Username};
+use proto::{RESERVATION_LIFE, Readiness, SessionProfileId, SessionRecord, Username};
 
 use super::starts::Sign;
 use super::{Now, Reservation, State};
@@ -197,8 +197,6 @@ const LOGINS_PER_CAPACITY: f64 = 2.0;
 const LOGINS_AT_LEAST: f64 = 2.0;
 /// Clients repeat a request within three seconds. Users who see an error need longer.
 const REPEATED_WITHIN: Duration = Duration::from_secs(5);
-/// A client starts its session well within this time.
-const RESERVATION_LIFE: Duration = Duration::from_secs(60);
 /// X2Go Client lets the user choose between resuming a session and a new one.
 const CHOICE_LIFE: Duration = Duration::from_secs(600);
 /// Protects against a faulty broker. Also applies to forced requests.

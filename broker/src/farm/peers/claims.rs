@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use proto::{SessionProfileId, Username};
+use proto::{RESERVATION_LIFE, SessionProfileId, Username};
 use tokio::time::Instant;
 
 use crate::access::names::is_same_in_any_case;
@@ -111,7 +111,7 @@ impl Claims {
         let now = Instant::now();
         let mut table = self.table();
         while let Some((_, at)) = table.admitted.front()
-            && (now >= *at + KEPT_FOR || table.admitted.len() >= MAX_ADMITTED)
+            && (now >= *at + RESERVATION_LIFE || table.admitted.len() >= MAX_ADMITTED)
         {
             table.admitted.pop_front();
         }
@@ -145,7 +145,7 @@ impl Table {
             *profile == wish.profile || is_same_in_any_case(user.as_str(), wish.user.as_str())
         };
         let claims = self.open.values();
-        let admitted = self.admitted_within(KEPT_FOR);
+        let admitted = self.admitted_within(RESERVATION_LIFE);
         Competitors {
             claims: claims
                 .filter(|other| competes(&other.user, &other.profile))
@@ -161,7 +161,7 @@ impl Table {
     /// The latest first.
     fn admitted_within(&self, time: Duration) -> impl Iterator<Item = &Admitted> {
         let now = Instant::now();
-        let time = time.min(KEPT_FOR);
+        let time = time.min(RESERVATION_LIFE);
         let latest_first = self.admitted.iter().rev();
         let recent = latest_first.take_while(move |(_, at)| now < *at + time);
         recent.map(|(admitted, _)| admitted)
@@ -193,9 +193,6 @@ const MAX_TICKET_STEP: u64 = 1 << 32;
 
 /// On a healthy network, a login is in all views after this time.
 const UNDER_WAY: Duration = Duration::from_secs(5);
-
-/// As long as agents keep a reservation.
-const KEPT_FOR: Duration = Duration::from_secs(60);
 
 /// More new sessions than a replica places in a minute.
 const MAX_ADMITTED: usize = 10_000;

@@ -47,8 +47,8 @@ pub(super) async fn compare(
         }
     };
     for notes in answer.servers.into_iter().take(MAX_SERVERS) {
-        if let Some(hearsay) = read_notes(notes) {
-            feed.send(FarmEvent::Hearsay(Box::new(hearsay))).await;
+        if let Some(report) = read_notes(notes) {
+            feed.send(FarmEvent::PeerReport(Box::new(report))).await;
         }
     }
     let view = feed.view();
@@ -65,12 +65,14 @@ pub(super) async fn compare(
 
 /// Returns the servers without a direct stream. If there are many, each call returns others.
 fn not_reached(view: &FarmView) -> Vec<KnownServer> {
-    let servers = view.nodes().filter(|server| !server.is_reached_directly());
+    let servers = view
+        .nodes()
+        .filter(|server| !server.reachability.is_direct());
     let mut servers: Vec<_> = servers.collect();
     fastrand::shuffle(&mut servers);
     let known = servers.iter().take(MAX_SERVERS).map(|server| KnownServer {
         node: server.node.to_string(),
-        revision: Some(server.revision.into()),
+        revision: Some(server.occupancy.revision().into()),
     });
     known.collect()
 }

@@ -7,7 +7,7 @@ use proto::{NodeId, NodeState, Revision, SessionProfileId, Username, v1};
 use runtime::milliseconds;
 
 use super::claims::Wish;
-use crate::farm::view::feed::Hearsay;
+use crate::farm::view::feed::PeerReport;
 use crate::farm::view::stream::read_event;
 use crate::farm::view::{Admitted, FarmView, NodeView};
 
@@ -16,13 +16,16 @@ pub(super) fn notes_of(view: &FarmView, wanted: &[v1::KnownServer]) -> Vec<v1::S
     let mut n_users = 0;
     let notes = wanted.iter().filter_map(|known| {
         let server = view.node(&NodeId::parse(&known.node).ok()?)?;
-        let is_newer = server.revision > known.revision.unwrap_or_default().into();
+        let is_newer = server.occupancy.revision() > known.revision.unwrap_or_default().into();
         let sessions = (is_newer && n_users < MAX_USERS).then(|| {
-            n_users += server.users.len();
+            n_users += server.occupancy.users().count();
             snapshot_of(server)
         });
-        let silent_for = server.silent_since.map(|since| since.elapsed());
-        let is_reached = server.is_reached_directly();
+        let silent_for = server
+            .reachability
+            .silent_since()
+            .map(|since| since.elapsed());
+        let is_reached = server.reachability.is_direct();
         (is_reached || sessions.is_some()).then(|| v1::ServerNotes {
             node: known.node.clone(),
             is_reached,
@@ -34,32 +37,37 @@ pub(super) fn notes_of(view: &FarmView, wanted: &[v1::KnownServer]) -> Vec<v1::S
 }
 
 fn snapshot_of(server: &NodeView) -> v1::WatchEvent {
-    let Revision(generation, version) = server.revision;
+    let Revision(generation, version) = server.occupancy.revision();
     let state = NodeState {
         generation,
         version,
         ..server.state.clone()
     };
-    let sessions = server.users.values().flat_map(|here| &here.sessions);
-    let reserved = server.users.iter().filter(|(_, it)| it.reserved.is_some());
-    let profiles = server.profiles.iter().map(|(id, n)| v1::ProfileCount {
-        profile: id.to_string(),
-        sessions: *n,
-    });
+    let occupancy = &server.occupancy;
+    let reserved = occupancy
+        .users()
+        .filter(|user| occupancy.of_user(user).reservation.is_some());
+    let profiles = occupancy
+        .reported_profiles()
+        .iter()
+        .map(|(id, n)| v1::ProfileCount {
+            profile: id.to_string(),
+            sessions: *n,
+        });
     v1::WatchEvent {
         state: Some(state.into()),
         what: Some(What::Snapshot(v1::Snapshot {
-            sessions: sessions.cloned().map(Into::into).collect(),
-            reserved_users: reserved.map(|(user, _)| user.to_string()).collect(),
+            sessions: occupancy.sessions().cloned().map(Into::into).collect(),
+            reserved_users: reserved.map(ToString::to_string).collect(),
         })),
         profiles: profiles.collect(),
         ..v1::WatchEvent::default()
     }
 }
 
-pub(super) fn read_notes(notes: v1::ServerNotes) -> Option<Hearsay> {
+pub(super) fn read_notes(notes: v1::ServerNotes) -> Option<PeerReport> {
     let node = NodeId::parse(&notes.node).ok()?;
-    Some(Hearsay {
+    Some(PeerReport {
         is_reached: notes.is_reached,
         sessions: notes.sessions.and_then(|event| read_event(&node, event).0),
         silent_for: Duration::from_millis(notes.silent_for),

@@ -87,7 +87,7 @@ impl Peer for PeerService {
         let view = self.peers.feed.view();
         let agent = first
             .and_then(|first| view.node(&NodeId::parse(&first.node).ok()?))
-            .filter(|server| server.is_reached_directly())
+            .filter(|server| server.reachability.is_direct())
             .ok_or_else(|| Status::unavailable("this replica does not reach that server"))?;
         let stop = self.stop.clone();
         let stopped = async move {

@@ -23,7 +23,7 @@ pub(crate) enum FarmEvent {
     /// Calls to a server have to use another link.
     Rerouted(AgentLink),
     /// Another replica has told what it knows of a server.
-    Hearsay(Box<Hearsay>),
+    PeerReport(Box<PeerReport>),
     /// Another replica has sent a user to a server.
     Expected(Admitted),
     /// This replica has sent a user to a server without asking its agent.
@@ -57,16 +57,9 @@ pub struct Admitted {
     pub revision: Revision,
 }
 
-impl Admitted {
-    /// Returns whether this is the same reservation, or a later one of its user on that server.
-    pub(super) fn covers(&self, other: &Self) -> bool {
-        self.user == other.user && self.revision >= other.revision
-    }
-}
-
 /// What another replica knows of a server.
 #[derive(Debug)]
-pub(crate) struct Hearsay {
+pub(crate) struct PeerReport {
     pub(crate) node: NodeId,
     /// Whether that replica has a direct stream to the server.
     pub(crate) is_reached: bool,

@@ -20,8 +20,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
 
 use super::FarmView;
-pub(crate) use super::event::{FarmEvent, Hearsay, RememberedServer};
+pub(crate) use super::event::{FarmEvent, PeerReport, RememberedServer};
 use super::follower::Follower;
+use super::occupancy::Origin;
 use super::state::FarmState;
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
@@ -205,9 +206,9 @@ impl Feed {
                 return false;
             }
             FarmEvent::Rerouted(link) => self.state.rerouted(link, now),
-            FarmEvent::Hearsay(hearsay) => return self.state.hearsay(*hearsay, now),
-            FarmEvent::Expected(admitted) => self.state.expected(admitted, now),
-            FarmEvent::Unasked(admitted) => self.state.unasked(admitted, now),
+            FarmEvent::PeerReport(report) => return self.state.peer_reported(*report, now),
+            FarmEvent::Expected(admitted) => self.state.expect(admitted, Origin::Admitted, now),
+            FarmEvent::Unasked(admitted) => self.state.expect(admitted, Origin::Unasked, now),
             FarmEvent::NotUnderstood(node) => self.state.not_understood(&node, now),
             FarmEvent::Answered {
                 node,

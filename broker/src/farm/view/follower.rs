@@ -167,7 +167,7 @@ impl Follower {
     fn is_live(&self) -> bool {
         let view = self.views.borrow();
         view.node(self.direct.node())
-            .is_some_and(|server| server.live)
+            .is_some_and(|server| server.reachability.is_live())
     }
 
     async fn send(&self, event: FarmEvent) {

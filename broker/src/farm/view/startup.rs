@@ -85,7 +85,9 @@ fn missing(members: &Members, view: &FarmView) -> Option<Missing> {
     for agent in members.iter().filter(|member| member.role == Role::Agent) {
         let known = view.node(&agent.node);
         // Logins avoid servers whose load is unknown.
-        if known.is_some_and(|known| known.followed && known.state.load.is_some()) {
+        if known
+            .is_some_and(|known| known.reachability.is_streaming() && known.state.load.is_some())
+        {
             n_followed += 1;
         } else if agent.live {
             unfollowed.push(agent.node.clone());

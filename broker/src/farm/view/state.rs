@@ -1,10 +1,10 @@
-//! Applies events to the view, without I/O.
+//! Applies events to the view, without I/O: here the list of servers and their connections, in [`reports`] what their
+//! agents say.
 //!
-//! Gossip contains which servers there are, and their addresses. Their state comes from their agents: from
-//! the watch streams in which these report, and with each answer to a login. A server is down when gossip does
-//! not hear it and its stream is closed, too.
+//! Gossip says which servers there are, and their addresses. Servers that are down stay in the view, so that operators
+//! see them and the sessions that can't be reached.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet};
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,28 +12,24 @@ use std::time::Duration;
 
 use gossip::{Member, Members};
 use pki::Role;
-use proto::{
-    Counts, Generation, HostNames, NodeId, NodeState, Readiness, Revision, Username, Version,
-};
+use proto::{Counts, Generation, HostNames, NodeId, NodeState, Problem, Readiness, Version};
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
-use tracing::info;
+use tracing::{info, warn};
 
-use super::event::{Admitted, RememberedServer};
+use super::event::RememberedServer;
+use super::occupancy::Occupancy;
+use super::reachability::{Event, Gossip, Reachability, Route};
 use super::{FarmView, NodeView};
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
 use crate::placement::CapacityBounds;
+use record::NodeRecord;
 
-mod hearsay;
-mod lost;
 mod notices;
+mod record;
 mod reports;
-mod watched;
-
-#[cfg(test)]
-pub(super) use lost::RECONNECT_LIMIT;
 
 /// The view, and the data that is needed only to update it.
 #[derive(Debug)]
@@ -47,26 +43,6 @@ pub(super) struct FarmState {
     averaged_at: Instant,
     bounds: CapacityBounds,
     history: History,
-}
-
-/// Per-server data that only updates of the view need.
-#[derive(Debug, Default)]
-struct NodeRecord {
-    /// The users whom this replica sent there lately, and when; the latest last.
-    placed: VecDeque<(Username, Instant)>,
-    /// Whether it has joined or returned, and has not reported its load since.
-    is_joining: bool,
-    stream_broke_at: Option<Instant>,
-    /// When it last failed to answer a login.
-    failed_at: Option<Instant>,
-    /// Time of the last warning about its reports.
-    warned_at: Option<Instant>,
-    /// When the server's full limit of log lines is available again.
-    log_due: Option<Instant>,
-    /// The same for events about sessions that it has suspended or ended.
-    ended_due: Option<Instant>,
-    /// The task that follows the server ends when this is dropped.
-    follower: Option<DropGuard>,
 }
 
 impl FarmState {
@@ -89,48 +65,18 @@ impl FarmState {
         &self.view
     }
 
-    /// Adds servers that an earlier run of this replica has known. They count as down until their agents answer.
+    /// Adds servers that an earlier run of this broker has known. They count as down until their agents answer.
     pub(super) fn restore(&mut self, servers: Vec<RememberedServer>, now: Instant) {
         for remembered in servers {
-            let node = &remembered.member.node;
-            self.add(&remembered.member);
-            if let Some(mut server) = self.node(node) {
-                server.listed = false;
-                server.changed_at = now.checked_sub(remembered.silent_for);
-                if remembered.is_stopped {
-                    server.state.readiness = Readiness::Leaving;
-                }
-                self.replace(server, now);
+            let last_seen = now.checked_sub(remembered.silent_for);
+            let mut server = NodeView::new(&remembered.member, Reachability::remembered(last_seen));
+            if remembered.is_stopped {
+                server.state.readiness = Readiness::Leaving;
             }
-            self.restored.push(node.clone());
+            self.restored.push(server.node.clone());
+            self.add(server);
         }
         self.reindex();
-    }
-
-    /// Sets the client of a server's agent, and the task that follows the server.
-    pub(super) fn set_link(
-        &mut self,
-        node: &NodeId,
-        link: AgentLink,
-        follower: DropGuard,
-        now: Instant,
-    ) {
-        self.record(node).follower = Some(follower);
-        if let Some(mut next) = self.node(node) {
-            next.link = Some(Arc::new(link));
-            self.replace(next, now);
-        }
-    }
-
-    /// Replaces the client of a server's agent.
-    pub(super) fn rerouted(&mut self, link: AgentLink, now: Instant) {
-        // The event may come from the follower of a previous address.
-        if let Some(mut next) = self.node(link.node())
-            && next.address == link.address()
-        {
-            next.link = Some(Arc::new(link));
-            self.replace(next, now);
-        }
     }
 
     /// Applies the member list of gossip. Returns the servers to follow from now on, with their
@@ -164,69 +110,207 @@ impl FarmState {
 
     /// Applies one member. Returns whether it is new, is back or has moved.
     fn apply_member(&mut self, member: &Arc<Member>, now: Instant) -> bool {
+        let gossip = if member.live {
+            Gossip::Heard
+        } else {
+            Gossip::Silent
+        };
         let Some(mut next) = self.node(&member.node) else {
             if member.live {
                 Arc::make_mut(&mut self.view.forgotten).remove(&member.node);
+                self.record(&member.node).is_joining = true;
             } else if self.view.forgotten.contains(&member.node) {
                 return false;
             }
-            // Dead servers are added, too: a new replica must not mistake them for hosts without an
+            // Dead servers are added, too: a new broker must not mistake them for hosts without an
             // agent. They are called, because gossip may be forged.
-            self.add(member);
-            if member.live {
-                self.record(&member.node).is_joining = true;
-            }
+            self.add(NodeView::new(member, Reachability::new(gossip)));
             return true;
         };
-        next.listed = true;
-        let is_back = !next.live && member.live;
+        let is_back = member.live && !next.reachability.is_live();
         if is_back {
             self.record(&member.node).is_joining = true;
-            // The last known sessions stay until the agent sends the current ones: their users wait for it.
-            next.live = true;
         }
-        // While its stream is open, another address is outdated or forged.
-        let has_moved = member.live && !next.followed && next.address != member.address;
-        if is_back || has_moved {
+        next.member = Arc::clone(member);
+        next.reachability.apply(Event::Gossip(gossip), now);
+        let must_follow = is_back || next.has_moved();
+        if must_follow {
             next.address = member.address;
         }
-        next.member = Some(Arc::clone(member));
         self.replace(next, now);
-        is_back || has_moved
+        must_follow
     }
 
-    fn record(&mut self, node: &NodeId) -> &mut NodeRecord {
-        self.nodes.entry(node.clone()).or_default()
-    }
-
-    fn add(&mut self, member: &Arc<Member>) {
-        let node = NodeView {
-            node: member.node.clone(),
-            address: member.address,
-            link: None,
-            member: Some(Arc::clone(member)),
-            listed: true,
-            state: unknown_state(),
-            placed: Some(0),
-            live: member.live,
-            installs_keys: false,
-            browser_host_key: None,
-            followed: false,
-            silent_since: None,
-            unreachable: None,
-            broken_link: None,
-            problems: Arc::default(),
-            clock_difference: 0,
-            suspect_until: None,
-            changed_at: None,
-            profiles: Arc::default(),
-            users: Arc::default(),
-            notices: Arc::default(),
-            revision: Revision::default(),
-            unconfirmed: Arc::default(),
+    /// Marks the servers that gossip no longer lists: all except `listed`. Removes those that have been down for
+    /// [`SHOWN_FOR`].
+    fn mark_unlisted(&mut self, listed: &HashSet<NodeId>, now: Instant) {
+        let unlisted = self
+            .view
+            .nodes()
+            .filter(|server| !listed.contains(&server.node));
+        let is_gone = |server: &Arc<NodeView>| {
+            let down_since = self.view.unchanged_since(server);
+            !server.reachability.is_live()
+                && down_since.is_some_and(|since| now >= since + SHOWN_FOR)
         };
-        self.view.nodes.insert(&member.node, Arc::new(node));
+        let (gone, kept): (Vec<_>, Vec<_>) = unlisted.cloned().partition(is_gone);
+        self.remove(&gone);
+        for server in kept.iter().filter(|server| server.reachability.is_listed()) {
+            self.apply(&server.node, Event::Gossip(Gossip::Unlisted), now);
+        }
+    }
+
+    /// Marks servers as down that gossip does not hear and whose streams stay closed. This broker goes on trying to
+    /// open the streams, because gossip may be forged or silent.
+    fn mark_silent_as_down(&mut self, now: Instant) {
+        let is_lost =
+            |server: &&Arc<NodeView>| server.reachability.is_lost(server.is_leaving(), now);
+        let lost: Vec<_> = self.view.nodes().filter(is_lost).cloned().collect();
+        for server in lost {
+            self.log_loss(&server, now);
+            let is_leaving = server.is_leaving();
+            self.apply(&server.node, Event::Check { is_leaving }, now);
+        }
+    }
+
+    /// Logs that a server is down. If it has not announced this, an operator has to know about it.
+    fn log_loss(&mut self, server: &NodeView, now: Instant) {
+        let node = &server.node;
+        if !self.record(node).claim_log_line(now) {
+            return;
+        }
+        if server.is_leaving() {
+            info!(%node, "member left");
+            self.history.server_changed(node, "stopped".to_owned());
+            return;
+        }
+        let Counts {
+            active: running,
+            suspended,
+            ..
+        } = server.state.counts;
+        warn!(%node, running, suspended, "member left without notice; its sessions can't be reached");
+        let text = format!("down, with {running} running and {suspended} suspended sessions");
+        self.history.server_changed(node, text);
+    }
+
+    /// Removes a server that is down, because an operator says that it is gone. It returns if its agent is started
+    /// again.
+    pub(super) fn forget(&mut self, node: &NodeId) {
+        let known = self
+            .view
+            .node(node)
+            .filter(|known| !known.reachability.is_live())
+            .cloned();
+        if let Some(known) = known {
+            self.remove(&[known]);
+            Arc::make_mut(&mut self.view.forgotten).insert(node.clone());
+            self.reindex();
+        }
+    }
+
+    fn remove(&mut self, gone: &[Arc<NodeView>]) {
+        if gone.is_empty() {
+            return;
+        }
+        for server in gone {
+            self.view
+                .user_index
+                .update(&server.node, &server.occupancy, &Occupancy::default());
+            self.nodes.remove(&server.node);
+        }
+        let names = gone.iter().map(|server| &server.node).collect();
+        self.view.nodes.remove(&names);
         self.names_changed = true;
+    }
+
+    /// Sets the client of a server's agent, and the task that follows the server.
+    pub(super) fn set_link(
+        &mut self,
+        node: &NodeId,
+        link: AgentLink,
+        follower: DropGuard,
+        now: Instant,
+    ) {
+        self.record(node).follower = Some(follower);
+        if let Some(mut next) = self.node(node) {
+            next.link = Some(Arc::new(link));
+            self.replace(next, now);
+        }
+    }
+
+    /// Replaces the client of a server's agent.
+    pub(super) fn rerouted(&mut self, link: AgentLink, now: Instant) {
+        // The event may come from the follower of a previous address.
+        if let Some(mut next) = self.node(link.node())
+            && next.address == link.address()
+        {
+            next.link = Some(Arc::new(link));
+            next.reachability.apply(Event::Rerouted(next.route()), now);
+            self.replace(next, now);
+        }
+    }
+
+    /// Handles a broken watch stream. Returns whether it was open.
+    pub(super) fn watch_broke(&mut self, node: &NodeId, now: Instant) -> bool {
+        let was_open = self
+            .view
+            .node(node)
+            .is_some_and(|server| server.reachability.is_streaming());
+        if was_open {
+            self.apply(node, Event::Closed, now);
+        }
+        was_open
+    }
+
+    /// Remembers why the watch stream of a server can't be opened.
+    pub(super) fn unreachable(&mut self, node: &NodeId, why: Problem, now: Instant) {
+        self.apply(node, Event::ConnectFailed(Box::new(why)), now);
+    }
+
+    /// Handles a server that did not answer a login.
+    pub(super) fn no_answer(&mut self, node: &NodeId, now: Instant) {
+        self.apply(node, Event::NoAnswer, now);
+        if let Some(server) = self.view.node(node) {
+            server.doubt_link();
+        }
+    }
+
+    /// Applies the passage of time: forgets old placements, updates the averages and marks silent servers
+    /// as down.
+    pub(super) fn tick(&mut self, now: Instant) {
+        let changes_with_time = |server: &&Arc<NodeView>| {
+            server.reachability.needs_tick()
+                || server.placed > 0
+                || (server.reachability.is_streaming() && server.occupancy.has_pending())
+        };
+        let changing: Vec<_> = self
+            .view
+            .nodes()
+            .filter(changes_with_time)
+            .cloned()
+            .collect();
+        for mut next in changing.into_iter().map(Arc::unwrap_or_clone) {
+            next.reachability.apply(Event::Tick, now);
+            next.occupancy.expire(&next.reachability, now);
+            next.placed = self.record(&next.node).count_placed(now);
+            if next.reachability.is_streaming() && next.occupancy.is_report_overdue(now) {
+                next.doubt_link();
+            }
+            self.replace(next, now);
+        }
+        let elapsed = now.saturating_duration_since(self.averaged_at);
+        self.averaged_at = now;
+        let live = self
+            .view
+            .nodes()
+            .filter(|server| server.reachability.is_live());
+        self.view.averages = self
+            .view
+            .averages
+            .updated(live.map(|server| &server.state), elapsed);
+        self.mark_silent_as_down(now);
+        self.reindex();
     }
 
     /// Updates the index of host names if it is outdated.
@@ -239,19 +323,16 @@ impl FarmState {
         // The names in the certificates of connected servers, by address.
         let connected: HashMap<SocketAddr, &NodeId> = nodes
             .iter()
-            .filter(|server| server.followed)
+            .filter(|server| server.reachability.is_streaming())
             .map(|server| (server.address, &server.node))
             .collect();
         let mut current = Vec::new();
         let mut former = Vec::new();
         for server in nodes.iter() {
-            let Some(member) = &server.member else {
-                continue;
-            };
-            let names = &member.advert.names;
+            let names = &server.member.advert.names;
             match connected.get(&server.address) {
                 // The server was renamed. Profiles may still have its old name.
-                Some(&new_node) if !server.live => former.push((new_node, names)),
+                Some(&new_node) if !server.reachability.is_live() => former.push((new_node, names)),
                 _ if server.names().is_some() => current.push((&server.node, names)),
                 // It is gone, so another server may have its names.
                 _ => former.push((&server.node, names)),
@@ -262,42 +343,22 @@ impl FarmState {
         self.view.profile_servers = Arc::default();
     }
 
-    /// Applies the state in a server's answer, and the reservation for a user whom it has admitted.
-    pub(super) fn answered(
-        &mut self,
-        node: &NodeId,
-        reported: &NodeState,
-        admitted: Option<Admitted>,
-        now: Instant,
-    ) {
-        let Some(mut next) = self.node(node) else {
-            return;
-        };
-        self.report(&mut next, reported, now);
-        if next.followed {
-            next.silent_since = None;
-        }
-        if let Some(admitted) = admitted {
-            next.placed = Some(self.record(node).place(&admitted.user, now));
-            next.expect(admitted, now);
-        }
-        self.replace(next, now);
+    fn record(&mut self, node: &NodeId) -> &mut NodeRecord {
+        self.nodes.entry(node.clone()).or_default()
     }
 
-    /// Applies a state that a server has reported, unless a newer one is known. Its version increases with each
-    /// change, its generation with each start of the agent. Also ends a suspicion,
-    /// except in its first seconds.
-    fn report(&mut self, server: &mut NodeView, reported: &NodeState, now: Instant) {
-        if reported.revision() >= server.state.revision() {
-            let load = self.bounded(&server.node, reported.load, now);
-            server.state = NodeState {
-                load: load.or(server.state.load),
-                ..reported.clone()
-            };
-        }
-        // Data in the first seconds of a suspicion was often sent before the server failed.
-        if server.suspect_until.is_some_and(|until| now >= until) {
-            server.suspect_until = None;
+    fn add(&mut self, server: NodeView) {
+        self.view
+            .nodes
+            .insert(&server.node.clone(), Arc::new(server));
+        self.names_changed = true;
+    }
+
+    /// Applies an event that changes only the reachability of a server.
+    fn apply(&mut self, node: &NodeId, event: Event, now: Instant) {
+        if let Some(mut next) = self.node(node) {
+            next.reachability.apply(event, now);
+            self.replace(next, now);
         }
     }
 
@@ -306,36 +367,35 @@ impl FarmState {
         self.view.node(node).map(|known| NodeView::clone(known))
     }
 
-    /// Replaces a server in the view, if it is there, and logs a change of its readiness.
+    /// Replaces a server in the view, if it is there, and updates all that depends on it.
     fn replace(&mut self, mut next: NodeView, now: Instant) {
         let Some(current) = self.view.node(&next.node).cloned() else {
             return;
         };
         let readiness = &next.state.readiness;
         let has_reported = current.state.version > Version::default();
-        let has_new_readiness = has_reported && current.state.readiness != *readiness;
-        if has_new_readiness && self.record(&next.node).claim_log_line(now) {
-            info!(node = %next.node, %readiness, "a server's readiness changed");
-            self.history
-                .server_changed(&next.node, readiness.to_string());
+        if has_reported && current.state.readiness != *readiness {
+            if self.record(&next.node).claim_log_line(now) {
+                info!(node = %next.node, %readiness, "a server's readiness changed");
+                self.history
+                    .server_changed(&next.node, readiness.to_string());
+            }
+            next.reachability.apply(Event::ReadinessChanged, now);
         }
-        if has_new_readiness || current.live != next.live {
-            next.changed_at = Some(now);
-        }
-        if !Arc::ptr_eq(&current.users, &next.users) {
-            self.view
-                .user_index
-                .update(&next.node, &current.users, &next.users);
-        }
+        let (before, after) = (&current.reachability, &next.reachability);
+        self.view
+            .user_index
+            .update(&next.node, &current.occupancy, &next.occupancy);
         // A server that was down can return with another name, but the same address.
-        let has_connected = !current.followed && next.followed;
-        let may_have_new_name = has_connected
-            && self
-                .view
-                .nodes
-                .iter()
-                .any(|other| !other.live && other.address == next.address);
-        if may_have_new_name || current.live != next.live || current.names() != next.names() {
+        let has_its_address =
+            |other: &Arc<NodeView>| !other.reachability.is_live() && other.address == next.address;
+        let may_have_new_name = !before.is_streaming()
+            && after.is_streaming()
+            && self.view.nodes().any(has_its_address);
+        if may_have_new_name
+            || before.is_live() != after.is_live()
+            || current.names() != next.names()
+        {
             self.names_changed = true;
         }
         if current.installs_keys != next.installs_keys {
@@ -343,67 +403,69 @@ impl FarmState {
         }
         self.view.nodes.insert(&current.node, Arc::new(next));
     }
-
-    /// Handles a server that did not answer a login.
-    pub(super) fn no_answer(&mut self, node: &NodeId, now: Instant) {
-        if let Some(mut next) = self.node(node) {
-            next.suspect_until = Some(now + SUSPICION);
-            next.silent_since.get_or_insert(now);
-            self.record(node).failed_at = Some(now);
-            next.doubt_link();
-            self.replace(next, now);
-        }
-    }
-
-    /// Applies the passage of time: forgets old placements, updates the averages and marks silent servers
-    /// as down. An idle server sends no updates, so its open stream also ends a suspicion.
-    pub(super) fn tick(&mut self, now: Instant) {
-        let changes_with_time = |server: &&Arc<NodeView>| {
-            server.suspect_until.is_some()
-                || (server.followed && server.silent_since.is_some())
-                || server.placed.is_some_and(|placed| placed > 0)
-                || (server.followed && !server.unconfirmed.is_empty())
-        };
-        let changing: Vec<NodeView> = self
-            .view
-            .nodes
-            .iter()
-            .filter(changes_with_time)
-            .map(|server| NodeView::clone(server))
-            .collect();
-        for mut next in changing {
-            let has_waited = next
-                .suspect_until
-                .is_some_and(|until| now >= until + STREAM_CHECKED);
-            if next.followed && has_waited {
-                next.suspect_until = None;
-            }
-            let record = self.record(&next.node);
-            if next.followed && record.failed_at.is_none_or(|at| now >= at + FAILURE_KEPT) {
-                next.silent_since = None;
-            }
-            next.placed = Some(record.n_placed(now));
-            next.expire_unasked(now);
-            if next.is_behind(now) {
-                next.doubt_link();
-            }
-            self.replace(next, now);
-        }
-        let elapsed = now.saturating_duration_since(self.averaged_at);
-        self.averaged_at = now;
-        let states = self
-            .view
-            .nodes
-            .iter()
-            .filter(|node| node.live)
-            .map(|node| &node.state);
-        self.view.averages = self.view.averages.updated(states, elapsed);
-        self.mark_silent_as_down(now);
-        self.reindex();
-    }
 }
 
 impl NodeView {
+    /// Returns a legacy server in the form in which selection gets the servers of the mesh.
+    pub(crate) fn legacy(
+        node: &NodeId,
+        state: NodeState,
+        has_answered: bool,
+        now: Instant,
+    ) -> Self {
+        let member = Arc::new(Member {
+            node: node.clone(),
+            role: Role::Agent,
+            generation: Generation::default(),
+            address: ([0, 0, 0, 0], 0).into(),
+            live: false,
+            certificate_end: None,
+            advert: proto::Advert::default(),
+        });
+        let mut reachability = Reachability::new(Gossip::Unlisted);
+        reachability.apply(Event::Opened(Route::Direct), now);
+        if !has_answered {
+            reachability.apply(Event::NoAnswer, now);
+        }
+        Self {
+            state,
+            ..Self::new(&member, reachability)
+        }
+    }
+
+    fn new(member: &Arc<Member>, reachability: Reachability) -> Self {
+        Self {
+            node: member.node.clone(),
+            address: member.address,
+            link: None,
+            member: Arc::clone(member),
+            reachability,
+            occupancy: Occupancy::default(),
+            state: unknown_state(),
+            placed: 0,
+            installs_keys: false,
+            browser_host_key: None,
+            problems: Arc::default(),
+            clock_difference: 0,
+            notices: Arc::default(),
+        }
+    }
+
+    /// Returns whether it has to be called at the address in gossip. While its stream is open, another address is
+    /// outdated or forged.
+    fn has_moved(&self) -> bool {
+        self.reachability.is_heard()
+            && !self.reachability.is_streaming()
+            && self.address != self.member.address
+    }
+
+    fn route(&self) -> Route {
+        match self.link.as_ref().and_then(|link| link.through()) {
+            None => Route::Direct,
+            Some(_) => Route::Relayed,
+        }
+    }
+
     fn doubt_link(&self) {
         if let Some(link) = &self.link {
             link.doubt();
@@ -413,39 +475,8 @@ impl NodeView {
     /// Returns its host names. None if it is down and gossip no longer lists it: other servers may take
     /// its names then, because servers can be replaced.
     fn names(&self) -> Option<&HostNames> {
-        if self.live || self.listed {
-            Some(&self.member.as_ref()?.advert.names)
-        } else {
-            None
-        }
-    }
-}
-
-impl NodeRecord {
-    /// Counts a user whom this replica sent to the server. Returns the number of users of the last minute.
-    fn place(&mut self, user: &Username, now: Instant) -> u32 {
-        self.placed.retain(|(placed, _)| placed != user);
-        if self.placed.len() >= MAX_PLACED {
-            self.placed.pop_front();
-        }
-        self.placed.push_back((user.clone(), now));
-        self.n_placed(now)
-    }
-
-    /// Forgets old placements. Returns the number of users of the last minute.
-    fn n_placed(&mut self, now: Instant) -> u32 {
-        self.placed.retain(|(_, at)| now < *at + REMEMBERED_FOR);
-        let of_last_minute = self.placed.iter().filter(|(_, at)| now < *at + PLACED_FOR);
-        u32::try_from(of_last_minute.count()).unwrap_or(u32::MAX)
-    }
-
-    /// Returns whether this replica sent the user there a short time ago, and forgets it.
-    fn forget_placed(&mut self, user: &Username, now: Instant) -> bool {
-        let found = self
-            .placed
-            .iter()
-            .position(|(placed, at)| placed == user && now < *at + REMEMBERED_FOR);
-        found.and_then(|idx| self.placed.remove(idx)).is_some()
+        let is_known = self.reachability.is_live() || self.reachability.is_listed();
+        is_known.then_some(&self.member.advert.names)
     }
 }
 
@@ -462,26 +493,8 @@ fn unknown_state() -> NodeState {
     }
 }
 
-/// The minimum time that logins avoid a suspect server.
-const SUSPICION: Duration = Duration::from_secs(5);
-
-/// Time after [`SUSPICION`] until an open stream proves that its server is alive: the pings of the
-/// connection detect a dead host within 10 s.
-const STREAM_CHECKED: Duration = Duration::from_secs(5);
-
-/// Failed logins at a server with an open stream belong to one outage if they are closer than this. Longer than
-/// users wait until they try again.
-const FAILURE_KEPT: Duration = Duration::from_secs(90);
-
-/// How long this replica counts the users whom it sent to a server.
-const PLACED_FOR: Duration = Duration::from_secs(60);
-
-/// How long it remembers whom it sent there: until the agent has reported that no session was started, which takes a
-/// minute.
-const REMEMBERED_FOR: Duration = Duration::from_secs(120);
-
-/// Limit of the users that are counted for one server. No replica sends so many there in a minute.
-const MAX_PLACED: usize = 10_000;
+/// Operators see for a week that a server is down. After that, they have probably removed it on purpose.
+const SHOWN_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@ use futures_util::future::BoxFuture;
 use gossip::{Member, Members};
 use pki::Role;
 use proto::{
-    Advert, Counts, Generation, HostNames, Load, NodeId, NodeState, Readiness, Session, SessionId,
-    SessionState, Username, Version,
+    Advert, Counts, Generation, HostNames, Load, NodeId, NodeState, Problem, Readiness, Session,
+    SessionId, SessionState, Username, Version,
 };
 
 use runtime::Clock;
@@ -18,7 +18,8 @@ use tokio::time::Instant;
 
 use super::FarmView;
 use super::event::{Changes, NoticeChanges, WatchUpdate};
-use super::state::{FarmState, RECONNECT_LIMIT};
+use super::reachability::RECONNECT_TIMEOUT;
+use super::state::FarmState;
 use crate::farm::history::History;
 use crate::farm::network::{Endpoint, Network, Transport};
 use crate::net::probe::is_open;
@@ -44,6 +45,10 @@ impl Network for OnlyProbes {
     fn probe(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(is_open(address))
     }
+}
+
+pub(crate) fn problem() -> Problem {
+    Problem::new(proto::Code::PortClosed, "its port is closed")
 }
 
 pub(crate) fn node(name: &str) -> NodeId {
@@ -167,7 +172,7 @@ pub(crate) fn view_of(
             farm.watch_broke(&silent.node, now);
         }
         farm.apply_members(members, now);
-        farm.tick(now + RECONNECT_LIMIT);
+        farm.tick(now + RECONNECT_TIMEOUT);
     }
     farm.view().clone()
 }

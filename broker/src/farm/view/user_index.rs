@@ -1,23 +1,12 @@
 //! The servers on which each user has sessions or reservations, so that a login looks only at these.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use proto::{NodeId, Revision, Session, Username};
-use tokio::time::Instant;
+use proto::{NodeId, Username};
 
-/// What a user has on one server.
-#[derive(Clone, Debug, Default)]
-pub struct UserOnServer {
-    pub sessions: Vec<Session>,
-    /// When this replica learned of the reservation for the user, if there is one.
-    pub reserved: Option<Instant>,
-    /// A state of the server from before the reservation.
-    pub reserved_after: Revision,
-    /// Whether this replica expects the reservation, and no stream has reported it.
-    pub is_expected: bool,
-}
+use super::occupancy::Occupancy;
 
 /// Users with their servers, in parts by the hash of the user. Snapshots share the parts, so that a
 /// change copies only one, and the list of parts, since most snapshots have the same users.
@@ -46,16 +35,11 @@ impl UserIndex {
     }
 
     /// Applies a change of the users of one server.
-    pub(super) fn update(
-        &mut self,
-        node: &NodeId,
-        before: &HashMap<Username, UserOnServer>,
-        after: &HashMap<Username, UserOnServer>,
-    ) {
-        for user in after.keys().filter(|user| !before.contains_key(*user)) {
+    pub(super) fn update(&mut self, node: &NodeId, before: &Occupancy, after: &Occupancy) {
+        for user in after.users_missing_in(before) {
             self.part(user).insert((user.clone(), node.clone()));
         }
-        for user in before.keys().filter(|user| !after.contains_key(*user)) {
+        for user in before.users_missing_in(after) {
             self.part(user).remove(&(user.clone(), node.clone()));
         }
     }

@@ -193,9 +193,10 @@ impl UserPage {
                     _ => notice.text(desktop.node.short(), &runtime::local_time(notice.time)),
                 });
             }
-            let here = server.users.get(&desktop.account);
-            let exists = here.is_some_and(|here| here.sessions.iter().any(|it| it.id == *session));
-            (server.followed && !exists).then(|| "Your session has ended.".to_owned())
+            let here = server.occupancy.of_user(&desktop.account);
+            let exists = here.sessions.iter().any(|known| known.id == *session);
+            (server.reachability.is_streaming() && !exists)
+                .then(|| "Your session has ended.".to_owned())
         };
         let mut views = self.feed.views();
         let view = timeout(NOTICE_LIMIT, views.wait_for(|view| why(view).is_some())).await;

@@ -33,12 +33,11 @@ pub(super) fn own_sessions(view: &FarmView, user: &User) -> Vec<OwnSession> {
         .nodes()
         .filter(|it| user.servers.contains(it.node.as_str()))
     {
-        let here = server.users.get(&user.account);
-        for session in here.into_iter().flat_map(|here| &here.sessions) {
+        for session in server.occupancy.of_user(&user.account).sessions {
             own.push(OwnSession {
                 node: server.node.clone(),
                 session: session.clone(),
-                server_down: !server.live,
+                server_down: !server.reachability.is_live(),
             });
         }
     }

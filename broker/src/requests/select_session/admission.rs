@@ -40,8 +40,8 @@ pub(super) async fn admission(
 
 /// Only the view knows the profile of a session.
 fn can_resume(selection: &Selection<'_>, server: &NodeView, record: &SessionRecord) -> bool {
-    let here = server.users.get(selection.user);
-    let known = here.and_then(|here| here.sessions.iter().find(|it| it.id == record.id));
+    let here = server.occupancy.of_user(selection.user);
+    let known = here.sessions.iter().find(|it| it.id == record.id);
     selection.can_resume(known.unwrap_or(&record.summary()))
 }
 
@@ -61,7 +61,8 @@ async fn call(
         ..
     } = *selection;
     let node = &server.node;
-    let is_awaited = server.followed && (progress.is_patient || selection.has_session_on(node));
+    let is_awaited = server.reachability.is_streaming()
+        && (progress.is_patient || selection.has_session_on(node));
     let limit = if is_awaited {
         ADMIT_DEADLINE.max(progress.deadline.saturating_duration_since(Instant::now()))
     } else {

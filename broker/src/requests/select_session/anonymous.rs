@@ -44,7 +44,7 @@ fn ready<'a>(
         view.hosts()
             .resolve(host)
             .and_then(|node| view.node(node))
-            .is_none_or(|node| node.live && !node.is_suspect() && node.state.readiness.is_ready())
+            .is_none_or(|node| node.reachability.is_responsive() && node.state.readiness.is_ready())
     })
 }
 

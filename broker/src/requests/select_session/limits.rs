@@ -8,11 +8,11 @@ use std::time::Duration;
 use proto::{NodeId, Username};
 use tokio::time::Instant;
 
-use super::selection::{Cause, NoServer, Progress, Selection, UserLimit};
+use super::selection::{Cause, NoServer, Progress, Selection, UserLimit, UserSessions};
 use super::silent_servers::add_without_agent;
 use crate::access::names::is_same_in_any_case;
 use crate::farm::peers::claims::{Claim, Competitors};
-use crate::farm::view::{Admitted, FarmView, PlacedSession, UserSessions};
+use crate::farm::view::{Admitted, FarmView, PlacedSession};
 use crate::profiles::SessionProfile;
 
 /// The place of a login among those that compete for the same limits. It must be kept until the agents have
@@ -60,8 +60,10 @@ impl Turn {
     /// requests that timed out, and their logins have moved on.
     pub(super) fn was_answered(&self, selection: &Selection<'_>, node: &NodeId) -> bool {
         let Selection { view, user, .. } = *selection;
-        let here = view.node(node).and_then(|server| server.users.get(user));
-        let is_recent = |one: &Admitted| here.is_some_and(|it| one.revision > it.reserved_after);
+        let here = view
+            .node(node)
+            .and_then(|server| server.occupancy.of_user(user).reservation);
+        let is_recent = |one: &Admitted| here.is_some_and(|it| one.revision > it.after);
         let mut admitted = self.ahead.admitted.iter();
         admitted.any(|one| one.user == *user && one.node == *node && is_recent(one))
     }
@@ -70,7 +72,12 @@ impl Turn {
     /// reservation that never fitted into the limits.
     pub(super) fn check_reserved(&self, selection: &Selection<'_>) -> Result<(), NoServer> {
         // Those on silent servers have probably become sessions.
-        let is_silent = |node: &NodeId| selection.view.node(node).is_some_and(|it| !it.followed);
+        let is_silent = |node: &NodeId| {
+            selection
+                .view
+                .node(node)
+                .is_some_and(|it| !it.reachability.is_streaming())
+        };
         // Logins that only confirm a known reservation take no other place.
         let mut ahead = self.ahead.clone();
         let reservations = &self.of_user.reservations;
@@ -128,7 +135,7 @@ fn check_user(
     let mut n_of_user = n_counting(view, of_user, now);
     if !limit.has_account {
         for other in view.in_other_case(user) {
-            n_of_user += n_counting(view, &view.of_user(other), now);
+            n_of_user += n_counting(view, &UserSessions::collect(view, other), now);
         }
     }
     let is_same = |other: &Username| {
@@ -194,10 +201,8 @@ fn n_uncounted(
 /// Returns how many of these sessions and reservations count for the limit of their user.
 fn n_counting(view: &FarmView, of_user: &UserSessions, now: Duration) -> usize {
     let counts = |PlacedSession { node, session }: &&PlacedSession| {
-        let is_locked = view
-            .node(node)
-            .is_some_and(|it| it.has_locked(session, now));
-        session.is_resumable() && !is_locked
+        view.node(node)
+            .is_some_and(|server| server.can_resume(session, now))
     };
     of_user.sessions.iter().filter(counts).count() + of_user.reservations.len()
 }
@@ -224,7 +229,7 @@ mod tests {
         check_user(
             view,
             &user,
-            &view.of_user(&user),
+            &super::UserSessions::collect(view, &user),
             limit,
             &Competitors::default(),
             NOW,

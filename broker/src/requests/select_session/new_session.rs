@@ -9,8 +9,7 @@ use tokio::time::Instant;
 use super::existing_session::try_servers_with_reservations;
 use super::limits::Turn;
 use super::place::place;
-use super::selection::{LOGIN_LIMIT, NoServer, Progress, Selection};
-use crate::farm::view::UserSessions;
+use super::selection::{LOGIN_LIMIT, NoServer, Progress, Selection, UserSessions};
 use crate::requests::selected::{NewSession, Selected};
 
 /// Returns the server for a new session. `selected` has the sessions to resume.

@@ -49,7 +49,7 @@ pub(super) fn any_server_refused(selection: &Selection<'_>, progress: &Progress<
 fn has_unasked_suspects(selection: &Selection<'_>, progress: &Progress<'_>) -> bool {
     selection
         .live_servers()
-        .any(|node| node.is_suspect() && !progress.unresponsive.contains(&node.node))
+        .any(|node| node.reachability.is_suspect() && !progress.unresponsive.contains(&node.node))
 }
 
 async fn place_among<'a>(
@@ -57,12 +57,13 @@ async fn place_among<'a>(
     progress: &mut Progress<'a>,
     suspects: Suspects,
 ) -> Result<Selected, NoServer> {
-    let is_avoided = |node: &NodeView| matches!(suspects, Suspects::Excluded) && node.is_suspect();
+    let is_avoided =
+        |node: &NodeView| matches!(suspects, Suspects::Excluded) && node.reachability.is_suspect();
     let server_at = |idx| {
         selection.live_host(idx).map(|(_, node)| Server {
             node: &node.node,
             state: &node.state,
-            placed: node.placed,
+            placed: node.link.is_some().then_some(node.placed),
             suspect: is_avoided(node) || progress.unresponsive.contains(&node.node),
         })
     };

@@ -11,7 +11,7 @@ use tracing::{debug, info};
 use crate::config::Offered;
 use crate::farm::agents::Attempt;
 use crate::farm::names::address_for_client;
-use crate::farm::view::{FarmView, NodeView, ProfileServers, UserSessions};
+use crate::farm::view::{FarmView, NodeView, PlacedSession, ProfileServers};
 use crate::legacy_agents::LegacyServer;
 use crate::profiles::{ProfileHost, SessionProfile};
 use crate::requests::browser_wish::BrowserWish;
@@ -41,6 +41,29 @@ pub(super) struct Selection<'a> {
     pub(super) only_new: bool,
     /// None for X2Go clients.
     pub(super) browser: Option<&'a BrowserWish>,
+}
+
+/// The sessions and reservations of one user.
+#[derive(Clone, Debug, Default)]
+pub(super) struct UserSessions {
+    /// Sorted by server.
+    pub(super) sessions: Vec<PlacedSession>,
+    /// Servers with a reservation for the user, the latest one last.
+    pub(super) reservations: Vec<NodeId>,
+}
+
+impl UserSessions {
+    pub(super) fn collect(view: &FarmView, user: &Username) -> Self {
+        let servers = view.live_servers_with(user);
+        let mut reserved: Vec<_> = servers
+            .filter_map(|(server, here)| Some((here.reservation?.since, server.node.clone())))
+            .collect();
+        reserved.sort_unstable();
+        Self {
+            sessions: view.sessions_of(user),
+            reservations: reserved.into_iter().map(|(_, node)| node).collect(),
+        }
+    }
 }
 
 /// `max-sessions-per-user`, for one user.
@@ -105,7 +128,8 @@ impl<'a> Selection<'a> {
         };
         let has_port = |port| address_for_client(host, self.profile.sshport).port == port;
         let is_fit = self.browser.is_none() || server.serves_browsers();
-        (server.live && is_fit && self.only_port.is_none_or(has_port)).then_some((host, server))
+        (server.reachability.is_live() && is_fit && self.only_port.is_none_or(has_port))
+            .then_some((host, server))
     }
 
     /// Like [`Self::live_host`], by the name of the server.

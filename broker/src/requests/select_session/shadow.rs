@@ -62,7 +62,7 @@ async fn host_with_desktop<'p>(
     // Servers that are down or timed out recently would only delay the user.
     let servers = (0..all.count())
         .filter_map(|position| all.at(position))
-        .filter(|(_, node)| node.live && !node.is_suspect())
+        .filter(|(_, node)| node.reachability.is_responsive())
         .take(MAX_ASKED);
     let calls = TaskTracker::new();
     let mut answers = Vec::new();

@@ -12,11 +12,11 @@ use proto::{NodeId, Session};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use super::selection::{NoServer, Progress, Selection};
+use super::selection::{NoServer, Progress, Selection, UserSessions};
 use super::without_agent::accepts_ssh;
 use crate::farm::names::address_for_client;
 use crate::farm::network::Network;
-use crate::farm::view::{NodeView, UserOnServer, UserSessions};
+use crate::farm::view::{NodeView, PlacedSession, UserOnServer};
 use crate::profiles::DEFAULT_SSH_PORT;
 
 /// A session that the user does not get back.
@@ -78,15 +78,15 @@ fn may_have_desktop(
     selection: &Selection<'_>,
     progress: &Progress<'_>,
     server: &NodeView,
-    here: &UserOnServer,
+    here: &UserOnServer<'_>,
 ) -> bool {
     let node = &server.node;
     if selection.mesh.position(node).is_none() || progress.refused_for_good.contains(node) {
         return false;
     }
     // A reservation may have become a session since the agent last reported.
-    let is_outdated = !server.followed || progress.unresponsive.contains(node);
-    let may_have_started = is_outdated && here.reserved.is_some();
+    let is_outdated = !server.reachability.is_streaming() || progress.unresponsive.contains(node);
+    let may_have_started = is_outdated && here.reservation.is_some();
     let has_ended = progress.without_session.contains(node);
     may_have_started || (!has_ended && here.sessions.iter().any(|it| selection.can_resume(it)))
 }
@@ -94,16 +94,21 @@ fn may_have_desktop(
 /// Adds the user's last known sessions and reservations on servers that count as down, but whose hosts are alive.
 pub(super) async fn add_without_agent(selection: &Selection<'_>, of_user: &mut UserSessions) {
     let servers = selection.view.servers_with(selection.user);
-    let down = servers.filter(|(server, _)| !server.live);
+    let down = servers.filter(|(server, _)| !server.reachability.is_live());
     let checks = down.take(MAX_SERVERS).map(|(server, here)| async move {
         let is_alive = is_host_alive(selection, server).await;
         is_alive.then_some((&server.node, here))
     });
     for (node, here) in join_all(checks).await.into_iter().flatten() {
-        of_user.sessions.extend(here.placed_on(node));
+        of_user
+            .sessions
+            .extend(here.sessions.iter().map(|session| PlacedSession {
+                node: node.clone(),
+                session: session.clone(),
+            }));
         of_user
             .reservations
-            .extend(here.reserved.map(|_| node.clone()));
+            .extend(here.reservation.map(|_| node.clone()));
     }
 }
 
@@ -123,11 +128,14 @@ pub(super) fn report_second_desktop(selection: &Selection<'_>, lost: &[LostSessi
 /// Returns whether another member hears the agent, or its host answers at the port of the agent or of sshd.
 async fn is_host_alive(selection: &Selection<'_>, server: &NodeView) -> bool {
     // A server that was renamed reports its sessions under its new name.
-    let has_its_address = |other: &NodeView| other.followed && other.address == server.address;
-    if !server.followed && selection.view.nodes().any(|other| has_its_address(other)) {
+    let has_its_address =
+        |other: &NodeView| other.reachability.is_streaming() && other.address == server.address;
+    if !server.reachability.is_streaming()
+        && selection.view.nodes().any(|other| has_its_address(other))
+    {
         return false;
     }
-    if server.is_heard() {
+    if server.reachability.is_heard() {
         return true;
     }
     let network = selection.services.feed.network();

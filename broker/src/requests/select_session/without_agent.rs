@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use proto::{Revision, Username, Version};
+use proto::Username;
 use tokio::net::lookup_host;
 use tracing::info;
 
@@ -77,12 +77,11 @@ async fn expect_session(selection: &Selection<'_>, host: &ProfileHost) {
     let Some(server) = view.hosts().resolve(host).and_then(|node| view.node(node)) else {
         return;
     };
-    let Revision(generation, Version(version)) = server.revision;
     let admitted = Admitted {
         user: selection.user.clone(),
         profile: selection.profile.id.clone(),
         node: server.node.clone(),
-        revision: Revision(generation, Version(version.saturating_add(1))),
+        revision: server.occupancy.next_revision(),
     };
     services.peers.claims().admit(admitted.clone());
     services.feed.report(FarmEvent::Unasked(admitted));

@@ -63,7 +63,7 @@ impl FarmState {
             if !self.record(&server.node).claim_ended_session(now) {
                 return;
             }
-            let mut sessions = server.users.values().flat_map(|here| &here.sessions);
+            let mut sessions = server.occupancy.sessions();
             if let Some(session) = sessions.find(|session| session.id == *id) {
                 let time = self.history.now().as_secs();
                 let notice = Notice::new(session, Kind::Ended, Cause::Limit, time);

@@ -1,24 +1,180 @@
-//! Checks of what servers report about themselves.
+//! Applies what agents say about their servers: in their watch streams, in answers to logins, and to other brokers.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use proto::{Load, NodeId};
+use proto::{Generation, Load, NodeId, NodeState, Readiness, Revision};
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
-use super::{FarmState, NodeRecord};
+use super::{FarmState, NodeView};
+use crate::farm::view::event::{Admitted, Changes, FailedStart, PeerReport, WatchUpdate};
+use crate::farm::view::occupancy::{Origin, Report, ReportKind};
+use crate::farm::view::reachability::Event;
 
 impl FarmState {
-    /// Returns a reported load with a capacity within the configured bounds.
-    pub(super) fn bounded(
+    /// Applies an update from a server's watch stream. Returns whether more than its load has changed. The
+    /// caller has to call [`Self::reindex`] then.
+    pub(in crate::farm::view) fn watched(
         &mut self,
         node: &NodeId,
-        load: Option<Load>,
+        mut update: WatchUpdate,
         now: Instant,
-    ) -> Option<Load> {
+    ) -> bool {
+        let Some(mut next) = self.node(node) else {
+            return false;
+        };
+        if !next.reachability.is_live() {
+            // Only a new stream, which begins with a snapshot, proves that a server is back. Its agent must not
+            // be stopping.
+            if !update.is_snapshot || update.state.readiness == Readiness::Leaving {
+                return false;
+            }
+            self.record(node).is_joining = true;
+        }
+        if update.is_snapshot {
+            next.reachability.apply(Event::Opened(next.route()), now);
+            next.problems = Arc::default();
+            // The generation increases with each start of an agent. If a copy of the server has reported a
+            // higher one, the reports of this server would otherwise be ignored.
+            next.state.generation = Generation::default();
+        }
+        let has_notices = self.apply_notices(&mut next, &mut update, now);
+        let has_news = has_notices || has_news(&next, &update);
+        next.reachability.apply(Event::Reported, now);
+        self.apply_state(&mut next, &update.state, now);
+        for failed in update.failed_starts {
+            self.add_failed_start(node, &failed, now);
+        }
+        // An agent that has just started does not know its load yet, so it gets no sessions.
+        if next.state.load.is_some() {
+            self.log_joined(&next, now);
+        }
+        next.installs_keys = update.installs_keys;
+        next.browser_host_key = update.browser_host_key;
+        next.clock_difference = update.clock_difference;
+        if let Some(problems) = update.problems {
+            next.problems = problems;
+        }
+        let report = Report {
+            kind: if update.is_snapshot {
+                ReportKind::Snapshot
+            } else {
+                ReportKind::Changes
+            },
+            revision: update.state.revision(),
+            profiles: update.profiles,
+            changes: update.changes,
+        };
+        let n_more = next.occupancy.apply(report, now);
+        if n_more > 0 && self.record(node).claim_log_line(now) {
+            warn!(%node, n_more, "the server reports too many sessions and reservations; some are ignored");
+        }
+        self.replace(next, now);
+        has_news
+    }
+
+    /// Applies the state in a server's answer, and the reservation for a user whom it has admitted.
+    pub(in crate::farm::view) fn answered(
+        &mut self,
+        node: &NodeId,
+        reported: &NodeState,
+        admitted: Option<Admitted>,
+        now: Instant,
+    ) {
+        let Some(mut next) = self.node(node) else {
+            return;
+        };
+        next.reachability.apply(Event::Answered, now);
+        self.apply_state(&mut next, reported, now);
+        if let Some(admitted) = admitted {
+            next.placed = self.record(node).place(&admitted.user, now);
+            next.occupancy.expect(admitted, Origin::Admitted, now);
+        }
+        self.replace(next, now);
+    }
+
+    /// Applies a reservation that is not from an answer to this broker.
+    pub(in crate::farm::view) fn expect(
+        &mut self,
+        admitted: Admitted,
+        origin: Origin,
+        now: Instant,
+    ) {
+        if let Some(mut next) = self.node(&admitted.node) {
+            next.occupancy.expect(admitted, origin, now);
+            self.replace(next, now);
+        }
+    }
+
+    /// Applies what another broker knows of a server. Returns whether the sessions have changed.
+    pub(in crate::farm::view) fn peer_reported(&mut self, peer: PeerReport, now: Instant) -> bool {
+        let Some(mut next) = self.node(&peer.node) else {
+            return false;
+        };
+        if peer.is_reached {
+            next.reachability.apply(Event::ReachedByPeer, now);
+        }
+        let known = next.occupancy.revision();
+        let is_newer = |sessions: &WatchUpdate| {
+            !next.reachability.is_streaming() && sessions.state.revision() > known
+        };
+        let sessions = peer.sessions.filter(is_newer);
+        let has_news = sessions.is_some();
+        if let Some(sessions) = sessions {
+            let sent_at = now.checked_sub(peer.silent_for);
+            if known == Revision::default() {
+                next.reachability.apply(Event::LastReport(sent_at), now);
+            }
+            let report = Report {
+                kind: ReportKind::ThroughPeer {
+                    sent_at: sent_at.unwrap_or(now),
+                },
+                revision: sessions.state.revision(),
+                profiles: sessions.profiles,
+                changes: sessions.changes,
+            };
+            next.occupancy.apply(report, now);
+        }
+        self.replace(next, now);
+        has_news
+    }
+
+    /// Handles a server whose agent has a version that this broker does not understand.
+    pub(in crate::farm::view) fn not_understood(&mut self, node: &NodeId, now: Instant) {
+        let Some(mut next) = self.node(node) else {
+            return;
+        };
+        let version = &next.member.advert.software;
+        next.state.readiness = Readiness::NotReady {
+            reason: format!("{node} has version {version}: update it"),
+        };
+        self.replace(next, now);
+    }
+
+    /// Warns about a server that would get more than its share of new sessions.
+    pub(in crate::farm::view) fn over_share(&mut self, node: &NodeId, now: Instant) {
+        if self.record(node).claim_warning(now) {
+            warn!(%node, "a server would get more than its share of new sessions, so others are preferred; if it was not empty before, check the load that it reports");
+        }
+    }
+
+    /// Applies a state that a server has reported, unless a newer one is known. Its version increases with each
+    /// change, its generation with each start of the agent.
+    fn apply_state(&mut self, server: &mut NodeView, reported: &NodeState, now: Instant) {
+        if reported.revision() >= server.state.revision() {
+            let load = self.bounded(&server.node, reported.load, now);
+            server.state = NodeState {
+                load: load.or(server.state.load),
+                ..reported.clone()
+            };
+        }
+    }
+
+    /// Returns a reported load with a capacity within the configured bounds.
+    fn bounded(&mut self, node: &NodeId, load: Option<Load>, now: Instant) -> Option<Load> {
         let reported = load?;
         let bounded = self.bounds.apply(reported);
-        if bounded != reported && self.claim_warning(node, now) {
+        if bounded != reported && self.record(node).claim_warning(now) {
             let cores = reported.cores;
             let memory_mb = reported.memory_total_mb;
             warn!(%node, cores, memory_mb, "a server reports more than max-server-cores or max-server-memory; only the maximum counts");
@@ -26,60 +182,46 @@ impl FarmState {
         Some(bounded)
     }
 
-    /// Warns about a server that would get more than its share of new sessions.
-    pub(in crate::farm::view) fn over_share(&mut self, node: &NodeId, now: Instant) {
-        if self.claim_warning(node, now) {
-            warn!(%node, "a server would get more than its share of new sessions, so others are preferred; if it was not empty before, check the load that it reports");
+    /// Adds to the history what became of a login, if this replica sent the user there. The history of the
+    /// others does not have the login.
+    fn add_failed_start(&mut self, node: &NodeId, failed: &FailedStart, now: Instant) {
+        let missed = format!("on {node}: no session was started");
+        if failed.is_revoked {
+            let what = format!("on {node}: the session has started after all");
+            return self.history.correct(&failed.user, node, &missed, what);
         }
+        if !self.record(node).forget_placed(&failed.user, now) {
+            return;
+        }
+        let what = match failed.lasted {
+            None => missed,
+            Some(seconds) => format!("on {node}: the session ended after {seconds} s"),
+        };
+        self.history.login(&failed.user, node.as_str(), what);
     }
 
-    /// Returns whether a warning about this server is allowed now, and counts it. The rate is limited,
-    /// since each login could cause one.
-    fn claim_warning(&mut self, node: &NodeId, now: Instant) -> bool {
+    /// Logs that a server has joined or returned, once.
+    fn log_joined(&mut self, server: &NodeView, now: Instant) {
+        let node = &server.node;
         let record = self.record(node);
-        let last = record.warned_at;
-        let is_due = last.is_none_or(|at| now.saturating_duration_since(at) >= WARN_EVERY);
-        if is_due {
-            record.warned_at = Some(now);
+        if !record.is_joining {
+            return;
         }
-        is_due
+        record.is_joining = false;
+        if record.claim_log_line(now) {
+            info!(%node, address = %server.address, "member joined");
+            self.history.server_changed(node, "joined".to_owned());
+        }
     }
 }
 
-impl NodeRecord {
-    /// Returns whether a log line and an event are allowed for a message of this server, and counts
-    /// them. Without a limit, a hostile server could push all others out of the history.
-    pub(super) fn claim_log_line(&mut self, now: Instant) -> bool {
-        claim(&mut self.log_due, LOG_EVERY, LOG_BURST, now)
-    }
-
-    /// The same for an event about a session that was suspended or ended. A server can end many at once.
-    pub(super) fn claim_ended_session(&mut self, now: Instant) -> bool {
-        claim(&mut self.ended_due, ENDED_EVERY, ENDED_BURST, now)
-    }
+/// Returns whether requests have to see an update at once, apart from its notices.
+fn has_news(server: &NodeView, update: &WatchUpdate) -> bool {
+    update.is_snapshot
+        || update.changes != Changes::default()
+        || update.problems.is_some()
+        || server.occupancy.has_pending()
+        || *server.occupancy.reported_profiles() != update.profiles
+        || server.state.counts != update.state.counts
+        || server.state.readiness != update.state.readiness
 }
-
-/// Returns whether another event is allowed, and counts it. `due` is when the full limit is available again.
-fn claim(due: &mut Option<Instant>, every: Duration, burst: u32, now: Instant) -> bool {
-    let next_due = due.map_or(now, |due| due.max(now)) + every;
-    let is_allowed = next_due <= now + every * burst;
-    if is_allowed {
-        *due = Some(next_due);
-    }
-    is_allowed
-}
-
-/// Visible in the log, but not once per login.
-const WARN_EVERY: Duration = Duration::from_secs(600);
-
-/// About 3000 lines per day: a small part of the history.
-const LOG_EVERY: Duration = Duration::from_secs(30);
-
-/// At this rate, a server alone fills the history in 16 hours.
-const ENDED_EVERY: Duration = Duration::from_secs(3);
-
-/// A restart needs a few lines.
-const LOG_BURST: u32 = 20;
-
-/// More than the sessions of a server, all of which a drain can end.
-const ENDED_BURST: u32 = 1000;

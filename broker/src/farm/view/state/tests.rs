@@ -13,13 +13,13 @@ use proto::{Advert, NodeId, Readiness, SessionId, SessionProfileId, Version};
 use runtime::Clock;
 use tokio::time::Instant;
 
-use super::watched::MAX_ENTRIES;
-use super::{
-    FAILURE_KEPT, FarmState, NodeView, PLACED_FOR, RECONNECT_LIMIT, STREAM_CHECKED, SUSPICION,
-};
+use super::record::PLACED_FOR;
+use super::{FarmState, NodeView};
 use crate::farm::history::History;
 use crate::farm::view::STILL_COUNTED;
 use crate::farm::view::event::{Changes, RememberedServer, WatchUpdate};
+use crate::farm::view::occupancy::MAX_ENTRIES;
+use crate::farm::view::reachability::{FAILURE_KEPT, RECONNECT_TIMEOUT, STREAM_CHECKED, SUSPICION};
 use crate::farm::view::testing::{empty_farm, member, node, session, snapshot, state, user};
 use crate::placement::CapacityBounds;
 use crate::profiles::{ProfileHost, SessionProfiles};
@@ -61,7 +61,7 @@ fn s1(farm: &FarmState) -> &NodeView {
 }
 
 fn n_sessions(farm: &FarmState, name: &str) -> usize {
-    farm.view().of_user(&user(name)).sessions.len()
+    farm.view().sessions_of(&user(name)).len()
 }
 
 #[test]
@@ -70,9 +70,9 @@ fn sessions_of_a_limited_profile_still_count_when_their_server_has_just_gone_dow
     farm.watched(&node("s1"), update(2, Changes::default()), now);
     assert_eq!(farm.view().n_sessions_of(&cad(), now), 7);
     farm.watch_broke(&node("s1"), now);
-    let down = now + RECONNECT_LIMIT;
+    let down = now + RECONNECT_TIMEOUT;
     farm.apply_members(&Members::default(), down);
-    assert!(!s1(&farm).live);
+    assert!(!s1(&farm).reachability.is_live());
     let almost = STILL_COUNTED - Duration::from_secs(1);
     assert_eq!(farm.view().n_sessions_of(&cad(), down + almost), 7);
     assert_eq!(farm.view().n_sessions_of(&cad(), down + STILL_COUNTED), 0);
@@ -83,15 +83,15 @@ fn server_that_seems_dead_at_the_start_is_called() {
     let now = Instant::now();
     let mut farm = empty_farm(now);
     assert_eq!(gossip(&mut farm, false, now).len(), 1);
-    assert!(!s1(&farm).live);
+    assert!(!s1(&farm).reachability.is_live());
     assert!(!farm.view().never_had_agent(&host("s1")));
     farm.watched(&node("s1"), snapshot(1, 1, vec![]), now);
-    assert!(s1(&farm).live, "gossip was wrong");
+    assert!(s1(&farm).reachability.is_live(), "gossip was wrong");
     farm.watch_broke(&node("s1"), now);
-    farm.tick(now + RECONNECT_LIMIT);
-    assert!(!s1(&farm).live);
+    farm.tick(now + RECONNECT_TIMEOUT);
+    assert!(!s1(&farm).reachability.is_live());
     assert_eq!(gossip(&mut farm, true, now).len(), 1);
-    assert!(s1(&farm).live);
+    assert!(s1(&farm).reachability.is_live());
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn server_with_an_advert_of_another_version_has_an_agent() {
         ..Member::clone(&member("s1", true))
     };
     farm.apply_members(&Members::from_iter([Arc::new(other)]), now);
-    assert!(s1(&farm).live);
+    assert!(s1(&farm).reachability.is_live());
     assert!(!farm.view().never_had_agent(&host("s1")));
     farm.not_understood(&node("s1"), now);
     let shown = s1(&farm).state.readiness.to_string();
@@ -147,11 +147,11 @@ fn sessions_of_a_lost_server_stay_known_until_its_agent_reports_again() {
         last.state.readiness = readiness;
         farm.watched(&node("s1"), last, now);
         farm.watch_broke(&node("s1"), now);
-        let later = now + RECONNECT_LIMIT;
+        let later = now + RECONNECT_TIMEOUT;
         // Gossip may hear the new agent before it has sent its sessions.
         for is_live in [false, true] {
             gossip(&mut farm, is_live, later);
-            assert_eq!(s1(&farm).live, is_live);
+            assert_eq!(s1(&farm).reachability.is_live(), is_live);
             assert_eq!((known(&farm, "alice"), known(&farm, "bob")), (1, 0));
             assert_eq!(since(&farm), Some(now));
         }
@@ -222,17 +222,17 @@ fn renamed_server_keeps_its_old_name() {
         ..Member::clone(&member("ts-berlin", true))
     };
     let members = Members::from_iter([member("s1", false), Arc::new(renamed)]);
-    farm.apply_members(&members, now + RECONNECT_LIMIT);
+    farm.apply_members(&members, now + RECONNECT_TIMEOUT);
     let server = |farm: &FarmState| farm.view().hosts().resolve(&host("s1")).cloned();
     assert_eq!(server(&farm), Some(node("s1")), "it may return");
     let new = node("ts-berlin");
     let sessions = vec![session("alice", "alice-50")];
-    farm.watched(&new, snapshot(1, 1, sessions), now + RECONNECT_LIMIT);
-    farm.tick(now + RECONNECT_LIMIT);
+    farm.watched(&new, snapshot(1, 1, sessions), now + RECONNECT_TIMEOUT);
+    farm.tick(now + RECONNECT_TIMEOUT);
     assert_eq!(server(&farm), Some(new.clone()));
     // Gossip drops the old name.
     let members = Members::from_iter(members.iter().filter(|member| member.live).cloned());
-    farm.apply_members(&members, now + RECONNECT_LIMIT);
+    farm.apply_members(&members, now + RECONNECT_TIMEOUT);
     assert_eq!(server(&farm), Some(new));
 }
 
@@ -276,18 +276,22 @@ fn server_without_gossip_is_down_only_when_its_stream_stays_closed() {
     farm.watch_broke(&node("s1"), now);
     farm.tick(now + Duration::from_secs(1));
     let view = s1(&farm);
-    assert!(view.live && !view.followed && view.is_suspect());
+    assert!(
+        view.reachability.is_live()
+            && !view.reachability.is_streaming()
+            && view.reachability.is_suspect()
+    );
     assert_eq!(n_sessions(&farm, "alice"), 1);
-    let later = now + RECONNECT_LIMIT;
+    let later = now + RECONNECT_TIMEOUT;
     farm.tick(later);
     assert_eq!(n_sessions(&farm, "alice"), 0);
-    assert!(!s1(&farm).live);
+    assert!(!s1(&farm).reachability.is_live());
     // It is still called, and its restarted agent answers.
     assert!(farm.apply_members(&Members::default(), later).is_empty());
     assert_eq!(farm.view().installs_keys(&host("s1")), None);
     farm.watched(&node("s1"), snapshot(2, 1, vec![]), later);
     farm.apply_members(&Members::default(), later);
-    assert!(s1(&farm).live);
+    assert!(s1(&farm).reachability.is_live());
     assert_eq!(farm.view().installs_keys(&host("s1")), Some(false));
 }
 
@@ -322,7 +326,7 @@ fn only_a_server_that_is_gone_loses_its_name() {
     farm.apply_members(&gossip, now);
     assert_eq!(named_s1(&farm), Some(node("s1")), "it is connected");
     farm.watch_broke(&node("s1"), now);
-    let later = now + RECONNECT_LIMIT;
+    let later = now + RECONNECT_TIMEOUT;
     farm.tick(later);
     assert_eq!(named_s1(&farm), Some(node("s2")));
     farm.watched(&node("s1"), snapshot(2, 1, vec![]), later);
@@ -347,7 +351,7 @@ fn restarted_agent_is_called_at_its_new_address() {
     // The old address may be forged, and does not end a working stream.
     farm.watched(&node("s1"), snapshot(2, 1, vec![]), now);
     assert!(gossip(&mut farm, true, now).is_empty());
-    assert!(s1(&farm).followed);
+    assert!(s1(&farm).reachability.is_streaming());
 }
 
 #[test]
@@ -359,8 +363,14 @@ fn server_that_went_down_stays_visible_for_a_week() {
     let down = now + Duration::from_secs(60);
     gossip(&mut farm, false, down);
     farm.apply_members(&Members::default(), down + Duration::from_secs(600));
-    assert_eq!((s1(&farm).live, s1(&farm).changed_at), (false, Some(down)));
-    assert_eq!(s1(&farm).users.len(), 2);
+    assert_eq!(
+        (
+            s1(&farm).reachability.is_live(),
+            s1(&farm).reachability.changed_at()
+        ),
+        (false, Some(down))
+    );
+    assert_eq!(s1(&farm).occupancy.users().count(), 2);
     let week = Duration::from_secs(7 * 24 * 3600);
     farm.apply_members(&Members::default(), down + week);
     assert_eq!(farm.view().nodes().count(), 0);
@@ -368,7 +378,7 @@ fn server_that_went_down_stays_visible_for_a_week() {
     let index = &farm.view().user_index;
     assert_eq!(index.servers(&user("alice")).next(), None);
     gossip(&mut farm, true, down);
-    assert!(s1(&farm).live && s1(&farm).users.is_empty());
+    assert!(s1(&farm).reachability.is_live() && s1(&farm).occupancy.users().next().is_none());
 }
 
 #[test]
@@ -376,12 +386,15 @@ fn new_data_clears_a_suspicion_after_some_seconds() {
     let (mut farm, now) = farm();
     farm.no_answer(&node("s1"), now);
     farm.tick(now + SUSPICION + STREAM_CHECKED);
-    assert!(s1(&farm).is_suspect(), "time alone is no proof");
+    assert!(
+        s1(&farm).reachability.is_suspect(),
+        "time alone is no proof"
+    );
     let soon = now + Duration::from_secs(1);
     farm.watched(&node("s1"), snapshot(1, 2, vec![]), soon);
-    assert!(s1(&farm).is_suspect());
+    assert!(s1(&farm).reachability.is_suspect());
     farm.watched(&node("s1"), update(3, Changes::default()), now + SUSPICION);
-    assert!(!s1(&farm).is_suspect());
+    assert!(!s1(&farm).reachability.is_suspect());
 }
 
 #[test]
@@ -392,13 +405,13 @@ fn restarted_idle_server_gets_sessions_again() {
     farm.watched(&node("s1"), snapshot(2, 1, vec![]), now);
     // Nothing changes on this server, so there is no further update.
     farm.tick(now + SUSPICION);
-    assert!(s1(&farm).is_suspect());
+    assert!(s1(&farm).reachability.is_suspect());
     farm.tick(now + SUSPICION + STREAM_CHECKED);
-    assert!(!s1(&farm).is_suspect());
+    assert!(!s1(&farm).reachability.is_suspect());
     // Without a stream there is no proof.
     farm.watch_broke(&node("s1"), now);
     farm.tick(now + Duration::from_secs(60));
-    assert!(s1(&farm).is_suspect());
+    assert!(s1(&farm).reachability.is_suspect());
 }
 
 #[test]
@@ -421,7 +434,13 @@ fn hosts_of_remembered_servers_are_not_outside_the_mesh() {
     };
     assert!(!is_outside(&farm, "s1") && is_outside(&farm, "s3"));
     farm.watched(&node("s2"), snapshot(1, 1, vec![]), now);
-    assert!(farm.view().node(&node("s2")).unwrap().live);
+    assert!(
+        farm.view()
+            .node(&node("s2"))
+            .unwrap()
+            .reachability
+            .is_live()
+    );
 
     // An operator has removed s1, which gossip may still list for some minutes.
     for name in ["s1", "s2"] {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::farm::view::Admitted;
+use crate::farm::view::occupancy::Origin;
 
 fn admitted(name: &str, version: u64) -> Admitted {
     Admitted {
@@ -12,10 +13,18 @@ fn admitted(name: &str, version: u64) -> Admitted {
     }
 }
 
+fn n_reservations(farm: &FarmState, name: &str) -> usize {
+    let user = user(name);
+    let servers = farm.view().live_servers_with(&user);
+    servers
+        .filter(|(_, here)| here.reservation.is_some())
+        .count()
+}
+
 #[test]
 fn placements_are_counted_for_a_minute_and_reserved_until_the_server_releases_them() {
     let (mut farm, now) = farm();
-    let is_reserved = |farm: &FarmState| !farm.view().of_user(&user("bob")).reservations.is_empty();
+    let is_reserved = |farm: &FarmState| n_reservations(farm, "bob") > 0;
     farm.watched(&node("s1"), snapshot(1, 5, vec![]), now);
     for (version, name) in [(6, "alice"), (7, "bob"), (7, "bob")] {
         farm.answered(
@@ -25,7 +34,7 @@ fn placements_are_counted_for_a_minute_and_reserved_until_the_server_releases_th
             now,
         );
     }
-    assert_eq!(s1(&farm).placed, Some(2));
+    assert_eq!(s1(&farm).placed, 2);
     assert!(is_reserved(&farm));
     let changes = Changes {
         released: vec![user("bob")],
@@ -43,7 +52,7 @@ fn placements_are_counted_for_a_minute_and_reserved_until_the_server_releases_th
         assert!(!is_reserved(&farm), "a late answer with version {version}");
     }
     farm.tick(now + PLACED_FOR);
-    assert_eq!(s1(&farm).placed, Some(0));
+    assert_eq!(s1(&farm).placed, 0);
 }
 
 #[test]
@@ -51,15 +60,15 @@ fn expected_reservation_ends_if_the_server_does_not_report_it() {
     let (mut farm, now) = farm();
     farm.watched(&node("s1"), snapshot(1, 5, vec![]), now);
     for name in ["alice", "bob"] {
-        farm.expected(admitted(name, 6), now);
+        farm.expect(admitted(name, 6), Origin::Admitted, now);
     }
-    assert_eq!(s1(&farm).users.len(), 2);
+    assert_eq!(farm.view().users().len(), 2);
     let changes = Changes {
         reserved: vec![user("bob")],
         ..Changes::default()
     };
     farm.watched(&node("s1"), update(6, changes), now);
-    assert_eq!(Vec::from_iter(s1(&farm).users.keys()), [&user("bob")]);
+    assert_eq!(Vec::from_iter(farm.view().users()), [&user("bob")]);
 }
 
 /// Returns a farm in which alice was sent to s1 while its agent was down. The agent is back, with these sessions.
@@ -68,22 +77,24 @@ fn farm_with_unasked(sessions: &[&str]) -> (FarmState, Instant) {
     let sessions = || sessions.iter().map(|id| session("alice", id)).collect();
     farm.watched(&node("s1"), snapshot(1, 5, sessions()), now);
     farm.watch_broke(&node("s1"), now);
-    farm.unasked(admitted("alice", 6), now);
+    farm.expect(admitted("alice", 6), Origin::Unasked, now);
     farm.watched(&node("s1"), snapshot(2, 1, sessions()), now);
     (farm, now)
 }
 
 /// Returns alice's reservations, and the sessions of her profile that no agent has reported.
 fn n_expected(farm: &FarmState, now: Instant) -> (usize, u32) {
-    let reservations = farm.view().of_user(&user("alice")).reservations;
-    (reservations.len(), farm.view().n_sessions_of(&cad(), now))
+    (
+        n_reservations(farm, "alice"),
+        farm.view().n_sessions_of(&cad(), now),
+    )
 }
 
 #[test]
 fn session_without_admission_is_expected_until_it_starts() {
     let (mut farm, now) = farm_with_unasked(&["alice-50"]);
     assert_eq!(n_expected(&farm, now), (1, 1));
-    assert!(!s1(&farm).is_behind(now + SUSPICION));
+    assert!(!s1(&farm).occupancy.is_report_overdue(now + SUSPICION));
     let sessions = ["alice-50", "alice-51"].map(|id| session("alice", id));
     farm.watched(&node("s1"), snapshot(2, 2, sessions.into()), now);
     assert_eq!(n_expected(&farm, now), (0, 0));
@@ -104,16 +115,4 @@ fn session_without_admission_is_expected_for_a_minute_or_until_the_agent_is_back
     assert_eq!(n_expected(&farm, now), (1, 1));
     farm.watched(&node("s1"), snapshot(3, 1, vec![]), now + after(62));
     assert_eq!(n_expected(&farm, now), (0, 0));
-}
-
-#[test]
-fn reservation_keeps_its_age_when_the_stream_is_reopened() {
-    let (mut farm, now) = farm();
-    let reserved = |farm: &FarmState| s1(farm).users[&user("bob")].reserved;
-    let mut update = snapshot(1, 5, vec![]);
-    update.changes.reserved.push(user("bob"));
-    farm.watched(&node("s1"), update.clone(), now);
-    farm.watch_broke(&node("s1"), now);
-    farm.watched(&node("s1"), update, now + SUSPICION);
-    assert_eq!(reserved(&farm), Some(now));
 }
