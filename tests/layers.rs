@@ -93,6 +93,16 @@ const PURE: &[&str] = &[
     "broker/src/ini.rs",
     "broker/src/ini",
     "broker/src/farm/names.rs",
+    "broker/src/farm/view/occupancy.rs",
+    "broker/src/farm/view/reachability.rs",
+    "broker/src/requests/select_session/action.rs",
+    "broker/src/requests/select_session/facts.rs",
+    "broker/src/requests/select_session/guards.rs",
+    "broker/src/requests/select_session/inquiry.rs",
+    "broker/src/requests/select_session/presence.rs",
+    "broker/src/requests/select_session/progress.rs",
+    "broker/src/requests/select_session/search.rs",
+    "broker/src/requests/select_session/selection.rs",
     "broker/src/placement.rs",
     "broker/src/placement",
     "broker/src/profiles.rs",
@@ -130,6 +140,8 @@ const IMPURE: &[&str] = &[
     "std::env",
     "SystemTime",
     "Instant::now",
+    ".elapsed()",
+    ".await",
     "Clock",
 ];
 
@@ -234,7 +246,8 @@ fn pure_modules_do_no_io() {
             let lines = code
                 .lines()
                 .filter(|line| !line.trim_start().starts_with("//"));
-            for line in lines {
+            // The caller passes the time in this type.
+            for line in lines.filter(|line| *line != "use tokio::time::Instant;") {
                 let found = IMPURE.iter().find(|word| line.contains(**word));
                 assert!(found.is_none(), "{}: {line}", file.display());
             }

@@ -30,6 +30,8 @@ mod responses;
 mod ssh;
 mod take_over;
 
+#[cfg(test)]
+pub(crate) use agent::testing;
 pub use agent::{LegacyAgent, LegacyHost, legacy_hosts};
 pub use agents::{LegacyAgents, LegacyNetwork};
 pub use call::{Call, OperandError};
@@ -38,5 +40,5 @@ pub use deadlines::{LIST_DEADLINE, SLOW_DEADLINE};
 pub(crate) use keys::install_key;
 pub use poll::Poller;
 pub use responses::{LegacyServer, Responses};
-pub(crate) use responses::{ask_all, first_answer, record_placement, servers_of};
+pub(crate) use responses::{ask_all, first_answer, list_servers, record_placement};
 pub(crate) use take_over::suspend;

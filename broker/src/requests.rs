@@ -44,7 +44,7 @@ pub use reply::{Answer, Reply};
 use request::{Request, Task};
 pub use scripted::Scripted;
 use select_session::select_session;
-pub use select_session::{Applicant, Cause, NoServer, select_server};
+pub use select_session::{Applicant, Cause, Client, NoServer, select_server};
 pub use selected::{GivenKey, NewSession, Selected, SelectedAgent};
 pub use services::FarmServices;
 use shared_account::with_login_as_user;

@@ -16,7 +16,7 @@ use broker::legacy_agents::{LegacyAgents, Poller};
 use broker::live_config::SettingsWatch;
 use broker::placement::{CapacityBounds, PlacementKey};
 use broker::requests::{
-    Applicant, BrowserWish, Cause, FarmServices, NewSession, Selected, select_server,
+    self, Applicant, BrowserWish, Cause, FarmServices, NewSession, Selected, select_server,
 };
 use broker::telemetry::metrics::RequestMetrics;
 use gossip::{Member, Members};
@@ -127,8 +127,11 @@ impl Replica {
             profile: backend.profiles.get(profile.id()).unwrap(),
             proof: None,
             has_account: true,
-            browser,
-            can_choose: client == Client::X2Go,
+            client: match (browser, client) {
+                (Some(wish), _) => requests::Client::Browser(wish),
+                (None, Client::X2Go) => requests::Client::Choosing,
+                (None, _) => requests::Client::Basic,
+            },
         };
         let host_at = |address: &str| self.wires.host_at(address.parse().unwrap());
         match select_server(&self.services, backend, applicant).await {

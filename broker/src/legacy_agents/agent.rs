@@ -168,7 +168,7 @@ fn node_of(host: &ProfileHost) -> Option<NodeId> {
 const MAX_HOSTS: usize = 64;
 
 #[cfg(test)]
-pub(super) mod testing {
+pub(crate) mod testing {
     use std::os::unix::fs::PermissionsExt;
     use std::time::Duration;
 

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use proto::{NodeId, SessionRecord, Username};
+use proto::{NodeId, NodeState, SessionRecord, Username};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -14,7 +14,7 @@ use super::call::Call;
 use super::caller::CallError;
 use super::deadlines::{LIST_DEADLINE, SLOW_DEADLINE};
 use super::{answer, figures};
-use crate::farm::view::{NodeView, PlacedSession};
+use crate::farm::view::PlacedSession;
 use crate::profiles::ProfileHost;
 
 /// The user's sessions, as listed by each agent that answered.
@@ -26,8 +26,9 @@ pub struct Responses(HashMap<LegacyAgent, Vec<SessionRecord>>);
 pub struct LegacyServer<'p> {
     pub host: &'p ProfileHost,
     pub agent: LegacyAgent,
-    /// The server's state, for placement.
-    pub view: NodeView,
+    pub node: NodeId,
+    /// An estimate from the agent's figures, for placement.
+    pub state: NodeState,
     /// The user's sessions on the server, suspended ones first. None if the agent did not answer. The login does not
     /// ask a legacy server for admission: any `Some`, even an empty list, means that the server accepts the user.
     pub sessions: Option<Vec<SessionRecord>>,
@@ -174,27 +175,25 @@ pub(super) async fn count_sessions(agents: &LegacyAgents, agent: &LegacyAgent, u
     }
 }
 
-/// Combines hosts and responses into the servers that placement and login use.
-pub(crate) fn servers_of<'p>(
+/// Queries these hosts for the user's sessions, and returns them as a login sees them.
+pub(crate) async fn list_servers<'p>(
     agents: &LegacyAgents,
     hosts: &[LegacyHost<'p>],
-    responses: &Responses,
+    user: &Username,
 ) -> Vec<LegacyServer<'p>> {
-    let now = Instant::now();
-    let server = |host: &LegacyHost<'p>| {
-        let sessions = responses.sessions(host);
-        LegacyServer {
-            view: view(agents, host, sessions.is_some(), now),
-            sessions,
-            host: host.host,
-            agent: host.agent.clone(),
-        }
+    let responses = ask_all(agents, hosts, user).await;
+    let server = |host: &LegacyHost<'p>| LegacyServer {
+        host: host.host,
+        node: host.node.clone(),
+        agent: host.agent.clone(),
+        state: estimate_state(agents, host),
+        sessions: responses.sessions(host),
     };
     hosts.iter().map(server).collect()
 }
 
-/// Returns a legacy server in the form in which placement gets the servers of the mesh.
-fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Instant) -> NodeView {
+fn estimate_state(agents: &LegacyAgents, host: &LegacyHost<'_>) -> NodeState {
+    let now = Instant::now();
     let connection = agents.connection(&host.agent);
     let state = connection.state();
     let load = match host.agent.transport {
@@ -205,19 +204,13 @@ fn view(agents: &LegacyAgents, host: &LegacyHost<'_>, answered: bool, now: Insta
     let n_sessions = state
         .figures
         .n_sessions(|name| host_has_name(host.host, name));
-    let in_flight = state.in_flight(&host.node, now);
-    NodeView::legacy(
-        &host.node,
-        figures::state(load, n_sessions, in_flight),
-        answered,
-        now,
-    )
+    figures::state(load, n_sessions, state.in_flight(&host.node, now))
 }
 
 /// Records that a user was sent to this server for a new session.
 pub(crate) fn record_placement(agents: &LegacyAgents, server: &LegacyServer<'_>) {
     let connection = agents.connection(&server.agent);
-    let node = &server.view.node;
+    let node = &server.node;
     connection.state().record_placement(node, Instant::now());
 }
 
@@ -225,7 +218,7 @@ pub(crate) fn record_placement(agents: &LegacyAgents, server: &LegacyServer<'_>)
 mod tests {
     use proto::{SessionRecord, SessionState, Username};
 
-    use super::{LegacyAgents, LegacyHost, Responses, ask_all, first_answer, servers_of};
+    use super::{LegacyAgents, LegacyHost, Responses, ask_all, first_answer, list_servers};
     use crate::legacy_agents::agent::testing::{legacy_hosts_of, profile, program};
     use crate::profiles::AgentQueryMode::{self, Local, Ssh};
 
@@ -299,12 +292,8 @@ mod tests {
         let alice = Username::parse("alice").unwrap();
         let connection = agents.connection(&hosts[0].agent);
         connection.state().is_silent = true;
-        let servers = servers_of(&agents, &hosts, &ask_all(&agents, &hosts, &alice).await);
-        assert!(
-            servers
-                .iter()
-                .all(|server| server.sessions.is_none() && server.view.reachability.is_suspect())
-        );
+        let servers = list_servers(&agents, &hosts, &alice).await;
+        assert!(servers.iter().all(|server| server.sessions.is_none()));
         let (server, sessions) = first_answer(&agents, &servers, &alice).await.unwrap();
         assert_eq!((server.host.name.as_str(), sessions.len()), ("s2", 1));
         // The answer has shown that the agent works.

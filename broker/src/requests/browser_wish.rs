@@ -1,8 +1,7 @@
-//! Where the selection for a browser differs: it can show only desktops, and only on servers with a VNC server.
+//! The sessions that a browser can resume.
 
-use proto::{NodeId, Session, SessionId, SessionKind, Username};
+use proto::{Session, SessionId, SessionKind};
 
-use crate::farm::view::FarmView;
 use crate::profiles::SessionProfile;
 
 /// The session that the user of a browser wants.
@@ -24,28 +23,5 @@ impl BrowserWish {
         };
         let is_of_profile = session.profile.as_ref().is_none_or(|id| *id == profile.id);
         is_meant && is_of_profile && session.kind() == Some(SessionKind::Desktop)
-    }
-
-    /// Returns the server with the wanted desktop, if only X2Go Client can resume it there. A new desktop elsewhere
-    /// would hide it.
-    pub fn unfit_server<'v>(
-        &self,
-        view: &'v FarmView,
-        profile: &SessionProfile,
-        user: &'v Username,
-    ) -> Option<&'v NodeId> {
-        let of_profile = view.servers_of(profile);
-        let with_desktop = view.servers_with(user).filter(|(server, here)| {
-            of_profile.position(&server.node).is_some()
-                && server.reachability.is_streaming()
-                && here
-                    .sessions
-                    .iter()
-                    .any(|session| self.accepts(session, profile))
-        });
-        let (fit, unfit): (Vec<_>, Vec<_>) =
-            with_desktop.partition(|(server, _)| server.serves_browsers());
-        let (server, _) = unfit.first().filter(|_| fit.is_empty())?;
-        Some(&server.node)
     }
 }

@@ -1,34 +1,31 @@
 //! `selectsession`: selects the server on which a user starts or resumes a session.
 //!
-//! The farm view ranks the servers, but the agent decides: the selected server has confirmed the
-//! session in this request, unless no agent can be asked. Servers that hold a session or a reservation
-//! of the user are asked first, then the servers that placement proposes, one after the other, until
-//! one accepts the session.
+//! The farm view ranks the servers, but the agent decides: the selected server has confirmed the session in this
+//! request, unless no agent can be asked. [`selection`] has the steps and [`guards`] the promises that they keep. They
+//! do no I/O, but return actions, which [`perform`] carries out.
 
-mod admission;
-mod anonymous;
-mod ask;
-mod existing_session;
-mod legacy;
-mod limits;
-mod new_session;
-mod offer;
-mod place;
+mod action;
+mod facts;
+mod guards;
+mod inquiry;
+mod perform;
+mod presence;
+mod probes;
+mod progress;
+mod search;
 mod selection;
 mod shadow;
-mod silent_servers;
-mod take_over;
+#[cfg(test)]
+mod tests;
 mod without_agent;
 
 use std::time::Duration;
 
 use proto::Username;
-use proto::v1::LoginProof;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::access::{Access, Directory};
-use super::browser_wish::BrowserWish;
 use super::login::Login;
 use super::login_keys::give_key;
 use super::reply::Answer;
@@ -36,38 +33,14 @@ use super::request::Request;
 use super::scripted::Scripted;
 use super::selected::Selected;
 use super::services::FarmServices;
-use crate::config::Offered;
-use crate::farm::view::FarmView;
-use crate::legacy_agents::LegacyServer;
+use crate::legacy_agents::{legacy_hosts, list_servers};
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, SessionProfile};
-use anonymous::select_anonymous;
-use existing_session::{try_servers_with_reservations, try_servers_with_sessions};
-use legacy::{legacy_servers, wait_for_slow_server};
-use limits::Turn;
-use new_session::server_for_new_session;
-use offer::has_second_desktop;
-use place::{any_server_refused, place};
-pub use selection::{Cause, NoServer};
-use selection::{LOGIN_LIMIT, Progress, Selection, UserLimit, UserSessions};
+pub use action::{Cause, NoServer};
+pub use facts::{Applicant, Client};
+use facts::{Facts, Policy};
 use shadow::select_shadow;
-use silent_servers::{check_silent_servers, report_second_desktop};
-use without_agent::{hand_out_silent_host, pick_without_agent};
-
-/// A user who has logged in, and wants a session of a profile that they may use.
-#[derive(Clone, Copy, Debug)]
-pub struct Applicant<'a> {
-    pub user: &'a Username,
-    pub profile: &'a SessionProfile,
-    /// Shows agents that the user has logged in.
-    pub proof: Option<&'a LoginProof>,
-    /// Whether this host has the account, so that its name is spelled as on the X2Go servers.
-    pub has_account: bool,
-    /// Whether the client can resume a session on another server than the one in the answer.
-    pub can_choose: bool,
-    /// None for X2Go clients.
-    pub browser: Option<&'a BrowserWish>,
-}
+use without_agent::{pick_without_agent, select_anonymous};
 
 /// Checks whether the user may use the profile, selects a server, runs the operator's scripts, and
 /// installs a key for the login.
@@ -109,9 +82,12 @@ pub(super) async fn select_session(
                 profile,
                 proof: login.granted.proof.as_ref(),
                 has_account: login.has_account,
-                // Such clients send the login: X2Go Client from 4.1.2.2.
-                can_choose: !request.credentials.login.is_empty(),
-                browser: request.browser.as_ref(),
+                client: match &request.browser {
+                    Some(wish) => Client::Browser(wish),
+                    None if request.credentials.login.is_empty() => Client::Basic,
+                    // Only these clients send the login.
+                    None => Client::Choosing,
+                },
             };
             // Boxed: the future is large, and every request would reserve its size.
             Box::pin(select_server(services, backend, applicant)).await
@@ -152,7 +128,18 @@ pub(super) async fn select_session(
 }
 
 /// Selects a server. Tries again with newer views of the farm, for ten seconds, while the server with the user's session
-/// is not available, or other logins compete for the last places under a limit.
+/// is not available, or other logins compete for the last slots under a limit.
+///
+/// # Time limits
+/// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only busy, it has up to
+///   [`ASKING_TIMEOUT`](progress::ASKING_TIMEOUT). So has a busy server if no other one accepts the session.
+/// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most
+///   [`LIST_DEADLINE`](crate::legacy_agents::LIST_DEADLINE). If no server accepts the session, the
+///   silent ones are asked again, for at most
+///   [`SLOW_DEADLINE`](crate::legacy_agents::SLOW_DEADLINE).
+/// * Suspending a running session takes at most
+///   [`SUSPEND_DEADLINE`](crate::farm::agents::SUSPEND_DEADLINE) in the mesh, and about 12 s on a
+///   legacy server, but never more than 21 s.
 pub async fn select_server(
     services: &FarmServices,
     backend: &Backend,
@@ -169,32 +156,47 @@ pub async fn select_server(
         // Boxed to keep this future small: few profiles need it.
         return Box::pin(select_shadow(services, mode, profile, user, proof)).await;
     }
-    let view = services.feed.view();
-    let now = Instant::now();
+    let policy = Policy {
+        offered: backend.clients.offered,
+        other_server_after: backend.accounts.other_server_after,
+        max_of_user: backend.accounts.max_sessions,
+        key: services.key,
+    };
+    let (view, now) = (services.feed.view(), Instant::now());
+    let hosts = legacy_hosts(
+        profile,
+        mode,
+        &backend.legacy_agents,
+        &view,
+        services.warm_up,
+    );
+    let legacy = list_servers(&services.legacy_agents, &hosts, user).await;
+    if let Some(node) = Facts::new(applicant, policy, &view, &legacy).find_unfit_server() {
+        return Err(NoServer::because(format!(
+            "{node} has the user's desktop, but can't show it in a browser"
+        )));
+    }
     let warm_up = match mode {
         // This mode is for hosts without agents, so there are none to wait for.
         AgentQueryMode::None => Duration::ZERO,
         AgentQueryMode::Mesh | AgentQueryMode::Local | AgentQueryMode::Ssh => services.warm_up,
     };
-    let legacy = Box::pin(legacy_servers(services, backend, profile, user, &view)).await;
-    if let Some(wish) = applicant.browser {
-        refuse_unfit_servers(wish, applicant, &view, &legacy)?;
-    }
-    let no_agent = |host| view.is_outside(host, warm_up, now);
-    if applicant.browser.is_none() && legacy.is_empty() && profile.hosts.iter().all(no_agent) {
-        // Boxed to keep this future small.
+    let has_no_agent = |host| view.is_outside(host, warm_up, now);
+    if !applicant.is_browser() && legacy.is_empty() && profile.hosts.iter().all(has_no_agent) {
         return Box::pin(pick_without_agent(services, &view, profile, user)).await;
     }
 
     services.peers.catch_up().await;
 
-    let deadline = Instant::now() + WAIT_LIMIT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut has_waited = false;
     loop {
-        let none = match try_select(services, backend, applicant, &legacy).await {
-            Err(none) if Instant::now() < deadline => none,
-            found => return found,
-        };
+        let view = services.feed.view();
+        let none =
+            match perform::select(services, Facts::new(applicant, policy, &view, &legacy)).await {
+                Err(none) if Instant::now() < deadline => none,
+                found => return found,
+            };
         match &none.cause {
             Cause::WaitingFor(node) => {
                 if !std::mem::replace(&mut has_waited, true) {
@@ -206,145 +208,6 @@ pub async fn select_server(
             Cause::Unavailable | Cause::Limit => return Err(none),
         }
     }
-}
-
-/// Fails if the desktop that a browser wants is on a server that can't show it there.
-fn refuse_unfit_servers(
-    wish: &BrowserWish,
-    applicant: Applicant<'_>,
-    view: &FarmView,
-    legacy: &[LegacyServer<'_>],
-) -> Result<(), NoServer> {
-    let has_desktop = |server: &&LegacyServer<'_>| {
-        let mut records = server.sessions.iter().flatten();
-        records.any(|record| wish.accepts(&record.summary(), applicant.profile))
-    };
-    let of_legacy = legacy.iter().find(has_desktop).map(|it| &it.view.node);
-    let of_mesh = wish.unfit_server(view, applicant.profile, applicant.user);
-    match of_mesh.or(of_legacy) {
-        Some(node) => Err(NoServer::because(format!(
-            "{node} has the user's desktop, but can't show it in a browser"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Selects a server with the current view.
-///
-/// # Time limits
-/// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only
-///   busy, it has up to [`LOGIN_LIMIT`]. So has a busy server if no other one accepts the session.
-/// * After [`LOGIN_LIMIT`], no further server with a session of the user is asked, and after the same
-///   time again, no further server at all.
-/// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most
-///   [`LIST_DEADLINE`](crate::legacy_agents::LIST_DEADLINE). If no server accepts the session, the
-///   silent ones are asked again, for at most
-///   [`SLOW_DEADLINE`](crate::legacy_agents::SLOW_DEADLINE).
-/// * Suspending a running session takes at most
-///   [`SUSPEND_DEADLINE`](crate::farm::agents::SUSPEND_DEADLINE) in the mesh, and about 12 s on a
-///   legacy server, but never more than 21 s.
-async fn try_select(
-    services: &FarmServices,
-    backend: &Backend,
-    applicant: Applicant<'_>,
-    legacy: &[LegacyServer<'_>],
-) -> Result<Selected, NoServer> {
-    let Applicant {
-        user,
-        profile,
-        proof,
-        ..
-    } = applicant;
-    let view = services.feed.view();
-    let mut selection = Selection {
-        services,
-        view: &view,
-        profile,
-        user,
-        of_user: UserSessions::collect(&view, user),
-        offered: backend.clients.offered,
-        other_server_after: backend.accounts.other_server_after,
-        max_of_user: backend.accounts.max_sessions.map(|max| UserLimit {
-            max,
-            has_account: applicant.has_account,
-        }),
-        proof,
-        mesh: &view.servers_of(profile),
-        legacy,
-        only_port: None,
-        only_new: false,
-        browser: applicant.browser,
-    };
-    if applicant.browser.is_some() {
-        selection.offered = Offered::Best;
-    }
-    if applicant.can_choose && has_second_desktop(&selection) {
-        selection.offered = Offered::All;
-    }
-    let mut selected = select_among(&selection).await?;
-    if !selected.resume.is_empty() && applicant.can_choose {
-        // Boxed to keep this future small.
-        selected.new_session = Box::pin(server_for_new_session(&selection, &selected)).await;
-    }
-    Ok(selected)
-}
-
-/// Selects a server on which the user has a session or a reservation, or else the best one.
-async fn select_among(selection: &Selection<'_>) -> Result<Selected, NoServer> {
-    let mut progress = Progress::begin(selection.legacy);
-    if let Some(selected) = try_servers_with_sessions(selection, &mut progress).await {
-        return Ok(selected);
-    }
-    // Before the reservations: one on another server would lead to a second desktop, too.
-    let lost = Box::pin(check_silent_servers(selection, &progress)).await?;
-    if let Some(BrowserWish::Only(session)) = selection.browser {
-        return Err(NoServer::because(format!("no server resumes {session}")));
-    }
-    let selected = select_for_new_session(selection, &mut progress).await?;
-    report_second_desktop(selection, &lost);
-    Ok(selected)
-}
-
-/// Selects the server with a reservation of the user, or else the best one.
-async fn select_for_new_session<'a>(
-    selection: &Selection<'a>,
-    progress: &mut Progress<'a>,
-) -> Result<Selected, NoServer> {
-    let turn = Box::pin(Turn::take(selection, progress)).await;
-    progress.deadline = Instant::now() + LOGIN_LIMIT;
-    let n_unresponsive = progress.unresponsive.len();
-    if let Some(selected) = try_servers_with_reservations(selection, progress, &turn).await? {
-        return Ok(selected);
-    }
-    if progress.unresponsive.len() > n_unresponsive {
-        Box::pin(check_silent_servers(selection, progress)).await?;
-    }
-    turn.check_new(selection, progress)?;
-    progress.deadline = Instant::now() + LOGIN_LIMIT;
-    match place(selection, progress).await {
-        // Boxed to keep this future small: few logins need it.
-        Err(none) => Box::pin(select_without_placement(selection, progress, none)).await,
-        placed => placed,
-    }
-}
-
-/// Selects a server that answers slowly, or else a host without its agent. `none` is why no other
-/// server was selected.
-async fn select_without_placement(
-    selection: &Selection<'_>,
-    progress: &Progress<'_>,
-    none: NoServer,
-) -> Result<Selected, NoServer> {
-    if selection.browser.is_none()
-        && let Some(selected) = wait_for_slow_server(selection).await
-    {
-        return Ok(selected);
-    }
-    // A browser needs a key, and so an agent.
-    if selection.browser.is_some() || any_server_refused(selection, progress) {
-        return Err(none);
-    }
-    hand_out_silent_host(selection, none).await
 }
 
 /// Logs why there is no server, and adds it to the user's history.
@@ -369,7 +232,7 @@ fn report_no_server(
 
 /// How long a login waits for the server with the user's session. systemd restarts an agent within this time, and
 /// gossip notices a dead host.
-const WAIT_LIMIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two attempts.
 const WAIT_PAUSE: Duration = Duration::from_millis(500);
 /// The same while other logins compete. They take a few milliseconds.

@@ -406,33 +406,6 @@ impl FarmState {
 }
 
 impl NodeView {
-    /// Returns a legacy server in the form in which selection gets the servers of the mesh.
-    pub(crate) fn legacy(
-        node: &NodeId,
-        state: NodeState,
-        has_answered: bool,
-        now: Instant,
-    ) -> Self {
-        let member = Arc::new(Member {
-            node: node.clone(),
-            role: Role::Agent,
-            generation: Generation::default(),
-            address: ([0, 0, 0, 0], 0).into(),
-            live: false,
-            certificate_end: None,
-            advert: proto::Advert::default(),
-        });
-        let mut reachability = Reachability::new(Gossip::Unlisted);
-        reachability.apply(Event::Opened(Route::Direct), now);
-        if !has_answered {
-            reachability.apply(Event::NoAnswer, now);
-        }
-        Self {
-            state,
-            ..Self::new(&member, reachability)
-        }
-    }
-
     fn new(member: &Arc<Member>, reachability: Reachability) -> Self {
         Self {
             node: member.node.clone(),

@@ -15,11 +15,13 @@ use proto::{
 
 use runtime::Clock;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use super::FarmView;
 use super::event::{Changes, NoticeChanges, WatchUpdate};
 use super::reachability::RECONNECT_TIMEOUT;
 use super::state::FarmState;
+use super::{FarmView, State};
+use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::network::{Endpoint, Network, Transport};
 use crate::net::probe::is_open;
@@ -126,6 +128,47 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
             ..Changes::default()
         },
     }
+}
+
+/// A server in a view for tests.
+#[derive(Debug)]
+pub(crate) struct TestServer {
+    pub(crate) name: String,
+    pub(crate) state: State,
+    pub(crate) snapshot: WatchUpdate,
+}
+
+/// Returns a view in which each server has sent its snapshot at `now`, and has then reached its state.
+pub(crate) fn view_with(servers: Vec<TestServer>, now: Instant) -> FarmView {
+    let mut farm = empty_farm(now);
+    let gossip = |is_first: bool| {
+        let members = servers
+            .iter()
+            .map(|server| member(&server.name, is_first || server.state != State::Down));
+        Members::from_iter(members)
+    };
+    let (first, last) = (gossip(true), gossip(false));
+    for ((node, address), server) in farm.apply_members(&first, now).into_iter().zip(servers) {
+        let agent = Endpoint {
+            node: node.clone(),
+            address,
+        };
+        let link = AgentLink::new(&agent, &OnlyProbes);
+        farm.set_link(
+            &node,
+            link.clone(),
+            CancellationToken::new().drop_guard(),
+            now,
+        );
+        farm.watched(&node, server.snapshot, now);
+        match server.state {
+            State::Direct => {}
+            State::Relayed => farm.rerouted(link.detour(&agent, &OnlyProbes), now),
+            State::Disconnected | State::Down => _ = farm.watch_broke(&node, now),
+        }
+    }
+    farm.apply_members(&last, now + RECONNECT_TIMEOUT);
+    farm.view().clone()
 }
 
 /// Returns the state of a replica that has just started.

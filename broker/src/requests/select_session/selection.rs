@@ -1,228 +1,349 @@
-//! What is known while a server is selected.
+//! The steps of a selection, without I/O: from what is known and what was answered to the next action.
 
-use std::collections::HashSet;
-use std::time::Duration;
+use std::mem;
+use std::ops::ControlFlow::{Break, Continue};
 
-use proto::v1::LoginProof;
-use proto::{NodeId, Session, Username};
+use proto::Readiness;
 use tokio::time::Instant;
-use tracing::{debug, info};
+use tracing::{info, warn};
 
-use crate::config::Offered;
-use crate::farm::agents::Attempt;
-use crate::farm::names::address_for_client;
-use crate::farm::view::{FarmView, NodeView, PlacedSession, ProfileServers};
-use crate::legacy_agents::LegacyServer;
-use crate::profiles::{ProfileHost, SessionProfile};
+use super::action::{Action, Answer, Call, Effect, Flow, NoServer, Now, call, or_refuse};
+use super::facts::{Applicant, Client, Facts, Goal};
+use super::guards::{Limits, LostDesktop, wait_for_desktop};
+use super::inquiry::{Inquiry, Outcome, Question};
+use super::presence::{Presence, Reply, UserPresence};
+use super::progress::Progress;
+use super::search::{PriorSearch, SlotSearch};
+use crate::placement::Prior;
+use crate::profiles::ProfileHost;
 use crate::requests::browser_wish::BrowserWish;
-use crate::requests::services::FarmServices;
+use crate::requests::selected::{NewSession, Selected};
 
-/// The selection of one server. It uses one snapshot of the farm from start to end.
+/// One attempt to select a server, with one snapshot of the farm.
+#[derive(Debug)]
 pub(super) struct Selection<'a> {
-    pub(super) services: &'a FarmServices,
-    pub(super) view: &'a FarmView,
-    pub(super) profile: &'a SessionProfile,
-    pub(super) user: &'a Username,
-    /// The user's sessions and reservations in the mesh.
-    pub(super) of_user: UserSessions,
-    /// Which of several sessions the client is offered.
-    pub(super) offered: Offered,
-    /// How long the user waits for a server with a session, see [`super::silent_servers`].
-    pub(super) other_server_after: Duration,
-    pub(super) max_of_user: Option<UserLimit>,
-    /// Shows agents that the user has logged in.
-    pub(super) proof: Option<&'a LoginProof>,
-    pub(super) mesh: &'a ProfileServers<'a>,
-    /// The hosts with a legacy agent.
-    pub(super) legacy: &'a [LegacyServer<'a>],
-    /// Ignore the hosts with another SSH port.
-    pub(super) only_port: Option<u16>,
-    /// Select a server for a new session although the user can resume one.
-    pub(super) only_new: bool,
-    /// None for X2Go clients.
-    pub(super) browser: Option<&'a BrowserWish>,
+    facts: Facts<'a>,
+    progress: Progress<'a>,
+    step: Step<'a>,
+    limits: Limits<'a>,
+    /// The desktops that a new session would leave behind.
+    lost: Vec<LostDesktop<'a>>,
 }
 
-/// The sessions and reservations of one user.
-#[derive(Clone, Debug, Default)]
-pub(super) struct UserSessions {
-    /// Sorted by server.
-    pub(super) sessions: Vec<PlacedSession>,
-    /// Servers with a reservation for the user, the latest one last.
-    pub(super) reservations: Vec<NodeId>,
-}
-
-impl UserSessions {
-    pub(super) fn collect(view: &FarmView, user: &Username) -> Self {
-        let servers = view.live_servers_with(user);
-        let mut reserved: Vec<_> = servers
-            .filter_map(|(server, here)| Some((here.reservation?.since, server.node.clone())))
-            .collect();
-        reserved.sort_unstable();
-        Self {
-            sessions: view.sessions_of(user),
-            reservations: reserved.into_iter().map(|(_, node)| node).collect(),
-        }
-    }
-}
-
-/// `max-sessions-per-user`, for one user.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct UserLimit {
-    pub(super) max: u32,
-    /// Whether this host has an account with this name. If only the X2Go servers have one, they may spell it in
-    /// another case than the user.
-    pub(super) has_account: bool,
-}
-
-/// What the servers have answered so far.
-pub(super) struct Progress<'a> {
-    /// Servers that did not answer.
-    pub(super) unresponsive: HashSet<&'a NodeId>,
-    /// Those of them that timed out, and may only be busy.
-    pub(super) late: HashSet<&'a NodeId>,
-    /// Whether a busy server may take until `deadline`.
-    pub(super) is_patient: bool,
-    /// Servers that have refused the session. A reservation there is void.
-    pub(super) refused: HashSet<&'a NodeId>,
-    /// Servers whose refusal is not due to a fault, such as a drain. Waiting for them would not help.
-    pub(super) refused_for_good: HashSet<&'a NodeId>,
-    /// Servers whose sessions of the user have ended, although the view still has them.
-    pub(super) without_session: HashSet<&'a NodeId>,
-    /// After this time, no other server is asked.
-    pub(super) deadline: Instant,
-}
-
-/// No server accepts the session.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoServer {
-    /// The reason, for the log. Clients are not told.
-    pub why: String,
-    pub cause: Cause,
-}
-
-/// The kinds of [`NoServer`] that are answered or counted differently.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// All servers refuse or are down.
-    Unavailable,
-    /// The user or the profile has its maximum number of sessions.
-    Limit,
-    /// Other logins that are under way may take the last places under a limit.
-    Contested,
-    /// This server has a session of the user, and may be back soon.
-    WaitingFor(NodeId),
+/// In the order in which they are taken.
+#[derive(Debug)]
+enum Step<'a> {
+    Resume(PriorSearch<'a>),
+    WaitForDesktop(Instant),
+    CountSlots,
+    Compete,
+    /// Also has the servers among them that have not been silent so far.
+    UseReservation(PriorSearch<'a>, Vec<Prior<'a>>),
+    WaitForReserved(Instant),
+    CheckLimits,
+    Place(Box<SlotSearch<'a>>),
+    /// From here on, with the reason why no agent has accepted.
+    AwaitLegacy(NoServer, Option<Inquiry<'a>>),
+    FindHost(NoServer),
+    HandOut(NoServer, &'a ProfileHost),
+    /// The server with the session to resume would also take a new one, if the limits allow it.
+    CheckAlternative(Box<Selected>),
 }
 
 impl<'a> Selection<'a> {
-    /// Returns the number of the profile's hosts with an agent: those of the mesh, and then the legacy ones.
-    pub(super) fn n_hosts(&self) -> usize {
-        self.mesh.count() + self.legacy.len()
+    pub(super) fn begin(facts: Facts<'a>, now: Now) -> Self {
+        let progress = Progress::begin(&facts, now);
+        let mut servers = progress.presence.resumable(&facts);
+        let reserved = progress.presence.reserved();
+        // Any of them may have become a session that its server could not report.
+        if reserved.len() > 1 {
+            servers.extend(reserved);
+        }
+        Self {
+            facts,
+            progress,
+            step: Step::Resume(PriorSearch::new(servers, Question::Session)),
+            limits: Limits::default(),
+            lost: Vec::new(),
+        }
     }
 
-    /// Returns one of these hosts with its server, if that is live.
-    pub(super) fn live_host(&self, idx: usize) -> Option<(&'a ProfileHost, &'a NodeView)> {
-        let (host, server) = match idx.checked_sub(self.mesh.count()) {
-            None => self.mesh.at(idx)?,
-            Some(idx) => self.legacy.get(idx).map(|one| (one.host, &one.view))?,
+    /// Returns the next action, and the effects that come before it. `answer` is for the previous action.
+    pub(super) fn next(
+        &mut self,
+        answer: Option<Answer<'a>>,
+        now: Now,
+    ) -> (Vec<Effect<'a>>, Action<'a>) {
+        self.progress.answer = answer;
+        self.progress.now = now;
+        let action = loop {
+            match (self.advance(), &self.facts.goal) {
+                (Continue(step), _) => self.step = step,
+                // Without an alternative, the user can still resume.
+                (Break(Action::Refuse(_)), Goal::Alternative(resumed)) => {
+                    break Action::Select(resumed.clone());
+                }
+                (Break(action), _) => break action,
+            }
         };
-        let has_port = |port| address_for_client(host, self.profile.sshport).port == port;
-        let is_fit = self.browser.is_none() || server.serves_browsers();
-        (server.reachability.is_live() && is_fit && self.only_port.is_none_or(has_port))
-            .then_some((host, server))
+        (mem::take(&mut self.progress.effects), action)
     }
 
-    /// Like [`Self::live_host`], by the name of the server.
-    pub(super) fn live_host_of(&self, node: &NodeId) -> Option<(&'a ProfileHost, &'a NodeView)> {
-        let among_legacy = || {
-            let idx = self.legacy.iter().position(|one| one.view.node == *node)?;
-            Some(self.mesh.count() + idx)
+    /// Takes the current step, and returns the following one.
+    fn advance(&mut self) -> Flow<'a, Step<'a>> {
+        let Self {
+            facts,
+            progress,
+            step,
+            limits,
+            lost,
+        } = self;
+        let now = progress.now.instant;
+        Continue(match step {
+            Step::Resume(search) => match search.advance(facts, progress)? {
+                Some(selected) => self.accept(selected)?,
+                None => Step::WaitForDesktop(now),
+            },
+            // Before the reservations: one on another server would lead to a second desktop, too.
+            Step::WaitForDesktop(asked_at) => {
+                *lost = wait_for_desktop(facts, progress, *asked_at)?;
+                if let Client::Browser(BrowserWish::Only(session)) = facts.applicant.client {
+                    return or_refuse(Err(NoServer::because(format!(
+                        "no server resumes {session}"
+                    ))));
+                }
+                Step::CountSlots
+            }
+            Step::CountSlots => {
+                *limits = Limits::count(facts, progress)?;
+                Step::Compete
+            }
+            Step::Compete => {
+                limits.compete(facts, progress)?;
+                progress.renew_deadline();
+                or_refuse(plan_reservations(facts, progress, limits))?
+            }
+            Step::UseReservation(search, responsive) => match search.advance(facts, progress)? {
+                Some(selected) => self.accept(selected)?,
+                // The user has a desktop to resume in any case.
+                None if facts.seeks_alternative() => Step::CheckLimits,
+                None if responsive
+                    .iter()
+                    .any(|prior| progress.presence.is_silent(prior.node)) =>
+                {
+                    Step::WaitForReserved(now)
+                }
+                None => Step::CheckLimits,
+            },
+            // A reservation on a server that has just fallen silent may have become a desktop.
+            Step::WaitForReserved(asked_at) => {
+                wait_for_desktop(facts, progress, *asked_at)?;
+                Step::CheckLimits
+            }
+            Step::CheckLimits => {
+                or_refuse(limits.check_new(facts, progress))?;
+                // A user who can resume does not wait longer for an alternative.
+                if !facts.seeks_alternative() {
+                    progress.renew_deadline();
+                }
+                Step::Place(Box::new(SlotSearch::new(facts, progress)))
+            }
+            Step::Place(search) => match search.advance(facts, progress)? {
+                Ok(selected) => self.accept(selected)?,
+                // A browser needs a key, and so an agent of the mesh.
+                Err(none) if facts.applicant.is_browser() || facts.seeks_alternative() => {
+                    return or_refuse(Err(none));
+                }
+                Err(none) => Step::AwaitLegacy(none, None),
+            },
+            Step::AwaitLegacy(none, inquiry) => match await_legacy(facts, progress, inquiry)? {
+                Some(selected) => self.accept(selected)?,
+                None => Step::FindHost(none.clone()),
+            },
+            Step::FindHost(none) => match find_host_without_agent(facts, progress)? {
+                Some(host) => Step::HandOut(none.clone(), host),
+                None => return or_refuse(Err(none.clone())),
+            },
+            Step::HandOut(none, host) => {
+                let selected = hand_out(facts, progress, host, none)?;
+                self.accept(selected)?
+            }
+            Step::CheckAlternative(selected) => {
+                let limits = Limits::count(facts, progress)?;
+                or_refuse(limits.check_new(facts, progress))?;
+                return Break(Action::Select(selected.clone()));
+            }
+        })
+    }
+
+    /// Ends the selection with this server, unless the client also needs one for a new session.
+    fn accept(&mut self, mut selected: Selected) -> Flow<'a, Step<'a>> {
+        self.progress.effects.push(Effect::EndClaim);
+        if let Goal::Alternative(resumed) = &self.facts.goal {
+            let mut resumed = resumed.clone();
+            resumed.new_session = match selected.agent {
+                Some(agent) if selected.server != resumed.server => {
+                    NewSession::On(selected.server, agent)
+                }
+                _ => NewSession::Here,
+            };
+            return Break(Action::Select(resumed));
+        }
+        self.report_second_desktop();
+        if selected.resume.is_empty() || !matches!(self.facts.applicant.client, Client::Choosing) {
+            return Break(Action::Select(Box::new(selected)));
+        }
+        let step = match selected.new_session {
+            // The server is not asked to reserve a slot, since most users resume.
+            NewSession::Here => Step::CheckAlternative(Box::new(selected.clone())),
+            NewSession::On(..) | NewSession::Refused => Step::CountSlots,
         };
-        self.live_host(self.mesh.position(node).or_else(among_legacy)?)
+        selected.new_session = NewSession::Refused;
+        self.facts.goal = Goal::Alternative(Box::new(selected));
+        self.progress.presence = UserPresence::new(&self.facts);
+        Continue(step)
     }
 
-    pub(super) fn live_servers(&self) -> impl Iterator<Item = &'a NodeView> {
-        (0..self.n_hosts()).filter_map(|idx| Some(self.live_host(idx)?.1))
+    /// Tells operators that the user now has a second desktop, and why.
+    fn report_second_desktop(&mut self) {
+        let user = self.facts.applicant.user;
+        let effects = &mut self.progress.effects;
+        for LostDesktop { node, why } in &self.lost {
+            warn!(%user, %node, why, "a user gets a second desktop, since the first can't be resumed");
+            let text = format!("got a second desktop: {node} has the first one, but {why}");
+            effects.push(Effect::Explain {
+                server: node.to_string(),
+                text,
+            });
+        }
+        if !self.lost.is_empty() {
+            effects.push(Effect::CountSecondDesktop);
+        }
     }
+}
 
-    /// Returns whether the user can resume a session on this server of the mesh, according to the view.
-    pub(super) fn has_session_on(&self, node: &NodeId) -> bool {
-        self.of_user
-            .sessions
-            .iter()
-            .any(|placed| placed.node == *node && self.can_resume(&placed.session))
+/// Returns the step that asks the servers with a reservation of the user, unless they have just failed to resume a
+/// session. Fails if a limit forbids to use the reservation.
+fn plan_reservations<'a>(
+    facts: &Facts<'a>,
+    progress: &Progress<'a>,
+    limits: &Limits<'a>,
+) -> Result<Step<'a>, NoServer> {
+    let presence = &progress.presence;
+    let mut servers = presence.reserved();
+    servers.retain(|prior| {
+        matches!(
+            presence.on(prior.node),
+            Presence::Reservation | Presence::PossibleDesktop
+        ) && facts.server(prior.node).is_some()
+    });
+    let was_answered = |prior: &Prior<'_>| limits.was_answered(facts, prior.node);
+    if servers.iter().any(was_answered) {
+        servers.retain(was_answered);
     }
-
-    /// Returns whether the client can resume this session.
-    pub(super) fn can_resume(&self, session: &Session) -> bool {
-        session.is_resumable()
-            && self
-                .browser
-                .is_none_or(|wish| wish.accepts(session, self.profile))
+    if servers.is_empty() {
+        return Ok(Step::CheckLimits);
     }
-
-    /// Returns the usual way to ask an agent.
-    pub(super) fn attempt(&self) -> Attempt {
-        Attempt {
+    limits.check_reserved(facts, progress.now)?;
+    // The reservation may be for another profile.
+    let question = match limits.check_profile(facts, progress.now, 0) {
+        Ok(()) => Question::Slot {
             forced: false,
-            only_new: self.only_new,
-            only_existing: false,
-        }
-    }
+            is_last_resort: false,
+        },
+        Err(_) => Question::ReservedSlot,
+    };
+    let responsive = servers
+        .iter()
+        .copied()
+        .filter(|prior| !presence.is_silent(prior.node))
+        .collect();
+    Ok(Step::UseReservation(
+        PriorSearch::new(servers, question),
+        responsive,
+    ))
+}
 
-    /// Logs the result with its reasons, and adds it to the history.
-    pub(super) fn log(&self, node: &NodeId, why: String) {
-        if self.only_new {
-            debug!(user = %self.user, profile = %self.profile.id, %node, why, "a new session could start");
-            return;
+/// Waits for the first of the legacy servers that did not answer in time.
+fn await_legacy<'a>(
+    facts: &Facts<'a>,
+    progress: &mut Progress<'a>,
+    inquiry: &mut Option<Inquiry<'a>>,
+) -> Flow<'a, Option<Selected>> {
+    let inquiry = match inquiry {
+        Some(inquiry) => inquiry,
+        None => match progress.answer.take() {
+            Some(Answer::AwaitLegacy(Some((server, sessions)))) => {
+                let node = &server.node;
+                progress.explain(
+                    facts,
+                    node,
+                    format!("on {node}, the first slow server that answered"),
+                );
+                inquiry.insert(Inquiry::with_listing(server, sessions))
+            }
+            None if facts.legacy.iter().any(|server| server.sessions.is_none()) => {
+                return call(Call::AwaitLegacy);
+            }
+            _ => return Continue(None),
+        },
+    };
+    Continue(match inquiry.advance(facts, progress)? {
+        Outcome::Accepted(selected) => Some(selected),
+        Outcome::Refused(..) | Outcome::Failed(_) => None,
+    })
+}
+
+/// Returns a host although no agent answers: the only one of the profile, or one of several with silent legacy agents.
+/// Its SSH port must be open, since a dead server is not handed out. This is not checked if the profile has only one
+/// host, and that is outside the mesh: X2Go Client then shows a more specific error than the broker could.
+fn find_host_without_agent<'a>(
+    facts: &Facts<'a>,
+    progress: &mut Progress<'a>,
+) -> Flow<'a, Option<&'a ProfileHost>> {
+    if let Some(Answer::FindOpenHost(host)) = progress.answer.take() {
+        return Continue(host);
+    }
+    let presence = &progress.presence;
+    let any_refuses = presence.has_any(Reply::NotReady)
+        || presence.has_any(Reply::Refused)
+        || facts
+            .servers()
+            .any(|server| server.state().readiness != Readiness::Ready);
+    let Applicant { user, profile, .. } = facts.applicant;
+    let is_outside = |host: &ProfileHost| facts.view.never_had_agent(host);
+    match &*profile.hosts {
+        _ if any_refuses => Continue(None),
+        [only] if is_outside(only) => Continue(Some(only)),
+        [only] => call(Call::FindOpenHost(vec![only])),
+        hosts if !facts.legacy.is_empty() && hosts.iter().all(is_outside) => {
+            let mut hosts: Vec<&ProfileHost> = hosts.iter().collect();
+            facts
+                .policy
+                .key
+                .sort_hosts(user, &mut hosts, |host| host.name.as_str());
+            call(Call::FindOpenHost(hosts))
         }
-        info!(user = %self.user, profile = %self.profile.id, %node, why, "session placed");
-        let history = self.services.feed.history();
-        history.login(self.user, node.as_str(), why);
+        _ => Continue(None),
     }
 }
 
-impl<'a> Progress<'a> {
-    /// Legacy servers were asked before.
-    pub(super) fn begin(legacy: &'a [LegacyServer<'a>]) -> Self {
-        Self {
-            unresponsive: legacy
-                .iter()
-                .filter(|legacy| legacy.sessions.is_none())
-                .map(|legacy| &legacy.view.node)
-                .collect(),
-            late: HashSet::new(),
-            is_patient: false,
-            refused: HashSet::new(),
-            refused_for_good: HashSet::new(),
-            without_session: HashSet::new(),
-            deadline: Instant::now() + LOGIN_LIMIT,
-        }
-    }
+/// Selects a host whose agent has not accepted, for the reason in `none`.
+fn hand_out<'a>(
+    facts: &Facts<'a>,
+    progress: &mut Progress<'a>,
+    host: &'a ProfileHost,
+    none: &NoServer,
+) -> Flow<'a, Selected> {
+    let Some(Answer::ExpectSession) = progress.answer.take() else {
+        return call(Call::ExpectSession(host));
+    };
+    let Applicant { user, profile, .. } = facts.applicant;
+    let server = facts.applicant.address_of(host);
+    info!(%user, profile = %profile.id, %server, why = none.why, "selected a host without its agent");
+    progress.effects.push(Effect::Explain {
+        server: server.host.clone(),
+        text: format!("on {}, without its agent: {}", server.host, none.why),
+    });
+    Continue(Selected::without_agent(server))
 }
-
-impl Cause {
-    pub(super) fn is_limit(&self) -> bool {
-        matches!(self, Self::Limit | Self::Contested)
-    }
-}
-
-impl NoServer {
-    pub(super) fn because(why: impl Into<String>) -> Self {
-        Self {
-            why: why.into(),
-            cause: Cause::Unavailable,
-        }
-    }
-
-    pub(super) fn waiting_for(node: &NodeId) -> Self {
-        Self {
-            why: format!("{node} has the user's desktop, and is alive, but can't resume it now"),
-            cause: Cause::WaitingFor(node.clone()),
-        }
-    }
-}
-
-/// Limit for asking the servers with a session of the user, and again for asking the others. X2Go Client
-/// would wait much longer, but users would not.
-pub(super) const LOGIN_LIMIT: Duration = Duration::from_secs(2);

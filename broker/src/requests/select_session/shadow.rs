@@ -12,7 +12,7 @@ use proto::{Desktop, Username};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tracing::{info, warn};
 
-use super::selection::NoServer;
+use super::action::NoServer;
 use super::without_agent::hand_out_host;
 use crate::farm::agents::AskError;
 use crate::farm::view::FarmView;

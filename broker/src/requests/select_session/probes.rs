@@ -1,0 +1,94 @@
+//! Finds out whether hosts are up, without their agents.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _};
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+
+use super::action::Probe;
+use super::progress::ASKING_TIMEOUT;
+use crate::farm::names::ServerAddress;
+use crate::farm::network::Network;
+use crate::profiles::{DEFAULT_SSH_PORT, ProfileHost};
+
+/// Returns whether a host answers at the port of its agent or of sshd.
+pub(super) async fn is_host_alive(network: &dyn Network, probe: &Probe<'_>) -> bool {
+    let sshd_answers = async {
+        match probe.sshd.clone() {
+            Some(sshd) => accepts_ssh(network, sshd).await,
+            None => false,
+        }
+    };
+    tokio::select! {
+        biased;
+        true = host_answers(network, probe.agent) => true,
+        true = host_answers(network, (probe.agent.ip(), DEFAULT_SSH_PORT).into()) => true,
+        true = sshd_answers => true,
+        else => false,
+    }
+}
+
+/// Returns whether a host accepts or refuses a connection. A dead one does neither. Tries several times, since the
+/// kernel would repeat a lost packet only after a second.
+async fn host_answers(network: &dyn Network, address: SocketAddr) -> bool {
+    for _ in 0..N_PROBES {
+        match timeout(PROBE_TIMEOUT, network.probe(address)).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => return error.kind() == ErrorKind::ConnectionRefused,
+            Err(_elapsed) => {}
+        }
+    }
+    false
+}
+
+pub(super) async fn accepts_ssh(network: &dyn Network, server: ServerAddress) -> bool {
+    let any_is_open = async {
+        let Ok(addresses) = lookup_host((server.host.as_str(), server.port)).await else {
+            return false;
+        };
+        for address in addresses {
+            if network.probe(address).await.is_ok() {
+                return true;
+            }
+        }
+        false
+    };
+    timeout(SSH_TIMEOUT, any_is_open).await.unwrap_or(false)
+}
+
+/// Returns the first of these hosts that passes a check. Usually, this is the first of all. If it is down, probably
+/// many are, for example at night, so the others are checked at the same time.
+pub(super) async fn first_passing<'p, F: Future<Output = bool>>(
+    hosts: &[&'p ProfileHost],
+    check: impl Fn(&'p ProfileHost) -> F,
+) -> Option<&'p ProfileHost> {
+    let search = async {
+        let (first, others) = hosts.split_first()?;
+        if check(first).await {
+            return Some(*first);
+        }
+        let checks: Vec<F> = others.iter().copied().map(&check).collect();
+        let mut results = stream::iter(checks).buffered(MAX_CHECKS);
+        for host in others {
+            if results.next().await? {
+                return Some(*host);
+            }
+        }
+        None
+    };
+    timeout(ASKING_TIMEOUT, search).await.unwrap_or(None)
+}
+
+/// The kernel of a host answers at once, however busy the host is. The probe of the address in the profile waits longer,
+/// for distant hosts.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
+const N_PROBES: u32 = 10;
+
+/// Hosts that a login checks at the same time. Within [`ASKING_TIMEOUT`], it gets past 96 that are switched off.
+const MAX_CHECKS: usize = 32;
+
+/// Time to look up the name of a host, and to connect to its SSH port.
+const SSH_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,0 +1,200 @@
+//! Asks one server after the other: those on which the user has something, or those that placement proposes.
+
+use std::ops::ControlFlow::Continue;
+use std::vec;
+
+use tracing::debug;
+
+use super::action::{Effect, Flow, NoServer};
+use super::facts::{Facts, Server};
+use super::inquiry::{Inquiry, Outcome, Question};
+use super::presence::Reply;
+use super::progress::Progress;
+use crate::farm::agents::{Refusal, text_of};
+use crate::farm::view::feed::FarmEvent;
+use crate::placement::{self, Ask, Placement, Prior, Reason, best_first};
+use crate::requests::selected::Selected;
+
+/// The search among the servers with a session or a reservation of the user.
+#[derive(Debug)]
+pub(super) struct PriorSearch<'a> {
+    question: Question,
+    left: vec::IntoIter<Prior<'a>>,
+    current: Option<(Inquiry<'a>, Reason)>,
+}
+
+impl<'a> PriorSearch<'a> {
+    pub(super) fn new(servers: Vec<Prior<'a>>, question: Question) -> Self {
+        Self {
+            question,
+            left: best_first(servers).into_iter(),
+            current: None,
+        }
+    }
+
+    /// Returns None if no server accepts in time.
+    pub(super) fn advance(
+        &mut self,
+        facts: &Facts<'a>,
+        progress: &mut Progress<'a>,
+    ) -> Flow<'a, Option<Selected>> {
+        loop {
+            if let Some((inquiry, reason)) = &mut self.current
+                && let Outcome::Accepted(selected) = inquiry.advance(facts, progress)?
+            {
+                let node = inquiry.node();
+                if self.question != Question::Session || !selected.resume.is_empty() {
+                    progress.explain(facts, node, format!("on {node}, which {reason}"));
+                    return Continue(Some(selected));
+                }
+                progress.presence.record(node, Reply::NoSession);
+            }
+            let next = self
+                .left
+                .find_map(|prior| Some((facts.server(prior.node)?, prior.reason)));
+            let Some((server, reason)) = next.filter(|_| !progress.time_left().is_zero()) else {
+                return Continue(None);
+            };
+            self.current = Some((Inquiry::new(server, self.question), reason));
+        }
+    }
+}
+
+/// The search for a slot among all servers of the profile.
+#[derive(Debug)]
+pub(super) struct SlotSearch<'a> {
+    pass: Pass,
+    placement: Placement<'a>,
+    current: Option<Inquiry<'a>>,
+}
+
+/// Each pass asks servers that the one before has left out.
+#[derive(Debug)]
+enum Pass {
+    Healthy,
+    /// Also those that have failed other logins lately.
+    Suspect,
+    /// Also those that have timed out in this login, with more time: a slow login is better than none. Has the failure of
+    /// the pass before, which tells more about each server.
+    Slow(NoServer),
+}
+
+impl<'a> SlotSearch<'a> {
+    pub(super) fn new(facts: &Facts<'a>, progress: &Progress<'a>) -> Self {
+        Self::begin(Pass::Healthy, facts, progress)
+    }
+
+    fn begin(pass: Pass, facts: &Facts<'a>, progress: &Progress<'a>) -> Self {
+        let presence = &progress.presence;
+        let server_at = |idx| {
+            let server = facts.server_at(idx)?;
+            let node = server.node();
+            Some(placement::Server {
+                node,
+                state: server.state(),
+                placed: match server {
+                    Server::Mesh(server) => Some(server.view.placed),
+                    Server::Legacy(_) => None,
+                },
+                suspect: match pass {
+                    Pass::Healthy => presence.is_silent(node) || is_suspect(server),
+                    Pass::Suspect => presence.is_silent(node),
+                    Pass::Slow(_) => {
+                        presence.is_silent(node) && !presence.has_replied(node, Reply::TimedOut)
+                    }
+                },
+            })
+        };
+        let (user, averages) = (facts.applicant.user, facts.view.averages());
+        Self {
+            placement: Placement::begin(
+                user,
+                facts.n_hosts(),
+                server_at,
+                averages,
+                facts.policy.key,
+            ),
+            pass,
+            current: None,
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        facts: &Facts<'a>,
+        progress: &mut Progress<'a>,
+    ) -> Flow<'a, Result<Selected, NoServer>> {
+        loop {
+            let none = match self.finish_pass(facts, progress)? {
+                Ok(selected) => return Continue(Ok(selected)),
+                Err(none) => none,
+            };
+            let presence = &progress.presence;
+            let is_left_out =
+                |server: Server<'_>| is_suspect(server) && !presence.is_silent(server.node());
+            let pass = match &self.pass {
+                Pass::Healthy if facts.servers().any(is_left_out) => Pass::Suspect,
+                Pass::Healthy | Pass::Suspect if presence.has_any(Reply::TimedOut) => {
+                    Pass::Slow(none)
+                }
+                Pass::Healthy | Pass::Suspect => return Continue(Err(none)),
+                Pass::Slow(earlier) => return Continue(Err(earlier.clone())),
+            };
+            debug!(user = %facts.applicant.user, ?pass, "no server has accepted; asking more");
+            *self = Self::begin(pass, facts, progress);
+        }
+    }
+
+    fn finish_pass(
+        &mut self,
+        facts: &Facts<'a>,
+        progress: &mut Progress<'a>,
+    ) -> Flow<'a, Result<Selected, NoServer>> {
+        let placement = &mut self.placement;
+        loop {
+            if let Some(inquiry) = &mut self.current {
+                match inquiry.advance(facts, progress)? {
+                    Outcome::Accepted(selected) => {
+                        placement.admitted();
+                        let over_share = placement.over_share().cloned().map(FarmEvent::OverShare);
+                        progress
+                            .effects
+                            .extend(over_share.map(Box::new).map(Effect::Report));
+                        progress.explain(facts, inquiry.node(), placement.to_string());
+                        return Continue(Ok(selected));
+                    }
+                    Outcome::Refused(refusal @ Refusal::NoAccount, _) => {
+                        placement.failed(text_of(refusal))
+                    }
+                    Outcome::Refused(Refusal::WouldFail, state) => placement.would_fail(&state),
+                    Outcome::Refused(Refusal::StartFailed, state) => {
+                        placement.start_failed_before(&state);
+                    }
+                    Outcome::Refused(_, state) => placement.refused(&state),
+                    Outcome::Failed(why) => placement.failed(why),
+                }
+            }
+            let next = placement.step().and_then(|Ask { server_idx, forced }| {
+                Some((facts.server_at(server_idx)?, forced))
+            });
+            let Some((server, forced)) = next else {
+                return Continue(Err(NoServer::because(placement.to_string())));
+            };
+            if progress.time_left().is_zero() {
+                return Continue(Err(NoServer::because("the servers answer too slowly")));
+            }
+            let is_last_resort = matches!(self.pass, Pass::Slow(_));
+            self.current = Some(Inquiry::new(
+                server,
+                Question::Slot {
+                    forced,
+                    is_last_resort,
+                },
+            ));
+        }
+    }
+}
+
+fn is_suspect(server: Server<'_>) -> bool {
+    matches!(server, Server::Mesh(server) if server.view.reachability.is_suspect())
+}
