@@ -32,7 +32,7 @@ use crate::auth::Authenticator;
 use crate::auth::sharing::UsedAuthIdServer;
 use crate::config::load::Origin;
 use crate::config::{Config, MeshConfig};
-use crate::farm::agents::SUSPEND_DEADLINE;
+use crate::farm::agents::SUSPEND_TIMEOUT;
 use crate::farm::peers::Peers;
 use crate::farm::peers::service::PeerService;
 use crate::farm::view::feed::FeedHandle;
@@ -308,7 +308,7 @@ fn mesh_config(config: &MeshConfig, is_standalone: bool, clock: &Clock) -> Resul
 }
 
 /// Time for running requests to finish. The longest ones are those that suspend a session.
-const GRACE: Duration = SUSPEND_DEADLINE.saturating_add(Duration::from_secs(5));
+const GRACE: Duration = SUSPEND_TIMEOUT.saturating_add(Duration::from_secs(5));
 
 /// Time for password checks whose clients have left.
 const CHECKS_LIMIT: Duration = Duration::from_secs(5);

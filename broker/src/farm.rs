@@ -1,5 +1,5 @@
-//! The farm as known to this replica, which is one running daemon: its servers, their names, and calls to
-//! their agents and to the other replicas.
+//! The farm as known to this broker, which is one running daemon: its servers, their names, and calls to
+//! their agents and to the other brokers.
 
 pub mod agents;
 pub mod history;
@@ -31,11 +31,11 @@ pub(crate) fn authorise<T>(request: &Request<T>, roles: &[Role]) -> Result<(), S
     Err(Status::permission_denied(text))
 }
 
-/// Refuses callers until this replica knows the farm. Otherwise, its answers would lack servers: callers
-/// use the first answer of several replicas, and operators would drain only a part of a rack.
+/// Refuses callers until this broker knows the farm. Otherwise, its answers would lack servers: callers
+/// use the first answer of several brokers, and operators would drain only a part of a rack.
 pub(crate) fn check_started(phase: &watch::Receiver<Phase>) -> Result<(), Status> {
     if *phase.borrow() == Phase::Starting {
-        let text = "this replica has just started and does not know the farm yet";
+        let text = "this broker has just started and does not know the farm yet";
         return Err(Status::unavailable(text));
     }
     Ok(())

@@ -6,8 +6,8 @@
 //! runs the agent program of this host.
 //!
 //! A login asks all legacy servers of its profile at the same time for the user's sessions, and waits
-//! for at most [`LIST_DEADLINE`]. A server that answers counts as willing to start a session.
-//! Placement ranks it together with mesh servers. The agent installs temporary keys, and this replica
+//! for at most [`LIST_TIMEOUT`]. A server that answers counts as willing to start a session.
+//! Placement ranks it together with mesh servers. The agent installs temporary keys, and this broker
 //! removes them. If no other server accepts the session, the login waits longer for the agents that
 //! were too slow.
 //!
@@ -36,7 +36,7 @@ pub use agent::{LegacyAgent, LegacyHost, legacy_hosts};
 pub use agents::{LegacyAgents, LegacyNetwork};
 pub use call::{Call, OperandError};
 pub use caller::CallError;
-pub use deadlines::{LIST_DEADLINE, SLOW_DEADLINE};
+pub use deadlines::{LIST_TIMEOUT, SLOW_TIMEOUT};
 pub(crate) use keys::install_key;
 pub use poll::Poller;
 pub use responses::{LegacyServer, Responses};

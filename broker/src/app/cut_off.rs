@@ -8,7 +8,7 @@ use runtime::Board;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::farm::peers::{Peers, Standing};
+use crate::farm::peers::{PeerStatus, Peers};
 use crate::farm::remembered::REMEMBERED_FOR;
 use crate::farm::view::feed::FeedHandle;
 use crate::farm::view::{FarmView, NodeView};
@@ -29,12 +29,12 @@ pub(super) struct CutOff {
 impl CutOff {
     /// Returns the phase in which the replica has to be now.
     pub(super) fn phase(&mut self) -> Phase {
-        let standing = self.peers.standing();
+        let status = self.peers.status();
         let now = Instant::now();
-        if standing.is_some() {
+        if status.is_some() {
             self.has_peers_until = now + REMEMBERED_FOR;
         }
-        let others = standing.or((now < self.has_peers_until).then_some(Standing::Silent));
+        let others = status.or((now < self.has_peers_until).then_some(PeerStatus::Silent));
         let view = self.feed.view();
         if is_cut_off(&view, others, || self.has_hosts_outside(&view)) {
             Phase::CutOff
@@ -71,25 +71,25 @@ impl CutOff {
     }
 }
 
-/// `others` is the best standing of the other replicas; None if there are none.
+/// `others` is the best status of the other replicas; None if there are none.
 fn is_cut_off(
     view: &FarmView,
-    others: Option<Standing>,
+    others: Option<PeerStatus>,
     has_hosts_outside: impl FnOnce() -> bool,
 ) -> bool {
     if view.nodes().next().is_none() || view.reaches_any() {
         return false;
     }
     match others {
-        Some(Standing::WithServers) => true,
+        Some(PeerStatus::WithServers) => true,
         // The others may be down. So this replica stays if its network works, or if it may still be of use.
-        Some(Standing::Silent) => {
+        Some(PeerStatus::Silent) => {
             let has_stopped = |server: &Arc<NodeView>| server.state.readiness == Readiness::Leaving;
             !view.nodes().all(has_stopped)
                 && !view.nodes().any(|server| host_answers(server))
                 && !has_hosts_outside()
         }
-        Some(Standing::WithoutServers | Standing::Older) | None => false,
+        Some(PeerStatus::WithoutServers | PeerStatus::Older) | None => false,
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use gossip::Members;
     use tokio::time::Instant;
 
-    use super::{Standing, is_cut_off};
+    use super::{PeerStatus, is_cut_off};
     use crate::farm::view::FarmView;
     use crate::farm::view::testing::{member, view_after};
 
@@ -123,11 +123,11 @@ mod tests {
             view_after(&gossip, vec![("s1", vec![])], Instant::now())
         };
         for (others, has_hosts_outside, expected) in [
-            (Some(Standing::WithServers), true, true),
-            (Some(Standing::Silent), false, true),
-            (Some(Standing::Silent), true, false),
-            (Some(Standing::WithoutServers), false, false),
-            (Some(Standing::Older), false, false),
+            (Some(PeerStatus::WithServers), true, true),
+            (Some(PeerStatus::Silent), false, true),
+            (Some(PeerStatus::Silent), true, false),
+            (Some(PeerStatus::WithoutServers), false, false),
+            (Some(PeerStatus::Older), false, false),
             (None, false, false),
         ] {
             let decide = |view| is_cut_off(&view, others, || has_hosts_outside);

@@ -1,11 +1,11 @@
-//! Calls of this replica to agents, and their deadlines. If one fails, the caller decides whether to try
+//! Calls of this broker to agents, and their deadlines. If one fails, the caller decides whether to try
 //! again ([`crate::requests`]).
 
 mod admit;
 mod link;
 mod operate;
 
-pub use admit::{ADMIT_DEADLINE, Admission, Attempt, Verdict, text_of};
+pub use admit::{ADMIT_TIMEOUT, Admission, Attempt, Verdict, describe_refusal};
 pub use link::{AgentLink, AskError};
-pub use operate::{DESKTOPS_DEADLINE, SUSPEND_DEADLINE};
+pub use operate::{DESKTOPS_TIMEOUT, SUSPEND_TIMEOUT};
 pub use proto::v1::refused::Reason as Refusal;

@@ -26,7 +26,7 @@ struct Entry {
     known_to: KnownTo,
 }
 
-/// The replicas whose history has an event.
+/// The brokers whose history has an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KnownTo {
     /// Such as the logins that it has handled.
@@ -88,7 +88,7 @@ impl History {
         self.add_outcome(node, notice, KnownTo::AllReplicas);
     }
 
-    /// Adds a session that this replica has suspended through a legacy agent.
+    /// Adds a session that this broker has suspended through a legacy agent.
     pub(crate) fn legacy_session_changed(&self, node: &NodeId, notice: &Notice) {
         self.add_outcome(node, notice, KnownTo::ThisReplica);
     }

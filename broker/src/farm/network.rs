@@ -29,11 +29,11 @@ pub struct Endpoint {
     pub address: SocketAddr,
 }
 
-/// The network, as one replica sees it.
+/// The network, as one broker sees it.
 pub trait Network: Debug + Send + Sync {
     fn to_agent(&self, agent: &Endpoint) -> Transport;
 
-    /// Like [`Self::to_agent`], with a detour through another replica.
+    /// Like [`Self::to_agent`], through another broker.
     fn to_agent_through(&self, agent: &Endpoint, replica: &Endpoint) -> Transport;
 
     fn to_replica(&self, replica: &Endpoint) -> Transport;
@@ -46,7 +46,7 @@ pub trait Network: Debug + Send + Sync {
 #[derive(Debug)]
 pub struct MeshNetwork {
     identity: IdentityWatch,
-    /// The connections for detours. They carry nothing else, so that they delay no other calls.
+    /// The connections for relays. They carry nothing else, so that they delay no other calls.
     relays: Mutex<HashMap<Endpoint, Channel>>,
 }
 

@@ -1,9 +1,9 @@
-//! The other replicas. No login depends on them, but they make up for what this one does not know:
+//! The other brokers. No login depends on them, but they make up for what this one does not know:
 //!
-//! * In each round of gossip, this replica compares notes with each of them. So it learns of sessions on servers
+//! * In each round of gossip, this broker compares notes with each of them. So it learns of sessions on servers
 //!   that it does not hear.
 //! * Near a limit, a login asks them for the logins that compete with it.
-//! * They carry connections to servers that this replica can't reach.
+//! * They carry connections to servers that this broker can't reach.
 
 pub(crate) mod claims;
 mod compare;
@@ -27,14 +27,14 @@ use tracing::{debug, error};
 use super::network::{Endpoint, Transport};
 use super::view::feed::{FarmEvent, FeedHandle};
 use claims::{Claim, Claims, Competitors};
-pub use compare::Standing;
+pub use compare::PeerStatus;
 use compare::{MAX_NEWS, compare};
 use notes::{read_admitted, read_claim};
 
-/// Handle of the other replicas. Cheap to clone.
+/// Handle of the other brokers. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Peers {
-    /// The name of this replica.
+    /// The name of this broker.
     own: NodeId,
     feed: FeedHandle,
     members: watch::Receiver<Arc<Members>>,
@@ -49,7 +49,7 @@ struct Peer {
     /// Whether gossip hears it.
     is_heard: bool,
     /// None until the first comparison has ended.
-    standing: Option<Standing>,
+    status: Option<PeerStatus>,
     /// When the last successful comparison began.
     compared_at: Option<Instant>,
     /// Since when all comparisons have failed.
@@ -68,21 +68,21 @@ impl Peers {
         }
     }
 
-    /// The logins of this replica.
+    /// The logins of this broker.
     pub(crate) fn claims(&self) -> &Claims {
         &self.claims
     }
 
-    /// Returns the best standing of any other replica. None if gossip lists none.
-    pub fn standing(&self) -> Option<Standing> {
+    /// Returns the best status of any other broker. None if gossip lists none.
+    pub fn status(&self) -> Option<PeerStatus> {
         let known = self.known();
-        let standings = known.iter().map(|peer| peer.standing);
-        standings
-            .map(|standing| standing.unwrap_or(Standing::Silent))
+        let statuses = known.iter().map(|peer| peer.status);
+        statuses
+            .map(|status| status.unwrap_or(PeerStatus::Silent))
             .max()
     }
 
-    /// Compares notes with each replica once in each `round`, until `stop`.
+    /// Compares notes with each broker once in each `round`, until `stop`.
     pub async fn run(self, round: Duration, stop: CancellationToken) {
         let mut comparisons = JoinSet::new();
         loop {
@@ -102,14 +102,14 @@ impl Peers {
             }
             while let Some(ended) = comparisons.try_join_next() {
                 if let Err(panic) = ended {
-                    // The end of this task restarts the replica.
-                    return error!(error = %panic, "a comparison with another replica panicked");
+                    // The end of this task restarts the broker.
+                    return error!(error = %panic, "a comparison with another broker panicked");
                 }
             }
         }
     }
 
-    /// Compares notes with all replicas now.
+    /// Compares notes with all brokers now.
     pub async fn compare_with_all(&self) {
         self.update_known();
         let asked = self.active().into_iter();
@@ -117,7 +117,7 @@ impl Peers {
         self.feed.flush().await;
     }
 
-    /// Returns the replicas without a recent comparison, unless the streams of all servers make up for that.
+    /// Returns the brokers without a recent comparison, unless the streams of all servers make up for that.
     fn behind(&self) -> Vec<Peer> {
         let is_behind = |peer: &&Peer| {
             let is_fresh = peer.compared_at.is_some_and(|at| at.elapsed() < FRESH_FOR);
@@ -130,13 +130,13 @@ impl Peers {
                         .counted(Instant::now())
                         .all(|server| server.reachability.is_streaming())
             };
-            !is_fresh && peer.standing != Some(Standing::Older) && !streams_tell()
+            !is_fresh && peer.status != Some(PeerStatus::Older) && !streams_tell()
         };
         self.known().iter().filter(is_behind).cloned().collect()
     }
 
-    /// If the view may lack sessions that other replicas have placed, gives them a moment to answer: the network may
-    /// have just been repaired, or this replica resumed.
+    /// If the view may lack sessions that other brokers have placed, gives them a moment to answer: the network may
+    /// have just been repaired, or this broker resumed.
     pub(crate) async fn catch_up(&self) {
         let behind = self.behind();
         if behind.is_empty() {
@@ -145,7 +145,7 @@ impl Peers {
         let asked = behind.into_iter().map(|peer| {
             // The old connection may be dead, or wait before it repeats a packet.
             let client = self.client(&peer.endpoint);
-            timeout(SILENT_DEADLINE, self.compare_with(Peer { client, ..peer }))
+            timeout(SILENT_TIMEOUT, self.compare_with(Peer { client, ..peer }))
         });
         join_all(asked).await;
         self.feed.flush().await;
@@ -154,13 +154,13 @@ impl Peers {
     async fn compare_with(&self, peer: Peer) {
         let begun = Instant::now();
         let replica = &peer.endpoint.node;
-        let standing = compare(&self.feed, replica, peer.client.clone(), peer.compared_at).await;
+        let status = compare(&self.feed, replica, peer.client.clone(), peer.compared_at).await;
         self.change(&peer.endpoint, |known| {
             if known.compared_at > Some(begun) {
                 return;
             }
-            known.standing = Some(standing);
-            if standing == Standing::Silent {
+            known.status = Some(status);
+            if status == PeerStatus::Silent {
                 known.silent_since.get_or_insert(begun);
                 // A new connection notices a repair sooner.
                 known.client = self.client(&peer.endpoint);
@@ -173,18 +173,22 @@ impl Peers {
         let known = self.known();
         let relays = known
             .iter()
-            .filter(|one| one.standing == Some(Standing::WithServers));
+            .filter(|peer| peer.status == Some(PeerStatus::WithServers));
         self.feed
-            .set_relays(relays.map(|one| one.endpoint.clone()).collect());
+            .set_relays(relays.map(|peer| peer.endpoint.clone()).collect());
     }
 
     fn change(&self, endpoint: &Endpoint, change: impl FnOnce(&mut Peer)) {
-        if let Some(peer) = self.known().iter_mut().find(|it| it.endpoint == *endpoint) {
+        if let Some(peer) = self
+            .known()
+            .iter_mut()
+            .find(|peer| peer.endpoint == *endpoint)
+        {
             change(peer);
         }
     }
 
-    /// Applies the replicas that gossip lists.
+    /// Applies the brokers that gossip lists.
     fn update_known(&self) {
         let members = Arc::clone(&self.members.borrow());
         let others = members
@@ -210,7 +214,7 @@ impl Peers {
             client: self.client(&endpoint),
             endpoint,
             is_heard: false,
-            standing: None,
+            status: None,
             compared_at: None,
             silent_since: None,
             is_comparing: false,
@@ -222,10 +226,10 @@ impl Peers {
         PeerClient::new(transport).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
-    /// Returns the replicas that may be serving clients.
+    /// Returns the brokers that may be serving clients.
     fn active(&self) -> Vec<Peer> {
         let known = self.known();
-        let is_active = |peer: &&Peer| peer.is_heard || peer.standing > Some(Standing::Silent);
+        let is_active = |peer: &&Peer| peer.is_heard || peer.status > Some(PeerStatus::Silent);
         known.iter().filter(is_active).cloned().collect()
     }
 
@@ -251,18 +255,18 @@ impl Peers {
         (claim, competitors)
     }
 
-    /// Returns the logins at a replica that go before this one. None if it does not answer.
+    /// Returns the logins at a broker that go before this one. None if it does not answer.
     async fn compete(&self, mut peer: Peer, claim: &Claim) -> Competitors {
         let replica = &peer.endpoint.node;
-        let limit = match peer.standing {
-            Some(Standing::Silent) => SILENT_DEADLINE,
-            _ => COMPETE_DEADLINE,
+        let limit = match peer.status {
+            Some(PeerStatus::Silent) => SILENT_TIMEOUT,
+            _ => COMPETE_TIMEOUT,
         };
-        let own = claim.wish();
+        let own = claim.slot();
         let answer = match timeout(limit, peer.client.compete(proto::v1::Claim::from(own))).await {
             Ok(Ok(answer)) => answer.into_inner(),
             failed => {
-                debug!(%replica, ?failed, "a limit is checked without another replica");
+                debug!(%replica, ?failed, "a limit is checked without another broker");
                 return Competitors::default();
             }
         };
@@ -275,7 +279,10 @@ impl Peers {
             admitted: admitted.collect(),
         };
         let view = self.feed.view();
-        let news = competitors.admitted.iter().filter(|it| !view.counts(it));
+        let news = competitors
+            .admitted
+            .iter()
+            .filter(|admitted| !view.counts(admitted));
         for admitted in news.take(MAX_NEWS) {
             self.feed.report(FarmEvent::Expected(admitted.clone()));
         }
@@ -287,17 +294,17 @@ impl Peers {
     }
 }
 
-/// A busy replica must not be left out, or the limit could be exceeded.
-const COMPETE_DEADLINE: Duration = Duration::from_secs(2);
-/// For a replica that did not answer the last comparison.
-const SILENT_DEADLINE: Duration = Duration::from_millis(250);
+/// A busy broker must not be left out, or the limit could be exceeded.
+const COMPETE_TIMEOUT: Duration = Duration::from_secs(2);
+/// For a broker that did not answer the last comparison.
+const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Two rounds of gossip. No user starts a desktop and logs in again within this time.
 const FRESH_FOR: Duration = Duration::from_secs(2);
-/// If a stream was cut together with the link to a replica, its pings have shown that after this time.
+/// If a stream was cut together with the link to a broker, its pings have shown that after this time.
 const STREAMS_CHECKED: Duration = Duration::from_secs(15);
 
-/// Far more replicas than a farm has.
+/// Far more brokers than a farm has.
 const MAX_PEERS: usize = 64;
 /// An answer has the sessions of a few large servers, and the admissions of a minute.
 const MAX_ANSWER_BYTES: usize = 16 * 1024 * 1024;

@@ -1,4 +1,4 @@
-//! Both ends of a detour: a connection to an agent inside a gRPC stream to another replica.
+//! Both ends of a relay: a connection to an agent inside a gRPC stream to another broker.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-/// Asks a replica for a connection to the agent of a server.
+/// Asks a broker for a connection to the agent of a server.
 pub(super) async fn open(
     replica: Channel,
     node: NodeId,
@@ -38,7 +38,7 @@ pub(super) async fn carry(
     agent: SocketAddr,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<BoxStream<'static, Result<Relayed, Status>>> {
-    let tcp = timeout(CONNECT_LIMIT, TcpStream::connect(agent)).await??;
+    let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect(agent)).await??;
     tcp.set_nodelay(true)?;
     let (from_agent, mut to_agent) = tcp.into_split();
     let sending = async move {
@@ -73,4 +73,4 @@ fn reader(messages: Streaming<Relayed>) -> impl tokio::io::AsyncBufRead + Unpin 
 const BUFFER_BYTES: usize = 16 * 1024;
 
 /// Enough to repeat a lost packet.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

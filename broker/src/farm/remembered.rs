@@ -1,10 +1,10 @@
-//! The servers that this replica remembers across its restarts, in a file of the state directory.
+//! The servers that this broker remembers across its restarts, in a file of the state directory.
 //!
-//! Otherwise, a replica that starts while it can't reach any other member would mistake these servers for
+//! Otherwise, a broker that starts while it can't reach any other member would mistake these servers for
 //! hosts without an agent, and send users there without asking.
 //!
 //! The file has a JSON object in each line, the first one with the version of the format, and the day on which another
-//! replica was last seen. Lines and fields of later versions are ignored.
+//! broker was last seen. Lines and fields of later versions are ignored.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -40,7 +40,7 @@ pub(crate) struct RememberedServers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Head {
     version: u32,
-    /// The day on which another replica was last seen, as the number of days since 1970.
+    /// The day on which another broker was last seen, as the number of days since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     peer_seen: Option<u64>,
 }
@@ -102,7 +102,7 @@ impl RememberedServers {
             .collect()
     }
 
-    /// Returns what is left of a week since another replica was last seen.
+    /// Returns what is left of a week since another broker was last seen.
     pub(crate) fn peers_remembered_for(&self) -> Duration {
         let seen = Duration::from_secs(
             self.head
@@ -113,7 +113,7 @@ impl RememberedServers {
         REMEMBERED_FOR.saturating_sub(self.clock.since_epoch().saturating_sub(seen))
     }
 
-    /// Saves the servers that the replica knows, until `stop`.
+    /// Saves the servers that the broker knows, until `stop`.
     pub(crate) async fn keep(
         mut self,
         feed: FeedHandle,
@@ -123,7 +123,7 @@ impl RememberedServers {
         while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some() {
             let current = self.current(&feed.view());
             let mut head = self.head;
-            // This replica is one of them.
+            // This broker is one of them.
             if members.borrow().live(Role::Broker).count() > 1 {
                 head.peer_seen = Some(today(&self.clock));
             }
@@ -216,7 +216,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// As long as the view shows servers that are down. Later, the host may have got another task.
 pub(crate) const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// A new server must not be forgotten if the replica is killed. Most checks write nothing.
+/// A new server must not be forgotten if the broker is killed. Most checks write nothing.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// With about 200 bytes each, the file stays below the maximum size for [`read_optional`].

@@ -1,4 +1,4 @@
-//! The replica's view of the farm.
+//! The broker's view of the farm.
 //!
 //! A [`FarmView`] is an immutable snapshot, so requests read it without locks, and each request
 //! decides on one consistent state. Only the [`feed`] writes it, and publishes new snapshots. They share
@@ -108,7 +108,7 @@ impl NodeView {
     pub fn why_avoided(&self) -> Option<&str> {
         let cause = self.problems.iter().find(|problem| problem.stops_logins());
         (self.state.counts.failed_starts > 0)
-            .then(|| cause.map_or("sessions do not start", |it| it.text.as_str()))
+            .then(|| cause.map_or("sessions do not start", |problem| problem.text.as_str()))
     }
 }
 
@@ -120,7 +120,7 @@ pub struct FarmView {
     hosts: Arc<HostIndex>,
     /// Valid only for these `hosts`, and the places and kinds of these `nodes`.
     profile_servers: Arc<Cache>,
-    /// When this replica started to follow the farm.
+    /// When this broker started to follow the farm.
     started: Option<Instant>,
     averages: Averages,
     forgotten: Arc<HashSet<NodeId>>,
@@ -240,7 +240,7 @@ impl FarmView {
     }
 
     /// Returns whether a host of a profile is outside of the mesh. It then has an agent of x2gobroker
-    /// 0.0.4.3, or none. In the first `warm_up` after its start, a replica does not know this: the host's
+    /// 0.0.4.3, or none. In the first `warm_up` after its start, a broker does not know this: the host's
     /// agent may still appear in gossip.
     #[must_use]
     pub fn is_outside(&self, host: &ProfileHost, warm_up: Duration, now: Instant) -> bool {
@@ -250,14 +250,14 @@ impl FarmView {
         has_warmed_up && self.never_had_agent(host)
     }
 
-    /// Returns whether this replica knows no agent of the mesh with this host's name. It forgets agents that
+    /// Returns whether this broker knows no agent of the mesh with this host's name. It forgets agents that
     /// have been down for a week.
     #[must_use]
     pub fn never_had_agent(&self, host: &ProfileHost) -> bool {
         self.hosts.look_up(host) == Resolved::Unknown
     }
 
-    /// Returns whether this replica has a direct stream to any server.
+    /// Returns whether this broker has a direct stream to any server.
     #[must_use]
     pub fn reaches_any(&self) -> bool {
         self.nodes().any(|server| server.reachability.is_direct())
@@ -312,7 +312,7 @@ impl FarmView {
     ) -> impl Iterator<Item = (&'a NodeView, UserOnServer<'a>)> {
         self.user_index.servers(user).filter_map(move |node| {
             let server = self.node(node)?;
-            Some((&**server, server.occupancy.of_user(user)))
+            Some((&**server, server.occupancy.get(user)))
         })
     }
 
@@ -325,7 +325,7 @@ impl FarmView {
             .filter(|(server, _)| server.reachability.is_live())
     }
 
-    /// Returns since when no session can be resumed on a server. None if this replica knows of no such fault.
+    /// Returns since when no session can be resumed on a server. None if this broker knows of no such fault.
     #[must_use]
     pub fn unavailable_since(&self, server: &NodeView) -> Option<Instant> {
         let refuses_since = match server.state.readiness {
@@ -367,7 +367,7 @@ impl FarmView {
             .is_some_and(|server| server.occupancy.counts(admitted, &server.reachability))
     }
 
-    /// Returns since when a server has its state. For one that has not changed since the start of this replica,
+    /// Returns since when a server has its state. For one that has not changed since the start of this broker,
     /// that is this start.
     #[must_use]
     pub fn unchanged_since(&self, node: &NodeView) -> Option<Instant> {

@@ -24,7 +24,7 @@ pub(crate) async fn xpra_sessions(
     let now = Instant::now();
     let mut asked = JoinSet::new();
     for node in view.nodes() {
-        let sessions = node.occupancy.of_user(user).sessions;
+        let sessions = node.occupancy.get(user).sessions;
         let has_sessions = sessions.iter().any(|session| session.id.is_xpra());
         let may_restart = has_sessions
             && node

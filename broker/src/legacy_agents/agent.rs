@@ -52,7 +52,7 @@ pub struct LegacyHost<'p> {
 }
 
 /// Returns the hosts of a profile that have a legacy agent. In the modes `LOCAL` and `SSH`, these
-/// are the hosts unknown to the mesh, once this replica has run for `warm_up`.
+/// are the hosts unknown to the mesh, once this broker has run for `warm_up`.
 pub fn legacy_hosts<'p>(
     profile: &'p SessionProfile,
     mode: AgentQueryMode,

@@ -11,7 +11,7 @@ use tokio::process::Child;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::deadlines::LIST_DEADLINE;
+use super::deadlines::LIST_TIMEOUT;
 use super::figures::Figures;
 
 /// The connection to one legacy agent.
@@ -72,7 +72,7 @@ impl AgentConnection {
         let mut state = self.state();
         let interval = if state.is_silent {
             // Again at once: a poll without an answer takes this long.
-            LIST_DEADLINE
+            LIST_TIMEOUT
         } else {
             POLL_INTERVAL
         };

@@ -1,8 +1,8 @@
 //! Temporary keys on servers with a legacy agent (x2gobroker 0.0.4.3).
 //!
-//! A legacy agent only adds a line to the authorized keys. So this replica removes the line when
+//! A legacy agent only adds a line to the authorized keys. So this broker removes the line when
 //! its lifetime ends, as 0.0.4.3 does, retries on failure, and removes all remaining keys at
-//! shutdown. If the replica is killed or the server stays unreachable, the key remains. Mesh agents
+//! shutdown. If the broker is killed or the server stays unreachable, the key remains. Mesh agents
 //! remove expired keys themselves.
 
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use super::agent::{LegacyAgent, legacy_hosts};
 use super::agents::LegacyAgents;
 use super::answer;
 use super::call::Call;
-use super::deadlines::LIST_DEADLINE;
+use super::deadlines::LIST_TIMEOUT;
 use super::responses::count_sessions;
 use crate::farm::view::feed::FeedHandle;
 use crate::live_config::{Settings, SettingsWatch};
@@ -132,7 +132,7 @@ impl Poller {
 
 /// Updates what is known about one agent. Errors are already logged.
 async fn poll(agents: &LegacyAgents, agent: &LegacyAgent) {
-    let Ok(output) = agents.call(agent, Call::CheckLoad, LIST_DEADLINE).await else {
+    let Ok(output) = agents.call(agent, Call::CheckLoad, LIST_TIMEOUT).await else {
         return;
     };
     let connection = agents.connection(agent);
@@ -152,5 +152,5 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The profiles are read for new agents as often as each agent is polled.
 const CHECKS_PER_LISTING: u32 = 10;
 
-/// Time to remove keys. The rest of a replica's shutdown timeout is for other tasks.
+/// Time to remove keys. The rest of a broker's shutdown timeout is for other tasks.
 const END_LIMIT: Duration = Duration::from_millis(1800);

@@ -12,7 +12,7 @@ use super::agent::{LegacyAgent, LegacyHost, Transport, host_has_name};
 use super::agents::LegacyAgents;
 use super::call::Call;
 use super::caller::CallError;
-use super::deadlines::{LIST_DEADLINE, SLOW_DEADLINE};
+use super::deadlines::{LIST_TIMEOUT, SLOW_TIMEOUT};
 use super::{answer, figures};
 use crate::farm::view::PlacedSession;
 use crate::profiles::ProfileHost;
@@ -88,13 +88,13 @@ pub(crate) async fn ask_all(
         .iter()
         .map(|host| &host.agent)
         .filter(|agent| !agents.connection(agent).state().is_silent);
-    let listed = list_all(agents, answering, user, LIST_DEADLINE)
+    let listed = list_all(agents, answering, user, LIST_TIMEOUT)
         .join_all()
         .await;
     Responses(listed.into_iter().flatten().collect())
 }
 
-/// Repeats the query to the servers that have not answered, for at most [`SLOW_DEADLINE`]. Returns
+/// Repeats the query to the servers that have not answered, for at most [`SLOW_TIMEOUT`]. Returns
 /// the first server whose agent answers, and the user's sessions there.
 pub(crate) async fn first_answer<'s, 'p>(
     agents: &LegacyAgents,
@@ -106,7 +106,7 @@ pub(crate) async fn first_answer<'s, 'p>(
         .filter(|server| server.sessions.is_none())
         .collect();
     let slow_agents = slow.iter().map(|server| &server.agent);
-    let mut asked = list_all(agents, slow_agents, user, SLOW_DEADLINE);
+    let mut asked = list_all(agents, slow_agents, user, SLOW_TIMEOUT);
     while let Some(answer) = asked.join_next().await {
         if let Ok(Some((agent, listed))) = answer {
             // In LOCAL mode, one agent answers for all servers. Choose the server with most sessions of the user.
@@ -166,7 +166,7 @@ pub(super) async fn list(
 /// there. On failure the previous counts remain.
 pub(super) async fn count_sessions(agents: &LegacyAgents, agent: &LegacyAgent, user: &Username) {
     let counted = agents
-        .call(agent, Call::GetServers(user.clone()), LIST_DEADLINE)
+        .call(agent, Call::GetServers(user.clone()), LIST_TIMEOUT)
         .await;
     if let Ok(counts) = counted
         && let Some(servers) = answer::servers(&counts)

@@ -15,7 +15,7 @@ use super::agent::LegacyAgent;
 use super::agents::LegacyAgents;
 use super::call::Call;
 use super::caller::CallError;
-use super::deadlines::LIST_DEADLINE;
+use super::deadlines::LIST_TIMEOUT;
 use super::responses::list;
 
 /// Suspends a session and returns the user's sessions afterwards. The session may still be
@@ -27,9 +27,9 @@ pub(crate) async fn suspend(
     session: &SessionId,
 ) -> Result<Vec<SessionRecord>, CallError> {
     let call = Call::Suspend(user.clone(), session.clone());
-    agents.call(agent, call, LIST_DEADLINE).await?;
+    agents.call(agent, call, LIST_TIMEOUT).await?;
     tokio::time::sleep(LIST_DELAY).await;
-    list(agents, agent, user, LIST_DEADLINE).await
+    list(agents, agent, user, LIST_TIMEOUT).await
 }
 
 /// Measured with a load of seven per core: suspended after 8.8 s.

@@ -68,7 +68,10 @@ pub(super) async fn select_session(
     .await;
     let suits_client =
         |profile: &&SessionProfile| request.browser.is_none() || profile.browser.is_some();
-    let Some(profile) = profile.filter(|it| access.may_use(it)).filter(suits_client) else {
+    let Some(profile) = profile
+        .filter(|profile| access.may_use(profile))
+        .filter(suits_client)
+    else {
         debug!(profile = sid, "no such profile for this user");
         return Answer::NoSuchProfile;
     };
@@ -134,11 +137,11 @@ pub(super) async fn select_session(
 /// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only busy, it has up to
 ///   [`ASKING_TIMEOUT`](progress::ASKING_TIMEOUT). So has a busy server if no other one accepts the session.
 /// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most
-///   [`LIST_DEADLINE`](crate::legacy_agents::LIST_DEADLINE). If no server accepts the session, the
+///   [`LIST_TIMEOUT`](crate::legacy_agents::LIST_TIMEOUT). If no server accepts the session, the
 ///   silent ones are asked again, for at most
-///   [`SLOW_DEADLINE`](crate::legacy_agents::SLOW_DEADLINE).
+///   [`SLOW_TIMEOUT`](crate::legacy_agents::SLOW_TIMEOUT).
 /// * Suspending a running session takes at most
-///   [`SUSPEND_DEADLINE`](crate::farm::agents::SUSPEND_DEADLINE) in the mesh, and about 12 s on a
+///   [`SUSPEND_TIMEOUT`](crate::farm::agents::SUSPEND_TIMEOUT) in the mesh, and about 12 s on a
 ///   legacy server, but never more than 21 s.
 pub async fn select_server(
     services: &FarmServices,

@@ -135,7 +135,7 @@ fn read_admission(wire: AdmitResponse) -> Result<Admission, WireError> {
 }
 
 /// Returns the reason for a refusal in a few words.
-pub fn text_of(refusal: Refusal) -> &'static str {
+pub fn describe_refusal(refusal: Refusal) -> &'static str {
     match refusal {
         Refusal::Draining => "draining",
         Refusal::NotReady => "not ready",
@@ -153,7 +153,7 @@ pub fn text_of(refusal: Refusal) -> &'static str {
 
 /// How long a login waits for one agent: a hundred round trips in a local network, but too
 /// short for users to notice that a server has just died.
-pub const ADMIT_DEADLINE: Duration = Duration::from_millis(250);
+pub const ADMIT_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {

@@ -12,13 +12,13 @@ use tonic::{Code, Response, Status, Streaming};
 
 use crate::farm::network::{Endpoint, Network, Transport};
 
-/// Client of one agent, with a direct connection or one through another replica.
+/// Client of one agent, with a direct connection or one through another broker.
 #[derive(Clone, Debug)]
 pub struct AgentLink {
     pub(super) node: NodeId,
     pub(super) address: SocketAddr,
     transport: Transport,
-    /// The replica that carries the connection.
+    /// The broker that carries the connection.
     through: Option<NodeId>,
     /// Shared by all links to this agent.
     doubts: Arc<Notify>,
@@ -53,8 +53,8 @@ impl AgentLink {
         }
     }
 
-    /// Returns a link to the same agent through another replica.
-    pub(crate) fn detour(&self, replica: &Endpoint, network: &dyn Network) -> Self {
+    /// Returns a link to the same agent through another broker.
+    pub(crate) fn relayed(&self, replica: &Endpoint, network: &dyn Network) -> Self {
         let agent = Endpoint {
             node: self.node.clone(),
             address: self.address,
@@ -66,7 +66,7 @@ impl AgentLink {
         }
     }
 
-    /// Returns the replica that carries the connection. None if it is direct.
+    /// Returns the broker that carries the connection. None if it is direct.
     pub(crate) fn through(&self) -> Option<&NodeId> {
         self.through.as_ref()
     }
@@ -92,7 +92,7 @@ impl AgentLink {
     /// Opens the stream of sessions and reservations.
     pub async fn watch(&self) -> Result<Streaming<WatchEvent>, AskError> {
         let mut client = self.client().max_decoding_message_size(MAX_SNAPSHOT_BYTES);
-        self.answer(WATCH_OPEN_DEADLINE, client.watch(WatchRequest {}))
+        self.answer(WATCH_OPEN_TIMEOUT, client.watch(WatchRequest {}))
             .await
     }
 
@@ -141,7 +141,7 @@ impl AgentLink {
 
 /// Enough for a connection and a TLS handshake on a busy machine. Only a background task waits
 /// for it.
-const WATCH_OPEN_DEADLINE: Duration = Duration::from_secs(10);
+const WATCH_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Enough for the sessions of one user on one server, which need a few hundred bytes each.
 const MAX_ANSWER_BYTES: usize = 256 * 1024;

@@ -14,7 +14,7 @@ use proto::{
     StepResult, Username, WireError,
 };
 
-use super::admit::ADMIT_DEADLINE;
+use super::admit::ADMIT_TIMEOUT;
 use super::link::{AgentLink, AskError};
 
 impl AgentLink {
@@ -33,7 +33,7 @@ impl AgentLink {
             proof: proof.cloned(),
             on_page: cause == Cause::User,
         };
-        self.answer(SUSPEND_DEADLINE, self.client().suspend(request))
+        self.answer(SUSPEND_TIMEOUT, self.client().suspend(request))
             .await
             .map(drop)
     }
@@ -73,7 +73,7 @@ impl AgentLink {
     }
 
     async fn end_session(&self, request: TerminateRequest) -> Result<(), AskError> {
-        self.answer(TERMINATE_DEADLINE, self.client().terminate(request))
+        self.answer(TERMINATE_TIMEOUT, self.client().terminate(request))
             .await
             .map(drop)
     }
@@ -90,7 +90,7 @@ impl AgentLink {
             ..drain.map(Into::into).unwrap_or_default()
         };
         let response = self
-            .answer(DRAIN_DEADLINE, self.client().set_drain(request))
+            .answer(DRAIN_TIMEOUT, self.client().set_drain(request))
             .await?;
         let state = response.state.ok_or(WireError {
             message: "SetDrainResponse",
@@ -105,7 +105,7 @@ impl AgentLink {
         &self,
         needs: MissingProgramsRequest,
     ) -> Result<MissingProgramsResponse, AskError> {
-        self.answer(ADMIT_DEADLINE, self.client().missing_programs(needs))
+        self.answer(ADMIT_TIMEOUT, self.client().missing_programs(needs))
             .await
     }
 
@@ -141,7 +141,7 @@ impl AgentLink {
             proof: proof.cloned(),
         };
         let response = self
-            .answer(KEY_DEADLINE, self.client().add_key(request))
+            .answer(KEY_TIMEOUT, self.client().add_key(request))
             .await?;
         Ok(KeyOutcome::from_wire(response.key))
     }
@@ -159,7 +159,7 @@ impl AgentLink {
             proof: proof.cloned(),
         };
         let response = self
-            .answer(ADMIT_DEADLINE, self.client().list_sessions(request))
+            .answer(ADMIT_TIMEOUT, self.client().list_sessions(request))
             .await?;
         let sessions = response.sessions.into_iter();
         self.valid(sessions.map(TryInto::try_into).collect())
@@ -177,7 +177,7 @@ impl AgentLink {
             proof,
         };
         let response = self
-            .answer(DESKTOPS_DEADLINE, self.client().list_desktops(request))
+            .answer(DESKTOPS_TIMEOUT, self.client().list_desktops(request))
             .await?;
         let desktops = response.desktops.into_iter();
         self.valid(desktops.map(TryInto::try_into).collect())
@@ -191,7 +191,7 @@ impl AgentLink {
             user: user.as_str().to_owned(),
         };
         let answer = self
-            .answer(ADMIT_DEADLINE, self.client().list_xpra_sessions(request))
+            .answer(ADMIT_TIMEOUT, self.client().list_xpra_sessions(request))
             .await?;
         Ok(XpraServer {
             node: self.node.as_str().to_owned(),
@@ -206,19 +206,19 @@ impl AgentLink {
 const MAX_STEPS: usize = 16;
 
 /// The agent's own limit, and some time for its answer.
-const KEY_DEADLINE: Duration = KEY_LIMIT.saturating_add(Duration::from_millis(500));
+const KEY_TIMEOUT: Duration = KEY_LIMIT.saturating_add(Duration::from_millis(500));
 
 /// The agent writes the drain to its disk, and may look up the groups of the operator.
-const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a takeover waits for a session to be suspended. x2gosuspend-session takes one or
 /// two seconds, and ten on an overloaded server (measured: 10.5 s at a load of 7 per core).
 /// Giving up sooner would not help: X2Go Client would then run the same program.
-pub const SUSPEND_DEADLINE: Duration = Duration::from_secs(15);
+pub const SUSPEND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Longer than the agent's own limit.
-const TERMINATE_DEADLINE: Duration = Duration::from_secs(20);
+const TERMINATE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// x2golistdesktops takes 0.2 to 0.4 s on an idle server. All servers are asked concurrently,
 /// so this is also the longest time that a user waits.
-pub const DESKTOPS_DEADLINE: Duration = Duration::from_secs(2);
+pub const DESKTOPS_TIMEOUT: Duration = Duration::from_secs(2);

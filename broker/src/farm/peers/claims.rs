@@ -1,10 +1,10 @@
-//! The logins of this replica that take a place under a limit, and are not yet in the views of all replicas.
+//! The logins of this broker that take a place under a limit, and are not yet in the views of all brokers.
 //!
-//! A login enters its claim here, and only then looks at the claims of this and the other replicas. So of two
+//! A login enters its claim here, and only then looks at the claims of this and the other brokers. So of two
 //! simultaneous logins, at least one sees the other. Tickets decide which one goes first, as in Lamport's bakery
-//! algorithm: a replica that is asked gives later logins a higher ticket than that of the caller.
+//! algorithm: a broker that is asked gives later logins a higher ticket than that of the caller.
 //!
-//! Far from the limit of a profile, each replica has an [`allowance`] of logins that ask no other replica.
+//! Far from the limit of a profile, each broker has an [`allowance`] of logins that ask no other broker.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,18 +23,18 @@ pub(crate) struct Claims(Arc<Mutex<Table>>);
 #[derive(Debug, Default)]
 struct Table {
     /// By their numbers.
-    open: BTreeMap<u64, Wish>,
+    open: BTreeMap<u64, SlotRequest>,
     last_number: u64,
     last_ticket: u64,
     /// The latest last.
     admitted: VecDeque<(Admitted, Instant)>,
-    /// When another replica last asked. It may then use up the allowance of this one.
+    /// When another broker last asked. It may then use up the allowance of this one.
     asked_at: Option<Instant>,
 }
 
 /// What a login claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct SlotRequest {
     pub(crate) ticket: u64,
     pub(crate) user: Username,
     pub(crate) profile: SessionProfileId,
@@ -45,19 +45,19 @@ pub(crate) struct Wish {
 pub(crate) struct Claim {
     claims: Claims,
     number: u64,
-    wish: Wish,
+    slot: SlotRequest,
 }
 
 /// Logins of the same user or profile.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Competitors {
     /// Those that have no answer yet.
-    pub(crate) claims: Vec<Wish>,
+    pub(crate) claims: Vec<SlotRequest>,
     /// Those that agents have admitted lately.
     pub(crate) admitted: Vec<Admitted>,
 }
 
-/// Returns how many logins a replica may have under way without asking the others, if its view has `n` of `max`
+/// Returns how many logins a broker may have under way without asking the others, if its view has `n` of `max`
 /// sessions. All allowances together are at most a quarter of the limit, and fit below it.
 pub(super) fn allowance(n: u32, max: u32, n_replicas: u32) -> u32 {
     let of_all = max / 4;
@@ -68,7 +68,7 @@ pub(super) fn allowance(n: u32, max: u32, n_replicas: u32) -> u32 {
 }
 
 impl Claims {
-    /// Enters the claim of a login. Also returns the logins at this replica that go first.
+    /// Enters the claim of a login. Also returns the logins at this broker that go first.
     pub(super) fn enter(
         &self,
         user: &Username,
@@ -76,34 +76,34 @@ impl Claims {
         allowance: u32,
     ) -> (Claim, Competitors) {
         let mut table = self.table();
-        let mut wish = Wish {
+        let mut slot = SlotRequest {
             ticket: WITHOUT_ASKING,
             user: user.clone(),
             profile: profile.clone(),
         };
         if !table.has_room(profile, allowance) {
             table.last_ticket = table.last_ticket.saturating_add(1);
-            wish.ticket = table.last_ticket;
+            slot.ticket = table.last_ticket;
         }
-        let competitors = table.competitors(&wish);
+        let competitors = table.competitors(&slot);
         table.last_number += 1;
         let number = table.last_number;
-        table.open.insert(number, wish.clone());
+        table.open.insert(number, slot.clone());
         let claim = Claim {
             claims: self.clone(),
             number,
-            wish,
+            slot,
         };
         (claim, competitors)
     }
 
-    /// Returns the logins that compete with one at another replica.
-    pub(super) fn answer(&self, wish: &Wish) -> Competitors {
+    /// Returns the logins that compete with one at another broker.
+    pub(super) fn answer(&self, slot: &SlotRequest) -> Competitors {
         let mut table = self.table();
         let highest = table.last_ticket.saturating_add(MAX_TICKET_STEP);
-        table.last_ticket = wish.ticket.clamp(table.last_ticket, highest);
+        table.last_ticket = slot.ticket.clamp(table.last_ticket, highest);
         table.asked_at = Some(Instant::now());
-        table.competitors(wish)
+        table.competitors(slot)
     }
 
     /// Adds a reservation that an agent has made. The claim of its login must end only afterwards.
@@ -134,15 +134,17 @@ impl Table {
         if allowance == 0 || self.asked_at.is_some_and(|at| at.elapsed() < UNDER_WAY) {
             return false;
         }
-        let open = self.open.values().map(|wish| &wish.profile);
-        let admitted = self.admitted_within(UNDER_WAY).map(|one| &one.profile);
+        let open = self.open.values().map(|slot| &slot.profile);
+        let admitted = self
+            .admitted_within(UNDER_WAY)
+            .map(|admitted| &admitted.profile);
         let under_way = open.chain(admitted).filter(|other| *other == profile);
         under_way.count() < allowance as usize
     }
 
-    fn competitors(&self, wish: &Wish) -> Competitors {
+    fn competitors(&self, slot: &SlotRequest) -> Competitors {
         let competes = |user: &Username, profile: &SessionProfileId| {
-            *profile == wish.profile || is_same_in_any_case(user.as_str(), wish.user.as_str())
+            *profile == slot.profile || is_same_in_any_case(user.as_str(), slot.user.as_str())
         };
         let claims = self.open.values();
         let admitted = self.admitted_within(RESERVATION_LIFE);
@@ -169,13 +171,13 @@ impl Table {
 }
 
 impl Claim {
-    pub(super) fn wish(&self) -> &Wish {
-        &self.wish
+    pub(super) fn slot(&self) -> &SlotRequest {
+        &self.slot
     }
 
-    /// Returns whether the login has to ask the other replicas.
+    /// Returns whether the login has to ask the other brokers.
     pub(super) fn must_ask(&self) -> bool {
-        self.wish.ticket != WITHOUT_ASKING
+        self.slot.ticket != WITHOUT_ASKING
     }
 }
 
@@ -185,16 +187,16 @@ impl Drop for Claim {
     }
 }
 
-/// The ticket of a login within the allowance. It looks at no other replica, so it goes first.
+/// The ticket of a login within the allowance. It looks at no other broker, so it goes first.
 const WITHOUT_ASKING: u64 = 0;
 
-/// More logins than a replica misses. One wrong ticket must not use up all others.
+/// More logins than a broker misses. One wrong ticket must not use up all others.
 const MAX_TICKET_STEP: u64 = 1 << 32;
 
 /// On a healthy network, a login is in all views after this time.
 const UNDER_WAY: Duration = Duration::from_secs(5);
 
-/// More new sessions than a replica places in a minute.
+/// More new sessions than a broker places in a minute.
 const MAX_ADMITTED: usize = 10_000;
 
 #[cfg(test)]
@@ -202,7 +204,7 @@ mod tests {
     use proto::SessionProfileId;
     use tokio::time::advance;
 
-    use super::{Claims, UNDER_WAY, Wish, allowance};
+    use super::{Claims, SlotRequest, UNDER_WAY, allowance};
     use crate::farm::view::testing::user;
 
     fn cad() -> SessionProfileId {
@@ -233,24 +235,24 @@ mod tests {
     #[test]
     fn tickets_still_differ_after_the_highest_one() {
         let claims = Claims::default();
-        claims.answer(&Wish {
+        claims.answer(&SlotRequest {
             ticket: u64::MAX,
             user: user("a"),
             profile: cad(),
         });
         let [first, second] = ["b", "c"].map(|name| claims.enter(&user(name), &cad(), 0).0);
-        assert!(first.wish().ticket < second.wish().ticket);
+        assert!(first.slot().ticket < second.slot().ticket);
     }
 
     #[tokio::test(start_paused = true)]
     async fn logins_go_after_one_that_has_asked() {
         let claims = Claims::default();
-        claims.answer(&Wish {
+        claims.answer(&SlotRequest {
             ticket: 7,
             user: user("a"),
             profile: cad(),
         });
-        assert_eq!(claims.enter(&user("b"), &cad(), 9).0.wish().ticket, 8);
+        assert_eq!(claims.enter(&user("b"), &cad(), 9).0.slot().ticket, 8);
         advance(UNDER_WAY).await;
         assert!(!claims.enter(&user("b"), &cad(), 9).0.must_ask());
     }

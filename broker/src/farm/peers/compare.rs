@@ -1,4 +1,4 @@
-//! One comparison of notes with another replica.
+//! One comparison of notes with another broker.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use crate::farm::network::Transport;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::{FarmEvent, FeedHandle};
 
-/// The result of the last comparison with a replica. The greatest one stands for all replicas.
+/// The result of the last comparison with a broker. The greatest one stands for all brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum PeerStatus {
     Silent,
     /// It has a version that does not compare notes.
     Older,
@@ -25,25 +25,25 @@ pub enum Standing {
     WithServers,
 }
 
-/// Adds to the view what a replica knows of the servers that this one does not hear, and whom it has placed since
+/// Adds to the view what a broker knows of the servers that this one does not hear, and whom it has placed since
 /// the comparison that began at `last`.
 pub(super) async fn compare(
     feed: &FeedHandle,
     replica: &NodeId,
     mut client: PeerClient<Transport>,
     last: Option<Instant>,
-) -> Standing {
+) -> PeerStatus {
     let request = CompareRequest {
         servers: not_reached(&feed.view()),
         // The request may be under way until the deadline.
-        admitted_within: last.map_or(u64::MAX, |last| milliseconds(last.elapsed() + DEADLINE)),
+        admitted_within: last.map_or(u64::MAX, |last| milliseconds(last.elapsed() + TIMEOUT)),
     };
-    let answer = match timeout(DEADLINE, client.compare(request)).await {
+    let answer = match timeout(TIMEOUT, client.compare(request)).await {
         Ok(Ok(answer)) => answer.into_inner(),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => return Standing::Older,
+        Ok(Err(status)) if status.code() == Code::Unimplemented => return PeerStatus::Older,
         failed => {
-            debug!(%replica, ?failed, "another replica does not answer");
-            return Standing::Silent;
+            debug!(%replica, ?failed, "another broker does not answer");
+            return PeerStatus::Silent;
         }
     };
     for notes in answer.servers.into_iter().take(MAX_SERVERS) {
@@ -53,13 +53,16 @@ pub(super) async fn compare(
     }
     let view = feed.view();
     let admitted = answer.admitted.iter().filter_map(read_admitted);
-    for admitted in admitted.filter(|it| !view.counts(it)).take(MAX_NEWS) {
+    for admitted in admitted
+        .filter(|admitted| !view.counts(admitted))
+        .take(MAX_NEWS)
+    {
         feed.send(FarmEvent::Expected(admitted)).await;
     }
     if answer.has_servers {
-        Standing::WithServers
+        PeerStatus::WithServers
     } else {
-        Standing::WithoutServers
+        PeerStatus::WithoutServers
     }
 }
 
@@ -78,7 +81,7 @@ fn not_reached(view: &FarmView) -> Vec<KnownServer> {
 }
 
 /// Enough for a handshake, and for repeating a lost packet.
-const DEADLINE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Servers in one request.
 pub(super) const MAX_SERVERS: usize = 1000;

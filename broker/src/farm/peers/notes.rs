@@ -1,4 +1,4 @@
-//! The messages between replicas. Malformed entries are skipped.
+//! The messages between brokers. Malformed entries are skipped.
 
 use std::time::Duration;
 
@@ -6,20 +6,20 @@ use proto::v1::watch_event::What;
 use proto::{NodeId, NodeState, Revision, SessionProfileId, Username, v1};
 use runtime::milliseconds;
 
-use super::claims::Wish;
+use super::claims::SlotRequest;
 use crate::farm::view::feed::PeerReport;
 use crate::farm::view::stream::read_event;
 use crate::farm::view::{Admitted, FarmView, NodeView};
 
 /// Returns what the view has of these servers. Once the answer is large, sessions are left for the next call.
-pub(super) fn notes_of(view: &FarmView, wanted: &[v1::KnownServer]) -> Vec<v1::ServerNotes> {
+pub(super) fn write_notes(view: &FarmView, wanted: &[v1::KnownServer]) -> Vec<v1::ServerNotes> {
     let mut n_users = 0;
     let notes = wanted.iter().filter_map(|known| {
         let server = view.node(&NodeId::parse(&known.node).ok()?)?;
         let is_newer = server.occupancy.revision() > known.revision.unwrap_or_default().into();
         let sessions = (is_newer && n_users < MAX_USERS).then(|| {
             n_users += server.occupancy.users().count();
-            snapshot_of(server)
+            write_snapshot(server)
         });
         let silent_for = server
             .reachability
@@ -36,7 +36,7 @@ pub(super) fn notes_of(view: &FarmView, wanted: &[v1::KnownServer]) -> Vec<v1::S
     notes.collect()
 }
 
-fn snapshot_of(server: &NodeView) -> v1::WatchEvent {
+fn write_snapshot(server: &NodeView) -> v1::WatchEvent {
     let Revision(generation, version) = server.occupancy.revision();
     let state = NodeState {
         generation,
@@ -46,7 +46,7 @@ fn snapshot_of(server: &NodeView) -> v1::WatchEvent {
     let occupancy = &server.occupancy;
     let reserved = occupancy
         .users()
-        .filter(|user| occupancy.of_user(user).reservation.is_some());
+        .filter(|user| occupancy.get(user).reservation.is_some());
     let profiles = occupancy
         .reported_profiles()
         .iter()
@@ -95,18 +95,18 @@ pub(super) fn read_admitted(wire: &v1::AdmittedUser) -> Option<Admitted> {
     })
 }
 
-impl From<&Wish> for v1::Claim {
-    fn from(wish: &Wish) -> Self {
+impl From<&SlotRequest> for v1::Claim {
+    fn from(slot: &SlotRequest) -> Self {
         Self {
-            ticket: wish.ticket,
-            user: wish.user.to_string(),
-            profile: wish.profile.to_string(),
+            ticket: slot.ticket,
+            user: slot.user.to_string(),
+            profile: slot.profile.to_string(),
         }
     }
 }
 
-pub(super) fn read_claim(wire: &v1::Claim) -> Option<Wish> {
-    Some(Wish {
+pub(super) fn read_claim(wire: &v1::Claim) -> Option<SlotRequest> {
+    Some(SlotRequest {
         ticket: wire.ticket,
         user: Username::parse(&wire.user).ok()?,
         profile: SessionProfileId::parse(&wire.profile).ok()?,

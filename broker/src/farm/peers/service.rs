@@ -1,4 +1,4 @@
-//! Answers the other replicas.
+//! Answers the other brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Peers;
 use super::compare::MAX_SERVERS;
-use super::notes::{notes_of, read_claim};
+use super::notes::{read_claim, write_notes};
 use crate::farm::{authorise, relay};
 
-/// The gRPC service for other replicas.
+/// The gRPC service for other brokers.
 #[derive(Debug)]
 pub struct PeerService {
     peers: Peers,
-    detours: Arc<Semaphore>,
+    relayed: Arc<Semaphore>,
     stop: CancellationToken,
 }
 
@@ -31,7 +31,7 @@ impl PeerService {
     pub fn server(peers: Peers, stop: CancellationToken) -> PeerServer<Self> {
         PeerServer::new(Self {
             peers,
-            detours: Arc::new(Semaphore::new(MAX_DETOURS)),
+            relayed: Arc::new(Semaphore::new(MAX_RELAYED)),
             stop,
         })
     }
@@ -51,16 +51,16 @@ impl Peer for PeerService {
         let admitted = self.peers.claims.admitted_within(time);
         Ok(Response::new(CompareResponse {
             has_servers: view.reaches_any(),
-            servers: notes_of(&view, &request.servers),
+            servers: write_notes(&view, &request.servers),
             admitted: admitted.into_iter().map(Into::into).collect(),
         }))
     }
 
     async fn compete(&self, request: Request<Claim>) -> Result<Response<CompeteResponse>, Status> {
         authorise(&request, &[Role::Broker])?;
-        let wish = read_claim(request.get_ref())
+        let slot = read_claim(request.get_ref())
             .ok_or_else(|| Status::invalid_argument("the user or the profile is malformed"))?;
-        let competitors = self.peers.claims.answer(&wish);
+        let competitors = self.peers.claims.answer(&slot);
         Ok(Response::new(CompeteResponse {
             claims: competitors.claims.iter().map(Into::into).collect(),
             admitted: competitors.admitted.into_iter().map(Into::into).collect(),
@@ -74,13 +74,13 @@ impl Peer for PeerService {
         request: Request<Streaming<Relayed>>,
     ) -> Result<Response<Self::RelayStream>, Status> {
         authorise(&request, &[Role::Broker])?;
-        let permit = Arc::clone(&self.detours)
+        let permit = Arc::clone(&self.relayed)
             .try_acquire_owned()
             .map_err(|_full| {
-                Status::resource_exhausted("this replica carries too many connections")
+                Status::resource_exhausted("this broker carries too many connections")
             })?;
         let mut from_caller = request.into_inner();
-        let first = timeout(FIRST_MESSAGE_LIMIT, from_caller.message()).await;
+        let first = timeout(FIRST_MESSAGE_TIMEOUT, from_caller.message()).await;
         let first =
             first.map_err(|_elapsed| Status::deadline_exceeded("no server was named"))??;
         // The caller names no address, so it reaches only agents of the farm.
@@ -88,7 +88,7 @@ impl Peer for PeerService {
         let agent = first
             .and_then(|first| view.node(&NodeId::parse(&first.node).ok()?))
             .filter(|server| server.reachability.is_direct())
-            .ok_or_else(|| Status::unavailable("this replica does not reach that server"))?;
+            .ok_or_else(|| Status::unavailable("this broker does not reach that server"))?;
         let stop = self.stop.clone();
         let stopped = async move {
             stop.cancelled().await;
@@ -101,8 +101,8 @@ impl Peer for PeerService {
     }
 }
 
-/// Enough for some racks. A replica that reaches no server at all refuses clients instead.
-const MAX_DETOURS: usize = 512;
+/// Enough for some racks. A broker that reaches no server at all refuses clients instead.
+const MAX_RELAYED: usize = 512;
 
 /// Callers send it at once.
-const FIRST_MESSAGE_LIMIT: Duration = Duration::from_secs(5);
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -22,13 +22,13 @@ pub(crate) enum FarmEvent {
     Unreachable(NodeId, Problem),
     /// Calls to a server have to use another link.
     Rerouted(AgentLink),
-    /// Another replica has told what it knows of a server.
+    /// Another broker has told what it knows of a server.
     PeerReport(Box<PeerReport>),
-    /// Another replica has sent a user to a server.
+    /// Another broker has sent a user to a server.
     Expected(Admitted),
-    /// This replica has sent a user to a server without asking its agent.
+    /// This broker has sent a user to a server without asking its agent.
     Unasked(Admitted),
-    /// The agent of a server has a version whose messages this replica can't read.
+    /// The agent of a server has a version whose messages this broker can't read.
     NotUnderstood(NodeId),
     /// An agent's answer contained the state of its server.
     Answered {
@@ -57,11 +57,11 @@ pub struct Admitted {
     pub revision: Revision,
 }
 
-/// What another replica knows of a server.
+/// What another broker knows of a server.
 #[derive(Debug)]
 pub(crate) struct PeerReport {
     pub(crate) node: NodeId,
-    /// Whether that replica has a direct stream to the server.
+    /// Whether that broker has a direct stream to the server.
     pub(crate) is_reached: bool,
     /// The last known sessions, if they are newer than those in the view.
     pub(crate) sessions: Option<WatchUpdate>,
@@ -69,7 +69,7 @@ pub(crate) struct PeerReport {
     pub(crate) silent_for: Duration,
 }
 
-/// A server that an earlier run of this replica has known.
+/// A server that an earlier run of this broker has known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RememberedServer {
     pub(crate) member: Arc<Member>,
@@ -90,7 +90,7 @@ pub(crate) struct WatchUpdate {
     pub(crate) browser_host_key: Option<proto::PublicKey>,
     /// All current problems of the server; None if they have not changed.
     pub(crate) problems: Option<Arc<[Problem]>>,
-    /// The difference between the clocks of the server and of this replica, in milliseconds.
+    /// The difference between the clocks of the server and of this broker, in milliseconds.
     pub(crate) clock_difference: u64,
     /// Whether `changes` has all sessions and reservations of the server.
     pub(crate) is_snapshot: bool,

@@ -5,7 +5,7 @@
 //! ```text
 //! gossip members ───────▶┐
 //! watch streams ────────▶│ feed ──watch──▶ Arc<FarmView> ──▶ every request
-//! other replicas ───────▶│
+//! other brokers ───────▶│
 //! logins (FarmEvent) ───▶┘
 //! ```
 
@@ -68,7 +68,7 @@ impl FeedHandle {
         &*self.network
     }
 
-    /// Sets the replicas that are asked to carry connections to servers.
+    /// Sets the brokers that are asked to carry connections to servers.
     pub(crate) fn set_relays(&self, replicas: Vec<Endpoint>) {
         self.relays.send_replace(replicas);
     }
@@ -110,7 +110,7 @@ impl Feed {
     ) -> (Self, FeedHandle) {
         let (sender, events) = mpsc::channel(MAX_EVENTS);
         let state = FarmState::new(Instant::now(), bounds, history.clone());
-        // Not `FarmView::default()`, which lacks the start time of this replica.
+        // Not `FarmView::default()`, which lacks the start time of this broker.
         let (published, view) = watch::channel(Arc::new(state.view().clone()));
         let (set_relays, relays) = watch::channel(Vec::new());
         let handle = FeedHandle {
@@ -133,7 +133,7 @@ impl Feed {
         (feed, handle)
     }
 
-    /// Adds the servers that an earlier run of this replica has known.
+    /// Adds the servers that an earlier run of this broker has known.
     pub(crate) fn restore(&mut self, servers: Vec<RememberedServer>) {
         self.state.restore(servers, Instant::now());
         self.published

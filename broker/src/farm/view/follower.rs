@@ -1,4 +1,4 @@
-//! Keeps the watch stream of one server open: directly if that is possible, and otherwise through another replica.
+//! Keeps the watch stream of one server open: directly if that is possible, and otherwise through another broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::farm::network::{Endpoint, Network};
 pub(super) struct Follower {
     pub(super) direct: AgentLink,
     pub(super) network: Arc<dyn Network>,
-    /// The replicas that may carry a connection.
+    /// The brokers that may carry a connection.
     pub(super) relays: watch::Receiver<Vec<Endpoint>>,
     pub(super) views: watch::Receiver<Arc<FarmView>>,
     pub(super) events: mpsc::Sender<FarmEvent>,
@@ -57,13 +57,13 @@ impl Follower {
         }
     }
 
-    /// Opens the stream. Tries detours if the direct link fails, is doubted, or has used up its head start. The error
+    /// Opens the stream. Tries relays if the direct link fails, is doubted, or has used up its head start. The error
     /// is that of the direct link.
     async fn open(&self, head_start: Duration) -> Result<Opened, AskError> {
-        let detour = async {
+        let relay = async {
             let _or_elapsed = timeout(head_start, self.direct.doubted()).await;
             loop {
-                if let Some(opened) = self.open_detour().await {
+                if let Some(opened) = self.open_relayed().await {
                     return opened;
                 }
                 sleep(LIVE_BACKOFF).await;
@@ -75,15 +75,15 @@ impl Follower {
                 Ok(opened) => return Ok(opened),
                 Err(error) => error,
             },
-            opened = detour => return Ok(opened),
+            opened = relay => return Ok(opened),
         };
-        let detour = timeout(DETOUR_LIMIT, self.open_detour()).await;
-        detour.ok().flatten().ok_or(error)
+        let relay = timeout(RELAY_TIMEOUT, self.open_relayed()).await;
+        relay.ok().flatten().ok_or(error)
     }
 
-    /// Asks several replicas at once, and takes the first that reaches the agent.
-    async fn open_detour(&self) -> Option<Opened> {
-        // Gossip would hear a server that another replica reaches.
+    /// Asks several brokers at once, and takes the first that reaches the agent.
+    async fn open_relayed(&self) -> Option<Opened> {
+        // Gossip would hear a server that another broker reaches.
         if !self.is_live() {
             return None;
         }
@@ -93,7 +93,7 @@ impl Follower {
         }
         fastrand::shuffle(&mut relays);
         let links = relays.iter().take(MAX_RELAYS);
-        let links = links.map(|replica| self.direct.detour(replica, &*self.network));
+        let links = links.map(|replica| self.direct.relayed(replica, &*self.network));
         let attempts: Vec<_> = links.map(|link| Box::pin(open_with(link))).collect();
         let (opened, _slower) = select_ok(attempts).await.ok()?;
         Some(opened)
@@ -102,22 +102,22 @@ impl Follower {
     /// Reads the stream, and changes to a better one if there is one. Returns why the last one has ended.
     async fn read_until_broken(&self, mut opened: Opened, spent_until: &mut Instant) -> String {
         let node = self.direct.node();
-        let mut was_detour = false;
+        let mut was_relayed = false;
         let end = loop {
             let (link, stream) = &mut opened;
-            let is_detour = link.through().is_some();
-            if is_detour || was_detour {
+            let is_relayed = link.through().is_some();
+            if is_relayed || was_relayed {
                 self.reroute(link).await;
             }
-            was_detour = is_detour;
+            was_relayed = is_relayed;
             opened = tokio::select! {
                 biased;
                 end = read(node, stream, &self.events, spent_until) => break end,
-                direct = self.reopen_directly(), if is_detour => direct,
+                direct = self.reopen_directly(), if is_relayed => direct,
                 other = self.reopen_after_doubt() => other,
             };
         };
-        if was_detour {
+        if was_relayed {
             self.send(FarmEvent::Rerouted(self.direct.clone())).await;
         }
         end
@@ -146,7 +146,7 @@ impl Follower {
     async fn reroute(&self, link: &AgentLink) {
         let node = link.node();
         if let Some(replica) = link.through() {
-            info!(%node, %replica, "no direct connection to a server; another replica carries it");
+            info!(%node, %replica, "no direct connection to a server; another broker carries it");
         } else {
             info!(%node, "the connection to a server is direct again");
         }
@@ -185,7 +185,7 @@ fn next_backoff(last: Duration, is_live: bool) -> Duration {
     (last * 2).min(longest)
 }
 
-/// Varies the delay by ±25 %, so that not all replicas reconnect to a restarted agent at once.
+/// Varies the delay by ±25 %, so that not all brokers reconnect to a restarted agent at once.
 fn jittered(backoff: Duration) -> Duration {
     backoff.mul_f64(0.75 + fastrand::f64() / 2.0)
 }
@@ -200,20 +200,20 @@ fn problem(error: &AskError) -> Problem {
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(200);
 /// The longest delay for a server that gossip hears. Nothing announces the repair of the link to it, and its users
-/// start sessions through other replicas meanwhile.
+/// start sessions through other brokers meanwhile.
 const LIVE_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest delay for a server that is down. It is called at once when gossip hears it again.
 const LAST_BACKOFF: Duration = Duration::from_secs(30);
 
-/// The time for the direct link until detours are tried, too.
+/// The time for the direct link until relays are tried, too.
 const HEAD_START: Duration = Duration::from_millis(250);
-/// The same for the first attempt. A replica that starts connects to all servers at once, which takes seconds.
+/// The same for the first attempt. A broker that starts connects to all servers at once, which takes seconds.
 const FIRST_HEAD_START: Duration = Duration::from_secs(5);
-/// The time for detours after the direct link has failed. It is tried again only afterwards.
-const DETOUR_LIMIT: Duration = Duration::from_secs(2);
+/// The time for relays after the direct link has failed. It is tried again only afterwards.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before an open stream is replaced, since each new one begins with all sessions.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
-/// Replicas that are asked for a detour at once.
+/// Brokers that are asked for a relay at once.
 const MAX_RELAYS: usize = 3;
 
 #[cfg(test)]

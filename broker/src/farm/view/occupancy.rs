@@ -145,7 +145,7 @@ impl Occupancy {
         let is_new = |session: &Session| {
             session.user == *user
                 && !self
-                    .of_user(user)
+                    .get(user)
                     .sessions
                     .iter()
                     .any(|known| known.id == session.id)
@@ -174,7 +174,7 @@ impl Occupancy {
 
     /// A reservation keeps its age for as long as it exists, whether it is pending or reported.
     fn known_or_new(&self, user: &Username, now: Instant) -> Reservation {
-        self.of_user(user).reservation.unwrap_or(Reservation {
+        self.get(user).reservation.unwrap_or(Reservation {
             since: now,
             after: self.revision,
         })
@@ -229,7 +229,7 @@ impl Occupancy {
         Revision(generation, Version(version.saturating_add(1)))
     }
 
-    pub fn of_user(&self, user: &Username) -> UserOnServer<'_> {
+    pub fn get(&self, user: &Username) -> UserOnServer<'_> {
         let reported = self.reported.get(user);
         let pending = || Some(self.pending.get(user)?.reservation);
         UserOnServer {

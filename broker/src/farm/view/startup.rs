@@ -1,6 +1,6 @@
-//! The wait of a new replica until it knows the farm.
+//! The wait of a new broker until it knows the farm.
 //!
-//! A replica that serves clients earlier would tell them that there is no server, or start a second
+//! A broker that serves clients earlier would tell them that there is no server, or start a second
 //! session for a user who already has one.
 
 use std::fmt;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::FarmView;
 use crate::farm::names::first_names;
 
-/// What a new replica does not know yet.
+/// What a new broker does not know yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
     /// No other member has answered.
@@ -28,7 +28,7 @@ pub enum Missing {
 }
 
 /// Waits until the sessions of all live servers are known, for at most `LIMIT_ROUNDS` rounds of gossip.
-/// Returns what is still missing at the end of that time. A replica without seeds, the addresses of other
+/// Returns what is still missing at the end of that time. A broker without seeds, the addresses of other
 /// members in its configuration, may be the only member, so it waits only for those that call it.
 pub async fn wait_for_farm(
     mut members: watch::Receiver<Arc<Members>>,
@@ -119,7 +119,7 @@ impl fmt::Display for Missing {
 /// The longest wait, in rounds of gossip. Normally it takes five.
 const LIMIT_ROUNDS: u32 = 10;
 
-/// After this time without a new member, all are known: some agents of each cell call each replica in
+/// After this time without a new member, all are known: some agents of each cell call each broker in
 /// every round. Gossip also lists servers that died some minutes ago. A live one has sent two heartbeats by
 /// then, which prove that it is alive.
 const SETTLED_ROUNDS: u32 = 4;

@@ -36,7 +36,7 @@ mod reports;
 pub(super) struct FarmState {
     view: FarmView,
     nodes: HashMap<NodeId, NodeRecord>,
-    /// Servers that an earlier run of this replica has known, until their agents are called.
+    /// Servers that an earlier run of this broker has known, until their agents are called.
     restored: Vec<NodeId>,
     /// Whether the index of host names is outdated.
     names_changed: bool,

@@ -163,7 +163,7 @@ pub(crate) fn view_with(servers: Vec<TestServer>, now: Instant) -> FarmView {
         farm.watched(&node, server.snapshot, now);
         match server.state {
             State::Direct => {}
-            State::Relayed => farm.rerouted(link.detour(&agent, &OnlyProbes), now),
+            State::Relayed => farm.rerouted(link.relayed(&agent, &OnlyProbes), now),
             State::Disconnected | State::Down => _ = farm.watch_broke(&node, now),
         }
     }
@@ -171,7 +171,7 @@ pub(crate) fn view_with(servers: Vec<TestServer>, now: Instant) -> FarmView {
     farm.view().clone()
 }
 
-/// Returns the state of a replica that has just started.
+/// Returns the state of a broker that has just started.
 pub(super) fn empty_farm(now: Instant) -> FarmState {
     let history = History::new(Clock::system());
     FarmState::new(now, CapacityBounds::default(), history)

@@ -193,7 +193,7 @@ impl UserPage {
                     _ => notice.text(desktop.node.short(), &runtime::local_time(notice.time)),
                 });
             }
-            let here = server.occupancy.of_user(&desktop.account);
+            let here = server.occupancy.get(&desktop.account);
             let exists = here.sessions.iter().any(|known| known.id == *session);
             (server.reachability.is_streaming() && !exists)
                 .then(|| "Your session has ended.".to_owned())

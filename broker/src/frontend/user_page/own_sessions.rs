@@ -33,7 +33,7 @@ pub(super) fn own_sessions(view: &FarmView, user: &User) -> Vec<OwnSession> {
         .nodes()
         .filter(|it| user.servers.contains(it.node.as_str()))
     {
-        for session in server.occupancy.of_user(&user.account).sessions {
+        for session in server.occupancy.get(&user.account).sessions {
             own.push(OwnSession {
                 node: server.node.clone(),
                 session: session.clone(),

@@ -173,7 +173,7 @@ impl<'a> Limits<'a> {
         let reservation = facts
             .view
             .node(node)
-            .and_then(|server| server.occupancy.of_user(user).reservation);
+            .and_then(|server| server.occupancy.get(user).reservation);
         self.ahead.admitted.iter().any(|admitted| {
             admitted.user == *user
                 && admitted.node == *node

@@ -13,7 +13,7 @@ use super::presence::Reply;
 use super::progress::Progress;
 use crate::config::Offered;
 use crate::farm::agents::{
-    ADMIT_DEADLINE, Admission, AskError, Attempt, Refusal, Verdict, text_of,
+    ADMIT_TIMEOUT, Admission, AskError, Attempt, Refusal, Verdict, describe_refusal,
 };
 use crate::farm::names::ServerAddress;
 use crate::farm::view::feed::FarmEvent;
@@ -200,7 +200,7 @@ impl<'a> Inquiry<'a> {
                 ..
             }
         ) || progress.presence.is_desktop_in_view(self.node());
-        let time = ADMIT_DEADLINE.max(progress.time_left());
+        let time = ADMIT_TIMEOUT.max(progress.time_left());
         let patience = match server.view.reachability.state() {
             State::Direct if is_awaited => Patience::WhileAlive(time),
             // A probe of the host would not take the relay.
@@ -251,9 +251,11 @@ impl<'a> Inquiry<'a> {
                 }
                 Outcome::Accepted(selected)
             }
-            Verdict::Refused(refusal @ Refusal::WrongNode) => Outcome::Failed(text_of(refusal)),
+            Verdict::Refused(refusal @ Refusal::WrongNode) => {
+                Outcome::Failed(describe_refusal(refusal))
+            }
             Verdict::Refused(refusal) => {
-                debug!(%user, %node, refusal = text_of(refusal), "a server refused");
+                debug!(%user, %node, refusal = describe_refusal(refusal), "a server refused");
                 let reply = match refusal {
                     Refusal::NoSession => Reply::NoSession,
                     Refusal::NotReady | Refusal::Leaving => Reply::NotReady,
@@ -263,7 +265,7 @@ impl<'a> Inquiry<'a> {
                 if reply != Reply::NoSession {
                     progress
                         .effects
-                        .push(Effect::CountRefusal(text_of(refusal)));
+                        .push(Effect::CountRefusal(describe_refusal(refusal)));
                 }
                 Outcome::Refused(refusal, state)
             }
@@ -296,7 +298,7 @@ fn note_silence<'a>(
 /// Agents offer what X2Go Client can resume. For a browser, the profile of a session matters, which only the view knows.
 fn suits_client(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) -> bool {
     let applicant = &facts.applicant;
-    let mut sessions = server.occupancy.of_user(applicant.user).sessions.iter();
+    let mut sessions = server.occupancy.get(applicant.user).sessions.iter();
     !applicant.is_browser()
         || applicant.can_resume(
             sessions

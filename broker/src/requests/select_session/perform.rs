@@ -13,7 +13,7 @@ use super::action::{Action, Answer, Call, Effect, NoServer, Now, Patience};
 use super::facts::{Applicant, Facts, MeshServer};
 use super::probes::{accepts_ssh, first_passing, is_host_alive};
 use super::selection::Selection;
-use crate::farm::agents::{ADMIT_DEADLINE, Admission, AskError, Attempt};
+use crate::farm::agents::{ADMIT_TIMEOUT, Admission, AskError, Attempt};
 use crate::farm::peers::claims::Claim;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::view::{Admitted, FarmView};
@@ -153,7 +153,7 @@ impl<'a> Performer<'_, 'a> {
             ..
         } = self.applicant;
         let time = match patience {
-            Patience::Usual => ADMIT_DEADLINE,
+            Patience::Usual => ADMIT_TIMEOUT,
             Patience::WhileAlive(time) | Patience::Fixed(time) => time,
         };
         let target = self.view.target_of(profile, server.host);
@@ -162,7 +162,7 @@ impl<'a> Performer<'_, 'a> {
             answer = server.link.admit(user, (profile, target), attempt, proof, time) => answer,
             () = self.wait_until_lost(server, user), if matches!(patience, Patience::WhileAlive(_)) => Err(AskError::TimedOut {
                 node: server.view.node.clone(),
-                limit: ADMIT_DEADLINE,
+                limit: ADMIT_TIMEOUT,
             }),
         }
     }
@@ -170,10 +170,10 @@ impl<'a> Performer<'_, 'a> {
     /// Waits until an agent is late, and returns only if its host accepts no connections either. The kernel of a busy host
     /// accepts them. The stream of a host that has just died still seems open.
     async fn wait_until_lost(&self, server: MeshServer<'_>, user: &Username) {
-        sleep(ADMIT_DEADLINE / 2).await;
+        sleep(ADMIT_TIMEOUT / 2).await;
         let probe = self.services.feed.network().probe(server.link.address());
-        if let Ok(Ok(())) = timeout(ADMIT_DEADLINE / 2, probe).await {
-            let sessions = server.view.occupancy.of_user(user).sessions;
+        if let Ok(Ok(())) = timeout(ADMIT_TIMEOUT / 2, probe).await {
+            let sessions = server.view.occupancy.get(user).sessions;
             if sessions
                 .iter()
                 .any(|session| self.applicant.can_resume(session))

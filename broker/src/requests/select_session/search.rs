@@ -10,7 +10,7 @@ use super::facts::{Facts, Server};
 use super::inquiry::{Inquiry, Outcome, Question};
 use super::presence::Reply;
 use super::progress::Progress;
-use crate::farm::agents::{Refusal, text_of};
+use crate::farm::agents::{Refusal, describe_refusal};
 use crate::farm::view::feed::FarmEvent;
 use crate::placement::{self, Ask, Placement, Prior, Reason, best_first};
 use crate::requests::selected::Selected;
@@ -164,7 +164,7 @@ impl<'a> SlotSearch<'a> {
                         return Continue(Ok(selected));
                     }
                     Outcome::Refused(refusal @ Refusal::NoAccount, _) => {
-                        placement.failed(text_of(refusal))
+                        placement.failed(describe_refusal(refusal));
                     }
                     Outcome::Refused(Refusal::WouldFail, state) => placement.would_fail(&state),
                     Outcome::Refused(Refusal::StartFailed, state) => {

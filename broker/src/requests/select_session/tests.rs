@@ -19,7 +19,7 @@ use super::presence::{Presence, Reply, UserPresence};
 use super::selection::Selection;
 use crate::config::Offered;
 use crate::farm::agents::{Admission, AskError, Refusal, Verdict};
-use crate::farm::peers::claims::{Competitors, Wish};
+use crate::farm::peers::claims::{Competitors, SlotRequest};
 use crate::farm::view::State;
 use crate::farm::view::testing::{TestServer, node, snapshot, state, user, view_with};
 use crate::legacy_agents::testing::{agent, profile};
@@ -523,7 +523,7 @@ fn answer_with<'a>(call: Call<'a>, word: &str, legacy: &'a [LegacyServer<'a>]) -
                 .collect(),
         ),
         Call::Compete(_) => {
-            let claim = Wish {
+            let claim = SlotRequest {
                 ticket: 1,
                 user: user(word),
                 profile: profile_id("p"),

@@ -104,7 +104,7 @@ fn pending_reservation_lasts_until_a_report_decides_it() {
     ] {
         let (occupancy, reachability, _) = play(script, Instant::now());
         let found = (
-            occupancy.of_user(&user("alice")).reservation.is_some(),
+            occupancy.get(&user("alice")).reservation.is_some(),
             occupancy.count_slots(&cad(), &reachability),
         );
         assert_eq!(found, (is_reserved, n_slots), "{script}");
@@ -139,7 +139,7 @@ fn reservation_keeps_its_age_for_as_long_as_it_exists() {
         ),
     ] {
         let (occupancy, ..) = play(script, start);
-        let reservation = occupancy.of_user(&user("alice")).reservation.unwrap();
+        let reservation = occupancy.get(&user("alice")).reservation.unwrap();
         let found = ((reservation.since - start).as_secs(), reservation.after.1);
         assert_eq!(found, (since, Version(after)), "{script}");
     }

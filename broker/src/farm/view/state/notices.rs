@@ -73,5 +73,5 @@ impl FarmState {
     }
 }
 
-/// A replica also reports what happened this long before its start, since no replica may have run then.
+/// A broker also reports what happened this long before its start, since no broker may have run then.
 const BEFORE_START: Duration = Duration::from_secs(60 * 60);

@@ -24,7 +24,7 @@ pub(super) struct NodeRecord {
 }
 
 impl NodeRecord {
-    /// Counts a user whom this replica sent to the server. Returns the number of users of the last minute.
+    /// Counts a user whom this broker sent to the server. Returns the number of users of the last minute.
     pub(super) fn place(&mut self, user: &Username, now: Instant) -> u32 {
         self.placed.retain(|(placed, _)| placed != user);
         if self.placed.len() >= MAX_PLACED {
@@ -41,7 +41,7 @@ impl NodeRecord {
         u32::try_from(of_last_minute.count()).unwrap_or(u32::MAX)
     }
 
-    /// Returns whether this replica sent the user there a short time ago, and forgets it.
+    /// Returns whether this broker sent the user there a short time ago, and forgets it.
     pub(super) fn forget_placed(&mut self, user: &Username, now: Instant) -> bool {
         let found = self
             .placed
@@ -92,12 +92,12 @@ const LOG_BURST: u32 = 20;
 /// More than the sessions of a server, all of which a drain can end.
 const ENDED_BURST: u32 = 1000;
 
-/// How long this replica counts the users whom it sent to a server.
+/// How long this broker counts the users whom it sent to a server.
 pub(super) const PLACED_FOR: Duration = Duration::from_secs(60);
 
 /// How long it remembers whom it sent there: until the agent has reported that no session was started, which takes a
 /// minute.
 const REMEMBERED_FOR: Duration = Duration::from_secs(120);
 
-/// Limit of the users that are counted for one server. No replica sends so many there in a minute.
+/// Limit of the users that are counted for one server. No broker sends so many there in a minute.
 const MAX_PLACED: usize = 10_000;

@@ -182,7 +182,7 @@ impl FarmState {
         Some(bounded)
     }
 
-    /// Adds to the history what became of a login, if this replica sent the user there. The history of the
+    /// Adds to the history what became of a login, if this broker sent the user there. The history of the
     /// others does not have the login.
     fn add_failed_start(&mut self, node: &NodeId, failed: &FailedStart, now: Instant) {
         let missed = format!("on {node}: no session was started");
