@@ -205,7 +205,19 @@ impl Feed {
                 self.state.unreachable(&node, why, now);
                 return false;
             }
-            FarmEvent::Rerouted(link) => self.state.rerouted(link, now),
+            FarmEvent::Rerouted(link) => {
+                let node = link.node().clone();
+                self.state.rerouted(link, now);
+                // A new address in gossip was ignored for as long as the stream was direct.
+                if self
+                    .state
+                    .view()
+                    .node(&node)
+                    .is_some_and(|server| server.has_moved())
+                {
+                    self.members.mark_changed();
+                }
+            }
             FarmEvent::PeerReport(report) => return self.state.peer_reported(*report, now),
             FarmEvent::Expected(admitted) => self.state.expect(admitted, Origin::Admitted, now),
             FarmEvent::Unasked(admitted) => self.state.expect(admitted, Origin::Unasked, now),
@@ -258,3 +270,74 @@ const MAX_BATCH: usize = 256;
 
 /// The interval of time-based updates.
 const TICK: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use gossip::{Member, Members};
+    use runtime::Clock;
+    use tokio::sync::watch;
+    use tokio::time::timeout;
+    use tokio_util::sync::CancellationToken;
+
+    use super::{AgentLink, CapacityBounds, Endpoint, FarmEvent, Feed, History};
+    use crate::farm::view::State;
+    use crate::farm::view::testing::{OnlyProbes, member, node, snapshot};
+
+    #[tokio::test(start_paused = true)]
+    async fn relayed_server_is_called_at_its_new_address() {
+        let old = member("s1", true).address;
+        let new: SocketAddr = "10.0.0.51:7464".parse().unwrap();
+        let at = |address| {
+            let member = Member {
+                address,
+                ..Member::clone(&member("s1", true))
+            };
+            Arc::new(Members::from_iter([Arc::new(member)]))
+        };
+        for steps in [["relay", "gossip"], ["gossip", "relay"]] {
+            let (gossip, members) = watch::channel(at(old));
+            let history = History::new(Clock::system());
+            let (feed, handle) = Feed::new(
+                members,
+                Arc::new(OnlyProbes),
+                CapacityBounds::default(),
+                history,
+            );
+            let s1 = || Arc::clone(handle.view().node(&node("s1")).unwrap());
+            let test = async {
+                handle
+                    .send(FarmEvent::Watched(node("s1"), snapshot(1, 1, vec![])))
+                    .await;
+                for step in steps {
+                    handle.flush().await;
+                    assert_eq!(s1().address, old);
+                    if step == "gossip" {
+                        gossip.send_replace(at(new));
+                    } else {
+                        let agent = Endpoint {
+                            node: node("s1"),
+                            address: old,
+                        };
+                        let link = AgentLink::new(&agent, &OnlyProbes).relayed(&agent, &OnlyProbes);
+                        handle.send(FarmEvent::Rerouted(link)).await;
+                    }
+                }
+                let mut views = handle.views();
+                let moved = views.wait_for(|view| view.nodes().all(|server| server.address == new));
+                let has_moved = timeout(Duration::from_secs(60), moved).await.is_ok();
+                assert!(has_moved, "{steps:?}");
+                assert_eq!(s1().link.as_ref().unwrap().address(), new);
+                assert_eq!(s1().reachability.state(), State::Disconnected);
+            };
+            tokio::select! {
+                biased;
+                () = feed.run(CancellationToken::new()) => panic!("the feed has ended"),
+                () = test => {}
+            }
+        }
+    }
+}

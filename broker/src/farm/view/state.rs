@@ -135,6 +135,8 @@ impl FarmState {
         next.reachability.apply(Event::Gossip(gossip), now);
         let must_follow = is_back || next.has_moved();
         if must_follow {
+            // The new follower replaces the one that may still read a relayed stream.
+            next.reachability.apply(Event::Closed, now);
             next.address = member.address;
         }
         self.replace(next, now);
@@ -424,11 +426,11 @@ impl NodeView {
         }
     }
 
-    /// Returns whether it has to be called at the address in gossip. While its stream is open, another address is
-    /// outdated or forged.
-    fn has_moved(&self) -> bool {
+    /// Returns whether it has to be called at the address in gossip. While a direct stream is open, another address
+    /// is outdated or forged. A relayed stream proves nothing, since the other broker chooses the address.
+    pub(super) fn has_moved(&self) -> bool {
         self.reachability.is_heard()
-            && !self.reachability.is_streaming()
+            && !self.reachability.is_direct()
             && self.address != self.member.address
     }
 
