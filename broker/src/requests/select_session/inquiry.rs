@@ -119,6 +119,13 @@ impl<'a> Inquiry<'a> {
                 (_, Server::Legacy(server)) => match &server.sessions {
                     None => return Continue(Outcome::Failed("timed out")),
                     Some(_) if facts.seeks_alternative() => Stage::Listed(Vec::new()),
+                    Some(_)
+                        if progress
+                            .presence
+                            .has_replied(&server.node, Reply::NoSession) =>
+                    {
+                        Stage::Listed(Vec::new())
+                    }
                     Some(sessions) => Stage::Listed(sessions.clone()),
                 },
             };

@@ -81,10 +81,7 @@ fn running_session_is_taken_over_and_offered_even_if_that_fails() {
             ),
             ("s1 legacy running", "suspend s1: suspended => resume on s1"),
             ("s1 legacy running", "suspend s1: failed => resume on s1"),
-            (
-                "s1 legacy running",
-                "suspend s1: none, suspend s1: none => new on s1",
-            ),
+            ("s1 legacy running", "suspend s1: none => new on s1"),
         ],
     );
 }
