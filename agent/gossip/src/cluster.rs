@@ -100,7 +100,7 @@ impl Cluster {
             if percent >= LARGE_LIST_PERCENT && large_lists.record(()).is_some() {
                 tracing::warn!(
                     percent,
-                    "the farm approaches the limit of gossip, about 14,000 servers: the list of members \
+                    "the farm approaches the limit of gossip, about {MAX_SERVERS} servers: the list of members \
                      of a cell has {percent} % of its maximum size"
                 );
             }
@@ -126,3 +126,6 @@ const PAUSE_PER_MEMBER: Duration = Duration::from_micros(100);
 /// minutes.
 const LARGE_LIST_PERCENT: usize = 50;
 const LARGE_LIST_PERIOD: Duration = Duration::from_secs(600);
+
+/// The size limit of a farm. With about this many servers, the list of a cell's members fills a message.
+pub const MAX_SERVERS: usize = 14_000;

@@ -62,7 +62,7 @@ mod transport;
 
 pub use address::Wildcard;
 pub use advert::{ADVERT_KEY, signed_advert};
-pub use cluster::Cluster;
+pub use cluster::{Cluster, MAX_SERVERS};
 pub use config::{ClusterConfig, Settings};
 pub use filter::Filter;
 pub use frame::FrameError;

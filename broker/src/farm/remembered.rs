@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip::{Member, Members};
+use gossip::{MAX_SERVERS, Member, Members};
 use pki::Role;
 use proto::{Advert, Generation, HostNames, Labels, NodeId};
-use runtime::files::{PRIVATE, read_optional, write_file};
+use runtime::files::{PRIVATE, read_optional_up_to, write_file};
 use runtime::{Clock, chain_text};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -66,7 +66,7 @@ impl RememberedServers {
     /// Reads the file. Blocks briefly.
     pub(crate) fn load(state_directory: &Path, clock: Clock) -> Self {
         let path = state_directory.join("servers");
-        let text = read_optional(&path).unwrap_or_else(|error| {
+        let text = read_optional_up_to(&path, MAX_FILE_BYTES).unwrap_or_else(|error| {
             warn!(
                 error = chain_text(&error),
                 "the servers of the last run are unknown"
@@ -219,8 +219,8 @@ pub(crate) const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 /// A new server must not be forgotten if the broker is killed. Most checks write nothing.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
-/// With about 200 bytes each, the file stays below the maximum size for [`read_optional`].
-const MAX_SERVERS: usize = 10_000;
+/// A line has about 200 bytes, and more with many names and labels.
+const MAX_FILE_BYTES: usize = MAX_SERVERS * 4096;
 
 #[cfg(test)]
 mod tests {
@@ -289,5 +289,28 @@ mod tests {
         std::fs::create_dir(folder.path().join("servers")).unwrap();
         let remembered = RememberedServers::load(folder.path(), Clock::system());
         assert_eq!(remembered.servers(), []);
+    }
+
+    #[test]
+    fn largest_farm_is_remembered_whole() {
+        let folder = tempfile::tempdir().unwrap();
+        let clock = Clock::system();
+        let remembered = RememberedServers::load(folder.path(), clock.clone());
+        let line = |number| {
+            let name = format!("s{number}");
+            let line = super::Line {
+                node: name.clone(),
+                agent: "10.0.0.1:7464".parse().unwrap(),
+                names: String::new(),
+                labels: format!("rack={}", "x".repeat(300)),
+                seen: super::today(&clock),
+                stopped: false,
+            };
+            (node(&name), line)
+        };
+        let lines = (0..=gossip::MAX_SERVERS).map(line).collect();
+        std::fs::write(&remembered.path, to_text(remembered.head, &lines)).unwrap();
+        let servers = RememberedServers::load(folder.path(), clock).servers();
+        assert_eq!(servers.len(), gossip::MAX_SERVERS);
     }
 }
