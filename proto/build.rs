@@ -51,7 +51,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .type_attribute(".x2go.operator.v1", "#[derive(serde::Serialize)]")
         .type_attribute(
             ".x2go.broker.v1.Problem",
-            "#[derive(serde::Serialize, serde::Deserialize)]",
+            "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]",
         )
         .type_attribute(".x2go.broker.v1.StepResult", "#[derive(serde::Serialize)]")
         .compile_fds(compiler.file_descriptor_set())?;

@@ -8,6 +8,7 @@ use std::os::unix::net::UnixListener;
 use std::process::Output;
 
 use agent::shim_client::ShimClient;
+use proto::{Code, Findings, Problem};
 use tests::site::{PROFILES_FILE, Site};
 
 fn with_config(site: &Site, config: &str, option: &str) -> Output {
@@ -153,4 +154,33 @@ fn check_reports_all_problems_and_fails() {
         message.contains("agentd.toml:1: lissten is not known"),
         "{message}"
     );
+}
+
+#[test]
+fn check_prints_each_problem_as_fields() {
+    let site = Site::create();
+    let check = |first_line: &str| {
+        let config = format!("{first_line}\n{}", site.agent("s1", &[]));
+        let mut agentd = site.agentd("agentd", &config);
+        let agentd = agentd.args(["--check", "--files-only", "--json"]);
+        let output = agentd.output().unwrap();
+        let findings: Findings = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(output.status.success(), findings.problems.is_empty());
+        findings.problems
+    };
+    assert_eq!(check(""), []);
+    let [unknown]: [Problem; 1] = check("lissten = 'x'").try_into().unwrap();
+    assert_eq!(
+        (unknown.host.as_str(), unknown.code, unknown.line),
+        ("s1", Code::SettingUnknown, Some(1))
+    );
+    // The error message of each has several lines.
+    for (mistake, words) in [("max_sessions = ?", "line 1"), ("names = ['a b']", "names")] {
+        let [wrong]: [Problem; 1] = check(mistake).try_into().unwrap();
+        assert_eq!(wrong.code, Code::SettingWrong);
+        assert!(
+            wrong.text.contains(words) && !wrong.text.contains('\n'),
+            "{wrong}"
+        );
+    }
 }

@@ -53,7 +53,7 @@ pub use node::{
     Counts, Generation, Load, NodeId, NodeIdError, NodeState, RESERVATION_LIFE, Readiness,
     Revision, Version, WireError,
 };
-pub use problem::{Problem, Subject};
+pub use problem::{Findings, Problem, Subject};
 pub use profile::{SessionProfileId, SessionProfileIdError};
 pub use public_key::{PublicKey, PublicKeyError};
 pub use reason::{controls_display, reason_line};

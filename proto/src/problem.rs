@@ -39,6 +39,15 @@ pub enum Subject {
     Unit(String),
 }
 
+/// The results of the checks of a host, as `x2gobroker-agentd --check --json` and `x2gobrokerctl doctor --fields`
+/// print them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Findings {
+    pub problems: Vec<Problem>,
+    /// What an operator should know, but need not change.
+    pub notes: Vec<String>,
+}
+
 impl Problem {
     /// Creates a problem with the severity and the remedy of its code.
     pub fn new(code: Code, text: impl Into<String>) -> Self {

@@ -1,11 +1,12 @@
 //! Problems of a server and of a replica, as operators on another host see them.
 
+use serde_json::Value;
 use tests::lab::{HostName, Lab, SERVICE};
 use tests::wait::{Progress, wait_for};
 
 use std::time::Duration;
 
-use crate::mesh::{OPERATOR, PROFILES_PATH, program};
+use crate::mesh::{OPERATOR, PROFILES_PATH, enrol, program};
 use crate::site::{AGENT_CONFIG, BROKER, Setup, Site};
 
 const OTHER_BROKER: HostName = HostName::broker(2);
@@ -79,6 +80,64 @@ fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
     assert!(found.contains("/usr/bin/xpra: "), "{found}");
     assert!(found.contains("https://xpra.org"), "{found}");
     run(&format!("sed -i /^xpra_starters/d {AGENT_CONFIG}; {check}"));
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn doctor_on_a_server_reports_its_problem_once() {
+    let site = Site::up(Setup {
+        servers: 1,
+        open: true,
+        agent: "operators = \"wardens\"",
+        ..Setup::default()
+    });
+    enrol(&site.lab, SERVER, "operator", "s1");
+    let line = "s1: operators: there is no group \"wardens\", so nobody can drain this server on the page of a \
+                broker; create the group, or correct this key in the configuration";
+    wait_for_doctor(&site.lab, &[line]);
+    // As the packages install the agent.
+    let (agentd, ctl) = (program("x2gobroker-agentd"), program("x2gobrokerctl"));
+    site.script(
+        SERVER,
+        &format!("ln -s {agentd} /usr/sbin; ln -s {AGENT_CONFIG} /etc/x2go/x2gobroker-agentd.toml"),
+    );
+    let doctor = |options: &str| {
+        let call = format!("! {ctl} --identity {OPERATOR} --replica broker1 doctor {options}");
+        site.script(SERVER, &call)
+    };
+    let text = doctor("");
+    let about_group: Vec<&str> = text
+        .lines()
+        .filter(|line| line.contains("wardens"))
+        .collect();
+    assert_eq!(about_group, [line]);
+
+    let lines: Vec<String> = serde_json::from_str(&doctor("--json")).unwrap();
+    assert!(lines.iter().any(|found| found == line), "{lines:?}");
+
+    let fields: Value = serde_json::from_str(&doctor("--fields")).unwrap();
+    let problems = fields["problems"].as_array().unwrap().iter();
+    let about_group: Vec<_> = problems
+        .filter(|problem| problem["key"] == "operators")
+        .map(|problem| ["host", "code", "severity", "remedy"].map(|key| &problem[key]))
+        .collect();
+    let remedy = "create the group, or correct this key in the configuration";
+    assert_eq!(about_group, [["s1", "group-missing", "warning", remedy]]);
+
+    // An agent of 0.2.0 does not know --json.
+    let older = format!("#!/bin/sh\n[ $# = 1 ] || exit 2\nexec {agentd} --check\n");
+    site.lab
+        .write(SERVER, "root", "/run/older", &older)
+        .unwrap();
+    site.script(
+        SERVER,
+        "rm /usr/sbin/x2gobroker-agentd; install /run/older /usr/sbin/x2gobroker-agentd",
+    );
+    let text = doctor("");
+    assert!(
+        text.contains("s1: x2gobroker-agentd: operators: there is no group"),
+        "{text}"
+    );
 }
 
 /// Waits until doctor on the first broker host prints all these texts.

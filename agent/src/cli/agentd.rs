@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::Parser;
-use proto::Problem;
+use proto::{Code, Findings, Problem};
 use runtime::{Clock, process};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::app::App;
 use crate::check::{self, Server};
-use crate::config::{Config, HostDefaults, RawConfig};
+use crate::config::{Config, ConfigError, HostDefaults, RawConfig};
 use crate::keys::sshd_settings;
 use crate::shim_client::{self, ShimClient};
 
@@ -41,6 +41,10 @@ pub struct Cli {
     /// With --check, check only the configuration file, for example on a different host.
     #[arg(long, requires = "check")]
     files_only: bool,
+    /// With --check, print the problems and notes as JSON, in the format of `x2gobrokerctl doctor
+    /// --fields`.
+    #[arg(long, requires = "check")]
+    json: bool,
     /// With --check: repeat it, for tests that look for false alarms
     #[arg(long, hide = true, value_name = "N", default_value_t = 1)]
     times: u32,
@@ -75,61 +79,103 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
     if cli.run_task {
         return run_task(&task_program(&cli.config)).map(|()| String::new());
     }
-    let (raw, warnings) = RawConfig::read(&cli.config)?;
     if cli.show_config {
+        let (raw, _warnings) = RawConfig::read(&cli.config)?;
         return toml::to_string(&raw).context("the configuration can't be written");
     }
     if cli.set_up_sshd {
+        let (raw, _warnings) = RawConfig::read(&cli.config)?;
         return process::block_on(sshd_settings::set_up(raw.keys, &raw.state_directory));
     }
+    if cli.json {
+        print_json(&check(cli).unwrap_or_else(|error| unchecked(&error)))?;
+    } else if cli.check {
+        print_text(&check(cli)?)?;
+    } else {
+        let (config, warnings) = read_config(cli)?;
+        with_runtime(|runtime| {
+            runtime.block_on(process::run_in_runtime(async move |stop| {
+                let app = App::build(config, warnings, Clock::system()).await?;
+                app.run(stop).await
+            }))
+        })??;
+    }
+    Ok(String::new())
+}
+
+/// Returns the configuration and its warnings.
+fn read_config(cli: &Cli) -> anyhow::Result<(Config, Vec<Problem>)> {
+    let (raw, warnings) = RawConfig::read(&cli.config)?;
     let mut config = raw
         .check(HostDefaults::of_this_host())
         .with_context(|| cli.config.display().to_string())?;
     config.task_socket.clone_from(&cli.task_socket);
+    Ok((config, warnings))
+}
+
+fn with_runtime<T>(work: impl FnOnce(&Runtime) -> T) -> anyhow::Result<T> {
     let mut threads = Builder::new_multi_thread();
     threads
         .worker_threads(WORKERS)
         .max_blocking_threads(BLOCKING);
     // Don't wait for blocked calls to a disk or directory service.
-    let result = process::with_runtime(&mut threads, Duration::ZERO, |runtime| {
-        if cli.check {
-            return check(cli, config, warnings, runtime);
-        }
-        runtime.block_on(process::run_in_runtime(async move |stop| {
-            let app = App::build(config, warnings, Clock::system()).await?;
-            app.run(stop).await
-        }))
-    });
-    result.context("can't start the runtime")??;
-    Ok(String::new())
+    process::with_runtime(&mut threads, Duration::ZERO, work).context("can't start the runtime")
 }
 
-/// Fails with the problems of the configuration and of this server, if there are any.
-fn check(
-    cli: &Cli,
-    config: Config,
-    mut problems: Vec<Problem>,
-    runtime: &Runtime,
-) -> anyhow::Result<()> {
+/// Checks the configuration and this server.
+fn check(cli: &Cli) -> anyhow::Result<Findings> {
+    let (config, mut problems) = read_config(cli)?;
+    let node = config.node.clone();
+    let mut notes = Vec::new();
     if !cli.files_only {
-        let shim = ShimClient::new(&config.file.agent_program);
-        let server = Server::new(
-            config,
-            Clock::system(),
-            shim,
-            None,
-            runtime.handle().clone(),
-        );
-        problems.extend(check::on_request(&server, cli.times));
-        for note in check::notes(&server.config) {
-            writeln!(io::stdout(), "note: {note}")?;
-        }
+        with_runtime(|runtime| {
+            let shim = ShimClient::new(&config.file.agent_program);
+            let runtime = runtime.handle().clone();
+            let server = Server::new(config, Clock::system(), shim, None, runtime);
+            problems.extend(check::on_request(&server, cli.times));
+            notes = check::notes(&server.config);
+        })?;
     }
-    if problems.is_empty() {
-        return Ok(());
+    // The farm knows this server by that name, which may differ from the host name.
+    for problem in &mut problems {
+        problem.host = node.to_string();
+    }
+    Ok(Findings { problems, notes })
+}
+
+/// Returns the error that has prevented all checks as the only problem.
+fn unchecked(error: &anyhow::Error) -> Findings {
+    let code = if error.is::<ConfigError>() {
+        Code::SettingWrong
+    } else {
+        Code::AgentUnknown
+    };
+    let text = format!("{error:#}");
+    // Syntax errors also have lines that only draw a frame and a marker.
+    let has_content = |line: &&str| !line.chars().all(|c| "|^ ".contains(c));
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(has_content).collect();
+    Findings {
+        problems: vec![Problem::new(code, lines.join("; "))],
+        notes: Vec::new(),
+    }
+}
+
+/// Prints the notes, and fails with the problems, if there are any.
+fn print_text(Findings { problems, notes }: &Findings) -> anyhow::Result<()> {
+    for note in notes {
+        writeln!(io::stdout(), "note: {note}")?;
     }
     let lines: Vec<String> = problems.iter().map(Problem::to_string).collect();
-    Err(anyhow::Error::msg(lines.join("\n")))
+    ensure!(lines.is_empty(), lines.join("\n"));
+    Ok(())
+}
+
+/// Prints everything, and fails if there is a problem.
+fn print_json(findings: &Findings) -> anyhow::Result<()> {
+    writeln!(io::stdout(), "{}", serde_json::to_string_pretty(findings)?)?;
+    let n_problems = findings.problems.len();
+    ensure!(n_problems == 0, "{n_problems} problem(s)");
+    Ok(())
 }
 
 /// Returns the setuid program. It comes from the configuration file, which only root can change, and not

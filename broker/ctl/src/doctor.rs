@@ -1,5 +1,6 @@
 //! `x2gobrokerctl doctor`: shows what is wrong in the farm and on this host, and what to do.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::mpsc;
@@ -14,25 +15,60 @@ use broker::cli::sources::{host_name, origin};
 use broker::cli::terminal::print;
 use broker::operator_service::ServerState;
 use broker::operator_service::text::{by_hosts, without_consequences};
+use clap::Args;
 use gossip::SeedCheck;
 use proto::operator::{Replica, Server};
-use proto::{Code, Problem, Subject};
+use proto::{Code, Findings, Problem, Subject};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::farm::{FarmStatus, Selection};
 use crate::members::{DEADLINE, MemberOptions};
 use crate::output::render;
 
-/// Prints a line for each problem, which says what to do. Fails if there is one, for the exit code.
-pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// Print one JSON object, with the host, code, severity, text and remedy of each problem as
+    /// separate fields. --json alone prints a list of the lines.
+    #[arg(long)]
+    fields: bool,
+}
+
+/// Prints each problem, and what to do. Fails if there is one, for the exit code.
+pub(crate) fn run(members: &MemberOptions, options: &Options, json: bool) -> Result<()> {
+    let findings = examine(members)?;
+    let lines: Vec<String> = by_hosts(&findings.problems)
+        .into_iter()
+        .map(|(hosts, problem)| format!("{hosts}: {problem}"))
+        .collect();
+    let text = if options.fields {
+        serde_json::to_string_pretty(&findings)? + "\n"
+    } else {
+        render(json, &lines, |lines| format_text(lines, &findings.notes))?
+    };
+    print(&text)?;
+    ensure!(lines.is_empty(), "{} problem(s)", lines.len());
+    Ok(())
+}
+
+fn format_text(lines: &[String], notes: &[String]) -> String {
+    let notes: String = notes.iter().map(|note| format!("{note}\n")).collect();
+    if lines.is_empty() {
+        notes + "No problems found.\n"
+    } else {
+        lines.join("\n") + "\n" + &notes
+    }
+}
+
+/// Checks this host, and asks the brokers about the farm.
+fn examine(members: &MemberOptions) -> Result<Findings> {
     let origin = origin(&SourceOptions::default(), None, false)?;
     let is_broker = Path::new(DAEMON).exists();
     let is_server = Path::new(AGENT).exists();
     let mut problems = stopped_services();
-    let mut notes = String::new();
+    let mut notes = Vec::new();
     if !is_broker && !is_server && problems.is_empty() {
         // Only the farm is left to check. Fail if there is no certificate for that.
-        options.load_identity()?;
+        members.load_identity()?;
     }
     if is_broker {
         let mut found = check::problems(&origin, Path::new(check::DEFAULT_FILES), false)?;
@@ -40,31 +76,28 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
         problems.extend(found);
     }
     if is_server {
-        // This crate does not contain the agent.
-        match run_program(AGENT, &["--check"]) {
-            Ok(checked) => {
-                notes += &String::from_utf8_lossy(&checked.stdout);
-                problems.extend(agent_problems(&checked));
+        match check_agent() {
+            Ok(found) => {
+                problems.extend(found.problems);
+                notes.extend(found.notes.iter().map(|note| format!("note: {note}")));
             }
             Err(error) => problems.push(Problem::new(Code::AgentUnknown, format!("{error:#}"))),
         }
     }
     // x2gobroker.conf names the brokers. Hosts of operators may have it, too.
-    let seeds = origin.read().ok().map(|(config, _)| {
-        let identity = if is_broker {
-            config.mesh.identity
-        } else {
-            options.identity.clone()
-        };
-        let seeds = config.mesh.seeds.iter().map(ToString::to_string).collect();
-        SeedCheck::new(seeds, identity, runtime::Clock::system())
-    });
+    let mesh = origin.read().ok().map(|(config, _)| config.mesh);
+    let (this_host, identity) = match &mesh {
+        Some(mesh) if is_broker => (mesh.node.to_string(), &mesh.identity),
+        _ => (host_name()?, &members.identity),
+    };
     let mut replicas = Vec::new();
     block_on(async {
-        if let Some(seeds) = seeds {
+        if let Some(mesh) = &mesh {
+            let seeds = mesh.seeds.iter().map(ToString::to_string).collect();
+            let seeds = SeedCheck::new(seeds, identity.clone(), runtime::Clock::system());
             problems.extend(seeds.run().await);
         }
-        let checked = timeout(DEADLINE, farm_problems(options))
+        let checked = timeout(DEADLINE, farm_problems(members))
             .await
             .context("the replicas did not answer in time")
             .flatten();
@@ -73,40 +106,39 @@ pub(crate) fn run(options: &MemberOptions, json: bool) -> Result<()> {
                 problems.extend(found);
                 replicas = known;
             }
-            Err(error) if !options.identity.exists() => {
-                notes += &format!(
-                    "The farm was not checked: {error:#}\n\
-                     That is optional: one host with such a certificate can check the whole farm.\n"
-                );
-            }
+            Err(error) if !members.identity.exists() => notes.push(format!(
+                "The farm was not checked: {error:#}\n\
+                 That is optional: one host with such a certificate can check the whole farm."
+            )),
             Err(error) => {
                 let text = format!("the farm can't be checked: {error:#}");
                 problems.push(Problem::new(Code::FarmUnknown, text));
             }
         }
     })?;
-    let this_host = host_name()?;
     for problem in &mut problems {
         if problem.host.is_empty() {
             problem.host.clone_from(&this_host);
         }
     }
-    let problems = without_consequences(problems, &replicas);
-    // Merges duplicates: the programs of this host report its problems to the farm, too.
-    let lines: Vec<String> = by_hosts(&problems)
-        .into_iter()
-        .map(|(hosts, problem)| format!("{hosts}: {problem}"))
-        .collect();
-    let text = render(json, &lines, |lines| {
-        if lines.is_empty() {
-            notes + "No problems found.\n"
-        } else {
-            lines.join("\n") + "\n" + &notes
+    let problems = without_consequences(without_duplicates(&problems), &replicas);
+    Ok(Findings { problems, notes })
+}
+
+/// Keeps the first report of each problem. The programs of this host also report its problems to the farm, with
+/// older details, and agents with a general remedy.
+fn without_duplicates(problems: &[Problem]) -> Vec<Problem> {
+    let mut seen = BTreeSet::new();
+    let mut unique = Vec::new();
+    for problem in problems {
+        // A file, and even a line, can have several mistakes.
+        let is_mistake = problem.line.is_some() || problem.code == Code::SettingWrong;
+        let text = is_mistake.then_some(&problem.text);
+        if seen.insert((problem.place(), problem.severity, text)) {
+            unique.push(problem.clone());
         }
-    })?;
-    print(&text)?;
-    ensure!(lines.is_empty(), "{} problem(s)", lines.len());
-    Ok(())
+    }
+    unique
 }
 
 /// Returns a problem for each service of this host that is enabled, but does not run.
@@ -164,24 +196,35 @@ fn run_program(program: &str, arguments: &[&str]) -> Result<Output> {
     let (sender, result) = mpsc::channel();
     thread::spawn(move || sender.send(command.output()));
     result
-        .recv_timeout(PROGRAM_LIMIT)
+        .recv_timeout(PROGRAM_TIMEOUT)
         .with_context(|| format!("{program} does not end; a disk or the name service may hang"))?
         .with_context(|| format!("{program} can't be started"))
 }
 
-/// Returns what the agent of this X2Go server has found.
-fn agent_problems(checked: &Output) -> Vec<Problem> {
-    if checked.status.success() {
-        return Vec::new();
+/// Runs the checks of the agent of this X2Go server, which this crate does not contain.
+fn check_agent() -> Result<Findings> {
+    let checked = run_program(AGENT, &["--check", "--json"])?;
+    if checked.status.code() == Some(USAGE_ERROR) {
+        return check_older_agent();
     }
-    String::from_utf8_lossy(&checked.stderr)
-        .trim_end()
-        .trim_start_matches("x2gobroker-agentd: ")
-        // Indented lines belong to the one before.
-        .replace("\n  ", "; ")
-        .lines()
-        .map(|line| Problem::new(Code::AgentUnknown, line))
-        .collect()
+    serde_json::from_slice(&checked.stdout)
+        .with_context(|| format!("{AGENT} --check has failed: {}", one_line(&checked.stderr)))
+}
+
+/// Agents up to 0.2.0 only print sentences. The packages allow such an agent beside a newer `x2gobrokerctl`.
+fn check_older_agent() -> Result<Findings> {
+    let checked = run_program(AGENT, &["--check"])?;
+    ensure!(checked.status.success(), one_line(&checked.stderr));
+    let note = one_line(&checked.stdout);
+    Ok(Findings {
+        problems: Vec::new(),
+        notes: Vec::from_iter((!note.is_empty()).then(|| format!("the agent says: {note}"))),
+    })
+}
+
+fn one_line(output: &[u8]) -> String {
+    let text = String::from_utf8_lossy(output);
+    Vec::from_iter(text.lines().map(str::trim)).join("; ")
 }
 
 /// Returns what the replicas know, and which of them do not answer. Also returns the replicas.
@@ -240,7 +283,9 @@ fn silent_replicas(status: &FarmStatus) -> Vec<Problem> {
         .collect()
 }
 
-const PROGRAM_LIMIT: Duration = Duration::from_secs(60);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
+/// The exit code of our programs for an unknown option.
+const USAGE_ERROR: i32 = 2;
 
 /// Longer than a replica needs to start, and shorter than [`DEADLINE`].
 const RESTART: Duration = Duration::from_secs(12);
@@ -255,8 +300,31 @@ const AGENT: &str = "/usr/sbin/x2gobroker-agentd";
 #[cfg(test)]
 mod tests {
     use proto::operator::Server;
+    use proto::{Code, Problem};
 
-    use super::server_problem;
+    use super::{server_problem, without_duplicates};
+
+    #[test]
+    fn problem_that_the_farm_also_reports_keeps_its_local_details() {
+        let disk = |text, host| Problem::new(Code::DiskFull, text).on_host(host);
+        let local = disk("now", "s1").with_remedy("see: df /var");
+        let mistake = |text| Problem::wrong_setting("a.conf", text).on_host("s1");
+        let reported = [
+            local.clone(),
+            mistake("first"),
+            disk("a minute ago", "s1"),
+            disk("now", "s2"),
+            mistake("first"),
+            mistake("second"),
+        ];
+        let expected = [
+            local,
+            mistake("first"),
+            disk("now", "s2"),
+            mistake("second"),
+        ];
+        assert_eq!(without_duplicates(&reported), expected);
+    }
 
     #[test]
     fn servers_that_older_replicas_report_as_down_are_problems() {

@@ -74,7 +74,7 @@ enum Command {
     ///
     /// The exit status is 0 if there are no problems, 1 if there is at least one, and 2 if the
     /// command line is invalid.
-    Doctor,
+    Doctor(doctor::Options),
     /// Trace a user's login, without a password, and show where it would fail.
     ///
     /// A broker checks the account, PAM account management and the ACL of each session profile. The
@@ -171,8 +171,8 @@ fn run(ctl: &Ctl) -> Result<()> {
         clap_complete::generate(shell, &mut Ctl::command(), PROGRAM, &mut script);
         return print(&String::from_utf8(script)?);
     }
-    if let Command::Doctor = ctl.command {
-        return doctor::run(&ctl.members, ctl.json);
+    if let Command::Doctor(options) = &ctl.command {
+        return doctor::run(&ctl.members, options, ctl.json);
     }
     let identity = ctl.members.load_identity()?;
     block_on(async {
@@ -271,7 +271,7 @@ impl Ctl {
             Command::Suspend(target) => self.act(identity, Act::Suspend, target).await,
             Command::Terminate(target) => self.act(identity, Act::Terminate, target).await,
             // `run` handles these.
-            Command::Completion { .. } | Command::Doctor => Ok(String::new()),
+            Command::Completion { .. } | Command::Doctor(_) => Ok(String::new()),
         }
     }
 
