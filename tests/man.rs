@@ -24,6 +24,8 @@ mod limits;
 mod notes;
 #[path = "man/program.rs"]
 mod program;
+#[path = "man/reference.rs"]
+mod reference;
 #[path = "man/roff.rs"]
 mod roff;
 #[path = "man/stored.rs"]

@@ -35,7 +35,7 @@ use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
-use crate::telemetry::audit::{Audit, Record};
+use crate::telemetry::audit::{Audit, Field, Record};
 pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows};
 use health::ProfileFiles;
 pub use overview::Overview;
@@ -158,10 +158,10 @@ impl Operator for OperatorService {
         info!(%user, "an operator has ended the logins of a user");
         if let Some(caller) = request.extensions().get::<PeerIdentity>() {
             let record = Record::new("decision", "", caller.address.ip())
-                .with("task", "end logins")
-                .with("user", user.as_str())
-                .with("operator", caller.subject.node.as_str());
-            self.audit.take(record.with("answer", "granted"));
+                .with(Field::Task, "end logins")
+                .with(Field::User, user.as_str())
+                .with(Field::Operator, caller.subject.node.as_str());
+            self.audit.take(record.with(Field::Answer, "granted"));
         }
         Ok(Response::new(EndLoginsResponse { has_account }))
     }

@@ -11,13 +11,18 @@ pub(crate) fn folder() -> PathBuf {
 
 /// Fails if a stored page differs from `wanted`. With `UPDATE_EXPECT`, replaces it instead.
 pub(crate) fn expect(name: &str, wanted: &str) {
-    let path = folder().join(name);
+    expect_file(&format!("deploy/man/{name}"), wanted);
+}
+
+/// Like [`expect`], for any file of the project.
+pub(crate) fn expect_file(name: &str, wanted: &str) {
+    let path = root().join(name);
     if fs::read_to_string(&path).is_ok_and(|found| found == wanted) {
         return;
     }
     assert!(
         std::env::var_os("UPDATE_EXPECT").is_some(),
-        "deploy/man/{name} is outdated; run this test with UPDATE_EXPECT=1 to update it"
+        "{name} is outdated; run this test with UPDATE_EXPECT=1 to update it"
     );
     fs::write(path, wanted).unwrap();
 }

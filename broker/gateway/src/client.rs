@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::net::connection_limits::{ConnectionPermit, Processing};
+use broker::telemetry::audit::Field;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -114,11 +115,11 @@ impl Clients {
         let login = self.logins.log_in(stream, first, origin, permit).await?;
         debug!(user = %runtime::log_name(&login.name), client = %origin.address, "logged in");
         let mut decision =
-            audit_record("decision", &login.name, origin.address).with("task", "xpra");
+            audit_record("decision", &login.name, origin.address).with(Field::Task, "xpra");
         let session = self.find_session(&login, origin).await;
         let connected = match session {
             Ok(session) => {
-                decision = decision.with("session", session.to_string());
+                decision = decision.with(Field::Session, session.to_string());
                 self.attach_client(stream, login, &session, origin).await
             }
             Err(refusal) => Err(refusal),

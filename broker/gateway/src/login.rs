@@ -13,7 +13,7 @@ use broker::net::connection_limits::{ConnectionPermit, Processing};
 use broker::requests::Scripted;
 use broker::requests::request::Request;
 use broker::scripts::Scripts;
-use broker::telemetry::audit::{Audit, Record};
+use broker::telemetry::audit::{Audit, Field, Record};
 use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
 
@@ -148,7 +148,8 @@ impl Logins {
             GatewayLogin::Broker => self.config.auth.inifile.mechanism.as_str(),
             GatewayLogin::Allow(_) => "network",
         };
-        let record = audit_record("authentication", name, address).with("mechanism", mechanism);
+        let record =
+            audit_record("authentication", name, address).with(Field::Mechanism, mechanism);
         self.audit.take(with_result(record, checked.as_ref().err()));
         checked
     }
@@ -342,15 +343,17 @@ pub(crate) fn audit_record(kind: &str, name: &str, client: IpAddr) -> Record {
     // A name that is not valid may be a password in the wrong field.
     let user = BrokerUser::parse(name).ok().map(|user| user.to_string());
     Record::new(kind, "", client)
-        .with("frontend", "xpra")
-        .with("user", user)
+        .with(Field::Frontend, "xpra")
+        .with(Field::User, user)
 }
 
 /// Adds the result to an audit record.
 pub(crate) fn with_result(record: Record, refusal: Option<&Refusal>) -> Record {
     match refusal {
-        None => record.with("answer", "granted"),
-        Some(why) => record.with("answer", "denied").with("why", why.to_string()),
+        None => record.with(Field::Answer, "granted"),
+        Some(why) => record
+            .with(Field::Answer, "denied")
+            .with(Field::Why, why.to_string()),
     }
 }
 

@@ -1,10 +1,9 @@
 //! The metrics of the gateway. They contain no names.
 
-use prometheus_client::encoding::text::encode;
+use broker::telemetry::metrics::{Exposition, Metric};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::registry::Registry;
 
 use crate::connections::Connections;
 
@@ -20,16 +19,11 @@ impl Answers {
 
 /// Returns all metrics in the text format of OpenMetrics.
 pub(crate) fn text(connections: &Connections, answers: &Answers) -> String {
-    let mut registry = Registry::with_prefix("x2gobroker_gateway");
-    let help = "Clients that are connected to a session";
+    let mut exposition = Exposition::default();
     let n_open = i64::try_from(connections.all().len()).unwrap_or(i64::MAX);
-    registry.register("connections", help, ConstGauge::new(n_open));
-    let help = "xpra clients, by the answer of the gateway";
-    registry.register("clients", help, answers.0.clone());
-    let mut text = String::new();
-    // Writing to a String can't fail.
-    let _ = encode(&mut text, &registry);
-    text
+    exposition.add(Metric::GatewayConnections, ConstGauge::new(n_open));
+    exposition.add(Metric::GatewayClients, answers.0.clone());
+    exposition.to_text()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use tracing::{debug, info};
 
 use super::proof::{Credentials, WhyDenied};
 use crate::config::AuthConfig;
-use crate::telemetry::audit::{Audit, Record};
+use crate::telemetry::audit::{Audit, Field, Record};
 
 /// What decided an authentication.
 #[derive(Clone, Copy, Debug)]
@@ -41,21 +41,21 @@ impl Report {
         Self {
             audit: audit.clone(),
             record: Record::of("authentication", site, credentials, client)
-                .with("mechanism", config.mechanism.as_str()),
+                .with(Field::Mechanism, config.mechanism.as_str()),
             user: credentials.user.clone(),
             client,
         }
     }
 
     pub(super) fn granted(self, by: CheckedBy) {
-        let record = self.record.with("by", by.as_str());
-        self.audit.take(record.with("answer", "granted"));
+        let record = self.record.with(Field::By, by.as_str());
+        self.audit.take(record.with(Field::Answer, "granted"));
     }
 
     /// Returns the reason again, for the caller.
     pub(super) fn denied(self, by: CheckedBy, why: WhyDenied) -> WhyDenied {
         log_denial(&self.user, self.client, why);
-        let record = self.record.with("by", by.as_str());
+        let record = self.record.with(Field::By, by.as_str());
         self.audit.take(record.denied(why));
         why
     }
@@ -100,11 +100,12 @@ impl Record {
     /// password typed into the wrong field.
     pub(crate) fn of_user(self, credentials: &Credentials) -> Self {
         let name = |text: &str| BrokerUser::parse(text).ok().map(|user| user.to_string());
-        self.with("user", name(&credentials.user))
-            .with("login", name(&credentials.login))
+        self.with(Field::User, name(&credentials.user))
+            .with(Field::Login, name(&credentials.login))
     }
 
     pub(crate) fn denied(self, why: WhyDenied) -> Self {
-        self.with("answer", "denied").with("why", why.to_string())
+        self.with(Field::Answer, "denied")
+            .with(Field::Why, why.to_string())
     }
 }

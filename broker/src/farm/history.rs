@@ -10,7 +10,7 @@ use proto::{NodeId, Username};
 use runtime::{Clock, UnixTime, rfc3339};
 
 use crate::access::names::{has_normal_form, normal_form};
-use crate::telemetry::audit::{Audit, Record};
+use crate::telemetry::audit::{Audit, Field, Record};
 
 /// Handle of the history. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -97,13 +97,13 @@ impl History {
         let at = rfc3339(UnixTime::since_unix_epoch(Duration::from_secs(notice.time)));
         let reason = notice.reason();
         let record = Record::of_session()
-            .with("account", notice.user.as_str())
-            .with("server", node.as_str())
-            .with("session", notice.session.as_str())
-            .with("outcome", notice.kind.name())
-            .with("cause", notice.cause.name())
-            .with("why", reason.as_str())
-            .with("at", at.as_str());
+            .with(Field::Account, notice.user.as_str())
+            .with(Field::Server, node.as_str())
+            .with(Field::Session, notice.session.as_str())
+            .with(Field::Outcome, notice.kind.name())
+            .with(Field::Cause, notice.cause.name())
+            .with(Field::Why, reason.as_str())
+            .with(Field::At, at.as_str());
         self.audit.take(record);
         // The page for users adds its own event.
         if notice.cause == Cause::User {

@@ -8,7 +8,7 @@ use super::reply::{Answer, Reply};
 use super::request::{Request, Task};
 use super::selected::GivenKey;
 use crate::auth::WhyDenied;
-use crate::telemetry::audit::{Audit, Record};
+use crate::telemetry::audit::{Audit, Field, Record};
 use crate::telemetry::metrics::RequestMetrics;
 
 /// A decision in progress. It writes exactly one record, even if the client disconnects early.
@@ -39,9 +39,9 @@ impl Decision {
             Task::Other => "other",
         };
         let mut record =
-            Record::of("decision", site, &request.credentials, client).with("task", task);
+            Record::of("decision", site, &request.credentials, client).with(Field::Task, task);
         if request.browser.is_some() {
-            record = record.with("through", "browser");
+            record = record.with(Field::Through, "browser");
         }
         let mut decision = Self {
             audit: audit.clone(),
@@ -64,7 +64,10 @@ impl Decision {
     /// Sets the profile, or the session of a client event.
     pub(crate) fn set_profile(&mut self, task: Task, sid: &str) {
         if matches!(task, Task::SelectSession | Task::ClientEvent) {
-            self.record = self.record.take().map(|record| record.with("profile", sid));
+            self.record = self
+                .record
+                .take()
+                .map(|record| record.with(Field::Profile, sid));
         }
     }
 
@@ -87,7 +90,7 @@ impl Decision {
             Err(why) => record.denied(*why),
             Ok(reply) => {
                 let account = reply.who.account().map(ToString::to_string);
-                with_answer(record.with("account", account), &reply.answer)
+                with_answer(record.with(Field::Account, account), &reply.answer)
             }
         };
         self.audit.take(record);
@@ -100,19 +103,19 @@ impl Drop for Decision {
             self.metrics.add(self.task, "none", self.begun.elapsed());
             let why = "the client hung up, or its time was over";
             self.audit
-                .take(record.with("answer", "none").with("why", why));
+                .take(record.with(Field::Answer, "none").with(Field::Why, why));
         }
     }
 }
 
 fn with_answer(record: Record, answer: &Answer<'_>) -> Record {
     match answer {
-        Answer::PasswordChanged => record.with("answer", "password changed"),
-        Answer::Granted => record.with("answer", "granted"),
+        Answer::PasswordChanged => record.with(Field::Answer, "password changed"),
+        Answer::Granted => record.with(Field::Answer, "granted"),
         Answer::PasswordKept(why) => record
-            .with("answer", "password not changed")
-            .with("why", why.to_string()),
-        Answer::TestConnection => record.with("answer", "the broker is there"),
+            .with(Field::Answer, "password not changed")
+            .with(Field::Why, why.to_string()),
+        Answer::TestConnection => record.with(Field::Answer, "the broker is there"),
         Answer::Profiles { profiles, .. } => {
             let ids: Vec<String> = profiles
                 .iter()
@@ -120,9 +123,9 @@ fn with_answer(record: Record, answer: &Answer<'_>) -> Record {
                 .map(|listed| listed.profile.id.to_string())
                 .collect();
             record
-                .with("answer", "profiles")
-                .with("n_profiles", profiles.len())
-                .with("profiles", ids)
+                .with(Field::Answer, "profiles")
+                .with(Field::NProfiles, profiles.len())
+                .with(Field::Profiles, ids)
         }
         Answer::Selected(selected) => {
             let sessions: Vec<String> = selected
@@ -131,17 +134,19 @@ fn with_answer(record: Record, answer: &Answer<'_>) -> Record {
                 .map(|known| known.id.to_string())
                 .collect();
             record
-                .with("answer", "server")
-                .with("server", selected.server.to_string())
-                .with("key_given", selected.key != GivenKey::Nothing)
-                .with("sessions", sessions)
+                .with(Field::Answer, "server")
+                .with(Field::Server, selected.server.to_string())
+                .with(Field::KeyGiven, selected.key != GivenKey::Nothing)
+                .with(Field::Sessions, sessions)
         }
-        Answer::NoSuchProfile => record.with("answer", "no such profile for this user"),
-        Answer::NoServer { .. } => record.with("answer", "no server takes the session"),
-        Answer::TryAgain { node, .. } => record.with("answer", "no server takes the session").with(
-            "why",
-            format!("the user's session is on {node}, which is not available"),
-        ),
+        Answer::NoSuchProfile => record.with(Field::Answer, "no such profile for this user"),
+        Answer::NoServer { .. } => record.with(Field::Answer, "no server takes the session"),
+        Answer::TryAgain { node, .. } => record
+            .with(Field::Answer, "no server takes the session")
+            .with(
+                Field::Why,
+                format!("the user's session is on {node}, which is not available"),
+            ),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::config::{AuthConfig, Mechanism};
 use crate::farm::names::ServerAddress;
 use crate::live_config::{Backend, Settings};
 use crate::profiles::BrowserOptions;
-use crate::telemetry::audit::Record;
+use crate::telemetry::audit::{Field, Record};
 
 /// The way into one page.
 #[derive(Clone, Debug)]
@@ -196,7 +196,7 @@ impl PageGate {
             let why = WhyDenied::NoProfile;
             info!(%user, %client, %why, "access denied");
             let record = self.record(client).of_user(&request.credentials);
-            self.audit(record.with("task", task_word).denied(why));
+            self.audit(record.with(Field::Task, task_word).denied(why));
             return Err(why);
         }
         Ok(PageLogin {

@@ -6,6 +6,7 @@
 //! a full or slow disk never delays clients. Records that do not fit into the queue, or can't be
 //! written to their file, are counted, and the number is logged as soon as writing works again.
 
+mod field;
 mod record;
 mod writer;
 
@@ -15,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use runtime::Clock;
 use tokio::sync::mpsc;
 
+pub use field::Field;
 pub use record::Record;
 pub(crate) use record::ascii;
 pub use writer::{AuditTarget, AuditWriter, TARGET};

@@ -1,11 +1,14 @@
 //! Counters of requests, and of servers that accepted no session, for Prometheus.
 
+mod table;
+
 use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::Registry;
+
+pub use table::{Exposition, Metric};
 
 /// Counts requests by task and answer, and measures their duration. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -57,16 +60,10 @@ impl RequestMetrics {
         self.second_desktops.inc();
     }
 
-    /// Adds the counters to a registry.
-    pub(crate) fn register(&self, registry: &mut Registry) {
-        let help = "Requests of clients, by task and answer";
-        registry.register("requests", help, self.answers.clone());
-        let help = "Time until the answer to a request, in seconds";
-        registry.register("request_seconds", help, self.seconds.clone());
-        let help = "Servers that were asked for a session and gave none, by reason";
-        registry.register("refusals", help, self.refusals.clone());
-        let help =
-            "Users who got a new session because the server with their session was not available";
-        registry.register("second_desktops", help, self.second_desktops.clone());
+    pub(crate) fn add_to(&self, exposition: &mut Exposition) {
+        exposition.add(Metric::Requests, self.answers.clone());
+        exposition.add(Metric::RequestSeconds, self.seconds.clone());
+        exposition.add(Metric::Refusals, self.refusals.clone());
+        exposition.add(Metric::SecondDesktops, self.second_desktops.clone());
     }
 }

@@ -1,15 +1,13 @@
 //! The metrics of a replica. They contain names of servers and replicas, but no users.
 
-use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use proto::Problem;
 use proto::operator::{Replica, Server};
 
 use super::StatusSources;
 use crate::operator_service::ServerState;
-use crate::telemetry::metrics::RequestMetrics;
+use crate::telemetry::metrics::{Exposition, Metric, RequestMetrics};
 
 type Labels = Vec<(&'static str, String)>;
 type Gauges = Family<Labels, Gauge>;
@@ -39,38 +37,26 @@ fn text(
     gossip_percent: usize,
     has_old_settings: bool,
 ) -> String {
-    let mut registry = Registry::with_prefix("x2gobroker");
-    requests.register(&mut registry);
-    let gossip: Gauge = Gauge::default();
-    gossip.set(i64::try_from(gossip_percent).unwrap_or(i64::MAX));
-    let help = "Size of the farm, in percent of what gossip supports";
-    registry.register("gossip_percent", help, gossip);
-    let settings_old: Gauge = Gauge::default();
-    settings_old.set(has_old_settings.into());
-    let help =
-        "1 if settings or session profiles in the files can't be used; see the log of the broker";
-    registry.register("settings_old", help, settings_old);
-    let mut gauges = |name, help| {
+    let mut exposition = Exposition::default();
+    requests.add_to(&mut exposition);
+    let gossip_percent = i64::try_from(gossip_percent).unwrap_or(i64::MAX);
+    exposition.add(Metric::GossipPercent, ConstGauge::new(gossip_percent));
+    exposition.add(
+        Metric::SettingsOld,
+        ConstGauge::new(i64::from(has_old_settings)),
+    );
+    let mut gauges = |metric| {
         let gauges = Gauges::default();
-        registry.register(name, help, gauges.clone());
+        exposition.add(metric, gauges.clone());
         gauges
     };
-    let by_state = gauges("servers", "X2Go servers by state");
-    let sessions = gauges("sessions", "Sessions on live X2Go servers");
-    let loads = gauges(
-        "load_percent",
-        "Used share of CPU or memory of an X2Go server",
-    );
-    let server_up = gauges("server_up", "0 if an X2Go server went down unannounced");
-    let stops = gauges(
-        "server_stop_seconds",
-        "When an X2Go server was stopped that has not come back, as Unix time",
-    );
-    let replica_up = gauges("replica_up", "0 if a replica is down");
-    let certificates = gauges(
-        "certificate_end_seconds",
-        "When the certificate of a member expires, as Unix time",
-    );
+    let by_state = gauges(Metric::Servers);
+    let sessions = gauges(Metric::Sessions);
+    let loads = gauges(Metric::LoadPercent);
+    let server_up = gauges(Metric::ServerUp);
+    let stops = gauges(Metric::ServerStopSeconds);
+    let replica_up = gauges(Metric::ReplicaUp);
+    let certificates = gauges(Metric::CertificateEndSeconds);
     for server in servers {
         let node = || ("node", server.node.clone());
         let state = ServerState::of(server);
@@ -109,10 +95,7 @@ fn text(
         ];
         set_time(&certificates, &labels, replica.certificate_end);
     }
-    let with_problems = gauges(
-        "problem",
-        "1 for each problem that x2gobrokerctl doctor shows",
-    );
+    let with_problems = gauges(Metric::Problem);
     for problem in problems.iter().take(MAX_PROBLEMS) {
         let labels = vec![
             ("node", problem.host.clone()),
@@ -121,17 +104,17 @@ fn text(
         ];
         with_problems.get_or_create(&labels).set(1);
     }
-    let help = "1 for each member, with its version and the commit of its build";
-    set_builds(&gauges("build_info", help), servers, replicas);
-    let mut text = String::new();
-    // Writing to a String can't fail.
-    let _ = encode(&mut text, &registry);
-    text
+    set_builds(&gauges(Metric::BuildInfo), servers, replicas);
+    exposition.to_text()
 }
 
 fn set_builds(gauges: &Gauges, servers: &[Server], replicas: &[Replica]) {
-    let agents = servers.iter().map(|it| ("agent", &it.node, &it.version));
-    let brokers = replicas.iter().map(|it| ("broker", &it.node, &it.version));
+    let agents = servers
+        .iter()
+        .map(|server| ("agent", &server.node, &server.version));
+    let brokers = replicas
+        .iter()
+        .map(|broker| ("broker", &broker.node, &broker.version));
     // Members choose this text, and the encoder does not escape it.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ".+-~_".contains(c);
     for (role, node, build) in agents.chain(brokers) {
@@ -168,7 +151,20 @@ mod tests {
     use proto::operator::{Replica, Server};
 
     use super::text;
-    use crate::telemetry::metrics::RequestMetrics;
+    use crate::telemetry::metrics::{Metric, RequestMetrics};
+
+    /// Fails unless the text has each metric of a broker, with the type and the labels that the manual states.
+    fn assert_matches_table(text: &str) {
+        let is_of_broker = |metric: &&Metric| !metric.name().starts_with("x2gobroker_gateway_");
+        for metric in Metric::ALL.iter().filter(is_of_broker) {
+            let header = format!("# TYPE {} {}", metric.name(), metric.kind().as_str());
+            let sample = text.lines().skip_while(|line| *line != header).nth(1);
+            let sample = sample.unwrap_or_else(|| panic!("no sample after {header}:\n{text}"));
+            let labels = sample.split(['{', ',']).skip(1);
+            let labels: Vec<_> = labels.filter_map(|label| label.split('=').next()).collect();
+            assert_eq!(labels, metric.labels(), "{sample}");
+        }
+    }
 
     #[test]
     fn metrics_describe_servers_replicas_and_requests() {
@@ -229,6 +225,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }
+        assert_matches_table(&text);
         assert!(!text.contains("forged"), "{text}");
         assert!(
             !text.contains("x2gobroker_server_up{node=\"s3\"}"),

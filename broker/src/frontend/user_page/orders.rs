@@ -22,6 +22,7 @@ use crate::farm::view::FarmView;
 use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
+use crate::telemetry::audit::Field;
 
 /// What a user wants, as in the form.
 #[derive(Debug)]
@@ -132,10 +133,10 @@ impl UserPage {
         let record = self
             .gate
             .record(client)
-            .with("task", format!("{action} session"))
-            .with("account", account.as_str())
-            .with("server", server.as_str())
-            .with("session", session.as_str());
+            .with(Field::Task, format!("{action} session"))
+            .with(Field::Account, account.as_str())
+            .with(Field::Server, server.as_str())
+            .with(Field::Session, session.as_str());
         let record = match result {
             Ok(()) => {
                 info!(user = %account, %client, %session, node = %server, action, "a user's order was carried out");
@@ -146,7 +147,7 @@ impl UserPage {
                 };
                 let event = format!("{done} a session on {server} in a browser");
                 self.feed.history().login(account, server, event);
-                record.with("answer", "granted")
+                record.with(Field::Answer, "granted")
             }
             Err(error) => {
                 let why = runtime::chain_text(error);
@@ -159,7 +160,7 @@ impl UserPage {
                     OrderError::NoSuchSession | OrderError::UnknownAction => "denied",
                     OrderError::Down(_) | OrderError::Agent(_) => "failed",
                 };
-                record.with("answer", answer).with("why", why)
+                record.with(Field::Answer, answer).with(Field::Why, why)
             }
         };
         self.gate.audit(record);

@@ -9,6 +9,8 @@ use time::OffsetDateTime;
 use time::format_description::FormatItem;
 use time::macros::format_description;
 
+use super::field::Field;
+
 /// An audit record under construction.
 #[derive(Clone, Debug)]
 pub struct Record(Vec<(&'static str, Value)>);
@@ -17,25 +19,26 @@ impl Record {
     /// Creates a record about a request from `client` to the broker `site`.
     pub fn new(kind: &str, site: &str, client: IpAddr) -> Self {
         Self(Vec::with_capacity(N_FIELDS))
-            .with("record", kind)
-            .with("broker", site)
-            .with("client", client.to_canonical().to_string())
+            .with(Field::Record, kind)
+            .with(Field::Broker, site)
+            .with(Field::Client, client.to_canonical().to_string())
     }
 
     /// Creates a record about a session that was suspended or ended.
     pub(crate) fn of_session() -> Self {
-        Self(Vec::with_capacity(N_FIELDS)).with("record", "session")
+        Self(Vec::with_capacity(N_FIELDS)).with(Field::Record, "session")
     }
 
     /// Creates a record that reports the number of lost records.
     pub(super) fn lost(n_records: u64) -> Self {
         Self(Vec::new())
-            .with("record", "lost")
-            .with("n_records", n_records)
+            .with(Field::Record, "lost")
+            .with(Field::NRecords, n_records)
     }
 
     /// Adds a field, or replaces its value.
-    pub fn with(mut self, key: &'static str, value: impl Into<Value>) -> Self {
+    pub fn with(mut self, field: Field, value: impl Into<Value>) -> Self {
+        let key = field.key();
         let value = match value.into() {
             Value::String(text) => Value::String(bounded(text)),
             value => value,
@@ -51,8 +54,8 @@ impl Record {
     pub(super) fn into_line(self, replica: &str, clock: &Clock) -> String {
         let now = OffsetDateTime::UNIX_EPOCH + clock.since_epoch();
         let mut record = self
-            .with("replica", replica)
-            .with("time", now.format(TIME).unwrap_or_default());
+            .with(Field::Replica, replica)
+            .with(Field::Time, now.format(TIME).unwrap_or_default());
         // Filters such as those of fail2ban depend on the order.
         record.0.sort_by_key(|(key, _)| *key);
         let mut line = Vec::with_capacity(LINE_BYTES);

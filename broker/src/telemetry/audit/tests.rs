@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use serde_json::Value;
 
-use super::{Audit, AuditTarget, AuditWriter, MAX_QUEUED, Record};
+use super::{Audit, AuditTarget, AuditWriter, Field, MAX_QUEUED, Record};
 use crate::auth::testing::Farm;
 use crate::auth::{Credentials, WhyDenied};
 use proto::Secret;
@@ -61,7 +61,8 @@ fn released_records_are_written_the_same_way() {
         let fields: BTreeMap<&'static str, Value> = serde_json::from_str(line).unwrap();
         let mut record = Record::new("", "", DESK);
         for (key, value) in fields.iter().rev() {
-            record = record.with(key, value.clone());
+            let field = Field::ALL.iter().find(|field| field.key() == *key);
+            record = record.with(*field.unwrap(), value.clone());
         }
         let expected = line.replace(fields["time"].as_str().unwrap(), "2026-11-22T07:30:00.000Z");
         let replica = fields["replica"].as_str().unwrap();
@@ -74,13 +75,17 @@ fn record_is_one_line_of_printable_ascii() {
     let (audit, mut writer) = audit(AuditTarget::Log);
     let hostile = "x\n{\"record\":\"decision\"}\r\u{1b}[2J\u{7f}\u{9b}\u{2028}\u{202e}ä𝄞\"\\";
     let long = "y".repeat(100_000);
-    audit.take(record(hostile).with("profile", hostile).with("long", long));
+    audit.take(
+        record(hostile)
+            .with(Field::Profile, hostile)
+            .with(Field::Why, long),
+    );
     audit.take(record("alice").denied(WhyDenied::Password));
     let found = queued(&mut writer);
     assert_eq!(found.len(), 2);
     assert_eq!(found[0]["profile"], hostile);
     assert_eq!(found[0]["user"], Value::Null);
-    assert_eq!(found[0]["long"].as_str().unwrap().chars().count(), 257);
+    assert_eq!(found[0]["why"].as_str().unwrap().chars().count(), 257);
     let expected = serde_json::json!({
         "record": "authentication", "time": "2026-11-22T07:30:00.000Z", "replica": "broker1",
         "broker": "", "client": "10.77.0.20", "user": "alice", "login": null,
