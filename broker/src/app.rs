@@ -240,7 +240,7 @@ impl Replica {
             node = %config.node,
             generation = %self.mesh.generation,
             advertise = %self.mesh.advertise,
-            "replica started"
+            "broker started"
         );
         let watching = cut_off.watch(self.phase.clone(), self.mesh.round);
         tokio::select! {
@@ -282,7 +282,7 @@ impl Replica {
             part = self.parts.first_end() => part,
             part = self.client_parts.first_end() => part,
         };
-        bail!("the task {part:?} ended unexpectedly; the replica stops so that systemd restarts it")
+        bail!("the task {part:?} ended unexpectedly; the broker stops so that systemd restarts it")
     }
 
     /// Finishes running requests, then stops the rest.

@@ -204,7 +204,7 @@ impl Operator for OperatorService {
             Ok(Ok(_)) => Ok(Response::new(ForgetResponse {
                 node: node.to_string(),
             })),
-            _ => Err(Status::unavailable("this replica is busy; try again")),
+            _ => Err(Status::unavailable("this broker is busy; try again")),
         }
     }
 }

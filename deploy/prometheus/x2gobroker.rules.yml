@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. They need the metrics of the replicas, see [status] in x2gobroker.conf(5):
+# Alert rules for Prometheus. They need the metrics of the brokers, see [status] in x2gobroker.conf(5):
 #
 #   scrape_configs:
 #     - job_name: x2gobroker
@@ -16,7 +16,7 @@ groups:
           summary: X2Go server {{ $labels.node }} went down without notice
           description: x2gobrokerctl sessions --server {{ $labels.node }}
 
-      # A restart takes minutes. The alert ends after a week, when the replicas forget the server.
+      # A restart takes minutes. The alert ends after a week, when the brokers forget the server.
       - alert: X2GoServerStopped
         expr: >-
           time() - max by (node) (x2gobroker_server_stop_seconds) > 3600
@@ -31,10 +31,10 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: The replica on {{ $labels.node }} is down; clients use the others
+          summary: The broker on {{ $labels.node }} is down; clients use the others
           description: x2gobrokerctl status
 
-      # The others forget a replica ten minutes after its end, and report nothing if all are down.
+      # The others forget a broker ten minutes after its end, and report nothing if all are down.
       - alert: X2GoReplicaWithoutMetrics
         expr: up{job="x2gobroker"} == 0
         for: 5m

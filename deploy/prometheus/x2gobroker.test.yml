@@ -4,7 +4,7 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
-      # One replica still sees s1. Nobody sees s2.
+      # One broker still sees s1. Nobody sees s2.
       - series: x2gobroker_server_up{node="s1", instance="broker1"}
         values: 0x10
       - series: x2gobroker_server_up{node="s1", instance="broker2"}
@@ -41,7 +41,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, node: broker2 }
             exp_annotations:
-              summary: The replica on broker2 is down; clients use the others
+              summary: The broker on broker2 is down; clients use the others
               description: x2gobrokerctl status
       - alertname: X2GoReplicaWithoutMetrics
         eval_time: 4m
@@ -69,7 +69,7 @@ tests:
               description: x2gobrokerctl events
   - interval: 1m
     input_series:
-      # Both were stopped at the start. s2 has come back, as one replica knows.
+      # Both were stopped at the start. s2 has come back, as one broker knows.
       - series: x2gobroker_server_stop_seconds{node="s1", instance="broker1"}
         values: 1x90
       - series: x2gobroker_server_stop_seconds{node="s2", instance="broker1"}

@@ -73,7 +73,7 @@ fn measure(
     n_replicas: usize,
     targets: &mut PerformanceTargets,
 ) -> anyhow::Result<Duration> {
-    headline(format!("{n_servers} servers, {n_replicas} replica(s)"));
+    headline(format!("{n_servers} servers, {n_replicas} broker(s)"));
     let site = Site::create();
     let mut servers = Server::many(n_servers, MAX_OF_SERVER.min(N_SESSIONS / n_servers))?;
     for server in &mut servers {
@@ -103,23 +103,23 @@ fn measure(
     let endpoints = endpoints.collect::<anyhow::Result<_>>()?;
 
     thread::sleep(SETTLE);
-    let first = &replicas.first().context("no replica")?.process;
+    let first = &replicas.first().context("no broker")?.process;
     let at_rest = cost_at_rest(first, &server.agent)?;
     // A replica follows every agent, so its cost grows with the farm. These limits leave a margin above the
     // figures in docs/performance.md, and detect regressions.
     match n_servers {
         500 => {
-            targets.at_most_mb("memory of a replica", first.rss_kb()?, 80);
+            targets.at_most_mb("memory of a broker", first.rss_kb()?, 80);
             targets.at_most_mb("memory of an agent", server.agent.rss_kb()?, 25);
         }
         1000 => {
             targets.at_most("all servers are known", joined, Duration::from_secs(10));
-            targets.at_most_mb("memory of a replica", first.rss_kb()?, 120);
+            targets.at_most_mb("memory of a broker", first.rss_kb()?, 120);
             targets.at_most_n("percent of a core at rest", at_rest.div_ceil(10), 10);
         }
         5000 => {
             note(format!("all servers are known after {joined:.1?}"));
-            targets.at_most_mb("memory of a replica", first.rss_kb()?, 470);
+            targets.at_most_mb("memory of a broker", first.rss_kb()?, 470);
             targets.at_most_n("percent of a core at rest", at_rest.div_ceil(10), 35);
         }
         _ => note(format!("all servers are known after {joined:.1?}")),
@@ -151,7 +151,7 @@ fn measure(
         targets.at_most_n("errors", logins.n_refused, 0);
     }
     let memory = mb(first.rss_kb()?);
-    note(format!("memory of a replica at the end: {memory}"));
+    note(format!("memory of a broker at the end: {memory}"));
     Ok(cpu_of_login)
 }
 
@@ -168,7 +168,7 @@ fn cost_at_rest(replica: &Process, agent: &Process) -> anyhow::Result<usize> {
     let percent = |permille: usize| format!("{}.{} % of a core", permille / 10, permille % 10);
     let (replica, agent) = (mb(replica.rss_kb()?), mb(agent.rss_kb()?));
     note(format!(
-        "replica at rest: {}, {replica}",
+        "broker at rest: {}, {replica}",
         percent(of_replica)
     ));
     note(format!("agent at rest: {}, {agent}", percent(of_agent)));
@@ -244,7 +244,7 @@ impl Clients<'_> {
             of_servers.values().max().unwrap_or(&0),
         ));
         note(format!(
-            "CPU time per second: {} ms of all replicas, {} ms of clients and simulation",
+            "CPU time per second: {} ms of all brokers, {} ms of clients and simulation",
             permille(of_replicas - replicas_before, took),
             permille(of_others - others_before, took),
         ));
@@ -260,7 +260,7 @@ impl Clients<'_> {
     /// Logs a user in, and returns the name of the server.
     fn server_for(&self, number: usize) -> anyhow::Result<String> {
         let endpoint = self.endpoints.get(number % self.endpoints.len());
-        let mut connection = HttpsClient::connect(endpoint.context("no replica")?)?;
+        let mut connection = HttpsClient::connect(endpoint.context("no broker")?)?;
         let answer = connection.send(&request("selectsession", &user(N_SESSIONS + number)))?;
         let text = String::from_utf8_lossy(answer);
         let server = text.lines().find(|line| line.starts_with("SERVER:srv"));

@@ -29,7 +29,7 @@ const AGENT_MB: u64 = 25;
 
 fn main() -> anyhow::Result<ExitCode> {
     headline(format!(
-        "selectsession over keep-alive HTTPS, one replica and three agents; {}",
+        "selectsession over keep-alive HTTPS, one broker and three agents; {}",
         machine()
     ));
     let site = Site::create();
@@ -69,7 +69,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
 
     headline("resident memory at the end");
-    note(format!("replica: {}", mb(replica.process.rss_kb()?)));
+    note(format!("broker: {}", mb(replica.process.rss_kb()?)));
     for Server { agent, .. } in &servers {
         targets.at_most_mb(
             &format!("agent {}", agent.name()),

@@ -62,7 +62,7 @@ impl Site {
         daemon.env("X2GOBROKER_AUTHSERVICE_SOCKET", self.files.path(SOCKET));
         let mut process = Process::start("daemon", &mut daemon, &folder.join("daemon.log"))?;
         Ok(Replica {
-            mesh: process.logged_address("replica started", "advertise")?,
+            mesh: process.logged_address("broker started", "advertise")?,
             http: process.logged_address("listening for HTTP ", "address")?,
             process,
         })

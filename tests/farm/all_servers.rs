@@ -81,7 +81,7 @@ fn users_list_their_sessions_on_all_servers_and_limits_count_them() {
     site.replica(BROKER).kill().unwrap();
     let begun = now();
     assert_eq!(list(&site.lab, "alice"), first);
-    println!("listed without replicas after {:.2?}", begun.elapsed());
+    println!("listed without brokers after {:.2?}", begun.elapsed());
     site.kill_agent(S1);
     assert_eq!(list(&site.lab, "alice"), first);
 }

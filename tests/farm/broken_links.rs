@@ -54,7 +54,7 @@ fn replica_resumes_a_desktop_through_another_one_and_names_the_broken_link() {
         });
     };
     wait_for_lines(&[
-        "s1: link from broker2: broken, although other replicas reach this server; check the routes and \
+        "s1: link from broker2: broken, although other brokers reach this server; check the routes and \
          firewalls between them, for port 7464",
     ]);
     firewall::change(&site.lab, &broken, &Conditions::default());

@@ -102,7 +102,7 @@ fn doctor_on_a_server_reports_its_problem_once() {
         &format!("ln -s {agentd} /usr/sbin; ln -s {AGENT_CONFIG} /etc/x2go/x2gobroker-agentd.toml"),
     );
     let doctor = |options: &str| {
-        let call = format!("! {ctl} --identity {OPERATOR} --replica broker1 doctor {options}");
+        let call = format!("! {ctl} --identity {OPERATOR} --broker broker1 doctor {options}");
         site.script(SERVER, &call)
     };
     let text = doctor("");

@@ -51,7 +51,7 @@ fn users_do_not_notice_restarts_of_replicas() {
         Vec::from_iter(journals())
     );
     let n_refused = logins.n_refused;
-    assert!(n_refused > 0, "no login came while a replica was down");
+    assert!(n_refused > 0, "no login came while a broker was down");
 }
 
 #[derive(Debug, Default)]

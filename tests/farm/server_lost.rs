@@ -56,7 +56,7 @@ fn check_logins(site: &Site, users: &mut Users) {
         assert_eq!(farm.option("name"), Some("Farm"), "{broker}: {answer:?}");
     }
     let logins = users.log_in(site, &brokers, 60);
-    println!("alternating between the replicas: {}", logins.summary());
+    println!("alternating between the brokers: {}", logins.summary());
     // The three hosts are equal, so each gets a fair share.
     for server in site.lab.servers() {
         assert!((5..50).contains(&logins.at(server)), "{logins:?}");
@@ -136,7 +136,7 @@ fn check_loss(site: &mut Site, users: &mut Users, lose: impl FnOnce(&mut Site)) 
         let waited = logins.slowest().saturating_sub(before.median());
         assert!(waited <= WAIT_LIMIT, "a login waited {waited:?} more");
     }
-    assert_eq!(dropped.len(), brokers.len(), "a replica lists the server");
+    assert_eq!(dropped.len(), brokers.len(), "a broker lists the server");
 }
 
 /// Starts the CA service, and the service that gets the list of revoked certificates for `host`.

@@ -59,7 +59,7 @@ fn root_on_one_server_gains_little_on_others() {
     let started = farm.agents[0].log_lines(&["agent started"]).pop().unwrap();
     let agent: SocketAddr = field(&started, "address").parse().unwrap();
     let generation = field(&started, "generation").parse().unwrap();
-    let started = farm.daemon.log_lines(&["replica started"]).pop().unwrap();
+    let started = farm.daemon.log_lines(&["broker started"]).pop().unwrap();
     let replica: SocketAddr = field(&started, "advertise").parse().unwrap();
     let runtime = Runtime::new().unwrap();
     runtime.block_on(assert_calls_are_refused(agent, replica, &identity));
@@ -86,7 +86,7 @@ fn root_on_one_server_gains_little_on_others() {
     let growth = farm.daemon.rss_kb().unwrap().saturating_sub(daemon_before);
     println!(
         "{n_logins} logins, the slowest took {slowest:.1?}; the agents used up to {highest} KB, \
-         the replica {growth} KB more than before"
+         the broker {growth} KB more than before"
     );
     assert!(highest < MAX_AGENT_KB);
     assert!(growth < MAX_GROWTH_KB);

@@ -81,7 +81,7 @@ fn stopping_agent_announces_it_and_gets_no_new_sessions() {
     }
     let ended = farm.agents[0].wait_exit().unwrap();
     println!(
-        "the replica knew after {seen:.1?}, the agent ended after {:.1?}",
+        "the broker knew after {seen:.1?}, the agent ended after {:.1?}",
         begun.elapsed()
     );
     assert_eq!(ended.code(), Some(0));

@@ -95,5 +95,5 @@ fn forge_heartbeat(farm: &SmallFarm, server: usize, attacker: &str) {
     });
     let heartbeat = FORGED.to_le_bytes();
     let is_forged = answer.payload.windows(8).any(|bytes| bytes == heartbeat);
-    assert!(is_forged, "the replica refused the heartbeat of {name}");
+    assert!(is_forged, "the broker refused the heartbeat of {name}");
 }

@@ -61,7 +61,7 @@ fn check_always(measured: &Measured) {
     assert_eq!(measured.n_not_placed, 0, "every login gets a server");
     assert!(
         measured.n_retries > 0,
-        "some clients must retry with another replica"
+        "some clients must retry with another broker"
     );
     assert_eq!(
         measured.n_retries_elsewhere, 0,

@@ -212,7 +212,7 @@ impl Site {
         let mut process = self.start(name, daemon);
         Replica {
             mesh: process
-                .logged_address("replica started", "advertise")
+                .logged_address("broker started", "advertise")
                 .unwrap(),
             http: process
                 .logged_address("listening for HTTP ", "address")

@@ -87,7 +87,7 @@ mod tests {
                 let cell = Cell::own(Role::Agent, &name(n), 16);
                 sizes[usize::from(cell.number())] += 1;
             }
-            assert_eq!(sizes[0], 0, "the cell of the replicas");
+            assert_eq!(sizes[0], 0, "the cell of the brokers");
             assert!(
                 sizes[1..].iter().all(|n| (240..390).contains(n)),
                 "{sizes:?}"

@@ -42,11 +42,11 @@ pub struct FarmSessions {
 /// Why the sessions are unknown.
 #[derive(Debug, thiserror::Error)]
 enum FarmSessionsError {
-    #[error("no replica is live")]
+    #[error("no broker is live")]
     NoReplica,
-    #[error("no replica answered within {REPLICA_LIMIT:?}")]
+    #[error("no broker answered within {REPLICA_LIMIT:?}")]
     Timeout,
-    #[error("the replicas refused the request")]
+    #[error("the brokers refused the request")]
     Refused(#[source] Box<Status>),
     #[error("the time zone can't be read")]
     TimeZone(#[source] rusqlite::Error),

@@ -99,7 +99,7 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
         }
         let checked = timeout(DEADLINE, farm_problems(members))
             .await
-            .context("the replicas did not answer in time")
+            .context("the brokers did not answer in time")
             .flatten();
         match checked {
             Ok((found, known)) => {
@@ -274,7 +274,7 @@ fn silent_replicas(status: &FarmStatus) -> Vec<Problem> {
     let silent = replicas.filter(|status| status.servers_seen.is_none());
     silent
         .map(|status| {
-            let problem = Problem::new(Code::ReplicaSilent, "this replica does not answer");
+            let problem = Problem::new(Code::ReplicaSilent, "this broker does not answer");
             let node = &status.replica.node;
             problem
                 .with_remedy(format!("run x2gobrokerctl doctor on {node}"))

@@ -99,7 +99,7 @@ pub(crate) async fn explain(
         let sessions = report::sessions(&sessions, Clock::system().since_epoch());
         let logins = if logins.is_empty() {
             format!(
-                "no replica remembers a login of {user}; for older ones, run on the brokers: \
+                "no broker remembers a login of {user}; for older ones, run on the brokers: \
                  journalctl -u x2gobroker-daemon -g user={user}\n\
                  to see why a login is refused, run: x2gobrokerctl check-login {user}\n"
             )

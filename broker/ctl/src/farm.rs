@@ -86,11 +86,11 @@ pub(crate) struct ReplicaStatus {
 }
 
 impl Replicas {
-    /// Takes the replicas from `--replica`, or else from the configuration of this host.
+    /// Takes the replicas from `--broker`, or else from the configuration of this host.
     pub(crate) fn new(named: &[String], identity: &IdentityWatch) -> Result<Self> {
         let hosts = if named.is_empty() {
             let mesh = configuration(&SourceOptions::default())
-                .context("no replica is known; set --replica HOST")?
+                .context("no broker is known; set --broker HOST")?
                 .mesh;
             let this_host = HostAndPort {
                 host: match mesh.listen.ip() {
@@ -105,7 +105,7 @@ impl Replicas {
                 .iter()
                 .map(|host| {
                     HostAndPort::parse(host, MESH_PORT).with_context(|| {
-                        format!("--replica: {host:?} is not a host with or without a port")
+                        format!("--broker: {host:?} is not a host with or without a port")
                     })
                 })
                 .collect::<Result<_>>()?
@@ -248,7 +248,7 @@ impl Replicas {
             }
         }
         bail!(
-            "no replica answers, see --replica; --node SERVER asks an agent directly ({})",
+            "no broker answers, see --broker; --node SERVER asks an agent directly ({})",
             failures.join("; ")
         )
     }

@@ -204,10 +204,7 @@ impl Ctl {
         match &self.command {
             Command::Status(servers) => match &members.node {
                 Some(node) => {
-                    ensure!(
-                        !json,
-                        "--json needs the answer of a replica, without --node"
-                    );
+                    ensure!(!json, "--json needs the answer of a broker, without --node");
                     ensure!(servers.is_empty(), NODE_OR_SERVERS);
                     let mut agent = members.one_agent(identity, node)?;
                     server::describe(&agent.status().await?)

@@ -26,9 +26,15 @@ pub(crate) struct MemberOptions {
     )]
     pub(crate) identity: PathBuf,
 
-    /// Comma-separated list of brokers to query. The first broker that responds is used [default:
-    /// this host, then the seeds in x2gobroker.conf].
-    #[arg(long, global = true, value_name = "HOST[:PORT]", value_delimiter = ',')]
+    /// Comma-separated list of brokers to query. The first broker that responds is used. --replica is
+    /// another name for this option [default: this host, then the seeds in x2gobroker.conf].
+    #[arg(
+        long = "broker",
+        alias = "replica",
+        global = true,
+        value_name = "HOST[:PORT]",
+        value_delimiter = ','
+    )]
     replica: Vec<String>,
 
     /// Query the agent on this X2Go server directly, bypassing the brokers. NAME is the name in the
@@ -101,7 +107,7 @@ impl MemberOptions {
     pub(crate) fn replicas(&self, identity: &IdentityWatch) -> Result<Replicas> {
         ensure!(
             self.node.is_none(),
-            "only a replica can answer this; leave out --node"
+            "only a broker can answer this; leave out --node"
         );
         ensure!(self.address.is_none(), "--address needs --node");
         Replicas::new(&self.replica, identity)

@@ -71,7 +71,7 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
             .iter()
             .map(|replica| replica_row(replica, farm.servers.len(), now));
         text += "\n";
-        text += &table(["REPLICA", "STATE", "CERT", "VERSION"], replicas);
+        text += &table(["BROKER", "STATE", "CERT", "VERSION"], replicas);
     }
     let problems = by_hosts(&farm.problems);
     if problems.is_empty() {
@@ -249,7 +249,7 @@ mod tests {
             s2      down (last seen: 8 + 2)                                           -         -     9 d   16 minutes  -
             s3      draining "new disks", suspends in 2 hours (2026-11-28 19:00 UTC)  4 + 0     20 %  9 d   2 hours     -
 
-            REPLICA  STATE                       CERT     VERSION
+            BROKER   STATE                       CERT     VERSION
             broker1  ready, sees 2 of 3 servers  expired  0.1.0
             broker2  does not answer             expired  0.1.0
 

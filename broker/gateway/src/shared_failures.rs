@@ -48,7 +48,7 @@ impl SharedFailures {
             let ended = self.follow_once(idx).await;
             self.followed().remove(&idx);
             if let Err(error) = ended {
-                debug!(%error, "logins at a replica are unknown");
+                debug!(%error, "logins at a broker are unknown");
             }
             tokio::time::sleep(RETRY_AFTER).await;
         }

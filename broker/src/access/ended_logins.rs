@@ -118,7 +118,7 @@ impl EndedLogins {
                     let error = runtime::chain_text(&error);
                     warn!(
                         error,
-                        "after a restart, only other replicas know which logins have ended"
+                        "after a restart, only other brokers know which logins have ended"
                     );
                 }
             }

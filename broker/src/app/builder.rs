@@ -149,7 +149,7 @@ impl Builder<'_> {
         } = self.mesh;
         let peers = Peers::new(node.clone(), feed.clone(), members.clone());
         let comparing = peers.clone().run(*round, self.parts.stop_token());
-        self.parts.add("other replicas", comparing);
+        self.parts.add("other brokers", comparing);
         Ok(FarmServices {
             feed: feed.clone(),
             peers,

@@ -100,7 +100,7 @@ fn host_answers(server: &NodeView) -> bool {
 
 fn problem() -> Problem {
     let text =
-        "this replica reaches no X2Go server, so it refuses clients, and they use another one";
+        "this broker reaches no X2Go server, so it refuses clients, and they use another one";
     Problem::new(Code::ReplicaCutOff, text)
 }
 

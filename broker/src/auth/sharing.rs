@@ -105,7 +105,7 @@ impl UsedAuthIdServer {
     ) -> Result<Response<ReceiverStream<Result<T, Status>>>, Status> {
         let permit = Arc::clone(&self.permits)
             .try_acquire_owned()
-            .or(Err(Status::resource_exhausted("too many replicas follow")))?;
+            .or(Err(Status::resource_exhausted("too many brokers follow")))?;
         let (sender, stream) = mpsc::channel(1);
         let sent = send(sender.clone(), self.stop.clone());
         let stop = self.stop.clone();

@@ -35,7 +35,7 @@ fn odd(differences: &[(&str, u64)]) -> Vec<Problem> {
         .into_iter()
         .map(|(server, difference)| {
             let difference = span(difference / 1000);
-            let text = format!("its clock differs from that of the replicas by {difference}");
+            let text = format!("its clock differs from that of the brokers by {difference}");
             problem(text).on_host(server)
         })
         .collect()

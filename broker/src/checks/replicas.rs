@@ -24,13 +24,13 @@ impl Replicas {
     pub(crate) fn add_to(self: &Arc<Self>, checks: &mut Checks) {
         let runtime = Handle::current();
         let replicas = Arc::clone(self);
-        checks.add("replicas", Schedule::NORMAL, move || {
+        checks.add("brokers", Schedule::NORMAL, move || {
             runtime.block_on(replicas.unreachable())
         });
         let runtime = Handle::current();
         let replicas = Arc::clone(self);
         checks.add(
-            "profiles of replicas",
+            "profiles of brokers",
             Schedule::NORMAL.report_after(ROLLOUT),
             move || runtime.block_on(replicas.with_other_profiles()),
         );
@@ -46,7 +46,7 @@ impl Replicas {
         let mut problems: Vec<Problem> = down
             .map(|member| {
                 let node = member.node.as_str();
-                Problem::new(Code::ReplicaDown, "this replica is down")
+                Problem::new(Code::ReplicaDown, "this broker is down")
                     .with_remedy(format!(
                         "on {node}, run: systemctl restart x2gobroker-daemon"
                     ))

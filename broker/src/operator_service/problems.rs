@@ -48,7 +48,7 @@ fn broken_link(replica: &NodeId, server: &NodeView, now: Moment) -> Option<(Prob
         return None;
     }
     let port = server.address.port();
-    let text = "broken, although other replicas reach this server";
+    let text = "broken, although other brokers reach this server";
     let remedy = format!("check the routes and firewalls between them, for port {port}");
     let problem = Problem {
         // Each replica has its own link.

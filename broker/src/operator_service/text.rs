@@ -158,7 +158,7 @@ mod tests {
                 .on_host(host)
         };
         let of_other_seed = of_seed("b20:7465", "s1");
-        let down = Problem::new(Code::ReplicaDown, "this replica is down").on_host("b2");
+        let down = Problem::new(Code::ReplicaDown, "this broker is down").on_host("b2");
         let mut problems = vec![
             of_other_seed.clone(),
             of_seed("b2:7465", "s1"),

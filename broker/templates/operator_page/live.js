@@ -19,7 +19,7 @@ async function update() {
       if (next && next.innerHTML !== part.innerHTML) replace(part, next);
     }
   } catch {
-    text = "No answer from the replica; this page may be outdated.";
+    text = "No answer from the broker; this page may be outdated.";
   }
   if (connection.textContent !== text) connection.textContent = text;
 }

@@ -126,7 +126,7 @@ async fn retry<F: Future<Output = Result<(), Status>>>(node: &NodeId, read: impl
     loop {
         let begun = Instant::now();
         if let Err(status) = read().await {
-            debug!(%node, error = status.message(), "the stream from another replica failed");
+            debug!(%node, error = status.message(), "the stream from another broker failed");
         }
         // Only attempts that fail quickly need a growing delay.
         if begun.elapsed() > LAST_BACKOFF {

@@ -43,7 +43,7 @@ async fn local_user_needs_no_password_and_uses_each_authid_once() {
     assert_eq!(granted.who.user().unwrap().as_str(), "alice");
     let authid = granted.authid.unwrap();
     let next = credentials("alice", "", authid.expose());
-    assert!(ask(&two, &config, &next).await.is_ok(), "on any replica");
+    assert!(ask(&two, &config, &next).await.is_ok(), "on any broker");
     assert_eq!(
         why(ask(&two, &config, &next).await),
         Some(WhyDenied::AuthIdUsed)
