@@ -138,7 +138,7 @@ codes! {
     CleanerStopped = "cleaner-stopped", Warning, stops_logins: false,
         Always("run: systemctl start x2goserver; on Enterprise Linux, the unit is x2gocleansessions");
     /// The clocks of two members differ too much.
-    ClockWrong = "clock-wrong", Error, stops_logins: false,
+    TimeWrong = "clock-wrong", Error, stops_logins: false,
         Always("correct it; see: timedatectl");
     /// A member's port is open, but the TLS handshake fails.
     ConnectionFails = "connection-fails", Error, stops_logins: false,

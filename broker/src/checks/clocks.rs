@@ -19,7 +19,7 @@ pub(crate) fn wrong(view: &FarmView) -> Vec<Problem> {
 /// Returns a problem for each server whose clock differs too much. But if most do, and at least two, returns
 /// only one, for the clock of this host. Differences are milliseconds.
 fn odd(differences: &[(&str, u64)]) -> Vec<Problem> {
-    let problem = |text: String| Problem::new(Code::ClockWrong, text);
+    let problem = |text: String| Problem::new(Code::TimeWrong, text);
     let wrong: Vec<_> = differences
         .iter()
         .filter(|(_, difference)| *difference > MAX_SKEW)

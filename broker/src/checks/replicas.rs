@@ -102,7 +102,7 @@ fn clock_problem(own: &NodeId, other: &NodeId, difference_ms: u64) -> Option<Pro
     let [first, second] = sorted(own, other);
     let difference = span(difference_ms / 1000);
     let text = format!("the clocks of {first} and {second} differ by {difference}");
-    Some(Problem::new(Code::ClockWrong, text).with_remedy("see on both hosts: timedatectl"))
+    Some(Problem::new(Code::TimeWrong, text).with_remedy("see on both hosts: timedatectl"))
 }
 
 fn sorted<'a>(one: &'a NodeId, other: &'a NodeId) -> [&'a NodeId; 2] {

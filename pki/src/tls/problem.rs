@@ -57,7 +57,7 @@ fn advice(failure: &HandshakeFailure, role: Role, node: &str) -> (Code, String) 
         }
         HandshakeFailure::Tls(InvalidCertificate(Rejected::NotValidYetContext { .. })) => {
             let remedy = format!("check the clock of {node}, and that of this host");
-            (Code::ClockWrong, remedy)
+            (Code::TimeWrong, remedy)
         }
         HandshakeFailure::OtherMember { .. } => {
             let remedy = format!("correct the address that {node} advertises");
