@@ -14,7 +14,10 @@ const RECONNECT_LIMIT = 120_000;
 const MIN_WIDTH = 720;
 // Asks for changes in an empty rectangle (RFC 6143, 7.5.3).
 const SIGN_OF_LIFE = new Uint8Array([3, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
-const LOG_IN = "Log in";
+// What the button below a message can do.
+const LOG_IN = { label: "Log in", run: () => location.assign("./") };
+const OPEN_HERE = { label: "Open it here", run: reopen };
+const TRY_AGAIN = { label: "Try again", run: reopen };
 const INSERT = 0xff63;
 const MAX_TEXT_BYTES = 1_000_000;
 const LAYOUTS = {
@@ -33,7 +36,8 @@ let lastSeen = 0;
 
 function show(text, action) {
   $("text").textContent = text;
-  $("again").textContent = action ?? "";
+  $("again").textContent = action?.label ?? "";
+  $("again").onclick = action?.run ?? null;
   $("busy").hidden = Boolean(action);
   $("ways").hidden = !action;
   $("status").hidden = false;
@@ -64,7 +68,7 @@ function connect(attempt = 0) {
     $("screen").replaceChildren();
     rfb = null;
   };
-  const end = (text, mayPass, action = "Try again") => {
+  const end = (text, mayPass, action = TRY_AGAIN) => {
     disconnect();
     if (!mayPass || Date.now() - lastSeen > RECONNECT_LIMIT) return show(text, action);
     show(`${text} Reconnecting…`);
@@ -99,7 +103,7 @@ function connect(attempt = 0) {
     if (news.is === "heartbeat" && rfb) socket.send(SIGN_OF_LIFE);
     if (news.is === "progress") show(news.text);
     if (news.is === "end") {
-      const action = news.needs_login ? LOG_IN : rfb && !news.may_pass ? "Open it here" : undefined;
+      const action = news.needs_login ? LOG_IN : rfb && !news.may_pass ? OPEN_HERE : undefined;
       end(news.text, news.may_pass, action);
     }
     if (news.is === "shown") {
@@ -120,19 +124,19 @@ function connect(attempt = 0) {
   heard();
 }
 
-$("again").onclick = () => {
-  if ($("again").textContent === LOG_IN) return location.assign("./");
+function reopen() {
   // The session may have ended. If not, the profile leads to it.
   wanted.delete("session");
   lastSeen = 0;
   show("Connecting…");
   connect();
-};
+}
+
 addEventListener("resize", () => rfb && (rfb.resizeSession = $("screen").clientWidth >= MIN_WIDTH));
 // A page in the browser's history must not keep the desktop running.
 addEventListener("pagehide", () => {
   disconnect();
-  show("Your desktop is suspended.", "Open it here");
+  show("Your desktop is suspended.", OPEN_HERE);
 });
 
 $("full").onclick = async () => {
