@@ -92,6 +92,7 @@ fn doctor_on_a_server_reports_its_problem_once() {
         ..Setup::default()
     });
     enrol(&site.lab, SERVER, "operator", "s1");
+    site.script(SERVER, &format!("chown -R root {OPERATOR}"));
     let line = "s1: operators: there is no group \"wardens\", so nobody can drain this server on the page of a \
                 broker; create the group, or correct this key in the configuration";
     wait_for_doctor(&site.lab, &[line]);
@@ -106,6 +107,8 @@ fn doctor_on_a_server_reports_its_problem_once() {
         site.script(SERVER, &call)
     };
     let text = doctor("");
+    // Otherwise there would be no second report to merge.
+    assert!(!text.contains("the farm can't be checked"), "{text}");
     let about_group: Vec<&str> = text
         .lines()
         .filter(|line| line.contains("wardens"))
