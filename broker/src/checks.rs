@@ -70,13 +70,19 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 12] = [
+const CHECKS: [(&str, Check); 14] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("certificate of the gateway", gateway_certificate),
     ("files of the gateway", gateway_files),
     ("web client of xpra", web_client),
     ("key of the web certificate", public_https_key),
+    ("exposure of the web key", |host| {
+        exposed_key(&host.config.http.https.as_ref()?.certificate)
+    }),
+    ("exposure of the gateway's key", |host| {
+        exposed_key(&host.config.gateway.tls.as_ref()?.certificate)
+    }),
     ("authservice", authservice),
     ("PAM service", pam_service),
     ("groups", |host| {
@@ -222,10 +228,16 @@ fn expiry(path: &Path, clock: &Clock) -> Result<Option<Problem>, FileError> {
     Ok(Some(problem.in_file(path)))
 }
 
+fn exposed_key(certificate: &Path) -> Option<Problem> {
+    pki::exposed_key_problem(certificate, Path::new(pki::EXPOSED_KEYS))
+}
+
 fn public_https_key(host: &Host) -> Option<Problem> {
-    let key = &host.config.http.https.as_ref()?.key;
+    let https = host.config.http.https.as_ref()?;
+    let key = &https.key;
     let others_can_read = key.metadata().ok()?.mode() & 0o004 != 0;
-    if !others_can_read {
+    // A key in the certificate's file is reported as exposed, for which chmod is no remedy.
+    if !others_can_read || *key == https.certificate {
         return None;
     }
     let problem =
@@ -407,13 +419,37 @@ mod tests {
         let mut host = host_with("");
         host.config.http.https = Some(HttpsConfig {
             bind: ([127, 0, 0, 1], 8443).into(),
-            certificate: key.path().into(),
+            certificate: "broker.crt".into(),
             key: key.path().into(),
         });
         for (mode, expected) in [(0o640, None), (0o644, Some(proto::Code::KeyReadable))] {
             std::fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
             let found = public_https_key(&host).map(|problem| problem.code);
             assert_eq!(found, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn key_in_a_public_certificate_file_is_reported_for_broker_and_gateway() {
+        let both = tempfile::NamedTempFile::new().unwrap();
+        let name = pki::NodeName::parse("b1").unwrap();
+        let new = pki::WebCertificate::self_signed(&[name], Clock::system().now()).unwrap();
+        std::fs::write(&both, [&new.certificate[..], &new.key].concat()).unwrap();
+        let path = both.path().display();
+        let gateway = host_with(&format!("[gateway]\ncertificate={path}\nkey={path}\n"));
+        let mut broker = host_with("");
+        broker.config.http.https = Some(HttpsConfig {
+            bind: ([127, 0, 0, 1], 8443).into(),
+            certificate: both.path().into(),
+            key: both.path().into(),
+        });
+        for host in [broker, gateway] {
+            for (mode, expected) in [(0o640, &[][..]), (0o644, &[proto::Code::WebKeyExposed])] {
+                std::fs::set_permissions(&both, Permissions::from_mode(mode)).unwrap();
+                let checks = CHECKS.iter().filter(|(name, _)| name.contains("key"));
+                let found = checks.filter_map(|(_, check)| check(&host));
+                assert_eq!(Vec::from_iter(found.map(|problem| problem.code)), expected);
+            }
         }
     }
 

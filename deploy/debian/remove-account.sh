@@ -13,6 +13,11 @@
 			esac
 		done
 		rm -rf /var/lib/x2gobroker /var/log/x2gobroker
+		# The administrator's files, such as the HTTPS key, must not go to the next account with these IDs.
+		chown --recursive --from=x2gobroker root /etc/x2go 2>/dev/null || true
+		for group in x2gobroker x2gobroker-users; do
+			chown --recursive --from=:$group :root /etc/x2go 2>/dev/null || true
+		done
 		userdel x2gobroker || true
 		groupdel x2gobroker-users || true
 	fi

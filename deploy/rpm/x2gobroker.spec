@@ -113,6 +113,8 @@ ln -s ../man1/x2gobroker-daemon.1.gz share/man/man8/x2gobroker-daemon-debug.8.gz
 
 %post daemon
 systemd-tmpfiles --create x2gobroker-daemon.conf || :
+# x2gobroker-setup 0.2.0 could copy the private key into the certificate file, which all users can read.
+x2gobroker-setup --withdraw-exposed-key || :
 # The authservice must not stop before the broker has answered its last clients. They would read "Access denied".
 was_active=
 if [ $1 -gt 1 ] && systemctl is-active --quiet x2gobroker-daemon.service; then

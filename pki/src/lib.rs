@@ -32,6 +32,7 @@
 mod ca;
 mod certificate;
 pub mod cli;
+mod exposed_keys;
 mod identity;
 pub mod join;
 mod join_token;
@@ -47,6 +48,10 @@ mod tls_config;
 pub use ca::{IssueRequest, Issued, MAX_ISSUED_BYTES, absent_member, has_own_ca, init_ca, issue};
 pub use certificate::FactsError;
 pub use certificate::create::{MEMBER_DNS_NAME, WebCertificate, requested_key};
+pub use exposed_keys::{
+    EXPOSED_KEYS, contains_private_key, exposed_key_problem, exposes_private_key,
+    record_exposed_keys,
+};
 pub use identity::{
     Identity, IdentityPublisher, IdentityWatch, Reloader, certificate_problem, load_identity,
     load_identity_as_root, open_member,
@@ -59,6 +64,7 @@ pub use store::{LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
 pub use tls::{
     ChannelLimits, ConnectError, Expect, HandshakeFailure, ListenerLimits, MeshIncoming,
     MeshListener, MeshStream, PeerIdentity, channel_binding_client_config, connect_until_accepted,
-    https_certificate_names, https_certificate_validity, https_client_config, https_server_config,
-    keep_alive, mesh_channel, mesh_channel_over, mesh_connect, mesh_server,
+    https_certificate_names, https_certificate_pem, https_certificate_validity,
+    https_client_config, https_server_config, keep_alive, mesh_channel, mesh_channel_over,
+    mesh_connect, mesh_server,
 };

@@ -11,7 +11,7 @@ use runtime::files::{FileError, cannot, read};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-pub(crate) use keys::{KeyAccess, read_keys};
+pub(crate) use keys::{KeyAccess, read_any_keys, read_keys};
 
 /// The default directory of a CA.
 pub(crate) const DEFAULT_CA_DIR: &str = "/var/lib/x2gobroker-ca";
@@ -50,7 +50,7 @@ pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'stati
         Ok(certificates) => Ok(certificates),
         Err(error) => {
             let text = format!("{path} is not a PEM file of certificates");
-            Err(FileError::because(text, error))
+            Err(FileError::because(text, pem::reason(&error)))
         }
     }
 }
@@ -91,8 +91,30 @@ pub(crate) fn lock(dir: &Path) -> Result<File, FileError> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
 
-    use super::read_certificates;
+    use runtime::chain_text;
+
+    use super::{KeyAccess, read_certificates, read_keys};
+
+    #[test]
+    fn errors_do_not_quote_a_key_that_has_lost_its_line_breaks() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+        let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+        for (text, reason) in [
+            (key.trim().replace('\n', " "), "a block has no END line"),
+            (key.replace('\n', "\\n"), "a BEGIN line is malformed"),
+        ] {
+            fs::write(&file, text).unwrap();
+            for error in [
+                read_keys(file.path(), KeyAccess::OwnerOnly).unwrap_err(),
+                read_certificates(file.path()).unwrap_err(),
+            ] {
+                assert_eq!(chain_text(&error), format!("{error}: {reason}"));
+            }
+        }
+    }
 
     #[test]
     fn files_without_certificates_have_specific_errors() {

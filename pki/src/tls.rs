@@ -16,9 +16,10 @@ pub use client::{
     ChannelLimits, ConnectError, Expect, mesh_channel, mesh_channel_over, mesh_connect, mesh_server,
 };
 pub use failure::HandshakeFailure;
+pub(crate) use https::read_chain;
 pub use https::{
-    channel_binding_client_config, https_certificate_names, https_certificate_validity,
-    https_client_config, https_server_config,
+    channel_binding_client_config, https_certificate_names, https_certificate_pem,
+    https_certificate_validity, https_client_config, https_server_config,
 };
 pub use keep_alive::keep_alive;
 pub use listener::{ListenerLimits, MeshIncoming, MeshListener};

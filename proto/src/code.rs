@@ -351,6 +351,10 @@ codes! {
     /// The certificate or key for HTTPS cannot be used.
     WebCertificateUnusable = "web-certificate-unusable", Error, stops_logins: false,
         General("check that the broker can read both files, and that they belong together");
+    /// A private key for HTTPS or the xpra gateway is, or was, in a certificate file that all users can read.
+    WebKeyExposed = "web-key-exposed", Warning, stops_logins: false,
+        Always("replace the key, get a certificate for the new key, and revoke the old certificate; see EXPOSED KEYS \
+                in x2gobroker-setup(8)");
     /// A Perl module that x2goserver needs is missing.
     X2goserverIncomplete = "x2goserver-incomplete", Error, stops_logins: false,
         Always("install it; x2gobrokerctl doctor on this server names the package");

@@ -50,6 +50,7 @@ mod forgotten_sessions;
 mod gates;
 mod greeter;
 mod https_client;
+mod keys_and_tokens;
 mod lab;
 mod legacy;
 mod legacy_daemon;

@@ -5,6 +5,7 @@ use std::path::Path;
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
+use crate::keys_and_tokens;
 use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
 use crate::repository::{self, from_the_lab};
@@ -24,7 +25,7 @@ pub(crate) enum Mate {
     Small,
 }
 
-/// Sets up the first host, logs a user in, and adds a server.
+/// Sets up the first host, logs a user in, and adds a server. Then follows the keys of both up to a purge.
 pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path, mate: Mate) {
     let _web_server = repository::serve(lab, repository);
     let (name, desktop) = match mate {
@@ -73,6 +74,9 @@ pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path, mate: Mate) {
     );
     wait_until_ready(&first, "s1");
     assert_healthy(&server);
+
+    // Here, because installing hosts for another test would take minutes.
+    keys_and_tokens::check_life_cycle(&first, &server);
 }
 
 #[track_caller]

@@ -196,6 +196,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "identity",
             "signature",
             "tls",
+            "exposed_keys",
             "ca",
             "join",
             "renewal",

@@ -15,14 +15,14 @@ use anyhow::{Context as _, Result, ensure};
 use broker::cli::options::SourceOptions;
 use broker::cli::program::end_tool;
 use broker::cli::sources::{configuration, host_name};
-use broker::cli::terminal::print;
+use broker::cli::terminal::{note, print};
 use broker::config::HttpsConfig;
 use clap::Parser;
-use nix::unistd::{Group, geteuid};
+use nix::unistd::{Gid, Group, User, geteuid, getgrouplist};
 use pki::{FarmName, NodeName, Role};
 use runtime::{Clock, process, program};
 
-use https::{Folder, Plan, Wanted};
+use https::{Account, Folder, Plan, Wanted};
 
 /// Set up the first host of an X2Go farm.
 ///
@@ -32,7 +32,8 @@ use https::{Folder, Plan, Wanted};
 ///
 /// By default, the broker serves HTTPS on port 8443, with a self-signed certificate unless you
 /// provide a certificate. The output ends with the broker URL for clients and the join command for
-/// the next X2Go server.
+/// the next X2Go server. A run that only replaces the certificate prints no join command, because
+/// its output often goes to a log.
 ///
 /// It is safe to run this program again: it preserves the CA, the certificates and your settings,
 /// and does not restart working services. It never modifies an existing
@@ -50,12 +51,13 @@ pub(crate) struct Setup {
     #[arg(long, value_name = "HOST", value_parser = NodeName::parse)]
     name: Vec<NodeName>,
 
-    /// HTTPS certificate and its chain, in PEM format. The file is copied to /etc/x2go/broker/ssl
-    /// and replaces the certificate there. Run the command again after each renewal.
+    /// HTTPS certificate and its chain, in PEM format. The certificates in the file, and nothing
+    /// else, are copied to /etc/x2go/broker/ssl and replace those there. Run the command again
+    /// after each renewal.
     #[arg(long, value_name = "FILE", requires = "key")]
     certificate: Option<PathBuf>,
 
-    /// Private key for the HTTPS certificate.
+    /// Private key for the HTTPS certificate. This can be the same file.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
 
@@ -63,14 +65,33 @@ pub(crate) struct Setup {
     /// on the default route, or its only address].
     #[arg(long, value_name = "HOST")]
     address: Option<String>,
+
+    /// Only withdraw access to a private key in the certificate file, for the package scripts.
+    #[arg(long, exclusive = true, hide = true)]
+    withdraw_exposed_key: bool,
 }
 
 pub fn setup() -> ExitCode {
     let options = Setup::parse();
-    end_tool(
-        PROGRAM,
-        process::block_on(options.run()).map(|()| ExitCode::SUCCESS),
-    )
+    let done = if options.withdraw_exposed_key {
+        withdraw_exposed_key()
+    } else {
+        process::block_on(options.run())
+    };
+    end_tool(PROGRAM, done.map(|()| ExitCode::SUCCESS))
+}
+
+fn withdraw_exposed_key() -> Result<()> {
+    let folder = broker_folder()?;
+    folder.withdraw_exposed_key()?;
+    warn_of_exposure(&folder, &folder.certificate());
+    Ok(())
+}
+
+fn warn_of_exposure(folder: &Folder, certificate: &Path) {
+    if let Some(problem) = folder.exposure(certificate) {
+        note(PROGRAM, &format!("warning: {problem}"));
+    }
 }
 
 impl Setup {
@@ -92,6 +113,7 @@ impl Setup {
             &wanted,
             &Clock::system(),
         )?;
+        let is_renewal = has_ca && self.certificate.is_some() && config.http.https.is_some();
 
         if !has_ca {
             run(CA, &["init", "--farm", self.farm.as_str()]).await?;
@@ -116,15 +138,20 @@ impl Setup {
         let config = configuration(&SourceOptions::default())?;
         let for_clients = match &config.http.https {
             Some(https) => {
+                warn_of_exposure(&folder, &https.certificate);
                 make_listen(https).await?;
-                plan.for_clients(https, &config.http.location.base_path)
+                plan.for_clients(https, &config.http.location.base_path)?
             }
             None => folder.advice(),
         };
+        print(&format!("\n{for_clients}\n"))?;
+        if is_renewal {
+            return print(
+                "To add an X2Go server, run this command without --certificate and --key\n",
+            );
+        }
         let token = self.token(&["--role", "agent", "--any-node"]).await?;
-        print(&format!(
-            "\n{for_clients}\nTo add an X2Go server within an hour:\n{token}"
-        ))
+        print(&format!("To add an X2Go server within an hour:\n{token}"))
     }
 
     async fn join(&self, role: Role, node: &NodeName) -> Result<()> {
@@ -169,12 +196,21 @@ fn check_host() -> Result<()> {
 }
 
 fn broker_folder() -> Result<Folder> {
+    let user = User::from_name("x2gobroker")
+        .context("can't look up the user x2gobroker")?
+        .context("there is no user x2gobroker; run: systemd-sysusers")?;
     let group = Group::from_name("x2gobroker")
         .context("can't look up the group x2gobroker")?
         .context("there is no group x2gobroker; run: systemd-sysusers")?;
+    let groups = getgrouplist(c"x2gobroker", group.gid)
+        .context("can't look up the groups of the user x2gobroker")?;
     Ok(Folder {
-        path: PathBuf::from("/etc/x2go/broker"),
-        group: group.gid.as_raw(),
+        path: PathBuf::from(BROKER_FOLDER),
+        daemon: Account {
+            user: user.uid.as_raw(),
+            group: group.gid.as_raw(),
+            groups: groups.into_iter().map(Gid::as_raw).collect(),
+        },
     })
 }
 
@@ -217,6 +253,7 @@ async fn run(name: &str, arguments: &[&str]) -> Result<String> {
 }
 
 const PROGRAM: &str = "x2gobroker-setup";
+const BROKER_FOLDER: &str = "/etc/x2go/broker";
 const CA: &str = "/usr/sbin/x2gobroker-ca";
 const JOIN: &str = "/usr/sbin/x2gobroker-join";
 const AGENT: &str = "/usr/sbin/x2gobroker-agentd";

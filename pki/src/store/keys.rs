@@ -9,7 +9,7 @@ use runtime::files::{FileError, cannot, directory_of, read};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::{self, PemObject};
 
-use super::pem::{Content, repaired};
+use super::pem::{Content, reason, repaired};
 
 /// The allowed permissions of a key file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub(crate) fn read_keys(
     let bytes = repaired(path, &read(path, check)?, Content::Key)?;
     let unusable = |error: pem::Error| {
         let text = format!("{} is not a PEM file of a private key", path.display());
-        FileError::because(text, error)
+        FileError::because(text, reason(&error))
     };
     let keys: Vec<_> = PrivateKeyDer::pem_slice_iter(&bytes)
         .collect::<Result<_, _>>()
@@ -56,6 +56,14 @@ pub(crate) fn read_keys(
         return Err(unusable(pem::Error::NoItemsFound));
     }
     Ok(keys)
+}
+
+/// Reads the unencrypted private keys in a file of certificates, as far as it can be parsed.
+pub(crate) fn read_any_keys(path: &Path) -> Vec<PrivateKeyDer<'static>> {
+    let bytes = read(path, |_| Ok(()))
+        .and_then(|bytes| repaired(path, &bytes, Content::Certificates))
+        .unwrap_or_default();
+    PrivateKeyDer::pem_slice_iter(&bytes).flatten().collect()
 }
 
 /// Returns the owner of the directory, who must also own the key. Otherwise, this user could link to

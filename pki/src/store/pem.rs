@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use runtime::files::FileError;
+use rustls_pki_types::pem;
 use zeroize::Zeroizing;
 
 /// What a file is expected to hold.
@@ -38,6 +39,18 @@ pub(super) fn repaired(
         rest = others;
     }
     Ok(text)
+}
+
+/// Describes an error of the parser. Its own message quotes the line, which is a whole key if the file has lost its
+/// line breaks.
+pub(super) fn reason(error: &pem::Error) -> &'static str {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => "a block has no END line",
+        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is malformed",
+        pem::Error::Base64Decode(_) => "a block is not valid Base64",
+        pem::Error::NoItemsFound => "it has no such block",
+        _ => "a block can't be parsed",
+    }
 }
 
 fn other_format(bytes: &[u8], content: Content) -> Option<(&'static str, &'static str)> {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pem::{EncodeConfig, LineEnding, Pem};
 use runtime::files::{FileError, FileState, file_state};
 use runtime::{LogLimit, chain_text};
 use rustls::client::WebPkiServerVerifier;
@@ -118,7 +119,9 @@ fn read_pair(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, FileEr
 }
 
 /// Reads a bundle, and the facts of the server's own certificate in it.
-fn read_chain(path: &Path) -> Result<(Vec<CertificateDer<'static>>, CertificateFacts), FileError> {
+pub(crate) fn read_chain(
+    path: &Path,
+) -> Result<(Vec<CertificateDer<'static>>, CertificateFacts), FileError> {
     let chain = in_order(store::read_certificates(path)?);
     let own = chain.first().map_or(&[][..], |own| own);
     let facts = CertificateFacts::read(own).map_err(|error| error.in_file(path))?;
@@ -147,6 +150,21 @@ pub fn https_certificate_validity(certificate: &Path) -> Result<Range<UnixTime>,
 /// Returns the DNS names and IPv4 addresses for which an HTTPS certificate is valid. Names can begin with `*.`.
 pub fn https_certificate_names(certificate: &Path) -> Result<Vec<String>, FileError> {
     Ok(read_chain(certificate)?.1.hosts)
+}
+
+/// Returns the certificates of a file as PEM, for publication. They are parsed and encoded again, so that nothing
+/// else in the file can get into the result, whatever its label is.
+pub fn https_certificate_pem(certificate: &Path) -> Result<String, FileError> {
+    let encoding = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    let mut text = String::new();
+    for der in store::read_certificates(certificate)? {
+        CertificateFacts::read(&der).map_err(|error| {
+            let path = certificate.display();
+            FileError::because(format!("remove the damaged block from {path}"), error)
+        })?;
+        text += &pem::encode_config(&Pem::new("CERTIFICATE", der.to_vec()), encoding);
+    }
+    Ok(text)
 }
 
 /// Builds a client configuration that trusts the certificates in a PEM file, and those that they have signed:

@@ -1,20 +1,28 @@
 //! The certificate and the settings for HTTPS of a new broker.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::fs::{self, Metadata, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::HttpsConfig;
 use pki::{NodeName, WebCertificate};
+use proto::Problem;
 use runtime::Clock;
-use runtime::files::{self, PUBLIC, cannot, directory_of, write_file};
+use runtime::files::{self, FileError, PRIVATE, PUBLIC, cannot, directory_of, write_file};
 
 /// `/etc/x2go/broker`.
 pub(super) struct Folder {
     pub(super) path: PathBuf,
-    /// The group of the daemon, which reads the key.
+    pub(super) daemon: Account,
+}
+
+/// The account of the daemon, which reads the key.
+pub(super) struct Account {
+    pub(super) user: u32,
     pub(super) group: u32,
+    /// All its groups.
+    pub(super) groups: Vec<u32>,
 }
 
 /// What the operator has asked for.
@@ -30,6 +38,8 @@ pub(super) struct Wanted<'a> {
 #[derive(Default)]
 pub(super) struct Plan {
     certificate: Option<WebCertificate>,
+    /// Whether the broker has the files in the folder, rather than others or none.
+    uses_own_files: bool,
     writes_defaults: bool,
     /// The name of the broker for clients. Empty without HTTPS.
     name: String,
@@ -44,16 +54,80 @@ impl Folder {
         )
     }
 
+    /// Withdraws access to a certificate file that contains a private key, as version 0.2.0 could write it. The
+    /// contents stay, because other programs may take their key from there.
+    pub(super) fn withdraw_exposed_key(&self) -> Result<()> {
+        let certificate = self.certificate();
+        if !pki::exposes_private_key(&certificate)? {
+            return Ok(());
+        }
+        // First, so that the evidence can't be lost.
+        pki::record_exposed_keys(&certificate, &self.exposed_keys())?;
+        // The target of a link belongs to the operator.
+        if !certificate.is_symlink() {
+            self.give_to_daemon(&certificate)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a problem if the key of a certificate is or was exposed.
+    pub(super) fn exposure(&self, certificate: &Path) -> Option<Problem> {
+        pki::exposed_key_problem(certificate, &self.exposed_keys())
+    }
+
+    /// Lets the daemon read a file that it can't read, as after a purge of the packages. Returns whether that was
+    /// necessary. A file that it can read keeps its group, which the operator may have chosen.
+    fn restore_access(&self, path: &Path) -> Result<bool> {
+        let file = path.symlink_metadata().map_err(cannot("read", path))?;
+        let read_permission = if file.uid() == self.daemon.user {
+            0o400
+        } else if self.daemon.groups.contains(&file.gid()) {
+            0o040
+        } else {
+            0o004
+        };
+        if file.is_symlink() || file.mode() & read_permission != 0 {
+            return Ok(false);
+        }
+        self.give_to_daemon(path)?;
+        Ok(true)
+    }
+
+    /// Writes the key. It keeps the owner and group of the previous key if these let the daemon read it.
+    fn write_key(&self, contents: &[u8]) -> Result<(), FileError> {
+        let key = self.key();
+        let old = key.symlink_metadata().ok().filter(Metadata::is_file);
+        let is_usable = |old: Metadata| {
+            old.uid() == self.daemon.user || self.daemon.groups.contains(&old.gid())
+        };
+        if old.is_some_and(is_usable) {
+            return write_file(&key, contents, FOR_DAEMON);
+        }
+        write_file(&key, contents, PRIVATE)?;
+        self.give_to_daemon(&key)
+    }
+
+    fn give_to_daemon(&self, path: &Path) -> Result<(), FileError> {
+        chown(path, None, Some(self.daemon.group))
+            .and_then(|()| fs::set_permissions(path, Permissions::from_mode(FOR_DAEMON)))
+            .map_err(cannot("write", path))
+    }
+
     fn defaults(&self) -> PathBuf {
         self.path.join("defaults.conf")
     }
 
-    fn certificate(&self) -> PathBuf {
+    pub(super) fn certificate(&self) -> PathBuf {
         self.path.join("ssl/broker.crt")
     }
 
     fn key(&self) -> PathBuf {
         self.path.join("ssl/broker.key")
+    }
+
+    /// [`pki::EXPOSED_KEYS`], which the checks of the broker read.
+    fn exposed_keys(&self) -> PathBuf {
+        self.path.join("ssl/exposed-keys")
     }
 }
 
@@ -71,12 +145,13 @@ impl Plan {
             Some(https) => Some((https.certificate.clone(), https.key.clone())),
             None => writes_defaults.then(|| own.clone()),
         };
+        let uses_own_files = in_use.as_ref() == Some(&own);
         let (certificate, names) = match (wanted.files, in_use) {
             (None, None) => return Ok(Self::default()),
-            (Some((certificate, key)), Some(in_use)) if in_use == own => {
+            (Some((certificate, key)), _) if uses_own_files => {
                 let names = usable_names(certificate, key, clock)?;
                 let copy = WebCertificate {
-                    certificate: files::read(certificate, |_| Ok(()))?.to_vec(),
+                    certificate: pki::https_certificate_pem(certificate)?.into_bytes(),
                     key: files::read(key, |_| Ok(()))?,
                 };
                 (Some(copy), names)
@@ -86,9 +161,7 @@ impl Plan {
                 folder.defaults().display(),
                 own.0.display()
             ),
-            (None, Some(in_use))
-                if in_use == own && !files::exists(&own.0)? && !files::exists(&own.1)? =>
-            {
+            (None, _) if uses_own_files && !files::exists(&own.0)? && !files::exists(&own.1)? => {
                 let names = if wanted.names.is_empty() {
                     &wanted.own_names
                 } else {
@@ -111,6 +184,7 @@ impl Plan {
         };
         Ok(Self {
             certificate,
+            uses_own_files,
             writes_defaults,
             name: name_for_clients(&names, wanted)?,
         })
@@ -120,6 +194,7 @@ impl Plan {
     pub(super) fn apply(&self, folder: &Folder) -> Result<String> {
         let (certificate, key) = (folder.certificate(), folder.key());
         let mut report = String::new();
+        folder.withdraw_exposed_key()?;
         if let Some(new) = &self.certificate {
             let ssl = directory_of(&key);
             if !files::exists(ssl)? {
@@ -128,14 +203,15 @@ impl Plan {
                 fs::set_permissions(ssl, Permissions::from_mode(0o755))
                     .map_err(cannot("write", ssl))?;
             }
-            // A key that is replaced keeps its group, which the operator may have chosen. That of a link is root.
-            let has_group = key.symlink_metadata().is_ok_and(|old| old.is_file());
-            write_file(&key, &new.key, 0o640)?;
-            if !has_group {
-                chown(&key, None, Some(folder.group)).map_err(cannot("write", &key))?;
-            }
+            folder.write_key(&new.key)?;
             write_file(&certificate, &new.certificate, PUBLIC)?;
             report += &format!("Wrote {} and its key\n", certificate.display());
+        } else if self.uses_own_files {
+            for path in [&certificate, &key] {
+                if folder.restore_access(path)? {
+                    report += &format!("Gave {} to the group x2gobroker\n", path.display());
+                }
+            }
         }
         if self.writes_defaults {
             let settings = format!(
@@ -151,14 +227,21 @@ impl Plan {
     }
 
     /// Says how clients connect.
-    pub(super) fn for_clients(&self, https: &HttpsConfig, base_path: &str) -> String {
+    pub(super) fn for_clients(&self, https: &HttpsConfig, base_path: &str) -> Result<String> {
         let name = &self.name;
         let port = https.bind.port();
-        format!(
+        let path = https.certificate.display();
+        let public = if pki::contains_private_key(&https.certificate)? {
+            format!(
+                "the output of \"openssl x509 -in {path}\" (the file itself contains the private key)"
+            )
+        } else {
+            path.to_string()
+        };
+        Ok(format!(
             "Clients connect with:\n  x2goclient --broker-url=https://{name}:{port}{base_path}/plain/\n\
-             If the certificate is self-signed, copy {} to them, and add --broker-cacertfile=FILE\n",
-            https.certificate.display()
-        )
+             If the certificate is self-signed, copy {public} to them, and add --broker-cacertfile=FILE\n"
+        ))
     }
 }
 
@@ -207,6 +290,9 @@ fn name_for_clients(certified: &[String], wanted: &Wanted<'_>) -> Result<String>
         format!("the certificate is for {listed}; give the name of this broker with --name")
     })
 }
+
+/// The mode of a file with a private key.
+const FOR_DAEMON: u32 = 0o640;
 
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,14 @@
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use broker::config::HttpsConfig;
+use nix::unistd::geteuid;
 use pki::{NodeName, WebCertificate};
 use runtime::{Clock, DAY, UnixTime};
 use tempfile::TempDir;
 
-use super::{Folder, Plan, Wanted, name_for_clients};
+use super::{Account, Folder, Plan, Wanted, name_for_clients};
 
 struct Host {
     here: TempDir,
@@ -20,15 +21,43 @@ fn names(text: &str) -> Vec<NodeName> {
         .collect()
 }
 
+fn write(path: &Path, text: &str, mode: u32) {
+    fs::write(path, text).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+}
+
+fn mode(path: &Path) -> u32 {
+    path.metadata().unwrap().mode() & 0o777
+}
+
+/// Returns the forms in which a key can accompany a certificate.
+fn forms_of(key: &str) -> Vec<String> {
+    let labelled = |label| key.replace("PRIVATE KEY", label);
+    vec![
+        key.to_owned(),
+        key.replace('\n', "\r\n"),
+        format!("Bag Attributes\n    localKeyID: 01\n{key}"),
+        labelled("EC PRIVATE KEY"),
+        labelled("ENCRYPTED PRIVATE KEY"),
+        labelled("OPENSSH PRIVATE KEY"),
+        "Private-Key: (256 bit)\npriv:\n    5e:c4:e7\n".to_owned(),
+    ]
+}
+
 impl Host {
     fn new() -> Self {
         let here = tempfile::tempdir().unwrap();
         let path = here.path().join("broker");
         fs::create_dir(&path).unwrap();
         let group = path.metadata().unwrap().gid();
+        let daemon = Account {
+            user: geteuid().as_raw() + 1,
+            group,
+            groups: vec![group],
+        };
         Self {
             here,
-            folder: Folder { path, group },
+            folder: Folder { path, daemon },
         }
     }
 
@@ -40,6 +69,26 @@ impl Host {
         fs::write(&certificate, new.certificate).unwrap();
         fs::write(&key, new.key).unwrap();
         (certificate, key)
+    }
+
+    /// Returns the texts of a new certificate and its key.
+    fn texts(&self, name: &str) -> [String; 2] {
+        let (certificate, key) = self.certificate(name, Clock::system().now());
+        [certificate, key].map(|path| fs::read_to_string(path).unwrap())
+    }
+
+    /// Runs the setup with files that have these contents.
+    fn install(&self, certificate: &str, key: &str) -> Result<String, String> {
+        let paths = ["given.crt", "given.key"].map(|name| self.here.path().join(name));
+        write(&paths[0], certificate, 0o600);
+        write(&paths[1], key, 0o600);
+        self.set_up(Some((&paths[0], &paths[1])), "")
+    }
+
+    /// Returns the text of the problem that `doctor` reports.
+    fn exposure(&self) -> String {
+        let problem = self.folder.exposure(&self.folder.certificate());
+        problem.map(|problem| problem.text).unwrap_or_default()
     }
 
     /// Returns the name for clients, or the error.
@@ -111,6 +160,121 @@ fn only_a_usable_certificate_replaces_the_present_one() {
         host.files()[..2],
         [certificate, key].map(|path| fs::read_to_string(path).ok())
     );
+}
+
+#[test]
+fn only_certificates_are_published() {
+    let host = Host::new();
+    let [certificate, key] = host.texts("www");
+    let [issuer, _] = host.texts("issuer");
+    let chain = format!("{certificate}{issuer}");
+    let without_label = Vec::from_iter(key.lines().filter(|line| !line.starts_with('-')));
+    for secret in forms_of(&key)
+        .into_iter()
+        .chain([without_label.join("\n") + "\n"])
+    {
+        for given in [
+            format!("{secret}{chain}"),
+            format!("{certificate}{secret}{issuer}"),
+            format!("\u{feff}{chain}{secret}"),
+        ] {
+            host.install(&given, &key).unwrap();
+            assert_eq!(host.files()[0].as_ref(), Some(&chain), "{given}");
+        }
+    }
+    let both = format!("{}{key}", chain.trim_end());
+    host.install(&both, &both).unwrap();
+    assert_eq!(host.files()[0].as_ref(), Some(&chain));
+    assert_eq!(mode(&host.folder.key()), 0o640);
+    assert_eq!(host.exposure(), "");
+
+    let mislabelled = key.replace("PRIVATE KEY", "CERTIFICATE");
+    let error = host.install(&format!("{chain}{mislabelled}"), &key);
+    assert!(error.unwrap_err().contains("remove the damaged block"));
+    assert_eq!(host.files()[0].as_ref(), Some(&chain));
+}
+
+#[test]
+fn exposed_key_is_reported_until_it_is_replaced() {
+    let [certificate, key] = Host::new().texts("www");
+    let repairs: [&dyn Fn(&Host); 3] = [
+        &|host| host.folder.withdraw_exposed_key().unwrap(),
+        &|host| drop(host.set_up(None, "").unwrap()),
+        &|host| drop(host.install(&certificate, &key).unwrap()),
+    ];
+    for secret in forms_of(&key) {
+        for repair in repairs {
+            let host = Host::new();
+            let path = host.folder.certificate();
+            host.install(&certificate, &key).unwrap();
+            write(&path, &format!("{certificate}{secret}"), 0o644);
+            assert!(host.exposure().contains("all users can read"), "{secret}");
+
+            repair(&host);
+            let is_clean = fs::read_to_string(&path).unwrap() == certificate;
+            assert_eq!(mode(&path), if is_clean { 0o644 } else { 0o640 });
+            assert!(host.exposure().contains("all users could read"), "{secret}");
+
+            let [new_certificate, new_key] = host.texts("www");
+            host.install(&new_certificate, &new_key).unwrap();
+            assert_eq!(host.exposure(), "");
+            host.install(&certificate, &key).unwrap();
+            assert!(host.exposure().contains("all users could read"), "{secret}");
+        }
+    }
+}
+
+#[test]
+fn exposed_key_of_another_certificate_is_recorded_and_the_target_of_a_link_stays() {
+    let host = Host::new();
+    let [certificate, key] = host.texts("www");
+    let [next_certificate, next_key] = host.texts("www");
+    host.install(&certificate, &key).unwrap();
+    let target = host.here.path().join("bundle.pem");
+    write(&target, &format!("{certificate}{next_key}"), 0o644);
+    fs::remove_file(host.folder.certificate()).unwrap();
+    symlink(&target, host.folder.certificate()).unwrap();
+    host.install(&next_certificate, &next_key).unwrap();
+    assert!(host.exposure().contains("all users could read"));
+    assert_eq!(mode(&target), 0o644);
+}
+
+#[test]
+fn broker_reads_the_list_that_setup_writes() {
+    let folder = Folder {
+        path: super::super::BROKER_FOLDER.into(),
+        ..Host::new().folder
+    };
+    assert_eq!(folder.exposed_keys(), Path::new(pki::EXPOSED_KEYS));
+}
+
+#[test]
+fn operator_is_not_told_to_hand_out_a_file_with_the_key() {
+    let host = Host::new();
+    let [certificate, key] = host.texts("www");
+    let path = host.here.path().join("www.pem");
+    let https = HttpsConfig {
+        bind: ([127, 0, 0, 1], 8443).into(),
+        certificate: path.clone(),
+        key: path.clone(),
+    };
+    let copy_file = format!("copy {} to them", path.display());
+    for (text, is_public) in [(certificate.clone(), true), (certificate + &key, false)] {
+        write(&path, &text, 0o640);
+        let advice = Plan::default().for_clients(&https, "").unwrap();
+        assert_eq!(advice.contains(&copy_file), is_public, "{advice}");
+    }
+}
+
+#[test]
+fn daemon_gets_access_to_a_key_that_it_cannot_read() {
+    let host = Host::new();
+    host.set_up(None, "").unwrap();
+    for (before, after) in [(0o600, 0o640), (0o440, 0o440)] {
+        fs::set_permissions(host.folder.key(), Permissions::from_mode(before)).unwrap();
+        host.set_up(None, "").unwrap();
+        assert_eq!(mode(&host.folder.key()), after);
+    }
 }
 
 #[test]
