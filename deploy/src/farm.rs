@@ -8,8 +8,8 @@ use crate::cargo::programs;
 use crate::machine;
 use crate::steps::{root, run};
 
-/// Checks that this machine can build everything and create the systems. Installs the two packages that
-/// this needs, if allowed. Neither has a service.
+/// Checks that this machine can build everything, create the systems and install the linters. Installs the packages that
+/// this needs, if allowed. None has a service.
 pub(crate) fn prepare_machine(may_install: bool) -> Result<()> {
     ensure!(
         machine::is_root()?,
@@ -18,6 +18,8 @@ pub(crate) fn prepare_machine(may_install: bool) -> Result<()> {
     let needed = [
         ("libpam0g-dev", machine::can_link_pam()?),
         ("mmdebstrap", machine::has_program("mmdebstrap")),
+        ("npm", machine::has_program("npm")),
+        ("python3-venv", machine::has_python_venv()),
     ];
     let missing = needed.iter().filter(|(_, is_there)| !is_there);
     let missing: Vec<&str> = missing.map(|(package, _)| *package).collect();

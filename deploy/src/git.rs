@@ -30,6 +30,11 @@ pub(crate) fn commit_time(sources: &Path) -> Option<String> {
     git(sources, &["log", "-1", "--format=%ct"])
 }
 
+/// Returns the paths of the files in a commit, one in each line.
+pub(crate) fn files(sources: &Path, commit: &str) -> Option<String> {
+    git(sources, &["ls-tree", "-r", "--name-only", commit])
+}
+
 /// Returns what git prints about these sources.
 fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
     // A source archive has no history. If it is in a folder of another repository, git would use that.

@@ -27,6 +27,14 @@ pub(crate) fn has_program(name: &str) -> bool {
     std::env::split_paths(&path).any(|folder| folder.join(name).is_file())
 }
 
+/// Returns whether Python can create a virtual environment with pip. Debian has a separate package for that.
+pub(crate) fn has_python_venv() -> bool {
+    let import = Command::new("python3")
+        .args(["-c", "import ensurepip, venv"])
+        .output();
+    import.is_ok_and(|done| done.status.success())
+}
+
 /// Returns whether this process is root.
 pub(crate) fn is_root() -> Result<bool> {
     let process = std::fs::metadata("/proc/self").context("can't read /proc/self")?;

@@ -10,6 +10,7 @@ mod cargo;
 mod demo;
 mod farm;
 mod git;
+mod lint;
 mod machine;
 mod package;
 mod release;

@@ -8,18 +8,22 @@ use anyhow::Result;
 
 use crate::cargo::{build, cargo, has_nextest, in_background, programs};
 use crate::steps::{run, say, together};
-use crate::{demo, farm, machine};
+use crate::{demo, farm, lint, machine};
 
 /// The options of the command.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Also run the tests that need root and real software, such as X2Go, sshd and PostgreSQL. That software
-    /// is installed below `target`. This machine only gets the packages libpam0g-dev and mmdebstrap.
+    /// Also run the tests that need root and real software, such as X2Go, sshd and PostgreSQL, and the
+    /// linters for JavaScript, Python and shell. That software is installed below `target`. This machine only gets
+    /// the packages libpam0g-dev, mmdebstrap, npm and python3-venv.
     #[arg(long)]
     farm: bool,
     /// With --farm, fail if this machine lacks a package, instead of installing it.
     #[arg(long)]
     no_install: bool,
+    /// With --farm, run only the linters for JavaScript, Python and shell.
+    #[arg(long, requires = "farm", conflicts_with = "names")]
+    scripts: bool,
     /// Run only the tests whose names contain one of these texts, and no other checks.
     #[arg(value_name = "NAME")]
     names: Vec<String>,
@@ -29,6 +33,9 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     let started = Instant::now();
     if options.farm {
         farm::prepare_machine(!options.no_install)?;
+    }
+    if options.scripts {
+        return lint::check_scripts();
     }
     let exclude = machine::unbuildable()?;
     let build_all = || build(&[&["--bins", "--tests"], exclude].concat());
@@ -43,7 +50,14 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     }
 
     // Most tests wait most of the time, so the source code is checked meanwhile.
-    together(|| all_tests(options), || check_source(exclude))?;
+    let check_all_sources = || {
+        check_source(exclude)?;
+        if options.farm {
+            lint::check_scripts()?;
+        }
+        Ok(())
+    };
+    together(|| all_tests(options), check_all_sources)?;
     demo::check()?;
     let seconds = started.elapsed().as_secs();
     say(&format!("PASSED in {seconds} s. Left out:"));
@@ -58,6 +72,7 @@ pub(crate) fn before_release(repository: &Path) -> Result<()> {
     let options = Options {
         farm: true,
         no_install: false,
+        scripts: false,
         names: Vec::new(),
     };
     test(&options)?;
@@ -140,6 +155,9 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
     }
     if !options.farm {
         let line = "tests that need root or real X2Go software: as root, cargo xtask test --farm";
+        lines.push(line.to_owned());
+        let line =
+            "linters for JavaScript, Python and shell: as root, cargo xtask test --farm --scripts";
         lines.push(line.to_owned());
     } else if !farm::has_xpra_6()? {
         lines.push("tests with xpra 6: install micromamba".to_owned());
