@@ -78,6 +78,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("axum", &["broker", "broker/gateway", "tests"]),
     ("tokio-postgres", &["agent"]),
     ("russh", &["broker"]),
+    ("ssh-key", &["broker"]),
     ("x11rb", &["agent"]),
 ];
 
