@@ -2,12 +2,15 @@
 //!
 //! The agent of the X2Go server adds a public key to a file of the user for some seconds. The
 //! client has the private key. The key pair is its own, or one that the broker creates for this
-//! login. X2Go Client 4.1.2 accepts only RSA keys, as PKCS#1 in PEM.
+//! login: ECDSA, which costs almost nothing, or RSA from a pool, for clients that need it.
 
+mod missing;
 mod pair;
 mod plan;
 mod pool;
 
+pub use missing::MissingKeys;
+pub(crate) use missing::NoKey;
 pub use pair::{KeyPair, PairError};
 pub use plan::Plan;
 pub use pool::{KEY_WAIT, KeyPairs, KeyPairsOwner, NoKeyPair};

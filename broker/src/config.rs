@@ -38,7 +38,7 @@ pub use accounts::{AccountsConfig, MAX_RULES as MAX_LOGIN_RULES};
 pub use address::HostAndPort;
 pub use agents::LegacyAgentsConfig;
 pub use auth::{AuthConfig, AuthIdConfig, BackendAuth, FailureLimits, HttpsGetConfig, Mechanism};
-pub use autologin::AutologinConfig;
+pub use autologin::{AutologinConfig, KeyType};
 pub use brokers::{MAX_BROKERS, NamedBroker};
 pub use client_events::{ClientConfig, ClientEvents, Offered};
 pub use frontends::{FrontendConfig, PublicKeysConfig, Refusal};

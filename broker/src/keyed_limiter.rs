@@ -78,7 +78,7 @@ impl<K: Eq + Hash> KeyedLimiter<K> {
         })
     }
 
-    #[cfg(test)]
+    /// Returns how many more operations the total limit allows.
     pub(crate) fn n_free(&self) -> usize {
         self.total.available_permits()
     }

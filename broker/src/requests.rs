@@ -157,7 +157,7 @@ impl Broker {
 
         let answer = match request.task {
             Task::ListSessions => {
-                list_profiles(services, directory, backend, &login.granted.who).await
+                list_profiles(services, directory, backend, request, &login.granted.who).await
             }
             Task::SelectSession => {
                 select_session(services, directory, backend, request, &login, gate.scripted).await

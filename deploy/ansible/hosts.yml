@@ -18,6 +18,7 @@ all:
           x2gobroker.conf: |
             [global]
             ignore-primary-group-memberships = no
+            autologin-key-type = ecdsa
             [broker_inifile]
             enable = true
             [mesh]

@@ -31,6 +31,9 @@ if [ $1 -eq 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl stop %* || :
 fi
 }
+%global broker_config /etc/x2go/x2gobroker.conf
+# Tells the script after the installation that the earlier configuration meant RSA keys.
+%global rsa_marker /etc/x2go/.x2gobroker-keeps-rsa
 
 Name: x2gobroker
 Version: %{program_version}
@@ -110,8 +113,18 @@ ln -s ../man1/x2gobroker-daemon.1.gz share/man/man8/x2gobroker-daemon-debug.8.gz
 
 %pre daemon
 %create_accounts x2gobroker.conf
+if [ -e %{broker_config} ] && ! grep -q '^autologin-key-type' %{broker_config}; then
+    touch %{rsa_marker}
+fi
 
 %post daemon
+# rpm replaces a configuration that was never edited. That must not change the keys that clients get.
+if [ -e %{rsa_marker} ]; then
+    if grep -qx 'autologin-key-type = ecdsa' %{broker_config}; then
+        sed -i 's/^autologin-key-type = ecdsa$/autologin-key-type = rsa/' %{broker_config}
+    fi
+    rm %{rsa_marker}
+fi
 systemd-tmpfiles --create x2gobroker-daemon.conf || :
 # x2gobroker-setup 0.2.0 could copy the private key into the certificate file, which all users can read.
 x2gobroker-setup --withdraw-exposed-key || :

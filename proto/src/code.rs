@@ -194,9 +194,15 @@ codes! {
     /// `01-x2gobroker.conf` overrides the site's own sshd settings for keys.
     KeysHidden = "keys-hidden", Error, stops_logins: false,
         Always("run: x2gobroker-agentd --set-up-sshd");
+    /// A login got no temporary key within the last minute, because an agent did not install it.
+    KeysNotInstalled = "keys-not-installed", Warning, stops_logins: false,
+        Always("for the cause, see on that server: journalctl -eu x2gobroker-agentd");
     /// sshd does not accept logins with temporary keys.
     KeysRefused = "keys-refused", Warning, stops_logins: false,
         Always("change this in /etc/ssh/sshd_config or sshd_config.d, and reload sshd");
+    /// A login got no temporary key within the last hour, because a broker ran short of RSA keys.
+    KeysTooSlow = "keys-too-slow", Warning, stops_logins: false,
+        Always("set autologin-key-type = ecdsa if your clients allow it, or add a broker; see x2gobroker.conf(5)");
     /// A `Match` block of sshd disables temporary keys for some users.
     KeysUnmatched = "keys-unmatched", Warning, stops_logins: false,
         Always("add the key file or command of 01-x2gobroker.conf to this block");

@@ -43,7 +43,7 @@ fn clients_start_and_take_over_sessions_without_a_password() {
     let setup = Setup {
         servers: 2,
         // A client on a busy machine can need more than the default of 20 s until it uses its key.
-        global: "autologin-key-life = 600",
+        global: "autologin-key-life = 600\nautologin-key-type = ecdsa",
         profiles: PROFILES,
         ..Setup::default()
     };
@@ -58,7 +58,7 @@ fn clients_start_and_take_over_sessions_without_a_password() {
     give_passwords(&site, 2);
     check_own_key(&site);
 
-    // Replicas use an agent again after it was killed. Keys last as long as configured.
+    // Replicas use an agent again after it was killed. Keys last as long as configured, and are RSA keys by default.
     site.kill_agent(S1);
     site.start_agent(S1);
     site.reconfigure(Setup {
@@ -96,7 +96,7 @@ fn check_proxy(site: &Site) {
     assert!(!from.contains(&format!("{client}:")), "{from}");
 }
 
-/// Each client takes the session over, with a key of its own.
+/// Each client takes the session over, with an ECDSA key of its own.
 fn check_take_over(site: &Site) {
     let (desktop, session) = site.start_session(BROKER, "alice", "Farm");
     let mut desktops = vec![desktop];
@@ -109,7 +109,10 @@ fn check_take_over(site: &Site) {
         assert_eq!(taken, session);
         desktops.push(desktop);
         // Some releases select the session twice, and get a key each time.
-        assert!(keys(site, S1, "alice").len() > n_before);
+        let keys = keys(site, S1, "alice");
+        assert!(keys.len() > n_before);
+        let is_ecdsa = |key: &String| key.contains(" ecdsa-sha2-nistp256 ");
+        assert!(keys.iter().all(is_ecdsa), "{keys:?}");
     }
     let taken = site.logged(BROKER, &["a running session is taken over"]);
     assert_eq!(taken.len(), desktops.len() - 1);
@@ -117,13 +120,15 @@ fn check_take_over(site: &Site) {
     assert_eq!(listed, [session]);
 }
 
-/// Each client logs in only after its user has chosen between the session and a new one. Its key lasts until
+/// Each client logs in only after its user has chosen between the session and a new one. Its RSA key lasts until
 /// then, unlike that of a user without a session.
 fn check_choice(site: &Site) {
     for release in ClientRelease::ALL {
         site.lab.use_client(release).unwrap();
         let mut desktop = Desktop::log_in(&site.lab, Login::new("alice", "Farm")).unwrap();
         desktop.wait_for_choice().unwrap();
+        let newest = keys(site, S1, "alice").pop().unwrap();
+        assert!(newest.contains(" ssh-rsa "), "{newest}");
         select(site, "user002", None);
         wait_for_keys(site, S1, "user002", 0);
         desktop.wait_until_seen("XTerm").unwrap();

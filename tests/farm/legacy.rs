@@ -3,30 +3,38 @@
 use tests::lab::{CLIENT_HOST, HostName, Lab};
 use tests::wait::{Progress, wait_until};
 
-/// Selects the profile `auto` as bob, and asserts that the private key in the answer is installed in
+/// Selects the profile `auto` as bob, and asserts that the private key in the answer has this type, and is installed in
 /// his accounts on these servers.
-pub(crate) fn check_temporary_key(lab: &Lab, servers: &[HostName]) {
+pub(crate) fn check_temporary_key(lab: &Lab, servers: &[HostName], key_type: &str) {
     let (desk, key) = ("desk", "/home/desk/key");
     let form = "task=selectsession&sid=auto&user=bob&password=x&login=bob";
     let url = "http://broker1:8080/plain/";
     let asked = ["curl", "-sS", "-d", form, url];
-    let begins = "-----BEGIN RSA PRIVATE KEY-----";
     // On a busy machine, the broker may give up before the key is installed.
-    let rest = wait_until(|| {
+    let text = wait_until(|| {
         let answer = lab.exec(CLIENT_HOST, desk, &asked).unwrap();
-        match answer.split_once(begins) {
-            Some((_, rest)) => Progress::Ready(rest.to_owned()),
+        match private_key(&answer) {
+            Some(key) => Progress::Ready(key.to_owned()),
             None => Progress::NotYet(answer),
         }
     });
-    let text = format!("{begins}{rest}");
     lab.write(CLIENT_HOST, desk, key, &text).unwrap();
     let public = lab.exec(CLIENT_HOST, desk, &["ssh-keygen", "-y", "-f", key]);
     let public = public.unwrap();
+    assert!(public.starts_with(key_type), "{public}");
     for server in servers {
         let installed = keys_of_bob(lab, *server);
         assert!(installed.contains(public.trim()), "{server}: {installed}");
     }
+}
+
+/// Returns the private key of an answer as ssh-keygen reads it: an OpenSSH key without the lines around it.
+fn private_key(answer: &str) -> Option<&str> {
+    ["OPENSSH", "RSA"].into_iter().find_map(|format| {
+        let begin = answer.find(&format!("-----BEGIN {format} PRIVATE KEY-----"))?;
+        let end = format!("-----END {format} PRIVATE KEY-----\n");
+        answer.get(begin..answer.find(&end)? + end.len())
+    })
 }
 
 /// Waits until the key of [`check_temporary_key`] is removed, 20 s after its installation.
@@ -34,7 +42,7 @@ pub(crate) fn wait_until_key_is_gone(lab: &Lab, servers: &[HostName]) {
     for server in servers {
         wait_until(|| {
             let left = keys_of_bob(lab, *server);
-            Progress::when(!left.contains("ssh-rsa"), || format!("{server}: {left}"))
+            Progress::when(!left.contains(" AAAA"), || format!("{server}: {left}"))
         });
     }
 }

@@ -41,7 +41,7 @@ fn original_daemon_manages_sessions_and_keys_through_our_agent_program() {
     let call = caller.select(BROKER, "alice", "farm");
     assert_eq!(call.server().unwrap(), "s1");
     assert!(call.answer.unwrap().session_info.is_empty());
-    check_temporary_key(&lab, &[SERVER]);
+    check_temporary_key(&lab, &[SERVER], "ssh-rsa");
 
     let (desktop, session) = start_session(&lab, BROKER, "alice", "Farm");
     let answer = caller.list(BROKER, "alice").answer.unwrap();

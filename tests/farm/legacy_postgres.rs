@@ -73,7 +73,7 @@ fn sessions_in_a_shared_database_are_offered_only_on_their_own_reachable_server(
     assert_eq!(new.server().unwrap(), "s2");
     assert!(new.answer.unwrap().session_info.is_empty());
     // Clients use the key for the server and for the SSH proxy.
-    check_temporary_key(&farm.lab, &[BUSY, IDLE]);
+    check_temporary_key(&farm.lab, &[BUSY, IDLE], "ssh-rsa");
 
     drop(desk);
     fill(&farm.lab, BUSY);

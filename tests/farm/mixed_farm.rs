@@ -60,7 +60,7 @@ fn sessions_and_keys_work_on_legacy_and_mesh_servers() {
         servers: 3,
         legacy: &[LEGACY],
         open: true,
-        global: "default-agent-query-mode = SSH",
+        global: "default-agent-query-mode = SSH\nautologin-key-type = ecdsa",
         profiles: PROFILES,
         ..Setup::default()
     };
@@ -74,7 +74,7 @@ fn sessions_and_keys_work_on_legacy_and_mesh_servers() {
     let answer = site.caller.list(BROKER, "bob").answer.unwrap();
     let autologin = answer.profile("auto").unwrap().option("autologin");
     assert_eq!(autologin, Some("1"));
-    check_temporary_key(&site.lab, &[LEGACY]);
+    check_temporary_key(&site.lab, &[LEGACY], "ecdsa-sha2-nistp256");
     check_placement(&site);
     check_session(&site);
     wait_until_key_is_gone(&site.lab, &[LEGACY]);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::autologin::{KeyPair, KeyPairsOwner};
+use broker::autologin::{KeyPair, KeyPairsOwner, MissingKeys};
 use broker::config::Config;
 use broker::config::load::Origin;
 use broker::farm::history::History;
@@ -96,7 +96,8 @@ impl Replica {
             key: PlacementKey::new([7; 16]),
             warm_up: WARM_UP,
             legacy_agents,
-            keys: KeyPairsOwner::new(KeyPair::generate).1,
+            keys: KeyPairsOwner::new(KeyPair::generate_rsa).1,
+            missing_keys: MissingKeys::default(),
             requests: RequestMetrics::default(),
             clock: clock.clone(),
         };

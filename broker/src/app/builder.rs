@@ -10,6 +10,7 @@ use runtime::{Board, Clock, Schedule};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::brokers::{AddedBroker, BrokerSet};
@@ -17,7 +18,7 @@ use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
 use crate::auth::sharing::Follower;
-use crate::autologin::{KeyPair, KeyPairsOwner};
+use crate::autologin::{KeyPair, KeyPairsOwner, MissingKeys};
 use crate::checks::programs::ProgramCheck;
 use crate::checks::replicas::Replicas;
 use crate::checks::{self, Host, clocks};
@@ -137,7 +138,7 @@ impl Builder<'_> {
                 )
             })?,
         }
-        let (key_pairs, keys) = KeyPairsOwner::new(KeyPair::generate);
+        let (key_pairs, keys) = KeyPairsOwner::new(KeyPair::generate_rsa);
         let generating = key_pairs.run(self.parts.stop_token());
         self.parts.add("key pairs", generating);
         let Mesh {
@@ -162,6 +163,7 @@ impl Builder<'_> {
             },
             legacy_agents,
             keys,
+            missing_keys: MissingKeys::default(),
             requests: RequestMetrics::default(),
             clock: self.clock.clone(),
         })
@@ -233,6 +235,10 @@ impl Builder<'_> {
         let feed = farm.feed.clone();
         checks.add("clocks of servers", Schedule::NORMAL, move || {
             clocks::wrong(&feed.view())
+        });
+        let missing_keys = brokers.services.missing_keys.clone();
+        checks.add("logins without a key", Schedule::INSTANT, move || {
+            missing_keys.problems(Instant::now())
         });
         let checking = checks.run(farm.board.clone(), self.mesh.round, self.parts.stop_token());
         self.parts.add("checks", checking);

@@ -108,7 +108,7 @@ mod tests {
     use proto::{KeyFile, PublicKey};
 
     use super::Plan;
-    use crate::config::AutologinConfig;
+    use crate::config::{AutologinConfig, KeyType};
     use crate::profiles::{ProfileHost, SessionProfiles};
 
     fn config(enabled: bool) -> AutologinConfig {
@@ -117,6 +117,7 @@ mod tests {
             file: KeyFile::parse("%h/default").unwrap(),
             proxy_file: KeyFile::parse("%h/proxy").unwrap(),
             life: Duration::from_secs(20),
+            key_type: KeyType::Rsa,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Pool of key pairs for autologin.
+//! Pool of RSA key pairs for autologin.
 //!
 //! Pairs are created in advance, one at a time on a blocking thread, as soon as a client was
 //! promised a key. Each pair is used for one login only.
@@ -73,6 +73,15 @@ impl KeyPairs {
         self.ready().pop().ok_or(NoKeyPair::TooSlow)
     }
 
+    /// Like [`Self::take`], for a login that can do without an RSA key. Fails at once if it would wait long.
+    pub async fn take_if_soon(&self, user: &Username) -> Result<KeyPair, NoKeyPair> {
+        let n_waiting = MAX_WAITING - self.0.waiting.n_free();
+        if n_waiting >= SHORT_QUEUE && self.0.n_ready.available_permits() == 0 {
+            return Err(NoKeyPair::QueueFull);
+        }
+        self.take(user).await
+    }
+
     fn add(&self, pair: KeyPair) {
         self.ready().push(pair);
         self.0.n_ready.add_permits(1);
@@ -84,7 +93,7 @@ impl KeyPairs {
 }
 
 impl KeyPairsOwner {
-    /// Creates the task and its handle. `make` creates a pair; see [`KeyPair::generate`].
+    /// Creates the task and its handle. `make` creates a pair; see [`KeyPair::generate_rsa`].
     pub fn new(
         make: impl Fn() -> Result<KeyPair, PairError> + Send + Sync + 'static,
     ) -> (Self, KeyPairs) {
@@ -143,6 +152,9 @@ const MAX_READY: usize = 32;
 /// One core creates about as many within [`KEY_WAIT`].
 const MAX_WAITING: usize = 32;
 
+/// One core creates about as many in two seconds.
+const SHORT_QUEUE: usize = 5;
+
 /// Waiting logins per user, so that one user can't use up the pool.
 const MAX_OF_USER: usize = 2;
 
@@ -155,7 +167,9 @@ mod tests {
     use tokio::task::JoinSet;
     use tokio_util::sync::CancellationToken;
 
-    use super::{KeyPair, KeyPairs, KeyPairsOwner, MAX_OF_USER, MAX_READY, NoKeyPair, PairError};
+    use super::{
+        KeyPair, KeyPairs, KeyPairsOwner, MAX_OF_USER, MAX_READY, NoKeyPair, PairError, SHORT_QUEUE,
+    };
 
     /// Starts a pool whose private keys are numbers. Each pair is created when the test sends true;
     /// dropping the sender permits all. The receiver gets the number of each pair.
@@ -198,6 +212,24 @@ mod tests {
             let pair = pairs.take(&alice()).await.unwrap();
             assert!(keys.insert(pair.private.expose().to_owned()));
         }
+    }
+
+    #[tokio::test]
+    async fn login_with_an_alternative_waits_only_in_a_short_queue() {
+        let (pairs, permits, _made, _tasks) = start();
+        let mut logins = JoinSet::new();
+        for number in 0..=SHORT_QUEUE {
+            let user = Username::parse(&format!("user{number}")).unwrap();
+            let pairs = pairs.clone();
+            logins.spawn(async move { pairs.take_if_soon(&user).await.map(drop) });
+        }
+        let refused = logins.join_next().await.unwrap().unwrap();
+        assert_eq!(refused, Err(NoKeyPair::QueueFull));
+        // A login without an alternative still joins the queue.
+        let user = alice();
+        let (taken, ()) = tokio::join!(biased; pairs.take(&user), async { drop(permits) });
+        taken.unwrap();
+        assert_eq!(logins.join_all().await, [Ok(()); SHORT_QUEUE]);
     }
 
     #[tokio::test]

@@ -83,6 +83,7 @@ const GLOBAL: &[KeyDoc] = &[
     key("default-authorized-keys", "file name", "%h/.x2go/authorized_keys", "File on the X2Go servers in which temporary keys are installed."),
     key("default-sshproxy-authorized-keys", "file name", "%h/.x2go/authorized_keys", "File on SSH proxies in which temporary keys are installed."),
     key("autologin-key-life", "seconds", "20", "Lifetime of a temporary key. Except for browsers, it is at least 300 seconds if the user has a session to resume, because X2Go Client then prompts the user before it logs in."),
+    key("autologin-key-type", "rsa or ecdsa", "rsa", "Type of the temporary keys that the broker creates for X2Go Client. The file of a new installation sets ecdsa. X2Go Client for Windows up to 4.1.2.1 needs rsa. See TEMPORARY KEYS in x2gobroker-sessionprofiles.conf(5)."),
     key("client-events", "yes or no", "no", "Ask clients to report session events."),
     key("client-live-event", "seconds", "30", "Interval at which clients report that a session is still alive."),
     key("notices-in-names", "yes or no", "yes", "Append a short hint such as (ends in 5 hours) to the profile name in X2Go Client while the user has a message or warning that no desktop has displayed yet. While the hint is shown, x2goclient --session=NAME does not find the profile; use --sessionid=ID instead."),

@@ -83,6 +83,7 @@ impl Fields {
             },
             sid,
             pubkey: public_key(&word("pubkey")),
+            needs_rsa: protocol == Protocol::Json,
             new_password: Secret::new(new_password),
             event: EventFields {
                 event: word("event"),

@@ -64,6 +64,11 @@ impl SessionProfile {
         options::text_of(&self.options, "published").and_then(flag) == Some(true)
     }
 
+    /// Whether X2Go Client tries the user's broker password on the server.
+    pub(crate) fn uses_broker_password(&self) -> bool {
+        options::flag_of(&self.options, "usebrokerpass")
+    }
+
     /// Returns the command that its servers must have; empty if there is none.
     pub(crate) fn needed_command(&self) -> &str {
         if self.is_published() {

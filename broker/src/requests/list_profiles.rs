@@ -6,9 +6,10 @@ use proto::{BrokerUser, SessionProfileId, Username};
 
 use super::access::{Access, Directory};
 use super::list_sessions::list_sessions;
-use super::login_keys::promise_keys;
+use super::login_keys::{prepare_keys, promise_keys};
 use super::remarks::add_remarks;
 use super::reply::Answer;
+use super::request::Request;
 use super::services::FarmServices;
 use crate::auth::Authenticated;
 use crate::farm::view::PlacedSession;
@@ -20,6 +21,7 @@ pub(super) async fn list_profiles<'a>(
     services: &FarmServices,
     directory: &Directory,
     backend: &'a Backend,
+    request: &Request,
     who: &Authenticated,
 ) -> Answer<'a> {
     let access = Access::load(
@@ -52,6 +54,7 @@ pub(super) async fn list_profiles<'a>(
         backend.clients.session_counts,
     );
     promise_keys(services, backend, &rules, who, &view, &mut profiles);
+    prepare_keys(services, backend, request, &profiles);
     if let Some(user) = who.account().filter(|_| backend.clients.notices) {
         let now = services.clock.since_epoch().as_secs();
         add_remarks(&mut profiles, &view, user, now, backend.clients.take_overs);

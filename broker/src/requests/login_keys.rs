@@ -13,14 +13,15 @@ use super::request::Request;
 use super::selected::{GivenKey, NewSession, Selected, SelectedAgent};
 use super::services::FarmServices;
 use crate::auth::{Authenticated, Granted};
-use crate::autologin::Plan;
+use crate::autologin::{KeyPair, NoKey, Plan};
+use crate::config::KeyType;
 use crate::farm::names::address_for_client;
 use crate::farm::view::FarmView;
 use crate::legacy_agents::{self, LegacyAgent};
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
 
-/// Marks the profiles whose `selectsession` answer will contain a key, and starts to create keys.
+/// Marks the profiles whose `selectsession` answer will contain a key.
 pub(super) fn promise_keys(
     services: &FarmServices,
     backend: &Backend,
@@ -47,7 +48,20 @@ pub(super) fn promise_keys(
             && plan_of(profile, backend)
                 .is_some_and(|plan| plan.is_certain(&view.host_of_each_kind(profile), installs));
     }
-    if profiles.iter().any(|listed| listed.autologin) {
+}
+
+/// Starts to create RSA keys if the client was promised one.
+pub(super) fn prepare_keys(
+    services: &FarmServices,
+    backend: &Backend,
+    request: &Request,
+    profiles: &[Listed<'_>],
+) {
+    let is_promised = |listed: &&Listed<'_>| listed.autologin;
+    let needs_pool = |listed: &Listed<'_>| {
+        PairChoice::new(backend.autologin.key_type, listed.profile, request) != PairChoice::Ecdsa
+    };
+    if profiles.iter().filter(is_promised).any(needs_pool) {
         services.keys.prepare();
     }
 }
@@ -62,42 +76,48 @@ pub(super) async fn give_key(
     login: &Granted,
     selected: &Selected,
 ) -> GivenKey {
-    let Some(agent) = &selected.agent else {
-        return GivenKey::Nothing;
-    };
     let Some(user) = login.who.account() else {
         return GivenKey::Nothing;
     };
     let view = services.feed.view();
     let proof = login.proof.as_ref();
     if let (Some(_), Some(key)) = (&request.browser, &request.pubkey) {
-        let grant = Plan::grant_for_browser(profile, &backend.autologin, key.clone());
-        let is_installed = install_key(services, &view, agent, user, grant, proof).await;
-        return if is_installed {
-            GivenKey::OfClient
-        } else {
-            GivenKey::Nothing
+        let Some(agent) = &selected.agent else {
+            return GivenKey::Nothing;
         };
+        let grant = Plan::grant_for_browser(profile, &backend.autologin, key.clone());
+        let installed = install_key(services, &view, agent, user, grant, proof).await;
+        return installed.map_or(GivenKey::Nothing, |()| GivenKey::OfClient);
     }
     let Some(plan) = plan_of(profile, backend) else {
         return GivenKey::Nothing;
     };
+    let without_key = |why: NoKey| {
+        services.requests.login_without_key(why.label());
+        services.missing_keys.add(user, &why, Instant::now());
+        GivenKey::Nothing
+    };
     let mode = profile.query_mode.unwrap_or(backend.query_mode);
-    // The agent of this host can't install keys on others.
-    let is_local = matches!(agent, SelectedAgent::Legacy(_)) && mode == AgentQueryMode::Local;
     let installs = |host: &ProfileHost| installs_keys(mode, host, &view, services.warm_up);
-    let hosts = view.host_of_each_kind(profile);
-    if is_local || !plan.is_possible(&hosts, installs) {
-        return GivenKey::Nothing;
+    if !plan.is_possible(&view.host_of_each_kind(profile), installs) {
+        return without_key(NoKey::NoAgent);
     }
+    let agent = match &selected.agent {
+        // The agent of this host can't install keys on others.
+        Some(SelectedAgent::Legacy(_)) if mode == AgentQueryMode::Local => {
+            return without_key(NoKey::NoAgent);
+        }
+        Some(agent) => agent,
+        None => return without_key(NoKey::NoAgent),
+    };
+    let choice = PairChoice::new(backend.autologin.key_type, profile, request);
     let (key, given) = match &request.pubkey {
         Some(own) => (own.clone(), GivenKey::OfClient),
-        None => match services.keys.take(user).await {
+        None => match new_pair(services, choice, user).await {
             Ok(pair) => (pair.public, GivenKey::Private(pair.private)),
             Err(error) => {
-                let error = runtime::chain_text(&error);
-                warn!(%user, profile = %profile.id, error, "no key; the user types their password");
-                return GivenKey::Nothing;
+                warn!(%user, profile = %profile.id, %error, "no key; the user types their password");
+                return without_key(NoKey::NoPair);
             }
         },
     };
@@ -115,13 +135,13 @@ pub(super) async fn give_key(
     // Without this key, the user still resumes a session without a password.
     let for_new_session = async {
         if let NewSession::On(_, agent) = &selected.new_session {
-            install_key(services, &view, agent, user, grant, proof).await;
+            let _logged = install_key(services, &view, agent, user, grant, proof).await;
         }
     };
-    // Returns whether the client can log in to the proxy, if there is one. It may need no key there.
+    // Fails only if the client needs the key to log in to the proxy.
     let on_proxy = async {
         let Some(proxy) = plan.proxy() else {
-            return true;
+            return Ok(());
         };
         let agent = match view.node_installing_keys(&proxy.host) {
             Some(node) => SelectedAgent::Mesh(node.clone()),
@@ -131,23 +151,68 @@ pub(super) async fn give_key(
                 let server = address_for_client(&proxy.host, proxy.port);
                 SelectedAgent::Legacy(LegacyAgent::over_ssh(server, policy, config))
             }
-            None => return !proxy.same_key,
+            None if proxy.same_key => return Err(NoKey::NoAgent),
+            None => return Ok(()),
         };
         let grant = KeyGrant {
             life,
             ..plan.proxy_grant(key, client)
         };
-        install_key(services, &view, &agent, user, grant, proof).await || !proxy.same_key
+        let installed = install_key(services, &view, &agent, user, grant, proof).await;
+        if proxy.same_key { installed } else { Ok(()) }
     };
-    let (is_on_server, passes_proxy, ()) = tokio::join!(on_server, on_proxy, for_new_session);
-    if is_on_server && passes_proxy {
-        given
-    } else {
-        GivenKey::Nothing
+    let (on_server, on_proxy, ()) = tokio::join!(on_server, on_proxy, for_new_session);
+    on_server.and(on_proxy).map_or_else(without_key, |()| given)
+}
+
+/// The key pair that a client gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PairChoice {
+    Ecdsa,
+    /// RSA, even after a long wait.
+    Rsa,
+    /// RSA if the pool keeps up. Most clients also accept ECDSA.
+    RsaOrEcdsa,
+    /// RSA if the pool keeps up. Otherwise the client logs in with the broker password, which all of them can do.
+    RsaOrNone,
+}
+
+impl PairChoice {
+    fn new(configured: KeyType, profile: &SessionProfile, request: &Request) -> Self {
+        // A shared account does not have the user's password.
+        let has_password = profile.uses_broker_password()
+            && profile.shared_account().is_none()
+            && !request.credentials.password.expose().is_empty();
+        match configured {
+            _ if request.needs_rsa => Self::Rsa,
+            KeyType::Ecdsa => Self::Ecdsa,
+            KeyType::Rsa if has_password => Self::RsaOrNone,
+            KeyType::Rsa => Self::RsaOrEcdsa,
+        }
     }
 }
 
-/// Returns whether the agent has installed the key.
+async fn new_pair(
+    services: &FarmServices,
+    choice: PairChoice,
+    user: &Username,
+) -> anyhow::Result<KeyPair> {
+    Ok(match choice {
+        PairChoice::Ecdsa => KeyPair::generate_ecdsa()?,
+        PairChoice::Rsa => services.keys.take(user).await?,
+        PairChoice::RsaOrNone => services.keys.take_if_soon(user).await?,
+        PairChoice::RsaOrEcdsa => match services.keys.take_if_soon(user).await {
+            Ok(pair) => pair,
+            Err(why) => {
+                debug!(%user, %why, "sending an ECDSA key instead of an RSA key");
+                services.requests.ecdsa_fallback();
+                KeyPair::generate_ecdsa()?
+            }
+        },
+    })
+}
+
+/// Has an agent install the key, and logs a failure.
 async fn install_key(
     services: &FarmServices,
     view: &FarmView,
@@ -155,7 +220,7 @@ async fn install_key(
     user: &Username,
     grant: KeyGrant,
     proof: Option<&LoginProof>,
-) -> bool {
+) -> Result<(), NoKey> {
     let outcome = match agent {
         SelectedAgent::Legacy(agent) => {
             let agents = &services.legacy_agents;
@@ -169,18 +234,17 @@ async fn install_key(
     match outcome {
         Ok(KeyOutcome::Installed) => {
             debug!(%user, node = %agent, "installed a temporary key");
-            true
+            return Ok(());
         }
         Ok(outcome) => {
             warn!(%user, node = %agent, ?outcome, "no key; the user types their password");
-            false
         }
         Err(error) => {
             let error = runtime::chain_text(&error);
             warn!(%user, node = %agent, error, "no key; the user types their password");
-            false
         }
     }
+    Err(NoKey::NotInstalled(agent.to_string()))
 }
 
 /// Returns `None` if the profile or its query mode does not use keys.
@@ -216,3 +280,43 @@ fn installs_keys(
 /// The life of a key if the user can resume a session. X2Go Client then lets the user choose before it
 /// logs in, and logs in again for each choice.
 const CHOICE_LIFE: Duration = Duration::from_secs(300);
+
+#[cfg(test)]
+mod tests {
+    use super::PairChoice::{self, Ecdsa, Rsa, RsaOrEcdsa, RsaOrNone};
+    use crate::config::KeyType;
+    use crate::frontend::form::{self, Protocol};
+    use crate::profiles::SessionProfiles;
+
+    #[test]
+    fn pair_depends_on_the_setting_the_client_and_its_other_ways_to_log_in() {
+        let (plain, json) = (Protocol::Plain, Protocol::Json);
+        let reuse = "usebrokerpass=yes";
+        for (configured, protocol, option, password, expected) in [
+            (KeyType::Ecdsa, plain, "", "pw", Ecdsa),
+            (KeyType::Ecdsa, plain, reuse, "pw", Ecdsa),
+            (KeyType::Ecdsa, json, "", "pw", Rsa),
+            (KeyType::Rsa, json, reuse, "pw", Rsa),
+            (KeyType::Rsa, plain, "", "pw", RsaOrEcdsa),
+            (KeyType::Rsa, plain, "usebrokerpass=no", "pw", RsaOrEcdsa),
+            (KeyType::Rsa, plain, reuse, "pw", RsaOrNone),
+            (KeyType::Rsa, plain, reuse, "", RsaOrEcdsa),
+            (
+                KeyType::Rsa,
+                plain,
+                "usebrokerpass=yes\nuser=kiosk",
+                "pw",
+                RsaOrEcdsa,
+            ),
+        ] {
+            let text = format!("[a]\nhost=s1\n{option}");
+            let (profiles, _) = SessionProfiles::parse("profiles", &text).unwrap();
+            let request = form::parse(protocol, &format!("password={password}"), "", b"").unwrap();
+            let found = PairChoice::new(configured, profiles.get("a").unwrap(), &request);
+            assert_eq!(
+                found, expected,
+                "{configured:?} {protocol:?} {option} {password}"
+            );
+        }
+    }
+}

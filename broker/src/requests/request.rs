@@ -35,6 +35,8 @@ pub struct Request {
     pub sid: String,
     /// The client's own public key for the login. `None` if the client sent none or an invalid one.
     pub pubkey: Option<PublicKey>,
+    /// Whether the client reads no private key other than RSA.
+    pub needs_rsa: bool,
     pub new_password: Secret,
     pub event: EventFields,
     /// Set if the page for users selects a session for a browser.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use runtime::Clock;
 
-use crate::autologin::KeyPairs;
+use crate::autologin::{KeyPairs, MissingKeys};
 use crate::farm::peers::Peers;
 use crate::farm::view::feed::FeedHandle;
 use crate::legacy_agents::LegacyAgents;
@@ -24,8 +24,10 @@ pub struct FarmServices {
     pub warm_up: Duration,
     /// Client for legacy agents, which are outside the mesh.
     pub legacy_agents: LegacyAgents,
-    /// Key pairs for clients that send no public key.
+    /// RSA key pairs for clients that send no public key.
     pub keys: KeyPairs,
+    /// Recent logins that got no key.
+    pub missing_keys: MissingKeys,
     /// Counts requests.
     pub requests: RequestMetrics,
     /// For the deadlines of drains.

@@ -10,6 +10,8 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 pub use table::{Exposition, Metric};
 
+use crate::autologin::NoKey;
+
 /// Counts requests by task and answer, and measures their duration. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RequestMetrics {
@@ -17,6 +19,8 @@ pub struct RequestMetrics {
     seconds: Family<[Label; 1], Histogram, fn() -> Histogram>,
     refusals: Family<[Label; 1], Counter>,
     second_desktops: Counter,
+    logins_without_key: Family<[Label; 1], Counter>,
+    ecdsa_fallbacks: Counter,
 }
 
 type Label = (&'static str, &'static str);
@@ -28,8 +32,16 @@ impl Default for RequestMetrics {
         // users without a server would miss it.
         let no_server = [("task", "selectsession"), ("answer", "no server")];
         answers.get_or_create(&no_server).inc_by(0);
+        let logins_without_key = Family::<[Label; 1], Counter>::default();
+        for why in NoKey::LABELS {
+            logins_without_key
+                .get_or_create(&[("reason", why)])
+                .inc_by(0);
+        }
         Self {
             answers,
+            logins_without_key,
+            ecdsa_fallbacks: Counter::default(),
             refusals: Family::default(),
             second_desktops: Counter::default(),
             // From 1 ms to 16 s: the fastest answers, and a session that is taken over.
@@ -60,10 +72,24 @@ impl RequestMetrics {
         self.second_desktops.inc();
     }
 
+    /// Counts a login with autologin that got a server, but no key.
+    pub(crate) fn login_without_key(&self, reason: &'static str) {
+        self.logins_without_key
+            .get_or_create(&[("reason", reason)])
+            .inc();
+    }
+
+    /// Counts a login that got an ECDSA key because no RSA key was ready.
+    pub(crate) fn ecdsa_fallback(&self) {
+        self.ecdsa_fallbacks.inc();
+    }
+
     pub(crate) fn add_to(&self, exposition: &mut Exposition) {
         exposition.add(Metric::Requests, self.answers.clone());
         exposition.add(Metric::RequestSeconds, self.seconds.clone());
         exposition.add(Metric::Refusals, self.refusals.clone());
         exposition.add(Metric::SecondDesktops, self.second_desktops.clone());
+        exposition.add(Metric::LoginsWithoutKey, self.logins_without_key.clone());
+        exposition.add(Metric::EcdsaFallbacks, self.ecdsa_fallbacks.clone());
     }
 }

@@ -5,13 +5,15 @@ user=$1
 answer=$(curl -sS -m 30 -d "task=selectsession&sid=farm&user=$user&password=pw-${user%@*}" http://broker1:8080/plain/)
 server=$(printf '%s\n' "$answer" | sed -n 's/^SERVER:\([^:]*\).*/\1/p')
 umask 077
-printf '%s\n' "$answer" | sed -n '/BEGIN RSA/,/END RSA/p' >"key-$user"
+# Unlike libssh, ssh does not read an OpenSSH key between the marker lines of an RSA key.
+case $answer in *'BEGIN OPENSSH'*) format=OPENSSH ;; *) format=RSA ;; esac
+printf '%s\n' "$answer" | sed -n "/BEGIN $format/,/END $format/p" >"key-$user"
 on_server() {
     timeout -s KILL 25 ssh -i "key-$user" -l "$user" -o BatchMode=yes -o ConnectTimeout=8 -o LogLevel=ERROR \
         -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null "$server" "$@" </dev/null
 }
 # The picture goes through a tunnel. The fourth line of x2gostartagent is the ID of the session.
-if ! grep -q RSA "key-$user"; then
+if ! grep -q PRIVATE "key-$user"; then
     result='gives no key, and fails'
 elif ! on_server -W localhost:22 | grep -q ^SSH-; then
     result='gives no tunnel, and fails'

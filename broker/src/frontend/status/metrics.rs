@@ -198,6 +198,8 @@ mod tests {
         requests.add("selectsession", "granted", Duration::from_millis(20));
         requests.refused("full");
         requests.second_desktop();
+        requests.login_without_key("not installed");
+        requests.ecdsa_fallback();
         let problem = Problem::new(proto::Code::DiskFull, "the disk is full")
             .as_warning()
             .on_host("s1");
@@ -213,6 +215,9 @@ mod tests {
             "x2gobroker_refusals_total{reason=\"full\"} 1",
             "x2gobroker_problem{node=\"s1\",code=\"disk-full\",severity=\"warning\"} 1",
             "x2gobroker_second_desktops_total 1",
+            "x2gobroker_logins_without_key_total{reason=\"not installed\"} 1",
+            "x2gobroker_logins_without_key_total{reason=\"no key pair\"} 0",
+            "x2gobroker_ecdsa_fallbacks_total 1",
             "x2gobroker_gossip_percent 7",
             r#"x2gobroker_build_info{role="agent",node="s1",version="0.1.0",commit=""} 1"#,
             r#"x2gobroker_build_info{role="broker",node="broker1",version="0.2.0",commit="0b986489"} 1"#,

@@ -45,6 +45,10 @@ metrics! {
     Refusals = "x2gobroker_refusals", Counter, ["reason"];
     /// Users who got a new session because the server with their session was not available
     SecondDesktops = "x2gobroker_second_desktops", Counter, [];
+    /// Logins with autologin that got a server but no temporary key, by reason
+    LoginsWithoutKey = "x2gobroker_logins_without_key", Counter, ["reason"];
+    /// Logins that got an ECDSA key because no RSA key was ready
+    EcdsaFallbacks = "x2gobroker_ecdsa_fallbacks", Counter, [];
     /// Size of the farm, in percent of what gossip supports
     GossipPercent = "x2gobroker_gossip_percent", Gauge, [];
     /// 1 if settings or session profiles in the files can't be used; see the log of the broker

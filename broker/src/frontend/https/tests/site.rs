@@ -14,7 +14,7 @@ use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
 use crate::auth::testing::Farm;
-use crate::autologin::{KeyPair, KeyPairsOwner};
+use crate::autologin::{KeyPair, KeyPairsOwner, MissingKeys};
 use crate::config::load::Origin;
 use crate::farm::history::History;
 use crate::farm::peers::Peers;
@@ -82,7 +82,8 @@ impl Site {
             key,
             warm_up: Duration::from_secs(10),
             legacy_agents: LegacyAgents::new("/nonexistent/sockets".into()),
-            keys: KeyPairsOwner::new(KeyPair::generate).1,
+            keys: KeyPairsOwner::new(KeyPair::generate_rsa).1,
+            missing_keys: MissingKeys::default(),
             requests: RequestMetrics::default(),
             clock: farm.clock.clone(),
         };
