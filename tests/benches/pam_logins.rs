@@ -10,7 +10,6 @@
 //! The cost of proofs is measured with `selectsession`: one broker has an authservice that signs proofs
 //! and an agent that checks them, another one has neither.
 
-use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,56 +18,35 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use tests::bench::load::Answers;
+use tests::bench::pam::{self, Proofs};
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, ms, note};
-use tests::binaries;
 use tests::http::HttpClient;
-use tests::lab::{SERVICE, farm_user, password, write_accounts};
+use tests::lab::{SERVICE, password};
 use tests::plain::{list_sessions, select_session};
 use tests::process::{Process, command, own_cpu, own_cpu_of_children, run};
 use tests::site::{PROFILES_FILE, Replica, Server, Site};
 use tests::wait::{Progress, now, wait_until};
 
 fn main() -> anyhow::Result<ExitCode> {
-    if let Some(only_pam) = std::env::var_os(INSIDE) {
-        return measure(Path::new(&only_pam));
+    if pam::is_in_sandbox() {
+        return measure();
     }
-    if run(command("unshare").args(["--mount", "true"])).is_err() {
+    if !pam::can_create_sandbox() {
         headline("skipped: logins with PAM, which need root");
         return Ok(ExitCode::SUCCESS);
     }
-    let layer = tempfile::tempdir().context("creating a temporary folder")?;
-    write_layer(layer.path())?;
-    let only_pam = layer.path().join("only_pam");
+    pam::run_in_sandbox(N_USERS)
+}
+
+fn measure() -> anyhow::Result<ExitCode> {
+    headline(format!("logins with PAM; {}", machine()));
+    let site = Site::create();
+    site.write(PROFILES_FILE, PROFILES);
+    let only_pam = site.path("only_pam");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/only_pam.c");
     run(command("cc")
         .args([source, "-O2", "-lpam", "-o"])
         .arg(&only_pam))?;
-    // Build the programs here, because the sandbox has no network.
-    let programs = binaries::folder()?;
-    binaries::add_authservice()?;
-    let mut inside = command("unshare");
-    inside.args(["--mount", "--net", "--pid", "--fork", "--kill-child"]);
-    inside.args(["--mount-proc", "bash", "-ec", SANDBOX, "sandbox"]);
-    inside.arg(layer.path()).arg(std::env::current_exe()?);
-    inside
-        .env(INSIDE, only_pam)
-        .env("X2GOBROKER_BIN_DIR", programs);
-    let status = inside.status().context("starting the sandbox")?;
-    Ok(if status.success() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
-}
-
-fn measure(only_pam: &Path) -> anyhow::Result<ExitCode> {
-    headline(format!("logins with PAM; {}", machine()));
-    let site = Site::create();
-    site.write(PROFILES_FILE, PROFILES);
-    run(command("chmod").arg("755").arg(site.path("")))?;
-    run(command("install")
-        .args(["-d", "-g", SERVICE, "-m", "750"])
-        .arg(SOCKET_FOLDER))?;
     let mut targets = PerformanceTargets::new("logins with PAM");
     let mut broker = Broker::start(&site, Proofs::Signed)?;
     for n_clients in [1, 8, 32] {
@@ -79,7 +57,7 @@ fn measure(only_pam: &Path) -> anyhow::Result<ExitCode> {
             targets.at_most("their p99", p99, Duration::from_millis(3200));
         }
     }
-    compare_with_pam(&broker, only_pam, &mut targets)?;
+    compare_with_pam(&broker, &only_pam, &mut targets)?;
     let logins = broker.print_logins_during_failures()?;
     let slowest = logins.quantile(1000);
     targets.at_most("slowest login during failures", slowest, MAX_DELAY);
@@ -154,7 +132,7 @@ fn repeat<F: FnMut() -> anyhow::Result<()>>(
     let latencies = thread::scope(|scope| {
         let run_client = &run_client;
         let clients: Vec<_> = (1..=n_clients)
-            .map(|number| scope.spawn(move || run_client(farm_user(number))))
+            .map(|number| scope.spawn(move || run_client(pam::user(number))))
             .collect();
         let mut all = Vec::new();
         for client in clients {
@@ -177,13 +155,6 @@ fn compare(first: &Broker, second: &Broker) -> anyhow::Result<[f64; 2]> {
     Ok(rates)
 }
 
-/// Whether the authservice signs proofs of logins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Proofs {
-    Signed,
-    None,
-}
-
 /// A running broker with its authservice.
 #[derive(Debug)]
 struct Broker {
@@ -199,26 +170,10 @@ impl Broker {
             Proofs::Signed => "broker1",
             Proofs::None => "broker2",
         };
-        let socket = format!("{SOCKET_FOLDER}/{node}.socket");
-        let mut authservice = command(binaries::binary("x2gobroker-authservice")?);
-        authservice.args(["--socket-file", &socket]);
-        if proofs == Proofs::Signed {
-            authservice.arg("--identity").arg(site.issue("auth", node));
-        }
-        let authservice = site.start(&format!("{node}-auth"), &mut authservice);
         let config = site.replica(node, &[]).replace("mech = none", "mech = pam");
-        let config = site.write(&format!("{node}.conf"), &config);
-        for path in ["broker-NODE", "NODE-state"] {
-            let path = site.path(&path.replace("NODE", node));
-            run(command("chown").args(["-R", SERVICE]).arg(path))?;
-        }
-        let daemon = site.daemon(&config);
-        let mut as_service = command("setpriv");
-        as_service.args(["--reuid", SERVICE, "--regid", SERVICE, "--init-groups"]);
-        as_service.arg(daemon.get_program()).args(daemon.get_args());
-        as_service.env("X2GOBROKER_AUTHSERVICE_SOCKET", socket);
+        let (replica, authservice) = site.start_with_authservice(node, &config, proofs)?;
         let broker = Self {
-            replica: site.start_replica(node, as_service.env("NO_COLOR", "1")),
+            replica,
             authservice,
             server: None,
         };
@@ -269,7 +224,7 @@ impl Broker {
 
     fn wait_until_up(&self) {
         wait_until(|| {
-            let first = farm_user(1);
+            let first = pam::user(1);
             Progress::retry(self.log_in(&mut self.client(), &first, &password(&first)))
         });
     }
@@ -334,7 +289,7 @@ impl Broker {
                     if done.load(Ordering::Relaxed) {
                         return n_wrong;
                     }
-                    let user = farm_user(number);
+                    let user = pam::user(number);
                     let _ = self.log_in(&mut self.client(), &user, "wrong");
                 }
                 usize::MAX
@@ -354,34 +309,6 @@ impl Broker {
     }
 }
 
-/// Writes accounts with passwords, and the PAM service file of our package.
-fn write_layer(layer: &Path) -> anyhow::Result<()> {
-    write_accounts(Path::new("/"), layer)?;
-    let shadow = layer.join("etc/shadow");
-    let mut text = fs::read_to_string(&shadow)?;
-    for user in (1..=N_USERS).map(farm_user) {
-        let hash = "print crypt($ARGV[0], '$6$rounds=1000$thebench$')";
-        let hash = run(command("perl").args(["-e", hash, &password(&user)]))?;
-        text = text.replace(&format!("\n{user}:!:"), &format!("\n{user}:{hash}:"));
-    }
-    fs::write(&shadow, text)?;
-    let service = include_str!("../../deploy/pam.d/x2gobroker");
-    fs::create_dir_all(layer.join("etc/pam.d"))?;
-    fs::write(layer.join("etc/pam.d/x2gobroker"), service)?;
-    Ok(())
-}
-
-/// Is set in the sandbox, to the path of the program of `only_pam.c`.
-const INSIDE: &str = "X2GOBROKER_BENCH_INSIDE";
-/// Mounts the files of `$1` over `/etc`.
-const SANDBOX: &str = r#"
-    mount --make-rprivate /
-    chmod 755 "$1"
-    mount -t overlay overlay -o "lowerdir=$1/etc:/etc" /etc
-    mount -t tmpfs -o mode=755 run /run
-    ip link set lo up
-    exec "$2"
-"#;
 const PROFILES: &str = "\
 [DEFAULT]
 command=TERMINAL
@@ -393,7 +320,6 @@ host=s1,s2,s3
 const ORIGINAL: &str = "/usr/bin/x2gobroker-daemon";
 /// The sandbox has its own network, so the port is free.
 const ORIGINAL_ADDRESS: &str = "127.0.0.1:8080";
-const SOCKET_FOLDER: &str = "/run/x2gobroker";
 /// 32 users who log in, and the users with wrong passwords.
 const N_USERS: u32 = 80;
 const ROUND: Duration = Duration::from_secs(10);

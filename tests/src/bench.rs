@@ -2,6 +2,7 @@
 //!
 //! * [`performance_targets`]: comparison of measured values with their targets, and the exit code;
 //! * [`farm`]: replicas and agents as real processes;
+//! * [`pam`]: accounts with passwords, and brokers that check them;
 //! * [`load`] and [`https`]: clients with keep-alive HTTPS connections;
 //! * [`bare`]: a minimal HTTPS server to compare with;
 //! * [`simulated_agents`]: hundreds of X2Go servers, simulated in the process of the bench.
@@ -10,6 +11,7 @@ pub mod bare;
 pub mod farm;
 pub mod https;
 pub mod load;
+pub mod pam;
 pub mod performance_targets;
 pub mod simulated_agents;
 
