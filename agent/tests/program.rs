@@ -9,9 +9,9 @@ use std::process::Output;
 
 use agent::shim_client::ShimClient;
 use proto::{Code, Findings, Problem};
-use tests::site::{PROFILES_FILE, Site};
+use tests::site::{LoopbackSite, PROFILES_FILE};
 
-fn with_config(site: &Site, config: &str, option: &str) -> Output {
+fn with_config(site: &LoopbackSite, config: &str, option: &str) -> Output {
     let mut agentd = site.agentd("agentd", config);
     agentd.arg(option).output().unwrap()
 }
@@ -22,7 +22,7 @@ fn text(bytes: &[u8]) -> String {
 
 #[test]
 fn version_and_configuration_are_printed() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let output = with_config(&site, "", "--version");
     let version = format!("x2gobroker-agentd {}\n", runtime::version());
     assert_eq!(text(&output.stdout), version);
@@ -40,7 +40,7 @@ fn version_and_configuration_are_printed() {
 
 #[test]
 fn errors_have_their_priority_in_the_journal() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let path = site.path("journal");
     let journal = File::create(&path).unwrap();
     let found = journal.metadata().unwrap();
@@ -57,7 +57,7 @@ fn errors_have_their_priority_in_the_journal() {
 
 #[tokio::test]
 async fn tasks_of_a_running_agent_work_with_a_wrong_configuration() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let program = site.write("program", "#!/bin/sh\necho \"OK $2\"\n");
     std::fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
     let socket = site.path("task.socket");
@@ -81,7 +81,7 @@ async fn tasks_of_a_running_agent_work_with_a_wrong_configuration() {
 
 #[test]
 fn check_reports_all_problems_and_fails() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let settings = site.write("sql", "backend=sqlite\n");
     std::fs::write(site.session_database("s1"), "").unwrap();
     site.write(PROFILES_FILE, "[a]\nhost=s1\n");
@@ -158,7 +158,7 @@ fn check_reports_all_problems_and_fails() {
 
 #[test]
 fn check_prints_each_problem_as_fields() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let check = |first_line: &str| {
         let config = format!("{first_line}\n{}", site.agent("s1", &[]));
         let mut agentd = site.agentd("agentd", &config);

@@ -12,7 +12,7 @@ use pki::Role;
 use tests::bench::DESKTOP_OPTIONS;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine};
 use tests::bench::simulated_agents::{Server, SimulatedAgents, request, user};
-use tests::site::{BROKER, Site};
+use tests::site::{BROKER, LoopbackSite};
 use tests::wait::{Progress, wait_until};
 
 /// The limit of the median with one client.
@@ -27,7 +27,7 @@ fn main() -> anyhow::Result<ExitCode> {
         "listsessions over keep-alive HTTPS, {N_PROFILES} profiles of {N_HOSTS} hosts; {}",
         machine()
     ));
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let servers = Server::many(N_HOSTS, N_SESSIONS)?;
     let mut replica = site.https_replica(BROKER, &[], &profiles(&servers), str::to_owned);
     let endpoint = site.endpoint(&mut replica)?;

@@ -26,7 +26,7 @@ use tests::lab::{SERVICE, password};
 use tests::plain::{PlainAnswer, list_sessions};
 use tests::process::{Process, command, run};
 use tests::session_db::SessionDatabase;
-use tests::site::{BROKER, PROFILES_FILE, Site};
+use tests::site::{BROKER, LoopbackSite, PROFILES_FILE};
 use tests::wait::{Progress, now, wait_until};
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -55,7 +55,7 @@ fn measure(n_users: u32) -> anyhow::Result<ExitCode> {
         .args(["-g", SERVICE, "-m", "4750"])
         .arg(binaries::binary("x2gobroker-agent")?)
         .arg(HELPER))?;
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let names = Vec::from_iter((1..=N_SERVERS).map(|number| format!("s{number}")));
     let hosts = names.join(",");
     let profile = format!("[farm]\ncommand=TERMINAL\nbroker-session-autologin=yes\nhost={hosts}\n");
@@ -175,7 +175,7 @@ struct Server {
 }
 
 impl Server {
-    fn start(site: &Site, node: String, seed: SocketAddr) -> anyhow::Result<Self> {
+    fn start(site: &LoopbackSite, node: String, seed: SocketAddr) -> anyhow::Result<Self> {
         let sessions = SessionDatabase::create(&site.session_database(&node), &node)?;
         let config = site
             .agent(&node, &[seed])

@@ -15,7 +15,7 @@ use tests::bench::performance_targets::{PerformanceTargets, headline, machine, m
 use tests::bench::simulated_agents::{Server, SimulatedAgents, profile_of_all, request};
 use tests::lab::WebCa;
 use tests::process::{Process, command, run};
-use tests::site::{BROKER, Site};
+use tests::site::{BROKER, LoopbackSite};
 use tests::wait::now;
 
 const N_SERVERS: usize = 300;
@@ -44,7 +44,7 @@ fn main() -> anyhow::Result<ExitCode> {
         machine()
     ));
     let mut targets = PerformanceTargets::new("operator commands and page");
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let (_passwords, checked_there) = start_password_server(&site)?;
     let servers = Server::many(N_SERVERS, N_SESSIONS / N_SERVERS)?;
     let mut replica = site.https_replica(BROKER, &[], &profile_of_all(&servers), |text| {
@@ -96,7 +96,7 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Starts a web server that accepts all passwords. Returns it with the settings for the replica.
-fn start_password_server(site: &Site) -> anyhow::Result<(Process, String)> {
+fn start_password_server(site: &LoopbackSite) -> anyhow::Result<(Process, String)> {
     let ca = WebCa::new("Passwords")?;
     let web = ca.issue("localhost")?;
     let certificate = site.write("passwords.pem", &(web.certificate + &web.key));

@@ -24,7 +24,7 @@ use tests::http::HttpClient;
 use tests::lab::{SERVICE, password};
 use tests::plain::{list_sessions, select_session};
 use tests::process::{Process, command, own_cpu, own_cpu_of_children, run};
-use tests::site::{PROFILES_FILE, Replica, Server, Site};
+use tests::site::{LoopbackSite, PROFILES_FILE, Replica, Server};
 use tests::wait::{Progress, now, wait_until};
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -40,7 +40,7 @@ fn main() -> anyhow::Result<ExitCode> {
 
 fn measure() -> anyhow::Result<ExitCode> {
     headline(format!("logins with PAM; {}", machine()));
-    let site = Site::create();
+    let site = LoopbackSite::create();
     site.write(PROFILES_FILE, PROFILES);
     let only_pam = site.path("only_pam");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/only_pam.c");
@@ -165,7 +165,7 @@ struct Broker {
 }
 
 impl Broker {
-    fn start(site: &Site, proofs: Proofs) -> anyhow::Result<Self> {
+    fn start(site: &LoopbackSite, proofs: Proofs) -> anyhow::Result<Self> {
         let node = match proofs {
             Proofs::Signed => "broker1",
             Proofs::None => "broker2",
@@ -182,7 +182,7 @@ impl Broker {
     }
 
     /// Starts x2gobroker 0.0.4.3 with its default configuration and our profiles.
-    fn start_original(site: &Site) -> anyhow::Result<Self> {
+    fn start_original(site: &LoopbackSite) -> anyhow::Result<Self> {
         for folder in ["/var/lib/x2gobroker", "/var/log/x2gobroker"] {
             run(command("mount").args(["-t", "tmpfs", "x2gobroker", folder]))?;
         }
@@ -210,7 +210,7 @@ impl Broker {
     }
 
     /// Starts the agent of the only server, and waits until it gets sessions.
-    fn start_server(&mut self, site: &Site, proofs: Proofs) -> anyhow::Result<Server> {
+    fn start_server(&mut self, site: &LoopbackSite, proofs: Proofs) -> anyhow::Result<Server> {
         let (node, proof) = match proofs {
             Proofs::Signed => ("s1", "proof = true"),
             Proofs::None => ("s2", "proof = false"),

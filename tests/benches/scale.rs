@@ -22,7 +22,7 @@ use tests::bench::performance_targets::{
 };
 use tests::bench::simulated_agents::{Server, SimulatedAgents, profile_of_all, request, user};
 use tests::process::{Process, own_cpu};
-use tests::site::{Replica, Site};
+use tests::site::{LoopbackSite, Replica};
 use tests::wait::now;
 
 const SIZES: [usize; 4] = [100, 500, 1000, 5000];
@@ -74,7 +74,7 @@ fn measure(
     targets: &mut PerformanceTargets,
 ) -> anyhow::Result<Duration> {
     headline(format!("{n_servers} servers, {n_replicas} broker(s)"));
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let mut servers = Server::many(n_servers, MAX_OF_SERVER.min(N_SESSIONS / n_servers))?;
     for server in &mut servers {
         server.load = Some(LOAD);

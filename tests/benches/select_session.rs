@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, mb, ms, note};
 use tests::bench::simulated_agents::request;
-use tests::site::{BROKER, Server, Site};
+use tests::site::{BROKER, LoopbackSite, Server};
 use tests::wait::{Progress, wait_until};
 
 /// The limit of the median with one client.
@@ -32,7 +32,7 @@ fn main() -> anyhow::Result<ExitCode> {
         "selectsession over keep-alive HTTPS, one broker and three agents; {}",
         machine()
     ));
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let mut replica = site.https_replica(BROKER, &[], PROFILES, str::to_owned);
     let endpoint = site.endpoint(&mut replica)?;
     let servers = SERVERS.map(|server| site.fast_server(server, &[replica.mesh], str::to_owned));

@@ -9,7 +9,7 @@ use tests::http::HttpClient;
 use tests::site::Replica;
 
 use crate::qt_reader::{self, Value};
-use crate::site::Site;
+use crate::site::ReplaySite;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -45,7 +45,7 @@ struct Request {
 /// Starts a broker for each case and checks its answers.
 pub(crate) fn check_all() {
     let cases: Cases = toml::from_str(include_str!("admin_files.toml")).unwrap();
-    let site = Site::new();
+    let site = ReplaySite::new();
     let mut wrong = Vec::new();
     for case in &cases.case {
         match site.start(&case.config, &case.profiles) {

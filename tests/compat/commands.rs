@@ -15,7 +15,7 @@ use crate::differences::Table;
 use crate::normalize;
 use crate::notes::Varying;
 use crate::replay::Outcome;
-use crate::site::Site;
+use crate::site::ReplaySite;
 
 /// The folder of the recorded command lines.
 pub(crate) const FOLDER: &str = "ssh-broker";
@@ -42,7 +42,7 @@ pub(crate) fn replay(table: &Table) {
     assert!(cases.len() > 15, "only {} cases", cases.len());
 
     let begun = now();
-    let site = Site::new();
+    let site = ReplaySite::new();
     site.identity("broker", "broker");
     let config = read("x2gobroker.conf");
     let mut replica = site.start(&config, &read("sessionprofiles.conf")).unwrap();

@@ -14,7 +14,7 @@ use crate::message::Response;
 use crate::normalize;
 use crate::notes::Varying;
 use crate::servers::{Servers, wait_for_all};
-use crate::site::Site;
+use crate::site::ReplaySite;
 use crate::state::State;
 
 /// The results of a replay.
@@ -39,7 +39,7 @@ pub(crate) fn replay(table: &Table, wanted: impl Fn(&Case) -> bool) {
             .or_default()
             .push(case);
     }
-    let site = Site::new();
+    let site = ReplaySite::new();
     site.identity("broker", "broker");
     let mut outcome = Outcome::default();
     for ((config, profiles), members) in groups {
@@ -112,7 +112,7 @@ impl Outcome {
 /// Cases with the same configuration, and their farm.
 struct Group<'a> {
     table: &'a Table,
-    site: &'a Site,
+    site: &'a ReplaySite,
     config: &'a str,
     profiles: &'a str,
     /// All cases, because notes may refer to other cases.

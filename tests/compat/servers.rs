@@ -13,7 +13,7 @@ use tests::binaries;
 use tests::process::{Process, command, run};
 use tests::session_db::SessionDatabase;
 
-use crate::site::Site;
+use crate::site::ReplaySite;
 use crate::state::{Down, KnownSession, SERVERS, State};
 
 /// The three servers, each with its own network namespace, host name, session database and agent.
@@ -36,7 +36,7 @@ struct Server {
 
 impl Servers {
     /// Starts all servers; `seed` is the mesh address of the broker.
-    pub(crate) fn up(site: &Site, seed: SocketAddr) -> Self {
+    pub(crate) fn up(site: &ReplaySite, seed: SocketAddr) -> Self {
         let servers = SERVERS.into_iter().zip(101..);
         let servers = servers.map(|(name, number)| Server::up(site, name, number, seed));
         Self {
@@ -135,7 +135,7 @@ impl Drop for Server {
 }
 
 impl Server {
-    fn up(site: &Site, name: &'static str, number: u8, seed: SocketAddr) -> Self {
+    fn up(site: &ReplaySite, name: &'static str, number: u8, seed: SocketAddr) -> Self {
         let folder = site.new_folder(name);
         let mut start = command("unshare");
         start.args(["--mount", "--net", "--uts", "bash", "-ec", HOST, name]);
@@ -227,7 +227,13 @@ impl Drop for FakeX2goServer {
     }
 }
 
-fn write_config(site: &Site, folder: &Path, name: &str, listen: &str, seed: SocketAddr) -> PathBuf {
+fn write_config(
+    site: &ReplaySite,
+    folder: &Path,
+    name: &str,
+    listen: &str,
+    seed: SocketAddr,
+) -> PathBuf {
     let text = format!(
         "node = \"{name}\"\n\
          identity = \"{}\"\n\

@@ -6,23 +6,23 @@ use std::path::{Path, PathBuf};
 
 use tests::binaries;
 use tests::process::{Process, command};
-use tests::site::{self, Replica};
+use tests::site::{LoopbackSite, Replica};
 
 use crate::sandbox::BROKER;
 
 /// The files of the farm, and a running authservice.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(crate) struct ReplaySite {
     // Dropped in this order: the program before its folder.
     _authservice: Process,
-    files: site::Site,
+    files: LoopbackSite,
     n_folders: Cell<usize>,
 }
 
-impl Site {
+impl ReplaySite {
     /// Creates the CA, and starts the authservice.
     pub(crate) fn new() -> Self {
-        let files = site::Site::create();
+        let files = LoopbackSite::create();
         let mut authservice = command(binaries::binary("x2gobroker-authservice").unwrap());
         authservice.arg("--socket-file").arg(files.path(SOCKET));
         let mut authservice = files.start("authservice", authservice.env("NO_COLOR", "1"));

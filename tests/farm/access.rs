@@ -7,7 +7,7 @@ use tests::lab::{HostName, Lab, farm_user, password};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::PROFILES_PATH;
-use crate::site::{AGENT_CONFIG, BROKER, Setup, Site};
+use crate::site::{AGENT_CONFIG, BROKER, LabSite, Setup};
 
 /// Each rule spells its group or user in another way than the directory service returns it.
 const PROFILES: &str = terminal_profiles!(
@@ -67,7 +67,7 @@ fn users_and_groups_of_a_directory_are_meant_in_every_spelling() {
     };
     let lab = setup.hosts();
     install_directory(&lab, BROKER, &[]);
-    let site = Site::start(lab, setup);
+    let site = LabSite::start(lab, setup);
     for (user, expected) in [
         ("alice", &["allowed", "allowed-user"][..]),
         ("bob", &["denied", "denied-perhaps", "denied-user"]),
@@ -104,7 +104,7 @@ fn login_rules_are_for_users_of_a_directory_in_every_spelling() {
     for host in [BROKER, server] {
         install_directory(&lab, host, &[]);
     }
-    let mut site = Site::start(lab, setup);
+    let mut site = LabSite::start(lab, setup);
     site.kill_agent(server);
     let rule = format!("echo \"logins = {{ 'CORP\\\\Alice' = 'bob' }}\" >>{AGENT_CONFIG}");
     site.script(server, &rule);
@@ -145,7 +145,7 @@ fn group_with_seventy_thousand_members_allows_and_denies_them() {
     };
     let lab = setup.hosts();
     install_directory(&lab, BROKER, &["-DLARGE"]);
-    let site = Site::start(lab, setup);
+    let site = LabSite::start(lab, setup);
     for (user, is_member) in [
         ("alice", true),
         ("bob", false),
@@ -178,7 +178,7 @@ fn five_thousand_names_in_a_slow_directory_do_not_delay_the_first_login() {
     install_directory(&lab, BROKER, &["-DSLOW"]);
     let create = ["install", "-m", "666", "/dev/null", "/tmp/lookups"];
     lab.exec(BROKER, "root", &create).unwrap();
-    let site = Site::start(lab, setup);
+    let site = LabSite::start(lab, setup);
     let n_lookups = || -> u32 {
         let size = site.script(BROKER, "stat -c %s /tmp/lookups");
         size.trim().parse().unwrap()
@@ -241,7 +241,7 @@ touch /tmp/generated"#;
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn logins_get_complete_profiles_while_a_script_writes_them() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 1,
         open: true,
         profiles: "[farm]\nname=Farm\nhost=s1\n",

@@ -4,7 +4,7 @@
 use tests::lab::{CLIENT_HOST, DIRECTORY_USERS, Desktop, HostName, Login, password};
 use tests::wait::{Progress, wait_until};
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 /// The profile `closed` names only one of the user's two spellings.
 const PROFILES: &str = terminal_profiles!(
@@ -31,7 +31,7 @@ fn sessions_start_in_accounts_of_a_directory_and_of_a_saved_session() {
         profiles: PROFILES,
         ..Setup::default()
     };
-    let site = Site::up(setup);
+    let site = LabSite::up(setup);
     check_directory_user(&site);
     site.reconfigure(Setup {
         profiles: SAVED,
@@ -41,7 +41,7 @@ fn sessions_start_in_accounts_of_a_directory_and_of_a_saved_session() {
 }
 
 /// A directory user starts a session, and is denied in every spelling.
-fn check_directory_user(site: &Site) {
+fn check_directory_user(site: &LabSite) {
     for (user, sees_closed) in [
         (DIRECTORY_USERS[0], false),
         (DIRECTORY_USERS[1], false),
@@ -71,7 +71,7 @@ fn check_directory_user(site: &Site) {
 }
 
 /// A session file of X2Go Client is the session profile of the broker.
-fn check_saved_session(site: &Site) {
+fn check_saved_session(site: &LabSite) {
     // X2Go Client shares only folders that exist.
     let folder = "/home/desk/Müller";
     site.lab.make_folder(CLIENT_HOST, "desk", folder).unwrap();

@@ -7,7 +7,7 @@ use tests::lab::{HostName, Lab, SERVICE, farm_user};
 use tests::wait::{Progress, now, wait_until};
 
 use crate::mesh::{operate_farm, program};
-use crate::site::{AGENT_CONFIG, BROKER, Setup, Site};
+use crate::site::{AGENT_CONFIG, BROKER, LabSite, Setup};
 
 const SERVER: HostName = HostName::server(1);
 
@@ -28,7 +28,7 @@ fn members_advertise_the_network_of_the_farm_and_follow_a_new_lease() {
         lab.exec(host, "root", &["sh", "-ec", OUTER_NETWORK])
             .unwrap();
     }
-    let mut site = Site::start(lab, setup);
+    let mut site = LabSite::start(lab, setup);
     site.wait_until_placing(BROKER);
     wait_for_addresses(&site, &["10.77.0.11:7465", "10.77.0.101:7464"]);
 
@@ -77,7 +77,7 @@ fn farm_works_without_ipv4_and_the_check_of_a_server_notices_a_wrong_mtu() {
     };
     let lab = setup.hosts();
     use_only_ipv6(&lab);
-    let site = Site::start(lab, setup);
+    let site = LabSite::start(lab, setup);
     wait_for_addresses(
         &site,
         &["[fd77::11]:7465", "[fd77::12]:7465", "[fd77::101]:7464"],
@@ -118,7 +118,7 @@ pub(crate) fn use_only_ipv6(lab: &Lab) {
     }
 }
 
-fn wait_for_addresses(site: &Site, expected: &[&str]) {
+fn wait_for_addresses(site: &LabSite, expected: &[&str]) {
     wait_until(|| {
         let status = operate_farm(&site.lab, &["--json", "status"]);
         Progress::when(expected.iter().all(|it| status.contains(it)), || status)

@@ -7,7 +7,7 @@ use tests::wait::{Progress, now, wait_until};
 
 use crate::forged_sessions::add_session;
 use crate::mesh::operate_farm;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
@@ -30,7 +30,7 @@ const START: &[&str] = &[
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn users_list_their_sessions_on_all_servers_and_limits_count_them() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         ..Setup::default()
     });

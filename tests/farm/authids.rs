@@ -15,7 +15,7 @@ use tests::wait::{Progress, now, wait_until};
 
 use crate::mesh::IDENTITY;
 use crate::requests::{REFUSAL, USED_BEFORE, granted, list, log_in, select, status};
-use crate::site::{Setup, Site};
+use crate::site::{LabSite, Setup};
 
 const B1: HostName = HostName::broker(1);
 const B2: HostName = HostName::broker(2);
@@ -24,7 +24,7 @@ const B3: HostName = HostName::broker(3);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn authids_work_once_on_any_replica() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         brokers: 3,
         servers: 3,
         http: REFUSAL,
@@ -40,7 +40,7 @@ fn authids_work_once_on_any_replica() {
 }
 
 /// The timestamps in the logs prove that the clocks differ.
-fn check_clocks(site: &Site) {
+fn check_clocks(site: &LabSite) {
     let dates = [B1, B2, B3].map(|broker| clock_of(site, broker));
     println!("seconds of the hour as logged: {dates:?}");
     let ahead = |of: usize, to: usize| (3600 + dates[of] - dates[to]) % 3600;
@@ -49,7 +49,7 @@ fn check_clocks(site: &Site) {
 }
 
 /// A replica can sign AUTHIDs for any user with its own key, but agents do not accept them.
-fn check_replica_needs_the_authservice(site: &Site) {
+fn check_replica_needs_the_authservice(site: &LabSite) {
     let answer_to = |authid: &str| site.ask(B1, &select("alice", authid)).answer.unwrap().text;
     let words = [
         "refused to act for a user",
@@ -70,23 +70,24 @@ fn check_replica_needs_the_authservice(site: &Site) {
 }
 
 /// AUTHIDs stay valid after the replica that issued them was killed.
-fn check_killed_replica(site: &mut Site) {
-    let n_checked = |site: &Site| ["carol", "bob"].map(|user| site.n_passwords_checked(user));
+fn check_killed_replica(site: &mut LabSite) {
+    let n_checked = |site: &LabSite| ["carol", "bob"].map(|user| site.n_passwords_checked(user));
     let before = n_checked(site);
     let mut authid = log_in(site, B1, "carol");
     let mut turn = 0;
     // Each answer contains the AUTHID for the next request.
-    let mut send_requests = |site: &Site, brokers: &[HostName], n: usize, authid: &mut String| {
-        for _ in 0..n {
-            turn += 1;
-            let broker = brokers[turn % brokers.len()];
-            let form = match turn % 2 {
-                0 => list("carol", "", authid),
-                _ => select("carol", authid),
-            };
-            *authid = granted(&site.ask(broker, &form)).unwrap();
-        }
-    };
+    let mut send_requests =
+        |site: &LabSite, brokers: &[HostName], n: usize, authid: &mut String| {
+            for _ in 0..n {
+                turn += 1;
+                let broker = brokers[turn % brokers.len()];
+                let form = match turn % 2 {
+                    0 => list("carol", "", authid),
+                    _ => select("carol", authid),
+                };
+                *authid = granted(&site.ask(broker, &form)).unwrap();
+            }
+        };
     send_requests(site, &[B1, B2, B3], 30, &mut authid);
 
     // Issued by the first replica, and not used before that replica is killed.
@@ -112,7 +113,7 @@ fn check_killed_replica(site: &mut Site) {
 }
 
 /// Uses an AUTHID at one replica, and waits until the others refuse it.
-fn check_replay_is_refused(site: &Site, broker: HostName, others: [HostName; 2]) {
+fn check_replay_is_refused(site: &LabSite, broker: HostName, others: [HostName; 2]) {
     let authid = log_in(site, broker, "alice");
     granted(&site.ask(broker, &list("alice", "", &authid))).unwrap();
     let used = now();
@@ -146,7 +147,7 @@ fn signed(identity: &Identity) -> String {
     draft.sign(identity).unwrap().expose().to_owned()
 }
 
-fn identity(site: &Site, host: HostName) -> Identity {
+fn identity(site: &LabSite, host: HostName) -> Identity {
     let folder = site.lab.outside_path(host, IDENTITY).unwrap();
     // The key file must belong to the user who reads it.
     let own = tempfile::tempdir().unwrap();
@@ -159,7 +160,7 @@ fn identity(site: &Site, host: HostName) -> Identity {
 }
 
 /// Returns the time of the replica's last log line, in seconds of the hour.
-fn clock_of(site: &Site, broker: HostName) -> u32 {
+fn clock_of(site: &LabSite, broker: HostName) -> u32 {
     let _ = site.ask(broker, &list("nobody-here", "", "y"));
     let lines = site.logged(broker, &["access denied"]);
     let line = lines.last().unwrap();

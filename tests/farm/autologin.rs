@@ -7,7 +7,7 @@ use tests::lab::{CLIENT_HOST, ClientRelease, Desktop, HostName, Lab, Login, Pyho
 use tests::wait::{Progress, now, wait_until};
 
 use crate::requests::give_passwords;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
@@ -47,7 +47,7 @@ fn clients_start_and_take_over_sessions_without_a_password() {
         profiles: PROFILES,
         ..Setup::default()
     };
-    let mut site = Site::up(setup);
+    let mut site = LabSite::up(setup);
     check_missing_key(&site);
     for server in [S1, S2] {
         take_keys_only(&site.lab, server);
@@ -74,7 +74,7 @@ fn clients_start_and_take_over_sessions_without_a_password() {
 }
 
 /// x2goclient asks for the password if no key was installed.
-fn check_missing_key(site: &Site) {
+fn check_missing_key(site: &LabSite) {
     let login = Login::new("bob", "Nowhere");
     let desktop = Desktop::log_in_with_texts(&site.lab, login).unwrap();
     desktop
@@ -85,7 +85,7 @@ fn check_missing_key(site: &Site) {
 }
 
 /// x2goclient uses the same key for an SSH proxy.
-fn check_proxy(site: &Site) {
+fn check_proxy(site: &LabSite) {
     let (_desktop, session) = site.start_session(BROKER, "bob", "Through");
     wait_for_keys(site, S2, "bob", 1);
     assert_eq!(session.server, S1);
@@ -97,7 +97,7 @@ fn check_proxy(site: &Site) {
 }
 
 /// Each client takes the session over, with an ECDSA key of its own.
-fn check_take_over(site: &Site) {
+fn check_take_over(site: &LabSite) {
     let (desktop, session) = site.start_session(BROKER, "alice", "Farm");
     let mut desktops = vec![desktop];
     for release in ClientRelease::ALL {
@@ -122,7 +122,7 @@ fn check_take_over(site: &Site) {
 
 /// Each client logs in only after its user has chosen between the session and a new one. Its RSA key lasts until
 /// then, unlike that of a user without a session.
-fn check_choice(site: &Site) {
+fn check_choice(site: &LabSite) {
     for release in ClientRelease::ALL {
         site.lab.use_client(release).unwrap();
         let mut desktop = Desktop::log_in(&site.lab, Login::new("alice", "Farm")).unwrap();
@@ -136,7 +136,7 @@ fn check_choice(site: &Site) {
 }
 
 /// pyhoca-cli uses its own key.
-fn check_pyhoca(site: &Site) {
+fn check_pyhoca(site: &LabSite) {
     let pyhoca = Pyhoca::with_own_key(&site.lab, "http://broker1:8080/json/", "carol").unwrap();
     let mut client = pyhoca.start(&["--session-profile", "farm"]).unwrap();
     wait_until(|| {
@@ -152,7 +152,7 @@ fn check_pyhoca(site: &Site) {
 }
 
 /// A key that the client sends is installed instead of one of the broker.
-fn check_own_key(site: &Site) {
+fn check_own_key(site: &LabSite) {
     let make = "ssh-keygen -q -t ed25519 -N '' -f own && cat own.pub";
     let make = ["sh", "-c", make];
     let public = site.lab.exec(CLIENT_HOST, "desk", &make).unwrap();
@@ -168,7 +168,7 @@ fn check_own_key(site: &Site) {
 }
 
 /// Sends `selectsession` through `/json/`, optionally with a public key.
-pub(crate) fn select(site: &Site, user: &str, key: Option<&str>) -> String {
+pub(crate) fn select(site: &LabSite, user: &str, key: Option<&str>) -> String {
     let key = key.map(|key| format!("pubkey={key}"));
     let fields = [
         "task=selectsession",
@@ -218,14 +218,14 @@ pub(crate) fn take_keys_only(lab: &Lab, server: HostName) {
 }
 
 /// Returns the lines of the file in which the agent installs keys of a user.
-fn keys(site: &Site, server: HostName, user: &str) -> Vec<String> {
+fn keys(site: &LabSite, server: HostName, user: &str) -> Vec<String> {
     let file = format!("/home/{user}/.x2go/authorized_keys");
     let text = site.script(server, &format!("cat {file} 2>/dev/null || true"));
     text.lines().map(str::to_owned).collect()
 }
 
 /// Waits until a user has `n_keys` keys.
-fn wait_for_keys(site: &Site, server: HostName, user: &str, n_keys: usize) {
+fn wait_for_keys(site: &LabSite, server: HostName, user: &str, n_keys: usize) {
     wait_until(|| {
         let lines = keys(site, server, user);
         Progress::when(lines.len() == n_keys, || format!("{lines:?}"))

@@ -6,7 +6,7 @@ use tests::wait::{Progress, wait_until};
 
 use crate::firewall;
 use crate::mesh::{OPERATOR, program};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const OTHER_BROKER: HostName = HostName::broker(2);
 
@@ -15,7 +15,7 @@ fn cut(a: &[HostName], b: &[HostName]) -> Conditions {
 }
 
 /// Returns the lines of `doctor` about links, as an operator on the other broker host sees them.
-fn broken_links(site: &Site) -> Vec<String> {
+fn broken_links(site: &LabSite) -> Vec<String> {
     let doctor = format!(
         "{} --identity {OPERATOR} --replica broker1 doctor || true",
         program("x2gobrokerctl")
@@ -31,7 +31,7 @@ fn broken_links(site: &Site) -> Vec<String> {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn replica_resumes_a_desktop_through_another_one_and_names_the_broken_link() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         brokers: 2,
         servers: 2,
         global: "other-server-after = never",
@@ -65,7 +65,7 @@ fn replica_resumes_a_desktop_through_another_one_and_names_the_broken_link() {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn replica_without_servers_refuses_clients_unless_the_others_have_none_either() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         brokers: 2,
         servers: 2,
         open: true,
@@ -73,7 +73,7 @@ fn replica_without_servers_refuses_clients_unless_the_others_have_none_either() 
     });
     let (brokers, servers) = (site.lab.brokers(), site.lab.servers());
     let is_refused = |call: &Call| call.answer.as_ref().is_err_and(|it| it.contains("refused"));
-    let expect = |site: &Site, readiness: &str, is_expected: &dyn Fn(&Call) -> bool| {
+    let expect = |site: &LabSite, readiness: &str, is_expected: &dyn Fn(&Call) -> bool| {
         wait_until(|| {
             let readyz = site.script(BROKER, "curl -s http://127.0.0.1:7466/readyz || true");
             let call = site.caller.select(BROKER, "alice", "farm");
@@ -83,7 +83,7 @@ fn replica_without_servers_refuses_clients_unless_the_others_have_none_either() 
         });
     };
     let mut before = Conditions::default();
-    let mut change = |site: &Site, now: Conditions| {
+    let mut change = |site: &LabSite, now: Conditions| {
         firewall::change(&site.lab, &before, &now);
         before = now;
     };

@@ -9,7 +9,7 @@ use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa, password};
 use tests::wait::{Progress, wait_for, wait_until};
 
 use crate::autologin::take_keys_only;
-use crate::site::{Setup, Site};
+use crate::site::{LabSite, Setup};
 use user::User;
 
 pub(crate) const SERVER: HostName = HostName::server(1);
@@ -160,12 +160,12 @@ fn desktop_comes_back_after_faults_and_closes_with_the_login() {
 }
 
 /// Starts a farm with one server that shows desktops in browsers.
-fn up(brokers: u8, profiles: &str) -> Site {
+fn up(brokers: u8, profiles: &str) -> LabSite {
     up_with(brokers, profiles, |_| {})
 }
 
 /// Like [`up`]. `prepare` changes the hosts before the programs start.
-pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> Site {
+pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> LabSite {
     let ca = WebCa::new("Own web CA").unwrap();
     let setup = Setup {
         brokers,
@@ -179,7 +179,7 @@ pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> Si
     let lab = setup.hosts();
     take_keys_only(&lab, SERVER);
     prepare(&lab);
-    let site = Site::start(lab, setup);
+    let site = LabSite::start(lab, setup);
     site.lab
         .write(SERVER, "root", "/usr/local/bin/desk", DESK)
         .unwrap();
@@ -192,7 +192,7 @@ pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> Si
 }
 
 /// Kills the replica that shows the only desktop so far. Returns when the user sees it again.
-pub(crate) fn kill_replica_of_desktop(site: &Site, user: &User<'_>) {
+pub(crate) fn kill_replica_of_desktop(site: &LabSite, user: &User<'_>) {
     let shows = ["a browser shows a desktop"];
     let is_used = |broker: &HostName| !site.logged(*broker, &shows).is_empty();
     let (used, other): (Vec<_>, Vec<_>) = site.lab.brokers().into_iter().partition(is_used);
@@ -202,7 +202,7 @@ pub(crate) fn kill_replica_of_desktop(site: &Site, user: &User<'_>) {
 }
 
 /// Waits until alice has one session, in this state. Returns its ID.
-fn only_session(site: &Site, state: &str) -> String {
+fn only_session(site: &LabSite, state: &str) -> String {
     wait_until(
         || match site.lab.sessions(SERVER, "alice").unwrap().as_slice() {
             [only] if only.state == state => Progress::Ready(only.id.clone()),
@@ -211,7 +211,7 @@ fn only_session(site: &Site, state: &str) -> String {
     )
 }
 
-fn in_session(site: &Site, script: &str) -> String {
+fn in_session(site: &LabSite, script: &str) -> String {
     let script = format!("export DISPLAY=$(cat ~/display); {script}");
     let output = site.lab.exec(SERVER, "alice", &["sh", "-c", &script]);
     output.unwrap_or_else(|error| format!("{error:#}"))
@@ -219,7 +219,7 @@ fn in_session(site: &Site, script: &str) -> String {
 
 /// Waits until the session has the size of the page.
 #[track_caller]
-fn assert_follows(site: &Site, size: &str) {
+fn assert_follows(site: &LabSite, size: &str) {
     wait_until(|| {
         let found = in_session(site, "xdpyinfo | grep dimensions");
         Progress::when(found.contains(&format!(" {size} ")), || {
@@ -229,7 +229,7 @@ fn assert_follows(site: &Site, size: &str) {
 }
 
 #[track_caller]
-fn wait_until_typed(site: &Site, expected: &str) {
+fn wait_until_typed(site: &LabSite, expected: &str) {
     wait_until(|| {
         let typed = in_session(site, "cat ~/typed");
         Progress::when(typed == expected, || typed)
@@ -237,7 +237,7 @@ fn wait_until_typed(site: &Site, expected: &str) {
 }
 
 /// The VNC server has no TCP port, and bob can open neither its socket nor its display.
-fn assert_screen_is_private(site: &Site) {
+fn assert_screen_is_private(site: &LabSite) {
     let listening = site.script(SERVER, "ss -Hltnp");
     assert!(!listening.contains("Xtigervnc"), "{listening}");
     let arguments = site.script(SERVER, "pgrep -a Xtigervnc");
@@ -259,7 +259,7 @@ fn assert_screen_is_private(site: &Site) {
     }
 }
 
-fn wait_until_nothing_is_left(site: &Site) {
+fn wait_until_nothing_is_left(site: &LabSite) {
     let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre)'; ls -d /tmp/x2gobroker-screen-* /tmp/.X?????-lock 2>&-";
     wait_until(|| {
         let left = site.script(SERVER, &format!("set +e; {find}; true"));

@@ -4,13 +4,13 @@ use tests::lab::ClientRelease;
 
 use crate::mesh::operate;
 use crate::requests::USED_BEFORE;
-use crate::site::{BROKER, Site};
+use crate::site::{BROKER, LabSite};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn x2goclient_reports_events_until_its_session_is_terminated() {
     let keys = "client-events = true\nclient-live-event = 2\n";
-    let site = Site::open(keys);
+    let site = LabSite::open(keys);
     for release in ClientRelease::ALL {
         println!("{release:?}");
         site.lab.use_client(release).unwrap();

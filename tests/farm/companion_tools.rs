@@ -2,7 +2,7 @@
 
 use tests::lab::{HostName, Lab, SERVICE};
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const SERVER: HostName = HostName::server(1);
 const AGENT: &str = "/usr/lib/x2go/x2gobroker-agent";
@@ -10,7 +10,7 @@ const AGENT: &str = "/usr/lib/x2go/x2gobroker-agent";
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn companion_tools_create_authorize_and_use_a_key() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 1,
         open: true,
         ..Setup::default()

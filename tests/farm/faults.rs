@@ -12,7 +12,7 @@ use tests::faults::{Schedule, Shape, check, setting};
 use tests::lab::{HostName, Lab, SERVICE, farm_user, password};
 
 use crate::mesh::STATE;
-use crate::site::{Setup, Site};
+use crate::site::{LabSite, Setup};
 use operator::Operator;
 use users::Users;
 
@@ -54,7 +54,7 @@ fn promises_hold_under_random_faults() {
         prepare(&lab, host, shape);
     }
     let mut users = Users::new(&lab, &schedule);
-    let mut site = Site::start(lab, setup);
+    let mut site = LabSite::start(lab, setup);
     users.begin();
 
     thread::scope(|scope| {

@@ -5,7 +5,7 @@ use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::operate;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const SERVER: HostName = HostName::server(1);
 /// Shell command that runs as a process with the name and arguments of an x2goagent.
@@ -15,7 +15,7 @@ const PROFILES: &str = "[farm]\nname=Farm\nhost=s1\ncommand=TERMINAL\nuser=BROKE
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn sessions_are_offered_only_if_their_process_belongs_to_the_user() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 1,
         profiles: PROFILES,
         ..Setup::default()

@@ -4,7 +4,7 @@ use tests::lab::HostName;
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::operate_farm;
-use crate::site::{AGENT_CONFIG, BROKER, Setup, Site};
+use crate::site::{AGENT_CONFIG, BROKER, LabSite, Setup};
 
 const SERVER: HostName = HostName::server(1);
 
@@ -14,7 +14,7 @@ const LIMITS: &str = r#"suspended_session_limit = "3s"\nsuspended_session_notice
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn forgotten_sessions_end_with_an_event() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 1,
         ..Setup::default()
     });
@@ -33,7 +33,7 @@ fn forgotten_sessions_end_with_an_event() {
 }
 
 /// Suspends a session of alice, and returns its ID. A limit would end it, but not the running session of bob.
-fn suspend_session(site: &Site) -> String {
+fn suspend_session(site: &LabSite) -> String {
     let (_alice, forgotten) = site.start_session(BROKER, "alice", "Farm");
     let (_bob, running) = site.start_session(BROKER, "bob", "Farm");
     operate_farm(&site.lab, &["suspend", &forgotten.id]);

@@ -11,7 +11,7 @@ use tests::process::Process;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
 use crate::mesh::operate_farm;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 use crate::xpra_lab::start_gateway;
 use ways::{Held, Sent, Way};
 
@@ -148,9 +148,10 @@ fn every_way_in_passes_every_gate() {
 fn credentials_serve_one_purpose_until_an_operator_ends_them() {
     let ca = WebCa::new("web").unwrap();
     let (mut site, _session) = up(&ca, 2);
-    let log_in = |site: &Site, way: Way| way.log_in(&site.lab, BROKER, RIGHT).unwrap();
-    let works =
-        |site: &Site, way: Way, broker, held: &Held| way.resume(&site.lab, broker, held).is_some();
+    let log_in = |site: &LabSite, way: Way| way.log_in(&site.lab, BROKER, RIGHT).unwrap();
+    let works = |site: &LabSite, way: Way, broker, held: &Held| {
+        way.resume(&site.lab, broker, held).is_some()
+    };
 
     let cookie = log_in(&site, Way::UserPage);
     let (name, in_cookie) = cookie.0.split_once('.').unwrap();
@@ -214,7 +215,7 @@ fn credentials_serve_one_purpose_until_an_operator_ends_them() {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         global: "[operators]\ngroup = x2gobroker-operators",
         ..Setup::default()
     });
@@ -232,8 +233,8 @@ fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
 }
 
 /// Starts a farm in which alice has an xpra session on s1.
-fn up(ca: &WebCa, brokers: u8) -> (Site, Process) {
-    let site = Site::up(Setup {
+fn up(ca: &WebCa, brokers: u8) -> (LabSite, Process) {
+    let site = LabSite::up(Setup {
         brokers,
         ..setup(ca, GLOBAL, PROFILE)
     });
@@ -265,7 +266,7 @@ fn setup<'a>(ca: &'a WebCa, global: &'a str, profiles: &'a str) -> Setup<'a> {
 }
 
 /// Replaces the lines of `[global]` for the running gateway.
-fn configure_gateway(site: &Site, global: &str) {
+fn configure_gateway(site: &LabSite, global: &str) {
     let file = "/etc/x2go/broker/gateway.conf";
     site.script(
         BROKER,

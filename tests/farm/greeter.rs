@@ -7,7 +7,7 @@ use serde_json::Value;
 use tests::lab::{CLIENT_HOST, password};
 use tests::wait::now;
 
-use crate::site::{Setup, Site};
+use crate::site::{LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
@@ -17,7 +17,7 @@ fn greeter_gets_the_servers_of_the_user() {
         profiles: RECORDED_PROFILES,
         ..Setup::default()
     };
-    let site = Site::up(setup);
+    let site = LabSite::up(setup);
     // remote-logon-service shows the login form if HEAD of its URL returns 200.
     for path in ["/uccs/inifile/", "/uccs/inifile"] {
         let head = curl(&site, &["--head", &format!("http://broker1:8080{path}")]);
@@ -65,7 +65,7 @@ fn greeter_gets_the_servers_of_the_user() {
 }
 
 /// Runs remote-logon-config-agent for alice and returns the server list that it prints.
-fn greeter(site: &Site, root: &str, api: &str, password: &str) -> anyhow::Result<Value> {
+fn greeter(site: &LabSite, root: &str, api: &str, password: &str) -> anyhow::Result<Value> {
     // As remote-logon-service starts it: the URL in the environment, the password on stdin.
     let script = "echo \"$1\" | SERVER_ROOT=\"http://broker1:8080$2\" API_VERSION=\"$3\" \
                   remote-logon-config-agent alice";
@@ -75,7 +75,7 @@ fn greeter(site: &Site, root: &str, api: &str, password: &str) -> anyhow::Result
 }
 
 /// Returns the answer to a request, head and body.
-fn curl(site: &Site, arguments: &[&str]) -> String {
+fn curl(site: &LabSite, arguments: &[&str]) -> String {
     let argv = [&["curl", "-sS", "--include", "--max-time", "20"], arguments].concat();
     site.lab.exec(CLIENT_HOST, "desk", &argv).unwrap()
 }

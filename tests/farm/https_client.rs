@@ -3,14 +3,14 @@
 use tests::lab::{CLIENT_HOST, ClientRelease, Desktop, HostName, Login, WebCa, password};
 use tests::wait::{Progress, now, wait_until};
 
-use crate::site::{Setup, Site};
+use crate::site::{LabSite, Setup};
 use crate::ssh_broker;
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn x2goclient_starts_a_session_over_https_with_pam_through_each_replica() {
     let ca = WebCa::new("Own web CA").unwrap();
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         brokers: 3,
         servers: 1,
         http: "https-bind = 0.0.0.0:8443",
@@ -43,7 +43,7 @@ fn x2goclient_starts_a_session_over_https_with_pam_through_each_replica() {
 #[ignore = "needs root and X2Go software"]
 fn x2goclient_trusts_the_right_broker_and_asks_again_after_a_wrong_password() {
     let (own, foreign) = (WebCa::new("Own").unwrap(), WebCa::new("Foreign").unwrap());
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         // x2goclient tests port 443 regardless of the URL, and SSH on the same host.
         http: "https-bind = 0.0.0.0:443",
         web: Some(&own),
@@ -89,7 +89,7 @@ fn x2goclient_trusts_the_right_broker_and_asks_again_after_a_wrong_password() {
 }
 
 /// The test in the tool bar succeeds before the user logs in.
-fn check_connectivity_test(site: &Site) {
+fn check_connectivity_test(site: &LabSite) {
     let login = login("http://broker1:8080/plain/");
     let mut desktop = Desktop::open(&site.lab, login, &["--connectivity-test"]).unwrap();
     let title = desktop.click_for_message(CONNECTIVITY_TEST_AT).unwrap();
@@ -113,7 +113,7 @@ fn login(broker_url: &str) -> Login<'_> {
 }
 
 /// Copies a CA certificate to the client host, and returns the option to trust it.
-fn trust(site: &Site, name: &str, ca: &WebCa) -> String {
+fn trust(site: &LabSite, name: &str, ca: &WebCa) -> String {
     let path = format!("/home/desk/{name}.pem");
     let text = ca.certificate().unwrap();
     site.lab.write(CLIENT_HOST, "desk", &path, &text).unwrap();

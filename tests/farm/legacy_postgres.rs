@@ -7,7 +7,7 @@ use tests::lab::{Caller, DATABASE_HOST, HostName, Lab, SERVICE};
 use tests::wait::{Progress, wait_until};
 
 use crate::legacy::{check_temporary_key, wait_until_key_is_gone};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const BUSY: HostName = HostName::server(1);
 const IDLE: HostName = HostName::server(2);
@@ -53,7 +53,7 @@ fn sessions_in_a_shared_database_are_offered_only_on_their_own_reachable_server(
         lab.install_legacy_agent(server, &packages).unwrap();
     }
     lab.authorise_broker(BROKER, &[BUSY, IDLE]).unwrap();
-    let farm = Site::start(lab, setup);
+    let farm = LabSite::start(lab, setup);
     let caller = &farm.caller;
     let (desk, session) = farm.start_session(BROKER, "alice", "One");
     assert_eq!(session.server, BUSY);

@@ -6,7 +6,7 @@ use tests::lab::debian::{LEGACY_AGENT, fetch};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::install_shim;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const SECOND: HostName = HostName::server(2);
 const PROFILES: &str = terminal_profiles!(
@@ -38,7 +38,7 @@ fn local_agents_find_sessions_on_other_servers() {
     // The broker host uses the session database of the two servers, so no SSH is needed.
     lab.use_shared_database(BROKER).unwrap();
     lab.install_legacy_agent(BROKER, &packages).unwrap();
-    let site = Site::start(lab, setup);
+    let site = LabSite::start(lab, setup);
 
     // Golden case local-select: a farm without sessions.
     let new = site.caller.select(BROKER, "alice", "farm");
@@ -72,7 +72,7 @@ fn local_agents_find_sessions_on_other_servers() {
 }
 
 /// Asserts that the list shows the state of alice's session, and its host first.
-fn check_status(site: &Site, state: &str) {
+fn check_status(site: &LabSite, state: &str) {
     // On a busy machine, the agent can miss its deadline. The list has no sessions then.
     let answer = wait_until(|| {
         let answer = site.caller.list(BROKER, "alice").answer.unwrap();
@@ -91,7 +91,7 @@ fn check_status(site: &Site, state: &str) {
 
 /// Asserts that selecting the profile with both servers offers alice's session on the second one,
 /// with the fields of its PostgreSQL record.
-fn check_offer(site: &Site, id: &str) {
+fn check_offer(site: &LabSite, id: &str) {
     let call = site.caller.select(BROKER, "alice", "farm");
     println!("selectsession took {:.1?}", call.took);
     assert_eq!(call.server().unwrap(), "s2");

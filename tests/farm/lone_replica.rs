@@ -5,12 +5,12 @@ use std::time::Duration;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
 use crate::mesh::STATE;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn replica_that_starts_alone_waits_for_the_agents_that_it_knows() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         open: true,
         ..Setup::default()
@@ -28,7 +28,7 @@ fn replica_that_starts_alone_waits_for_the_agents_that_it_knows() {
     site.start_replica(BROKER);
     let listening = ["listening for HTTP"];
     site.replica(BROKER).wait_for_log(&listening).unwrap();
-    let selected = |site: &Site| {
+    let selected = |site: &LabSite| {
         let call = site.caller.select(BROKER, "alice", "farm");
         let server = call.server().unwrap().to_owned();
         Progress::when(["s1", "s2"].contains(&&*server), || server)

@@ -7,12 +7,12 @@ use tests::lab::HostName;
 use tests::wait::{Progress, wait_until};
 
 use crate::operator_commands::{masked, run};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn pages_show_what_the_commands_print() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         brokers: 2,
         servers: 3,
         open: true,
@@ -47,7 +47,7 @@ fn pages_show_what_the_commands_print() {
 }
 
 /// Waits until the output of a command contains `awaited`, and is what a page shows below this command.
-fn check(site: &Site, page: &str, arguments: &str, awaited: &str) {
+fn check(site: &LabSite, page: &str, arguments: &str, awaited: &str) {
     let command = format!("x2gobrokerctl {arguments}");
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs")

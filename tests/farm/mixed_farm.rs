@@ -9,7 +9,7 @@ use tests::wait::{Progress, now, wait_until};
 
 use crate::legacy::{check_temporary_key, wait_until_key_is_gone};
 use crate::mesh::PROFILES_PATH;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const LEGACY: HostName = HostName::server(1);
 const MESH_SERVERS: [HostName; 2] = [HostName::server(2), HostName::server(3)];
@@ -69,7 +69,7 @@ fn sessions_and_keys_work_on_legacy_and_mesh_servers() {
     lab.authorise_broker(BROKER, &[LEGACY]).unwrap();
     let known_hosts = lab.exec(BROKER, SERVICE, &["cat", KNOWN_HOSTS]).unwrap();
     lab.write(BROKER, SERVICE, KNOWN_HOSTS, "").unwrap();
-    let site = Site::start(lab, setup);
+    let site = LabSite::start(lab, setup);
     check_host_key_policy(&site, &known_hosts);
     let answer = site.caller.list(BROKER, "bob").answer.unwrap();
     let autologin = answer.profile("auto").unwrap().option("autologin");
@@ -82,7 +82,7 @@ fn sessions_and_keys_work_on_legacy_and_mesh_servers() {
 }
 
 /// `known_hosts` has the key of the legacy server, which the broker does not know yet.
-fn check_host_key_policy(site: &Site, known_hosts: &str) {
+fn check_host_key_policy(site: &LabSite, known_hosts: &str) {
     let known = || site.script(BROKER, &format!("cat {KNOWN_HOSTS}"));
     let server = |profile: &str| {
         let answer = site.caller.select(BROKER, "bob", profile).answer.unwrap();
@@ -109,7 +109,7 @@ fn check_host_key_policy(site: &Site, known_hosts: &str) {
     }
 }
 
-fn check_placement(site: &Site) {
+fn check_placement(site: &LabSite) {
     let mut placed = BTreeMap::<String, usize>::new();
     let mut place = |number| {
         let call = site.caller.select(BROKER, &farm_user(number), "farm");
@@ -131,7 +131,7 @@ fn check_placement(site: &Site) {
 }
 
 /// A session on the legacy server is found, suspended and resumed.
-fn check_session(site: &Site) {
+fn check_session(site: &LabSite) {
     let (desktop, session) = site.start_session(BROKER, "alice", "Old");
     assert_eq!(session.server, LEGACY);
     let listed = site.caller.list(BROKER, "alice");
@@ -164,7 +164,7 @@ fn check_session(site: &Site) {
 }
 
 /// A missed listing may be due to the user's home directory, so the first logins wait as well.
-fn check_unreachable_server(site: &Site) {
+fn check_unreachable_server(site: &LabSite) {
     site.lab.cut_off(LEGACY).unwrap();
     let mut users = (41..=N_USERS).cycle();
     let mut log_in = || {

@@ -11,7 +11,7 @@ use tests::wait::{Progress, wait_until};
 
 use crate::forged_sessions::start_session_process;
 use crate::requests::{REFUSAL, StopFlag, granted, list, select, status};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
 const RIGHT: &str = "R1ght-pl4nted-passw0rd";
@@ -26,7 +26,7 @@ const LOG: &str = "debug,broker=trace,gateway=trace,runtime=trace,gossip=trace,p
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn secrets_do_not_leak_into_logs_processes_or_core_dumps() {
-    let mut farm = Site::up(Setup {
+    let mut farm = LabSite::up(Setup {
         servers: 1,
         global: "allow-password-change = true",
         http: REFUSAL,
@@ -78,7 +78,7 @@ fn secrets_do_not_leak_into_logs_processes_or_core_dumps() {
 }
 
 /// Sends valid and invalid secrets in every kind of request.
-fn use_secrets(farm: &Site, secrets: &Mutex<Vec<String>>) {
+fn use_secrets(farm: &LabSite, secrets: &Mutex<Vec<String>>) {
     thread::scope(|scope| {
         for user in ["alice", "bob", "nobody-here", "x y", "root"] {
             scope.spawn(move || {
@@ -168,7 +168,7 @@ fn watch_processes(secrets: &Mutex<Vec<String>>, stop: &StopFlag) -> Seen {
     seen
 }
 
-fn check_core_dumps(farm: &mut Site) {
+fn check_core_dumps(farm: &mut LabSite) {
     let authservice = farm.authservice(BROKER).pid();
     let limits = fs::read_to_string(format!("/proc/{authservice}/limits")).unwrap();
     assert!(allows_no_core(&limits), "{limits}");
@@ -188,7 +188,7 @@ fn allows_no_core(limits: &str) -> bool {
     fields.take(2).eq(["0", "0"])
 }
 
-fn check_files(farm: &Site, secrets: &[String]) {
+fn check_files(farm: &LabSite, secrets: &[String]) {
     let mut n_lines = 0;
     for process in farm.programs() {
         let log = fs::read(process.log_path()).unwrap();

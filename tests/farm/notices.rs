@@ -8,7 +8,7 @@ use tests::wait::{Progress, wait_until};
 use crate::mesh::operate_farm;
 use crate::operator_page::{install_scripts, save_pictures};
 use crate::packaged_hosts::shell;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const SERVER: HostName = HostName::server(1);
 const TEXT: &str = "Grüße: Обновление в 20:00 <b>&</b> C:\\new";
@@ -17,7 +17,7 @@ const TEXT: &str = "Grüße: Обновление в 20:00 <b>&</b> C:\\new";
 #[ignore = "needs root and X2Go software"]
 fn user_with_a_private_tmp_is_warned_of_a_drain_and_reads_afterwards_what_happened() {
     let ca = WebCa::new("Own web CA").unwrap();
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 1,
         global: "allow-password-change = yes",
         http: "https-bind = 0.0.0.0:8443\nuser-page = yes",
@@ -97,7 +97,7 @@ fn user_with_a_private_tmp_is_warned_of_a_drain_and_reads_afterwards_what_happen
 }
 
 /// Lets alice set a new password in Chromium, read her notices, and use the password with X2Go Client.
-fn replace_expired_password(site: &Site) {
+fn replace_expired_password(site: &LabSite) {
     site.script(BROKER, "chage --lastday 0 alice");
     let script = "/run/notices.py";
     install_scripts(&site.lab, script, include_str!("notices.py"));
@@ -117,7 +117,7 @@ fn replace_expired_password(site: &Site) {
     desktop.wait_for_text("Farm").unwrap();
 }
 
-fn wait_for_mail(site: &Site, start: &str) {
+fn wait_for_mail(site: &LabSite, start: &str) {
     wait_until(|| {
         let mail = site.script(SERVER, "cat /var/tmp/mail");
         Progress::when(mail.lines().any(|line| line.starts_with(start)), || mail)

@@ -3,13 +3,13 @@
 use tests::lab::{HostName, Lab, WebCa};
 
 use crate::forged_sessions::add_session;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn operators_see_the_farm_and_drain_servers_in_a_browser() {
     let ca = WebCa::new("Own web CA").unwrap();
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         // Alice is a member.
         global: "[operators]\ngroup = x2gobroker-operators\nbind = 0.0.0.0",

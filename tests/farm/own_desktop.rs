@@ -5,12 +5,12 @@ use std::path::Path;
 use tests::lab::{ClientRelease, Desktop, Login};
 use tests::wait::{Progress, wait_until};
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn user_gets_the_same_desktop_while_its_host_lives_and_another_one_afterwards() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         global: "other-server-after = never",
         ..Setup::default()

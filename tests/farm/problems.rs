@@ -7,7 +7,7 @@ use tests::wait::{Progress, wait_for};
 use std::time::Duration;
 
 use crate::mesh::{OPERATOR, PROFILES_PATH, enrol, program};
-use crate::site::{AGENT_CONFIG, BROKER, Setup, Site};
+use crate::site::{AGENT_CONFIG, BROKER, LabSite, Setup};
 
 const OTHER_BROKER: HostName = HostName::broker(2);
 const SERVER: HostName = HostName::server(1);
@@ -15,7 +15,7 @@ const SERVER: HostName = HostName::server(1);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         brokers: 2,
         servers: 1,
         open: true,
@@ -48,7 +48,7 @@ fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 1,
         ..Setup::default()
     });
@@ -85,7 +85,7 @@ fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn doctor_on_a_server_reports_its_problem_once() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 1,
         open: true,
         agent: "operators = \"wardens\"",

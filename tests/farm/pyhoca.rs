@@ -3,13 +3,13 @@
 use tests::lab::Pyhoca;
 use tests::wait::{Progress, now, wait_until};
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 use crate::x2goclient::sessions;
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn pyhoca_lists_profiles_and_starts_a_session_on_the_chosen_server() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 2,
         ..Setup::default()
     });

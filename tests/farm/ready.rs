@@ -4,7 +4,7 @@ use tests::lab::{HostName, SERVICE};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::{OPERATOR, program};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
@@ -28,7 +28,7 @@ acl-users-allow=user009
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn servers_are_not_ready_while_a_login_would_fail_and_check_login_names_the_step() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         open: true,
         profiles: PROFILES,
@@ -54,7 +54,7 @@ fn servers_are_not_ready_while_a_login_would_fail_and_check_login_names_the_step
     check_faults_of_servers(&site);
 }
 
-fn check_faults_of_users(site: &Site) {
+fn check_faults_of_users(site: &LabSite) {
     site.script(
         S1,
         "printf 'Match Group team-b\\nAllowTcpForwarding no\\n' >>/etc/ssh/sshd_config",
@@ -93,7 +93,7 @@ fn check_faults_of_users(site: &Site) {
     assert_has(&ctl(site, "status"), "s1 ready");
 }
 
-fn check_faults_of_servers(site: &Site) {
+fn check_faults_of_servers(site: &LabSite) {
     site.script(S1, "mount -t tmpfs -o size=64k,mode=1777 full /tmp");
     wait_for_text(site, "status", "s1 not ready \"/tmp is full\"");
     assert_has(&ctl(site, "doctor"), "s1: /tmp is full; free some space");
@@ -116,7 +116,7 @@ fn check_faults_of_servers(site: &Site) {
 }
 
 /// Returns the server in the answer, once there is one: on a busy machine, agents can answer too late.
-fn server_of(site: &Site, user: &str, profile: &str) -> String {
+fn server_of(site: &LabSite, user: &str, profile: &str) -> String {
     let fields = [
         ("task", "selectsession"),
         ("user", user),
@@ -139,7 +139,7 @@ fn server_of(site: &Site, user: &str, profile: &str) -> String {
 }
 
 /// Returns the output of x2gobrokerctl and its exit code, with single spaces.
-fn ctl(site: &Site, command: &str) -> String {
+fn ctl(site: &LabSite, command: &str) -> String {
     let ctl = program("x2gobrokerctl");
     let script = format!("{ctl} --identity {OPERATOR} --replica broker1 {command}; echo exit $?");
     let text = site
@@ -149,7 +149,7 @@ fn ctl(site: &Site, command: &str) -> String {
     Vec::from_iter(text.split_whitespace()).join(" ")
 }
 
-fn wait_for_text(site: &Site, command: &str, part: &str) -> String {
+fn wait_for_text(site: &LabSite, command: &str, part: &str) -> String {
     wait_until(|| match ctl(site, command) {
         text if text.contains(part) => Progress::Ready(text),
         text => Progress::NotYet(text),

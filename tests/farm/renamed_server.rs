@@ -4,14 +4,14 @@ use tests::lab::{ClientRelease, HostName};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::{enrol, operate_farm};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const RENAMED: HostName = HostName::server(1);
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn users_of_a_renamed_server_resume_their_sessions() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         open: true,
         ..Setup::default()

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tests::lab::{Call, HostName, password};
 
-use crate::site::Site;
+use crate::site::LabSite;
 
 /// The setting of `[http]` with which wrong passwords and AUTHIDs have a status of their own.
 pub(crate) const REFUSAL: &str = "refusal = 401";
@@ -38,7 +38,7 @@ pub(crate) fn select<'a>(user: &'a str, authid: &'a str) -> Vec<Field<'a>> {
 }
 
 /// Logs a user in with their password, and returns the AUTHID.
-pub(crate) fn log_in(site: &Site, broker: HostName, user: &str) -> String {
+pub(crate) fn log_in(site: &LabSite, broker: HostName, user: &str) -> String {
     granted(&site.ask(broker, &list(user, &password(user), ""))).unwrap()
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn status(call: &Call) -> u16 {
 }
 
 /// Gives the farm users from 1 to `last` the password `pw-USER` on all broker hosts.
-pub(crate) fn give_passwords(site: &Site, last: u32) {
+pub(crate) fn give_passwords(site: &LabSite, last: u32) {
     let script = format!(
         "perl -e 'for (1..{last}) {{ my $u = sprintf(\"user%03d\", $_); \
          print \"$u:\", crypt(\"pw-$u\", q($6$rounds=1000$thelab$)), \"\\n\" }}' | chpasswd -e"

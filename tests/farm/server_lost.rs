@@ -11,7 +11,7 @@ use tests::process::{Process, command, run};
 use tests::wait::{Progress, now, wait_until};
 
 use crate::mesh::{IDENTITY, program};
-use crate::site::Site;
+use crate::site::LabSite;
 
 const KILLED: HostName = HostName::broker(1);
 const OTHER: HostName = HostName::broker(2);
@@ -21,7 +21,7 @@ const LOST: HostName = HostName::server(2);
 #[ignore = "needs root and X2Go software"]
 fn no_login_fails_or_waits_when_a_replica_or_server_is_lost() {
     // These users keep reservations from earlier logins, which they would wait for by default.
-    let mut site = Site::open("other-server-after = 0");
+    let mut site = LabSite::open("other-server-after = 0");
     let mut users = Users::default();
     check_logins(&site, &mut users);
     check_reservations(&site);
@@ -47,7 +47,7 @@ fn no_login_fails_or_waits_when_a_replica_or_server_is_lost() {
     check_recovery(&site, &mut users);
 }
 
-fn check_logins(site: &Site, users: &mut Users) {
+fn check_logins(site: &LabSite, users: &mut Users) {
     let brokers = site.lab.brokers();
     for broker in &brokers {
         let answer = site.caller.list(*broker, "alice").answer.unwrap();
@@ -67,7 +67,7 @@ fn check_logins(site: &Site, users: &mut Users) {
 }
 
 /// A user with a reservation gets the same server through the other replica.
-fn check_reservations(site: &Site) {
+fn check_reservations(site: &LabSite) {
     for number in 380..400 {
         let user = farm_user(number);
         let calls = [KILLED, OTHER].map(|broker| site.caller.select(broker, &user, "farm"));
@@ -76,8 +76,8 @@ fn check_reservations(site: &Site) {
     }
 }
 
-fn check_killed_replica(site: &mut Site, users: &mut Users) {
-    let select = |site: &Site, broker| site.caller.select(broker, "alice", "farm");
+fn check_killed_replica(site: &mut LabSite, users: &mut Users) {
+    let select = |site: &LabSite, broker| site.caller.select(broker, "alice", "farm");
     let reserved = select(site, KILLED).server().unwrap().to_owned();
     site.replica(KILLED).kill().unwrap();
     let next = select(site, OTHER);
@@ -100,12 +100,12 @@ fn check_killed_replica(site: &mut Site, users: &mut Users) {
 }
 
 /// Logs users in before, during and after the loss of `LOST`, which `lose` causes.
-fn check_loss(site: &mut Site, users: &mut Users, lose: impl FnOnce(&mut Site)) {
+fn check_loss(site: &mut LabSite, users: &mut Users, lose: impl FnOnce(&mut LabSite)) {
     let brokers = site.lab.brokers();
     let before = users.log_in(site, &brokers, 60);
     println!("before:          {}", before.summary());
     assert!(before.at(LOST) > 0, "{before:?}");
-    let n_left = |site: &Site, broker| {
+    let n_left = |site: &LabSite, broker| {
         let left = ["member left", &format!("node={LOST}")];
         site.logged(broker, &left).len()
     };
@@ -158,7 +158,7 @@ fn follow_revocations(lab: &Lab, host: HostName) -> [Process; 2] {
 }
 
 /// Waits until every replica places sessions on `LOST` again.
-fn check_recovery(site: &Site, users: &mut Users) {
+fn check_recovery(site: &LabSite, users: &mut Users) {
     let begun = now();
     for broker in site.lab.brokers() {
         wait_until(|| {
@@ -184,14 +184,14 @@ struct Logins {
 
 impl Users {
     /// Logs in the next user, alternating between these replicas.
-    fn log_in_next(&mut self, site: &Site, brokers: &[HostName], logins: &mut Logins) {
+    fn log_in_next(&mut self, site: &LabSite, brokers: &[HostName], logins: &mut Logins) {
         self.n_logins += 1;
         let number = u32::try_from(1 + self.n_logins % N_USERS).unwrap();
         let broker = brokers[self.n_logins % brokers.len()];
         logins.add(&site.caller.select(broker, &farm_user(number), "farm"));
     }
 
-    fn log_in(&mut self, site: &Site, brokers: &[HostName], count: usize) -> Logins {
+    fn log_in(&mut self, site: &LabSite, brokers: &[HostName], count: usize) -> Logins {
         let mut logins = Logins::default();
         for _ in 0..count {
             self.log_in_next(site, brokers, &mut logins);

@@ -5,7 +5,7 @@ use tests::wait::{Progress, wait_until};
 
 use crate::forged_sessions::{start_session_process, write};
 use crate::mesh::{operate, operate_farm};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 /// Alice's desktop runs on s2, the second host of the `SHADOW` profile.
 const PROFILES: &str = "\
@@ -30,7 +30,7 @@ command=SHADOW
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn a_shadow_profile_leads_to_the_server_that_has_a_desktop() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         profiles: PROFILES,
         ..Setup::default()
@@ -83,7 +83,7 @@ fn a_shadow_profile_leads_to_the_server_that_has_a_desktop() {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn sessions_that_show_a_desktop_are_listed_and_not_offered() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 1,
         ..Setup::default()
     });
@@ -125,7 +125,7 @@ fn sessions_that_show_a_desktop_are_listed_and_not_offered() {
 }
 
 /// Selects the `SHADOW` profile and returns the server.
-fn watch(site: &Site, user: &str) -> String {
+fn watch(site: &LabSite, user: &str) -> String {
     let call = site.caller.select(BROKER, user, "watch");
     call.server().unwrap().to_owned()
 }

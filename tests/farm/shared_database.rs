@@ -6,7 +6,7 @@ use tests::wait::{Progress, now, wait_until};
 use crate::all_servers::without_ages;
 use crate::forged_sessions::start_session_process;
 use crate::mesh::{operate, program, wait_for_status};
-use crate::site::{AGENT_CONFIG, BROKER, Setup, Site};
+use crate::site::{AGENT_CONFIG, BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
@@ -27,8 +27,8 @@ const PG_CTL: &str = "cd /; programs=$(ls -d /usr/lib/postgresql/*/bin | tail -n
     -m fast -w \"$1\"";
 
 /// Starts two servers with a shared database, and gives their agents access to it.
-fn up() -> Site {
-    let site = Site::up(Setup {
+fn up() -> LabSite {
+    let site = LabSite::up(Setup {
         servers: 2,
         shared_database: true,
         ..Setup::default()

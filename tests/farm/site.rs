@@ -95,7 +95,7 @@ impl Setup<'_> {
 
 /// A lab that runs replicas, their authservices, and agents.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(crate) struct LabSite {
     // Dropped in this order: programs before their hosts.
     agents: BTreeMap<HostName, Process>,
     replicas: BTreeMap<HostName, Process>,
@@ -107,7 +107,7 @@ pub(crate) struct Site {
     pub(crate) lab: Lab,
 }
 
-impl Site {
+impl LabSite {
     /// Starts the farm, and returns once each replica knows all servers.
     pub(crate) fn up(setup: Setup<'_>) -> Self {
         Self::start(setup.hosts(), setup)

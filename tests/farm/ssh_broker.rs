@@ -5,7 +5,7 @@ use tests::process::Process;
 use tests::wait::now;
 
 use crate::mesh::program;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
 pub(crate) const URL: &str = "ssh://broker1:22/usr/bin/x2gobroker-ssh";
@@ -21,7 +21,7 @@ fn session_starts_over_ssh_with_password_key_kerberos_and_forced_command() {
         ssh: true,
         ..Setup::default()
     };
-    let site = Site::up(setup);
+    let site = LabSite::up(setup);
     let _sshd = start_sshd(&site.lab);
     let public = make_key(&site.lab);
     let [alice, bob, carol] = ["alice", "bob", "carol"].map(|user| Person {
@@ -53,7 +53,7 @@ fn session_starts_over_ssh_with_password_key_kerberos_and_forced_command() {
     }
 }
 
-fn check_access_control(site: &Site, [alice, bob, carol]: [&Person<'_>; 3]) {
+fn check_access_control(site: &LabSite, [alice, bob, carol]: [&Person<'_>; 3]) {
     let list = format!("{SSH} --user alice --task listsessions");
     let begun = now();
     let answer = alice.run(&site.lab, &list).unwrap();
@@ -81,7 +81,7 @@ fn check_access_control(site: &Site, [alice, bob, carol]: [&Person<'_>; 3]) {
 }
 
 fn client<'a>(
-    site: &'a Site,
+    site: &'a LabSite,
     broker_url: &str,
     user: &str,
     profile: &str,
@@ -96,7 +96,7 @@ fn client<'a>(
 }
 
 fn session_runs(
-    site: &Site,
+    site: &LabSite,
     mut desktop: Desktop<'_>,
     user: &str,
     log_in: impl FnOnce(&mut Desktop<'_>),
@@ -135,7 +135,7 @@ pub(crate) fn start_sshd(lab: &Lab) -> Process {
 }
 
 /// Gives bob a Kerberos ticket on the client host, and starts a second sshd that accepts it.
-fn start_kerberos(site: &Site) -> Process {
+fn start_kerberos(site: &LabSite) -> Process {
     for host in [CLIENT_HOST, BROKER] {
         site.script(host, &format!("printf '{REALM}' >/etc/krb5.conf"));
     }

@@ -2,7 +2,7 @@
 
 use tests::lab::{CLIENT_HOST, ClientRelease, farm_user};
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 /// No sshd runs on the second host.
 const PROFILES: &str = "[farm]\nname=Farm\nhost=client,broker1\ncommand=TERMINAL\n";
@@ -11,7 +11,7 @@ const PROFILES: &str = "[farm]\nname=Farm\nhost=client,broker1\ncommand=TERMINAL
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn sshd_of_debian_13_accepts_the_broker_host_after_many_checks() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         open: true,
         profiles: PROFILES,
         ..Setup::default()

@@ -6,13 +6,13 @@ use tests::wait::{Progress, wait_until};
 
 use crate::mesh::operate_farm;
 use crate::operator_page::{install_scripts, save_pictures};
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn users_end_only_their_own_stuck_sessions_in_a_browser() {
     let ca = WebCa::new("Own web CA").unwrap();
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         brokers: 2,
         servers: 1,
         http: "https-bind = 0.0.0.0:8443\nuser-page = yes",

@@ -4,7 +4,7 @@
 
 use tests::lab::{ClientRelease, Desktop, Login};
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
@@ -14,7 +14,7 @@ fn x2goclient_shows_and_starts_profiles_with_special_characters() {
         profiles: PROFILES,
         ..Setup::default()
     };
-    let site = Site::up(setup);
+    let site = LabSite::up(setup);
     for release in ClientRelease::ALL {
         site.lab.use_client(release).unwrap();
         let shown = shown_after_login(&site);
@@ -43,7 +43,7 @@ fn x2goclient_shows_and_starts_profiles_with_special_characters() {
 }
 
 /// Returns all texts that x2goclient shows after it got the profiles.
-fn shown_after_login(site: &Site) -> Vec<String> {
+fn shown_after_login(site: &LabSite) -> Vec<String> {
     let desktop = Desktop::log_in_with_texts(&site.lab, Login::new("alice", "")).unwrap();
     desktop.wait_for_text(LAST).unwrap()
 }

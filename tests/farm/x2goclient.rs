@@ -7,7 +7,7 @@ use tests::wait::{Progress, now, wait_until};
 
 use crate::forged_sessions::listen;
 use crate::mesh::{operate, operate_farm, wait_for_status};
-use crate::site::{Setup, Site};
+use crate::site::{LabSite, Setup};
 
 const FIRST: HostName = HostName::broker(1);
 const SECOND: HostName = HostName::broker(2);
@@ -15,7 +15,7 @@ const SECOND: HostName = HostName::broker(2);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
-    let mut site = Site::open("");
+    let mut site = LabSite::open("");
     let (mut desktop, session) = site.start_session(FIRST, "alice", "Farm");
     // This session has no desktop with notifications.
     let output = operate(&site.lab, session.server, &["message", "Update at 20:00"]);
@@ -91,7 +91,7 @@ fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 2,
         open: true,
         ..Setup::default()
@@ -133,7 +133,7 @@ fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn clients_take_over_a_session_that_the_agent_cannot_suspend() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 1,
         open: true,
         ..Setup::default()
@@ -158,7 +158,7 @@ fn clients_take_over_a_session_that_the_agent_cannot_suspend() {
 }
 
 /// Lets a program of bob listen on a port of a suspended session, which x2goserver has to replace.
-fn use_port(site: &Site, session: &ListedSession) -> Process {
+fn use_port(site: &LabSite, session: &ListedSession) -> Process {
     let port = format!(
         "sqlite3 /var/lib/x2go/x2go_sessions \"SELECT gr_port FROM sessions WHERE session_id = '{}'\"",
         session.id
@@ -168,7 +168,7 @@ fn use_port(site: &Site, session: &ListedSession) -> Process {
 }
 
 /// The calls return only once the session is suspended or terminated.
-fn check_setuid_program(site: &Site, session: &ListedSession) {
+fn check_setuid_program(site: &LabSite, session: &ListedSession) {
     let ask = |task: &[&str]| {
         let argv = [&[AGENT, "alice"], task].concat();
         site.lab.exec(session.server, SERVICE, &argv).unwrap()
@@ -186,7 +186,7 @@ fn check_setuid_program(site: &Site, session: &ListedSession) {
 }
 
 /// Waits until both replicas list the profile with this state.
-fn wait_until_listed(site: &Site, state: &str) {
+fn wait_until_listed(site: &LabSite, state: &str) {
     for broker in site.lab.brokers() {
         wait_until(|| {
             let answer = site.caller.list(broker, "alice").answer.unwrap();
@@ -198,13 +198,13 @@ fn wait_until_listed(site: &Site, state: &str) {
 }
 
 /// Returns the states in the output of x2golistsessions, which reports R if x2goagent still runs.
-fn listed_states(site: &Site, session: &ListedSession) -> Vec<String> {
+fn listed_states(site: &LabSite, session: &ListedSession) -> Vec<String> {
     let listed = site.lab.x2golistsessions(session.server, "alice").unwrap();
     listed.into_iter().map(|known| known.state).collect()
 }
 
 /// Returns alice's sessions on all servers.
-pub(crate) fn sessions(site: &Site) -> Vec<ListedSession> {
+pub(crate) fn sessions(site: &LabSite) -> Vec<ListedSession> {
     let servers = site.lab.servers().into_iter();
     servers
         .flat_map(|server| site.lab.sessions(server, "alice").unwrap())

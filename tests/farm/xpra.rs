@@ -5,7 +5,7 @@ use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::operate_farm;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 use crate::xpra_lab::{SERVER_CONFIG, Screen, Session, ask_gateway, ready, start_gateway};
 
 const ALICE: Session<'_> = Session {
@@ -34,7 +34,7 @@ const CAROL: Session<'_> = Session {
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn users_reach_only_their_own_xpra_sessions_on_another_host() {
-    let site = Site::up(Setup {
+    let site = LabSite::up(Setup {
         servers: 2,
         ..Setup::default()
     });

@@ -4,7 +4,7 @@
 use tests::lab::{CLIENT_HOST, HostName, SERVICE, password};
 use tests::wait::now;
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 use crate::xpra_lab::{QUIET, Screen, Session, UPLOAD_KEY, ask_gateway, ready, start_gateway};
 
 pub(crate) const SESSION: Session<'_> = Session {
@@ -15,8 +15,8 @@ pub(crate) const SESSION: Session<'_> = Session {
     place: "+20+20",
 };
 
-pub(crate) fn up() -> Site {
-    Site::up(Setup {
+pub(crate) fn up() -> LabSite {
+    LabSite::up(Setup {
         servers: 1,
         ..Setup::default()
     })

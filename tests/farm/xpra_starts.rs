@@ -2,12 +2,12 @@
 
 use tests::lab::password;
 
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn authservice_starts_programs_only_as_far_as_root_has_set_up_a_gateway() {
-    let site = Site::up(Setup::default());
+    let site = LabSite::up(Setup::default());
     site.script(BROKER, SET_UP);
     site.lab.write(BROKER, "root", "/run/ask.py", ASK).unwrap();
     site.script(BROKER, "chmod 644 /run/ask.py");
@@ -60,7 +60,7 @@ fn authservice_starts_programs_only_as_far_as_root_has_set_up_a_gateway() {
 }
 
 /// Logs a user in and asks for a new session, after a change of the host. Returns the answers, and what was started.
-fn ask(site: &Site, change: &str, caller: &str, user: &str) -> String {
+fn ask(site: &LabSite, change: &str, caller: &str, user: &str) -> String {
     let ask = format!("runuser -u {caller} -g x2gobroker -- python3 /run/ask.py");
     let script = format!(
         "CONF=/etc/x2go/x2gobroker.conf

@@ -10,7 +10,7 @@ use std::process::Command;
 use tests::http::HttpClient;
 use tests::plain::list_sessions;
 use tests::process::{command, run};
-use tests::site::{BROKER, PROFILES_FILE, Site};
+use tests::site::{BROKER, LoopbackSite, PROFILES_FILE};
 use tests::wait::{LIMIT, Progress, wait_until};
 
 use crate::small_farm::{PROFILES, field};
@@ -23,7 +23,7 @@ struct Background {
 }
 
 impl Background {
-    fn of(site: &Site) -> Self {
+    fn of(site: &LoopbackSite) -> Self {
         let pid_file = site.path("run/daemon.pid");
         Self {
             pid: fs::read_to_string(&pid_file).unwrap().trim().to_owned(),
@@ -80,8 +80,8 @@ impl Drop for Background {
 }
 
 /// Returns a site without agents, and the command that starts its daemon in the background.
-fn site(bind: &str) -> (Site, Command) {
-    let site = Site::create();
+fn site(bind: &str) -> (LoopbackSite, Command) {
+    let site = LoopbackSite::create();
     site.write(PROFILES_FILE, PROFILES);
     let config = site.write("x2gobroker.conf", &site.replica(BROKER, &[]));
     for folder in ["run", "logs"] {
@@ -199,7 +199,7 @@ fn daemon_drops_privileges_permanently_and_keeps_privileged_ports() {
 
 #[test]
 fn daemon_notifies_systemd_of_readiness_and_reloads() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     site.write(PROFILES_FILE, PROFILES);
     let config = site.write("x2gobroker.conf", &site.replica(BROKER, &[]));
     let socket = UnixDatagram::bind(site.path("notify")).unwrap();

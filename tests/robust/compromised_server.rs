@@ -17,7 +17,7 @@ use proto::v1::{self, Frame};
 use proto::{HostNames, Load, NodeId};
 use tests::bench::simulated_agents::{Server, SimulatedAgents};
 use tests::process::Process;
-use tests::site::Site;
+use tests::site::LoopbackSite;
 use tests::wait::{Progress, now, wait_for};
 use tokio::runtime::Runtime;
 use tokio_stream::StreamExt as _;
@@ -206,7 +206,10 @@ fn messages(own: &Identity, victim: (&str, u64, SocketAddr)) -> Vec<Vec<u8>> {
     let id = ("agent/s2", 1, address);
     let advert = signed(own, id, "0.1");
     let introduction = (ADVERT_KEY, advert.as_str(), 1);
-    let mut messages = vec![ack(id, &[introduction]), syn(Site::FARM, &[(id, 1)])];
+    let mut messages = vec![
+        ack(id, &[introduction]),
+        syn(LoopbackSite::FARM, &[(id, 1)]),
+    ];
 
     // Many keys of a known member. Compressed, they take a few KB.
     let padding = "x".repeat(2000);
@@ -219,12 +222,12 @@ fn messages(own: &Identity, victim: (&str, u64, SocketAddr)) -> Vec<Vec<u8>> {
     // Members that don't exist.
     let names: Vec<_> = (0..900).map(|n| format!("agent/invented{n}")).collect();
     let invented = names.iter().map(|name| ((name.as_str(), 1, address), 9));
-    messages.push(syn(Site::FARM, &invented.collect::<Vec<_>>()));
+    messages.push(syn(LoopbackSite::FARM, &invented.collect::<Vec<_>>()));
     // Generations of our own.
     for generation in 2..100 {
         let id = ("agent/s2", generation, address);
         messages.push(ack(id, &[(ADVERT_KEY, &signed(own, id, ""), 1)]));
-        messages.push(syn(Site::FARM, &[(id, generation)]));
+        messages.push(syn(LoopbackSite::FARM, &[(id, generation)]));
     }
     // Adverts of another member.
     let forged = signed(own, victim, "9.9");

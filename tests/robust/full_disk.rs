@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tests::http::HttpClient;
 use tests::plain::select_session;
 use tests::process::{command, run};
-use tests::site::{PROFILES_FILE, Site};
+use tests::site::{LoopbackSite, PROFILES_FILE};
 use tests::wait::{Progress, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm, is_placed};
@@ -41,7 +41,7 @@ impl Drop for FullDisk {
 #[test]
 #[ignore = "needs root"]
 fn programs_start_and_drain_with_a_full_disk_and_report_it() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let disks = ["s1-state", "broker1-state"].map(|name| FullDisk::mount(site.path(name)));
     let farm = SmallFarm::up_at(site.clone(), Plan::ONE_SERVER);
     farm.log_in("alice");
@@ -63,7 +63,7 @@ fn programs_start_and_drain_with_a_full_disk_and_report_it() {
 #[test]
 #[ignore = "needs root"]
 fn broker_without_a_farm_starts_with_a_full_disk() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let disk = FullDisk::mount(site.path("state"));
     let profiles = site.write(PROFILES_FILE, "[farm]\nhost=s1 (127.0.0.1:22001)\n");
     let text = format!(

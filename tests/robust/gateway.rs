@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tests::binaries;
 use tests::process::{Process, command};
-use tests::site::Site;
+use tests::site::LoopbackSite;
 use tests::wait::{LIMIT, Progress, wait_until};
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
@@ -86,13 +86,13 @@ impl DeadSession {
     }
 }
 
-pub(crate) fn start_gateway(site: &Site, users: &str) -> (Process, SocketAddr) {
+pub(crate) fn start_gateway(site: &LoopbackSite, users: &str) -> (Process, SocketAddr) {
     start_gateway_with(site, users, "")
 }
 
 /// `settings` are further lines of `[gateway]`, and perhaps other sections.
 pub(crate) fn start_gateway_with(
-    site: &Site,
+    site: &LoopbackSite,
     users: &str,
     settings: &str,
 ) -> (Process, SocketAddr) {
@@ -100,7 +100,7 @@ pub(crate) fn start_gateway_with(
 }
 
 pub(crate) fn start_gateway_with_login(
-    site: &Site,
+    site: &LoopbackSite,
     login: &str,
     users: &Path,
     settings: &str,
@@ -133,7 +133,7 @@ pub(crate) fn attach(gateway: SocketAddr) -> TcpStream {
 
 #[test]
 fn dead_clients_and_sessions_affect_only_each_other() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let (session, dead) = (start_session(), DeadSession::new());
     let users = format!(
         "root|x|nobody|nobody|tcp://{session}/||\nfoo|x|nobody|nobody|tcp://{}/||\n",
@@ -206,7 +206,7 @@ fn get_page_of_sessions(gateway: SocketAddr, certificate: &Path) -> String {
 
 #[test]
 fn browser_is_told_that_its_network_has_too_many_connections() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let identity = site.issue("broker", "broker1");
     let certificate = identity.join(pki::LEAF_CERTIFICATE);
     let pages = site.path("pages");
@@ -231,7 +231,7 @@ fn browser_is_told_that_its_network_has_too_many_connections() {
 
 #[test]
 fn xpra_is_served_through_a_websocket() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let session = start_session();
     let users = format!("root|x|nobody|nobody|tcp://{session}/,tcp://127.0.0.1:1/||\n");
     let (_gateway, address) = start_gateway(&site, &users);
@@ -271,7 +271,7 @@ fn xpra_is_served_through_a_websocket() {
 /// The HTML5 client of xpra 3 sends a file as one message.
 #[test]
 fn large_upload_of_a_browser_reaches_the_session() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let session = listener.local_addr().unwrap();
     let received = thread::spawn(move || {
@@ -333,7 +333,7 @@ fn web_server_gets_logins_that_are_not_for_the_gateway() {
     let web_server = start_web_server();
     let users = format!("root|x|nobody|nobody|tcp/{}||\n", start_session());
     for has_pages in [false, true] {
-        let site = Site::create();
+        let site = LoopbackSite::create();
         let mut settings = format!("web-server = http://{web_server}/\n");
         if has_pages {
             let pages = site.path("pages");
@@ -355,7 +355,7 @@ fn web_server_gets_logins_that_are_not_for_the_gateway() {
 
 #[test]
 fn web_server_gets_requests_that_are_not_about_xpra() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let web_server = start_web_server();
     let pages = site.path("pages");
     std::fs::create_dir(&pages).unwrap();
@@ -400,7 +400,7 @@ fn web_server_gets_requests_that_are_not_about_xpra() {
 
 #[test]
 fn client_is_told_that_its_session_has_another_version() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let session = listener.local_addr().unwrap();
     thread::spawn(move || {
@@ -432,7 +432,7 @@ fn client_is_told_that_its_session_has_another_version() {
 
 #[test]
 fn malformed_packets_are_refused_with_a_reason() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let (_gateway, address) = start_gateway(&site, "");
     for (bytes, reason) in [
         // A packet of 2 GB, one that is encrypted, one in YAML, and one that is not a hello.

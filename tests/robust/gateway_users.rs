@@ -12,7 +12,7 @@ use gateway::hello::{Changes, Hello};
 use gateway::packet::{Header, parts};
 use proto::Secret;
 use tests::process::{command, field, run};
-use tests::site::Site;
+use tests::site::LoopbackSite;
 use tests::wait::{Progress, now, wait_until};
 use tokio_rustls::rustls::{ServerConnection, StreamOwned};
 
@@ -24,7 +24,7 @@ use crate::raw::{connect, exchange};
 
 #[test]
 fn unusable_session_is_reported_before_any_login() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let users = "foo|x|||ssh://foo:s3cret@s1/||\nmoo|x|||tcp://127.0.0.1:1/||\n";
     let (gateway, _address) = start_gateway(&site, users);
     let reported = gateway.log_lines(&["a session in the users file is ignored"]);
@@ -38,7 +38,7 @@ fn unusable_session_is_reported_before_any_login() {
 
 #[test]
 fn dead_host_does_not_delay_each_login() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let (session, dead) = (start_session(), DeadSession::new());
     let users = format!("root|x|||tcp://{}/,tcp://{session}/||\n", dead.address);
     let (_gateway, address) = start_gateway(&site, &users);
@@ -78,7 +78,7 @@ fn log_in(gateway: SocketAddr, password: &str) -> Vec<u8> {
 
 #[test]
 fn each_password_in_a_database_leads_to_its_own_session() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let (first, second) = (start_session(), start_session());
     let users = site.path("users.sdb");
     let sql = format!(
@@ -101,7 +101,7 @@ fn each_password_in_a_database_leads_to_its_own_session() {
 }
 
 /// Creates a self-signed certificate with `CA:TRUE`, as openssl does by default. Returns it with its key.
-fn self_signed(site: &Site) -> (PathBuf, PathBuf) {
+fn self_signed(site: &LoopbackSite) -> (PathBuf, PathBuf) {
     let (certificate, key) = (site.path("session.crt"), site.path("session.key"));
     let mut request = command("openssl");
     request.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes"]);
@@ -129,7 +129,7 @@ fn start_tls_session(certificate: &Path, key: &Path) -> SocketAddr {
 
 #[test]
 fn self_signed_session_is_reached_only_if_session_ca_file_names_it() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let (certificate, key) = self_signed(&site);
     let session = start_tls_session(&certificate, &key);
     let users = format!("root|x|||ssl://{session}/||\n");
@@ -137,7 +137,7 @@ fn self_signed_session_is_reached_only_if_session_ca_file_names_it() {
     let (_gateway, address) = start_gateway_with(&site, &users, &named);
     attach(address);
 
-    let other_site = Site::create();
+    let other_site = LoopbackSite::create();
     let other_ca = other_site.path("ca/root.crt");
     let not_named = format!("session-ca-file = {}\n", other_ca.display());
     let (_other_gateway, address) = start_gateway_with(&other_site, &users, &not_named);

@@ -15,7 +15,7 @@ use tests::binaries::binary;
 use tests::http::HttpClient;
 use tests::plain::select_session;
 use tests::process::{Process, command, run, run_with_input};
-use tests::site::{BROKER, Site};
+use tests::site::{BROKER, LoopbackSite};
 use tests::wait::{LIMIT, Progress, now, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm, is_placed};
@@ -28,7 +28,7 @@ struct Ca {
 }
 
 impl Ca {
-    fn start(site: &Site, listen: &str, options: &[&str]) -> Self {
+    fn start(site: &LoopbackSite, listen: &str, options: &[&str]) -> Self {
         let mut serve = command(binary("x2gobroker-ca").unwrap());
         serve.args(["serve", "--listen", listen, "--dir"]);
         serve.arg(site.path("ca")).args(options);
@@ -137,14 +137,14 @@ struct JoinedFarm {
 
 impl JoinedFarm {
     fn up() -> Self {
-        let site = Site::create();
+        let site = LoopbackSite::create();
         let ca = Ca::start(&site, "127.0.0.1:0", SHORT_LIFE);
         let mut renewals = Vec::new();
         let mut join = |role: &str, node: &str| {
             let token = ca.token(&["--role", role, "--node", node]);
             let joined = run_with_input(&mut ca.join(node, "-"), &(token + "\n")).unwrap();
             let text = String::from_utf8(joined.stdout).unwrap();
-            let farm = Site::FARM;
+            let farm = LoopbackSite::FARM;
             let expected = format!("{node} joined the farm {farm} with the role {role}");
             assert!(text.contains(&expected), "{text}");
             renewals.push(ca.renew(node, "renew"));
@@ -258,7 +258,7 @@ fn start_clone(farm: &SmallFarm) -> Process {
 /// The host was off, so it does not know that its certificate was revoked.
 #[test]
 fn revoked_host_joins_again_with_a_new_token() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let ca = Ca::start(&site, "127.0.0.1:0", &[]);
     run(&mut ca.join("s1", &ca.token(&["--node", "s1"]))).unwrap();
     ca.run("revoke", &["s1"]);
@@ -269,7 +269,7 @@ fn revoked_host_joins_again_with_a_new_token() {
 
 #[test]
 fn member_keeps_its_certificate_while_a_proxy_finds_no_ca() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let mut ca = Ca::start(&site, "127.0.0.1:0", &[]);
     let token = ca.token(&["--node", "s1"]);
     run(&mut ca.join("s1", &token)).unwrap();
@@ -286,7 +286,7 @@ fn member_keeps_its_certificate_while_a_proxy_finds_no_ca() {
 
 #[test]
 fn unusable_tokens_are_refused_with_the_reason() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let mut ca = Ca::start(&site, "127.0.0.1:0", &[]);
     let one = ca.token(&["--node", "s1"]);
     let any = ca.token(&["--any-node", "--uses", "2"]);
@@ -341,7 +341,7 @@ fn unusable_tokens_are_refused_with_the_reason() {
 #[test]
 #[ignore = "needs root"]
 fn root_runs_commands_as_the_owner_of_the_ca() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let (ca, secret) = (site.path("ca"), site.write("secret", "secret"));
     std::fs::set_permissions(&secret, Permissions::from_mode(0o600)).unwrap();
     std::fs::set_permissions(site.path(""), Permissions::from_mode(0o711)).unwrap();

@@ -4,14 +4,14 @@ use std::fs;
 use std::net::TcpStream;
 
 use tests::process::Process;
-use tests::site::Site;
+use tests::site::LoopbackSite;
 use tests::wait::{Progress, wait_until};
 
 use crate::gateway::{attach, start_gateway, start_session};
 
 #[test]
 fn memory_returns_to_the_system_when_clients_have_left() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let users = format!("root|x|nobody|nobody|tcp://{}/||\n", start_session());
     let (gateway, address) = start_gateway(&site, &users);
     let before = heap_kb(&gateway);

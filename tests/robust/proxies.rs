@@ -12,7 +12,7 @@ use std::process::Command;
 use tests::http::connect_from;
 use tests::lab::{WebCa, WebCertificate};
 use tests::process::{command, run};
-use tests::site::{BROKER, PROFILES_FILE, Site};
+use tests::site::{BROKER, LoopbackSite, PROFILES_FILE};
 use tests::wait::{Progress, wait_until};
 
 use crate::raw::{RawAnswer, post};
@@ -41,7 +41,7 @@ const PLAN: Plan = Plan {
     ..Plan::ONE_SERVER
 };
 
-fn socket(site: &Site) -> String {
+fn socket(site: &LoopbackSite) -> String {
     site.path("http.socket").display().to_string()
 }
 
@@ -68,7 +68,7 @@ fn only_proxies_on_the_unix_socket_may_name_the_client() {
 #[test]
 #[ignore = "needs nginx, Apache, HAProxy and curl"]
 fn proxies_name_the_client_with_the_shipped_settings() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let ca = WebCa::new("web").unwrap();
     let WebCertificate { certificate, key } = ca.issue(NAME).unwrap();
     let authority = site.write("ca.crt", &ca.certificate().unwrap());
@@ -280,7 +280,7 @@ fn forwarded_addresses_are_trusted_from_configured_proxies() {
 #[test]
 #[ignore = "needs systemd"]
 fn daemon_serves_sockets_passed_by_systemd() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let config = site.write("x2gobroker.conf", &site.replica(BROKER, &[]));
     site.write(PROFILES_FILE, PROFILES);
     let port = free_port();

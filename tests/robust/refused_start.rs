@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tests::binaries::binary;
 use tests::process::command;
-use tests::site::{BROKER, Site};
+use tests::site::{BROKER, LoopbackSite};
 use tests::wait::now;
 
 #[test]
 fn check_config_names_a_missing_group_and_a_missing_folder() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let sections = "[ssh]\ngroup = no-such-group\n[http]\nunix-socket = /nonexistent/socket\n";
     let config = site.write("x2gobroker.conf", &(site.replica(BROKER, &[]) + sections));
     let mut check = command(binary("x2gobroker").unwrap());
@@ -30,7 +30,7 @@ fn check_config_names_a_missing_group_and_a_missing_folder() {
 
 #[test]
 fn daemon_reports_all_configuration_errors_and_exits() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let good = site.replica(BROKER, &[]);
     let refused = |what: &str, text: &str, words: &[&str]| {
         let config = site.write("x2gobroker.conf", text);
@@ -87,7 +87,7 @@ fn daemon_reports_all_configuration_errors_and_exits() {
 
 #[test]
 fn daemon_refuses_foreign_certificates_and_ports_in_use() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let good = site.replica(BROKER, &[]);
     let refused = |what: &str, text: &str, words: &[&str]| {
         let config = site.write("x2gobroker.conf", text);
@@ -140,7 +140,7 @@ fn daemon_refuses_foreign_certificates_and_ports_in_use() {
 
 #[test]
 fn agent_reports_startup_errors_and_exits() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let good = site.agent("s1", &[]);
     let refused = |what: &str, text: &str, words: &[&str]| {
         check_refused(&site, what, &mut site.agentd("agentd", text), words);
@@ -191,7 +191,7 @@ fn agent_reports_startup_errors_and_exits() {
 }
 
 /// Asserts that a program exits with status 1, and that its log contains all `words`.
-fn check_refused(site: &Site, what: &str, program: &mut Command, words: &[&str]) {
+fn check_refused(site: &LoopbackSite, what: &str, program: &mut Command, words: &[&str]) {
     let begun = now();
     let mut process = site.start("refused", program);
     let ended = process.wait_exit().unwrap();

@@ -13,7 +13,7 @@ use proto::v1::Frame;
 use proto::v1::gossip_client::GossipClient;
 use tests::plain::PlainAnswer;
 use tests::session_db::SessionDatabase;
-use tests::site::Site;
+use tests::site::LoopbackSite;
 use tests::wait::{Progress, now, wait_until};
 
 use crate::compromised_server::forge::syn;
@@ -78,7 +78,7 @@ fn forge_heartbeat(farm: &SmallFarm, server: usize, attacker: &str) {
     let generation = field(&started, "generation").parse().unwrap();
     let name = format!("agent/{}", agent.name());
     let forged = syn(
-        Site::FARM,
+        LoopbackSite::FARM,
         &[((name.as_str(), generation, address), FORGED)],
     );
 

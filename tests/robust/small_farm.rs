@@ -9,7 +9,7 @@ use tests::plain::{PlainAnswer, list_sessions, select_session};
 pub(crate) use tests::process::field;
 use tests::process::{Process, command, run};
 use tests::session_db::SessionDatabase;
-use tests::site::{BROKER, PROFILES_FILE, Replica, Site};
+use tests::site::{BROKER, LoopbackSite, PROFILES_FILE, Replica};
 use tests::wait::{Progress, now, wait_until};
 
 /// The running processes and their files.
@@ -22,7 +22,7 @@ pub(crate) struct SmallFarm {
     log_level: &'static str,
     agent: &'static str,
     // Dropped last: the programs use these files.
-    pub(crate) site: Site,
+    pub(crate) site: LoopbackSite,
 }
 
 /// Options of a test farm.
@@ -43,7 +43,7 @@ pub(crate) struct Plan {
     /// `RUST_LOG` of all programs.
     pub(crate) log_level: &'static str,
     /// Further sections of `x2gobroker.conf`.
-    pub(crate) sections: fn(&Site) -> String,
+    pub(crate) sections: fn(&LoopbackSite) -> String,
     /// Further lines of `agentd.toml`; FOLDER and NODE are replaced with those of the agent.
     pub(crate) agent: &'static str,
 }
@@ -67,11 +67,11 @@ impl SmallFarm {
     /// Starts all programs, and returns once the replica places sessions, or once it listens if
     /// there are no servers.
     pub(crate) fn up(plan: Plan) -> Self {
-        Self::up_at(Site::create(), plan)
+        Self::up_at(LoopbackSite::create(), plan)
     }
 
     /// Like [`Self::up`], at a site that may already have certificates.
-    pub(crate) fn up_at(site: Site, plan: Plan) -> Self {
+    pub(crate) fn up_at(site: LoopbackSite, plan: Plan) -> Self {
         let global = format!("[global]\n{}\n", plan.global);
         let mut text = site.replica(BROKER, &[]).replace("[global]\n", &global);
         text += &format!("[limits]\n{}\n", plan.limits);

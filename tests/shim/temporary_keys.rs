@@ -10,7 +10,7 @@ use proto::v1::agent_client::AgentClient;
 use tests::binaries;
 use tests::process::{Process, command, field, run};
 use tests::session_db::SessionDatabase;
-use tests::site::Site;
+use tests::site::LoopbackSite;
 use tests::wait::{Progress, wait_until};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -22,13 +22,13 @@ pub(crate) struct Server {
     pub(crate) sandbox: Sandbox,
     pub(crate) agent: Option<Process>,
     pub(crate) folder: PathBuf,
-    pub(crate) site: Site,
+    pub(crate) site: LoopbackSite,
 }
 
 impl Server {
     pub(crate) fn up(settings: &str) -> Self {
         let sandbox = Sandbox::up();
-        let site = Site::create();
+        let site = LoopbackSite::create();
         let folder = site.path("");
         let config = format!(
             "{}agent_program = '{PROGRAM}'\n{}\n",

@@ -20,7 +20,7 @@ use crate::binaries::binary;
 use crate::http::HttpClient;
 use crate::plain::{PlainAnswer, list_sessions, select_session};
 use crate::process::{Process, command, run};
-use crate::site::{PROFILES_FILE, Replica, Server, Site};
+use crate::site::{LoopbackSite, PROFILES_FILE, Replica, Server};
 use crate::wait::{Progress, now, wait_for};
 
 /// The running farm, and the results of earlier steps.
@@ -36,7 +36,7 @@ struct Demo {
     n_failed: usize,
     _cleaner: Process,
     // Dropped last: the programs use its files.
-    site: Site,
+    site: LoopbackSite,
 }
 
 #[derive(Clone)]
@@ -76,7 +76,7 @@ pub fn main() -> ExitCode {
 impl Demo {
     /// Starts all programs. Each chooses free ports.
     fn start() -> Self {
-        let site = Site::create();
+        let site = LoopbackSite::create();
         let mut cleaner = command("sh");
         cleaner.args(["-c", CLEAN, "clean"]).arg(site.path(""));
         let cleaner = Process::start_tied("cleaner", &mut cleaner, Path::new("/dev/null"));

@@ -29,7 +29,7 @@ use crate::wait::{LIMIT, now};
 
 /// A temporary folder with the CA and all files of a farm. The last clone deletes it.
 #[derive(Clone, Debug)]
-pub struct Site {
+pub struct LoopbackSite {
     folder: Arc<TempDir>,
     /// See [`Self::reserve_port`].
     ports: Arc<Mutex<Vec<TcpSocket>>>,
@@ -56,10 +56,10 @@ pub struct Server {
     /// The session database.
     pub sessions: SessionDatabase,
     /// The files of the farm.
-    pub site: Site,
+    pub site: LoopbackSite,
 }
 
-impl Site {
+impl LoopbackSite {
     /// The name of the farm in its certificates.
     pub const FARM: &str = "tests";
 

@@ -4,7 +4,7 @@ use std::fs;
 
 use pki::Role;
 use proto::{Desktop, SessionRecord, v1};
-use tests::site::{Server, Site};
+use tests::site::{LoopbackSite, Server};
 use tonic::Code;
 
 use crate::{admit, start, start_with, with_program};
@@ -68,7 +68,7 @@ async fn shadow_sessions_are_reported_but_not_resumable() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn brokers_and_operators_can_list_desktops() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let listing = "OK\nalice@:51\nbob@:52\n$(id)@:97\nbob@:78.0\n";
     site.write("desktops", listing);
     let server = start_with(&site, &with_program(&site, PROGRAM)).await;

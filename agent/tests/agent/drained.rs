@@ -7,7 +7,7 @@ use std::time::Duration;
 use pki::Role;
 use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness, v1};
 use runtime::Clock;
-use tests::site::{Server, Site};
+use tests::site::{LoopbackSite, Server};
 use tests::wait::{Progress, wait_until};
 use tonic::Code;
 
@@ -30,7 +30,7 @@ fn request(at: u64, action: AtDeadline) -> v1::SetDrainRequest {
 }
 
 /// Leaves out the warnings, whose number depends on the timing.
-fn wait_until_ran(site: &Site, expected: &[&str]) {
+fn wait_until_ran(site: &LoopbackSite, expected: &[&str]) {
     wait_until(|| {
         let text = fs::read_to_string(site.path("ran")).unwrap_or_default();
         let mut ran: Vec<&str> = text
@@ -51,7 +51,7 @@ async fn verdict(server: &Server, user: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deadline_takes_effect_immediately_and_after_a_restart() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let config = with_program(&site, PROGRAM);
     let mut server = start_with(&site, &config).await;
     let alice = server.sessions.run("alice", 50).unwrap();

@@ -13,18 +13,18 @@ use std::time::Duration;
 use pki::Role;
 use proto::v1::watch_event::What;
 use proto::{Drain, NodeState, Readiness, SessionRecord, v1};
-use tests::site::{Server, Site};
+use tests::site::{LoopbackSite, Server};
 use tests::wait::LIMIT;
 use tonic::{Code, Streaming};
 
 /// Starts the agent of s1, and waits until it accepts new sessions.
 async fn start() -> Server {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     start_with(&site, &site.agent("s1", &[])).await
 }
 
 /// Like [`start`], with this configuration.
-async fn start_with(site: &Site, config: &str) -> Server {
+async fn start_with(site: &LoopbackSite, config: &str) -> Server {
     let server = site.start_server("s1", config);
     let is_up = |state: &NodeState| state.readiness.is_ready() && state.load.is_some();
     server.wait_for(is_up).await;
@@ -38,7 +38,7 @@ fn stop(server: &mut Server) {
 }
 
 /// Returns the configuration of the agent of s1 with this script as its setuid program.
-fn with_program(site: &Site, script: &str) -> String {
+fn with_program(site: &LoopbackSite, script: &str) -> String {
     let program = site.write("program", script);
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     format!("{}agent_program = {program:?}\n", site.agent("s1", &[]))
@@ -242,7 +242,7 @@ async fn number_of_watch_streams_is_limited() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agent_is_not_ready_while_x2goserver_uses_another_session_database() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let settings = site.write("sql", "backend=mysql\n");
     let config = format!("{}x2gosql = {settings:?}\n", site.agent("s1", &[]));
     let server = site.start_server("s1", &config);

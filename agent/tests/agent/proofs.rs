@@ -3,19 +3,24 @@
 use pki::Role;
 use proto::{BrokerUser, LoginFacts, LoginProof, v1};
 use runtime::Clock;
-use tests::site::{Server, Site};
+use tests::site::{LoopbackSite, Server};
 use tonic::Code;
 
 use crate::{admit, start_with};
 
 /// Returns a proof that this user logged in `age` seconds ago and may act for an hour.
-pub(crate) fn proof(site: &Site, signer: Role, user: &str, age: u64) -> Option<v1::LoginProof> {
+pub(crate) fn proof(
+    site: &LoopbackSite,
+    signer: Role,
+    user: &str,
+    age: u64,
+) -> Option<v1::LoginProof> {
     proof_for(site, "pam", signer, user, age)
 }
 
 /// [`proof`] with another audience.
 pub(crate) fn proof_for(
-    site: &Site,
+    site: &LoopbackSite,
     audience: &str,
     signer: Role,
     user: &str,
@@ -41,7 +46,7 @@ pub(crate) fn proof_for(
 
 /// Starts an agent that needs proofs, with additional settings.
 pub(crate) async fn start_strict(settings: &str) -> Server {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let config = site.agent("s1", &[]);
     let config = config.replace("login_proof = false", "login_proof = true");
     start_with(&site, &(config + settings)).await

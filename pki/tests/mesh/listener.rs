@@ -15,13 +15,13 @@ use crate::logs::Logs;
 use crate::wait::{LIMIT, wait_for, within};
 
 /// A listener, and a member that it must always accept.
-struct Site {
+struct ListenerSite {
     farm: Farm,
     echo: Echo,
     good: IdentityWatch,
 }
 
-impl Site {
+impl ListenerSite {
     fn new(limits: ListenerLimits) -> Self {
         let farm = Farm::new("office");
         Self {
@@ -63,7 +63,7 @@ async fn reads_until_closed(tcp: &mut TcpStream) -> Vec<u8> {
 
 #[tokio::test]
 async fn non_tls_data_is_refused_and_logged() {
-    let site = Site::new(ListenerLimits::default());
+    let site = ListenerSite::new(ListenerLimits::default());
     let table: [&[u8]; 5] = [
         b"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
         b"SSH-2.0-OpenSSH_9.2\r\n",
@@ -86,7 +86,7 @@ async fn non_tls_data_is_refused_and_logged() {
 #[tokio::test]
 async fn port_check_causes_no_warning() {
     let logs = Logs::capture();
-    let site = Site::new(ListenerLimits::default());
+    let site = ListenerSite::new(ListenerLimits::default());
     drop(site.connect().await);
     logs.wait_for("it closed the connection during the handshake")
         .await;
@@ -96,7 +96,7 @@ async fn port_check_causes_no_warning() {
 #[tokio::test]
 async fn silent_client_is_disconnected_after_the_timeout() {
     let logs = Logs::capture();
-    let site = Site::new(ListenerLimits {
+    let site = ListenerSite::new(ListenerLimits {
         handshake_timeout: Duration::from_millis(100),
         ..ListenerLimits::default()
     });
@@ -124,7 +124,7 @@ fn is_closed(tcp: &TcpStream) -> bool {
 
 #[tokio::test]
 async fn silent_connections_of_one_source_use_at_most_half_of_the_limit() {
-    let site = Site::new(ListenerLimits {
+    let site = ListenerSite::new(ListenerLimits {
         unfinished: 64,
         handshake_timeout: 3 * LIMIT,
         ..ListenerLimits::default()
@@ -146,7 +146,7 @@ async fn silent_connections_of_one_source_use_at_most_half_of_the_limit() {
 
 #[tokio::test]
 async fn stalled_handshakes_of_one_source_do_not_block_others() {
-    let site = Site::new(ListenerLimits {
+    let site = ListenerSite::new(ListenerLimits {
         handshakes: 4,
         handshake_timeout: 3 * LIMIT,
         ..ListenerLimits::default()
@@ -169,7 +169,7 @@ async fn stalled_handshakes_of_one_source_do_not_block_others() {
 
 #[tokio::test]
 async fn several_sources_do_not_block_others() {
-    let site = Site::new(ListenerLimits {
+    let site = ListenerSite::new(ListenerLimits {
         unfinished: 64,
         handshakes: 4,
         handshake_timeout: 3 * LIMIT,
@@ -194,7 +194,7 @@ async fn several_sources_do_not_block_others() {
 
 #[tokio::test]
 async fn many_simultaneous_members_are_all_accepted() {
-    let site = Site::new(ListenerLimits {
+    let site = ListenerSite::new(ListenerLimits {
         handshakes: 4,
         ..ListenerLimits::default()
     });
@@ -212,7 +212,7 @@ async fn many_simultaneous_members_are_all_accepted() {
 
 #[tokio::test]
 async fn finished_and_failed_handshakes_release_their_permits() {
-    let site = Site::new(ListenerLimits {
+    let site = ListenerSite::new(ListenerLimits {
         unfinished: 4,
         handshakes: 2,
         ..ListenerLimits::default()
@@ -230,7 +230,7 @@ async fn finished_and_failed_handshakes_release_their_permits() {
 #[tokio::test]
 async fn connections_above_the_limits_are_closed() {
     let logs = Logs::capture();
-    let site = Site::new(ListenerLimits {
+    let site = ListenerSite::new(ListenerLimits {
         connections: 6,
         ..ListenerLimits::default()
     });
@@ -264,7 +264,7 @@ async fn connections_above_the_limits_are_closed() {
 
 #[tokio::test]
 async fn stopped_listener_refuses_connections() {
-    let mut site = Site::new(ListenerLimits::default());
+    let mut site = ListenerSite::new(ListenerLimits::default());
     let mut open = site.talk().await.unwrap();
     site.echo.stop();
     let end = Instant::now() + LIMIT;

@@ -10,7 +10,7 @@ use tests::wait::{Progress, now, wait_until};
 
 use crate::autologin::{select, take_keys_only};
 use crate::mesh::operate_farm;
-use crate::site::{BROKER, Setup, Site};
+use crate::site::{BROKER, LabSite, Setup};
 
 const WITHOUT_ACCOUNTS: HostName = HostName::server(2);
 const WITHOUT_DESKTOP: HostName = HostName::server(3);
@@ -27,7 +27,7 @@ broker-session-autologin=true
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn broken_servers_get_users_only_until_they_fail_and_again_after_the_repair() {
-    let mut site = Site::up(Setup {
+    let mut site = LabSite::up(Setup {
         servers: 3,
         open: true,
         global: "autologin-key-life = 600",
@@ -96,7 +96,7 @@ fn broken_servers_get_users_only_until_they_fail_and_again_after_the_repair() {
 }
 
 /// Logs a user in. Returns the server, and whether the user has a session there that lasts.
-fn log_in(site: &Site, user: &str, key: &str) -> (String, bool) {
+fn log_in(site: &LabSite, user: &str, key: &str) -> (String, bool) {
     let answer = select(site, user, Some(key.trim()));
     let json: serde_json::Value = serde_json::from_str(&answer).unwrap();
     let name = json["selected_session"]["server"].as_str().unwrap();

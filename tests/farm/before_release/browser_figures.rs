@@ -9,7 +9,7 @@ use crate::browser_desktop::user::User;
 use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, kill_replica_of_desktop, up_with};
 use crate::mesh::{STATE, program};
 use crate::requests::give_passwords;
-use crate::site::{BROKER, Site};
+use crate::site::{BROKER, LabSite};
 use crate::versions::optimised;
 
 #[test]
@@ -87,7 +87,7 @@ fn relay_is_cheaper_than_websockify() {
     assert!(!figures.contains("MISSED"));
 }
 
-fn up(brokers: u8) -> Site {
+fn up(brokers: u8) -> LabSite {
     let daemon = optimised("broker", "x2gobroker-daemon");
     up_with(brokers, PROFILES, |lab| {
         std::fs::copy(&daemon, lab.shared().join("daemon")).unwrap();
@@ -102,7 +102,7 @@ fn up(brokers: u8) -> Site {
     })
 }
 
-fn end_sessions(site: &Site) {
+fn end_sessions(site: &LabSite) {
     site.script(SERVER, "pkill xterm; rm /home/alice/typed");
     wait_until(|| {
         let left = site.script(SERVER, "pgrep -a -u alice 'x2go|perl|Xtigervnc' || true");

@@ -7,7 +7,7 @@ use tests::wait::{Progress, wait_until};
 use super::user::User;
 use super::{FRONT_DOOR, SERVER, only_session, up, wait_until_nothing_is_left};
 use crate::mesh::operate_farm;
-use crate::site::{BROKER, Site};
+use crate::site::{BROKER, LabSite};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
@@ -89,13 +89,13 @@ fn browsers_get_only_what_x2go_client_would_get() {
 }
 
 /// Logs a user in, unless the name is empty, and opens the socket of a desktop. Returns all that the broker sends.
-fn open_socket(site: &Site, user: &str, query: &str, origin: &str) -> String {
+fn open_socket(site: &LabSite, user: &str, query: &str, origin: &str) -> String {
     let argv = ["/usr/bin/python3", "-c", OPEN_SOCKET, user, query, origin];
     site.lab.exec(CLIENT_HOST, "root", &argv).unwrap()
 }
 
 /// Open connections continue.
-fn restart_sshd(site: &Site, options: &[&str]) -> Process {
+fn restart_sshd(site: &LabSite, options: &[&str]) -> Process {
     site.script(SERVER, "pkill -f '^sshd: .*listener'");
     wait_until(|| {
         let listening = site.script(SERVER, "ss -Hltn sport 22");

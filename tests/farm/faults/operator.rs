@@ -8,10 +8,10 @@ use tests::lab::{HostName, SERVICE};
 use super::users::Users;
 use crate::firewall;
 use crate::mesh::{OPERATOR, PROFILES_PATH, STATE, program};
-use crate::site::{BROKER, Site};
+use crate::site::{BROKER, LabSite};
 
 pub(super) struct Operator<'a> {
-    site: &'a mut Site,
+    site: &'a mut LabSite,
     users: &'a Users<'a>,
     /// The faults that have been applied.
     conditions: Conditions,
@@ -20,7 +20,7 @@ pub(super) struct Operator<'a> {
 }
 
 impl<'a> Operator<'a> {
-    pub(super) fn new(site: &'a mut Site, users: &'a Users<'a>) -> Self {
+    pub(super) fn new(site: &'a mut LabSite, users: &'a Users<'a>) -> Self {
         Self {
             site,
             users,

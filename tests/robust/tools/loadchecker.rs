@@ -7,7 +7,7 @@ use std::path::Path;
 
 use tests::binaries;
 use tests::process::{Process, command, run};
-use tests::site::{BROKER, Site};
+use tests::site::{BROKER, LoopbackSite};
 use tests::wait::{LIMIT, Progress, wait_until};
 
 use super::account::{Account, owner_and_mode};
@@ -100,7 +100,7 @@ fn load_checks_are_answered_as_recorded() {
 
 #[test]
 fn missing_daemon_socket_is_explained() {
-    let site = Site::create();
+    let site = LoopbackSite::create();
     let config = site.write("x2gobroker.conf", &site.replica(BROKER, &[]));
     let mut loadchecker = command(binaries::binary(PROGRAM).unwrap());
     loadchecker.arg("-C").arg(config);

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tests::site::Site;
+use tests::site::LoopbackSite;
 use tests::wait::{Progress, wait_for};
 
 use super::account::{Account, Outcome, owner_and_mode};
@@ -22,7 +22,7 @@ const MEMBER: &str = "member.x2gofarm.internal";
 const KEY: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
-fn keys(site: &Site) -> String {
+fn keys(site: &LoopbackSite) -> String {
     let folder = site.path("keys");
     fs::create_dir(&folder).unwrap();
     fs::write(folder.join("id_ed25519.pub"), format!("{KEY} me@here\n")).unwrap();

@@ -8,10 +8,10 @@ use std::thread::JoinHandle;
 use proto::{PamAnswer, PamQuestion, PamVerdict};
 use tests::binaries;
 use tests::process::{command, run_with_input};
-use tests::site::{BROKER, Site};
+use tests::site::{BROKER, LoopbackSite};
 
-fn site(mechanism: &str) -> Site {
-    let site = Site::create();
+fn site(mechanism: &str) -> LoopbackSite {
+    let site = LoopbackSite::create();
     let text = site.replica(BROKER, &[]);
     let text = text.replace("mech = none", &format!("mech = {mechanism}"));
     site.write("x2gobroker.conf", &text);
@@ -24,7 +24,7 @@ fn site(mechanism: &str) -> Site {
     site
 }
 
-fn testauth(site: &Site) -> Command {
+fn testauth(site: &LoopbackSite) -> Command {
     let mut test = command(binaries::binary("x2gobroker-testauth").unwrap());
     test.arg("-C").arg(site.path("x2gobroker.conf"));
     test.arg("--defaults-file").arg(site.path("defaults.conf"));
@@ -32,7 +32,7 @@ fn testauth(site: &Site) -> Command {
 }
 
 /// Starts a fake authservice that expects one request with this password and returns `verdict`.
-fn authservice(site: &Site, password: &'static str, verdict: PamVerdict) -> JoinHandle<()> {
+fn authservice(site: &LoopbackSite, password: &'static str, verdict: PamVerdict) -> JoinHandle<()> {
     let _ = std::fs::remove_file(site.path("authservice"));
     let listener = UnixListener::bind(site.path("authservice")).unwrap();
     std::thread::spawn(move || {

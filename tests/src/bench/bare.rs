@@ -12,9 +12,9 @@ use tokio_rustls::server::TlsStream;
 
 use super::https::HttpsClient;
 use super::load::Endpoint;
-use crate::site::{BROKER, Site};
+use crate::site::{BROKER, LoopbackSite};
 
-impl Site {
+impl LoopbackSite {
     /// Starts a bare handler with the answer of `replica` to `request`. It runs until the bench ends.
     pub fn bare_handler(&self, replica: &Endpoint, request: &[u8]) -> anyhow::Result<Endpoint> {
         let answer = Bytes::copy_from_slice(HttpsClient::connect(replica)?.send(request)?);

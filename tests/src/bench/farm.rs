@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use super::load::Endpoint;
-use crate::site::{PROFILES_FILE, Replica, Server, Site};
+use crate::site::{LoopbackSite, PROFILES_FILE, Replica, Server};
 use crate::wait::{Progress, wait_until};
 
-impl Site {
+impl LoopbackSite {
     /// Starts a replica that also serves HTTPS. `change` changes its configuration.
     pub fn https_replica(
         &self,

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use crate::binaries;
 use crate::lab::{SERVICE, password, write_accounts};
 use crate::process::{Process, command, run};
-use crate::site::{Replica, Site};
+use crate::site::{LoopbackSite, Replica};
 
 /// Returns whether this process runs in the sandbox.
 pub fn is_in_sandbox() -> bool {
@@ -72,7 +72,7 @@ pub enum Proofs {
     None,
 }
 
-impl Site {
+impl LoopbackSite {
     /// Starts a replica as the service account, with its authservice. Works only in the sandbox.
     pub fn start_with_authservice(
         &self,

@@ -27,7 +27,7 @@ use self::agent::SimulatedAgent;
 use self::gossip_state::GossipState;
 pub use self::requests::{profile_of_all, request, user};
 pub use self::servers::Server;
-use crate::site::Site;
+use crate::site::LoopbackSite;
 
 /// Running simulated agents. Dropping this value stops them.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub struct SimulatedAgents {
 impl SimulatedAgents {
     /// Starts an agent for each of `servers`. Other members learn about them only after
     /// [`Self::gossip_with`].
-    pub fn start(site: &Site, servers: Vec<Server>) -> anyhow::Result<Self> {
+    pub fn start(site: &LoopbackSite, servers: Vec<Server>) -> anyhow::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()

@@ -19,7 +19,7 @@ use proto::{BrokerUser, LoginProof, PamVerdict, Secret, v1};
 use tokio::task::JoinSet;
 
 use runtime::Clock;
-use site::{ALL_BYTES, Site, change, raw};
+use site::{ALL_BYTES, PamSite, change, raw};
 
 async fn ask(pam: &Pam, user: &str, password: &str) -> PamVerdict {
     let user = BrokerUser::parse(user).unwrap();
@@ -31,7 +31,7 @@ async fn ask(pam: &Pam, user: &str, password: &str) -> PamVerdict {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn only_valid_accounts_with_the_right_password_are_granted() {
-    let site = Site::start(&[]);
+    let site = PamSite::start(&[]);
     let pam = site.pam();
     use PamVerdict::{Granted, PasswordExpired, Refused};
     let table = [
@@ -67,7 +67,7 @@ async fn only_valid_accounts_with_the_right_password_are_granted() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn refusals_do_not_tell_whether_the_account_exists() {
-    let site = Site::start(&[]);
+    let site = PamSite::start(&[]);
     let mut asked = JoinSet::new();
     // The last name is refused without PAM.
     for user in ["alice", "locked", "nobody-here", "root", "-alice"] {
@@ -94,7 +94,7 @@ async fn refusals_do_not_tell_whether_the_account_exists() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn passwords_can_contain_any_byte_except_zero() {
-    let site = Site::start(&[]);
+    let site = PamSite::start(&[]);
     let all: Vec<u8> = ALL_BYTES.collect();
     let cut = [&all[..], b"\0"].concat();
     let too_long = [b'x'; site::LONGEST + 1];
@@ -123,7 +123,7 @@ async fn passwords_can_contain_any_byte_except_zero() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn hanging_or_crashing_module_affects_one_login_only() {
-    let site = Site::start(&["--pam-service", "slow", "--deadline", "2"]);
+    let site = PamSite::start(&["--pam-service", "slow", "--deadline", "2"]);
     let pam = site.pam();
     let began = Instant::now();
     let (sleeping, crashed, other) = tokio::join!(
@@ -158,7 +158,7 @@ async fn only_a_right_password_gets_a_proof() {
     pki::init_ca(&ca, &FarmName::parse("office").unwrap(), &clock).unwrap();
     let request = IssueRequest::new(Role::Auth, NodeName::parse("broker1").unwrap());
     pki::issue(&ca, &request, &own, &clock).unwrap();
-    let site = Site::start(&["--identity", own.to_str().unwrap()]);
+    let site = PamSite::start(&["--identity", own.to_str().unwrap()]);
     let now = runtime::milliseconds(clock.since_epoch());
     let alice = BrokerUser::parse("alice").unwrap();
     let draft = begin(None, [10, 77, 0, 20].into(), now, Duration::from_secs(60));
@@ -184,7 +184,7 @@ async fn only_a_right_password_gets_a_proof() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn client_reconnects_after_the_service_restarts() {
-    let mut site = Site::start(&["--pam-service", "slow"]);
+    let mut site = PamSite::start(&["--pam-service", "slow"]);
     let pam = site.pam();
     assert_eq!(ask(&pam, "alice", "pw-alice").await, PamVerdict::Granted);
     // A request that is still running gets no verdict.
@@ -209,7 +209,7 @@ async fn client_reconnects_after_the_service_restarts() {
 #[test]
 #[ignore = "needs root"]
 fn only_the_socket_group_gets_answers() {
-    let site = Site::start(&[]);
+    let site = PamSite::start(&[]);
     assert_eq!(site.socket_mode(), "660 root x2gobroker-by-number");
     // Primary group, supplementary groups, expected to be answered.
     for (group, more, answered) in [
@@ -224,7 +224,7 @@ fn only_the_socket_group_gets_answers() {
 #[test]
 #[ignore = "needs root"]
 fn second_instance_does_not_take_over_the_socket() {
-    let site = Site::start(&[]);
+    let site = PamSite::start(&[]);
     let log = site.start_second();
     assert!(log.contains("another process already listens at"), "{log}");
     assert_eq!(
@@ -236,7 +236,7 @@ fn second_instance_does_not_take_over_the_socket() {
 #[test]
 #[ignore = "needs root"]
 fn invalid_message_closes_only_its_connection() {
-    let site = Site::start(&[]);
+    let site = PamSite::start(&[]);
     for bytes in [
         &[0xff; 64][..],
         // A user name of five bytes, of which one is missing.
@@ -254,7 +254,7 @@ fn invalid_message_closes_only_its_connection() {
 #[test]
 #[ignore = "needs root"]
 fn password_change_requires_the_old_password() {
-    let site = Site::start(&[]);
+    let site = PamSite::start(&[]);
     let socket = site.socket();
     let next = &b"n3xt-Pa\xffss \x01word"[..];
     use PamVerdict::{Changed, Granted, NewPasswordRefused, Refused};
@@ -290,8 +290,8 @@ fn password_change_requires_the_old_password() {
 #[ignore = "needs root"]
 fn code_after_the_separator_answers_the_second_prompt() {
     use PamVerdict::{Granted, Refused};
-    let with = Site::start(&["--pam-service", "twice", "--code-separator", ","]);
-    let without = Site::start(&["--pam-service", "twice"]);
+    let with = PamSite::start(&["--pam-service", "twice", "--code-separator", ","]);
+    let without = PamSite::start(&["--pam-service", "twice"]);
     let with_separator: [(&str, &[u8], PamVerdict); 4] = [
         ("alice", b"pw-alice,123456", Granted),
         ("alice", b"pw-alice,654321", Refused),
@@ -310,7 +310,7 @@ fn code_after_the_separator_answers_the_second_prompt() {
 #[ignore = "needs root"]
 fn sigterm_waits_for_running_requests() {
     let options = ["--pam-service", "slow", "--conversations", "1"];
-    let mut site = Site::start(&options);
+    let mut site = PamSite::start(&options);
     let socket = site.socket();
     let asked = |user: &'static str| {
         let socket = socket.clone();
@@ -333,7 +333,7 @@ fn sigterm_waits_for_running_requests() {
 #[test]
 #[ignore = "needs root"]
 fn request_of_a_disconnected_client_is_dropped() {
-    let site = Site::start(&["--pam-service", "slow", "--conversations", "1"]);
+    let site = PamSite::start(&["--pam-service", "slow", "--conversations", "1"]);
     let socket = site.socket();
     let running = std::thread::spawn({
         let socket = socket.clone();

@@ -22,7 +22,7 @@ pub(crate) const ALL_BYTES: std::ops::RangeInclusive<u8> = 1..=255;
 pub(crate) const LONGEST: usize = 511;
 
 /// A running authservice. Dropping it removes its files.
-pub(crate) struct Site {
+pub(crate) struct PamSite {
     service: Child,
     options: Vec<String>,
     dir: TempDir,
@@ -47,7 +47,7 @@ const ACCOUNTS: &[(&str, &str)] = &[
     ("long", "%:20000:0:99999:7:::"),
 ];
 
-impl Site {
+impl PamSite {
     /// Starts the service with additional options, and waits until it accepts connections.
     pub(crate) fn start(options: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -188,7 +188,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for PamSite {
     fn drop(&mut self) {
         let _ = self.service.kill();
         let _ = self.service.wait();
@@ -206,7 +206,7 @@ pub(crate) fn raw(socket: &Path, user: &str, password: &[u8]) -> Option<PamVerdi
 }
 
 /// Sends requests at the same time, since refusals take seconds, and checks the verdicts.
-pub(crate) fn check_all(site: &Site, table: &[(&str, &[u8], PamVerdict)]) {
+pub(crate) fn check_all(site: &PamSite, table: &[(&str, &[u8], PamVerdict)]) {
     let socket = &site.socket();
     std::thread::scope(|scope| {
         for (user, password, expected) in table {

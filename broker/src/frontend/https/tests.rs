@@ -9,7 +9,7 @@ use tokio::net::UnixListener;
 
 use super::backend_name;
 use crate::auth::testing::{Farm, serve_passwords};
-use site::Site;
+use site::FrontendSite;
 
 #[test]
 fn first_path_segment_is_the_backend() {
@@ -33,9 +33,9 @@ fn first_path_segment_is_the_backend() {
 const ANY_PASSWORD: &str = "default-auth-mech = none";
 
 /// Serves a configuration that accepts any user name and password.
-fn open(more: &str) -> Site {
+fn open(more: &str) -> FrontendSite {
     let config = format!("[global]\n{ANY_PASSWORD}\n{more}\n");
-    Site::new(&config, "[a]\nname=A\nhost=s1\n")
+    FrontendSite::new(&config, "[a]\nname=A\nhost=s1\n")
 }
 
 #[tokio::test]
@@ -204,7 +204,7 @@ async fn uccs_accepts_the_email_address_of_a_user() {
     let listener = UnixListener::bind(farm.socket()).unwrap();
     let _service = serve_passwords(listener, "pw");
     let config = "[global]\nenable-uccs-output = true\n";
-    let site = Site::in_farm(&farm, config, "[a]\nname=A\nhost=s1\n");
+    let site = FrontendSite::in_farm(&farm, config, "[a]\nname=A\nhost=s1\n");
     // printf 'alice@example.org:pw' | base64
     let address = "Basic YWxpY2VAZXhhbXBsZS5vcmc6cHc=";
     let got = site.ask("GET", "/uccs/inifile/api/5/", address, "").await;
@@ -217,7 +217,7 @@ async fn email_address_of_an_account_causes_no_delay_for_others() {
     let listener = UnixListener::bind(farm.socket()).unwrap();
     let _service = serve_passwords(listener, "pw");
     let config = "[global]\nenable-uccs-output = true\n[limits]\nfree-shared-login-failures = 1\n";
-    let site = Site::in_farm(&farm, config, "[a]\nname=A\nhost=s1\n");
+    let site = FrontendSite::in_farm(&farm, config, "[a]\nname=A\nhost=s1\n");
     let log_in = async |authorization: &str| {
         let path = "/uccs/inifile/api/5/";
         site.ask("GET", path, authorization, "").await.body
@@ -250,10 +250,10 @@ async fn zeroconf_has_a_profile_for_this_host() {
 #[tokio::test]
 async fn denied_request_returns_the_login_form_unless_401_is_set() {
     let form = "task=listsessions&user=alice&password=&authid=";
-    let site = Site::new("[global]\n[http]\nrefusal = 401\n", "[a]\nhost=s1\n");
+    let site = FrontendSite::new("[global]\n[http]\nrefusal = 401\n", "[a]\nhost=s1\n");
     let got = site.post("/plain/", form).await;
     assert!(got.head.starts_with("401 "), "{}", got.head);
-    let site = Site::new("[global]\n", "[a]\nhost=s1\n");
+    let site = FrontendSite::new("[global]\n", "[a]\nhost=s1\n");
     let got = site.post("/plain/", form).await;
     // X2Go Client 4.1.2 shows its login form again after this answer.
     assert!(got.head.starts_with("200 ") && got.body == "Access denied\n");
@@ -279,7 +279,7 @@ async fn anonymous_connection_test_is_granted() {
         assert_ne!(got.body, "Access granted\n", "{identified}");
     }
     assert_eq!(site.post("/json/", "task=testcon").await.body, "");
-    let off = Site::new("[global]\nenable-plain-output = false\n", "");
+    let off = FrontendSite::new("[global]\nenable-plain-output = false\n", "");
     assert!(
         off.post("/plain/", "task=testcon")
             .await
@@ -378,7 +378,7 @@ async fn selectsession_checks_acls() {
                     [closed]\nname=Closed\nhost=s1\nacl-users-allow=bob\n\
                     [elsewhere]\nname=E\nhost=s1\nacl-clients-allow=192.0.2.1\n";
     let config = format!("[global]\n{ANY_PASSWORD}\n[broker_inifile]\nenable=true\n");
-    let site = Site::new(&config, profiles);
+    let site = FrontendSite::new(&config, profiles);
     for (user, profile, is_visible) in [
         ("alice", "open", true),
         ("alice", "closed", false),

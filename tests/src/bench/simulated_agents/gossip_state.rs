@@ -13,7 +13,7 @@ use pki::{Identity, IdentityWatch, SignStatementError};
 use proto::Advert;
 
 use super::servers::Server;
-use crate::site::Site;
+use crate::site::LoopbackSite;
 use crate::wait::now;
 
 /// The shared gossip state.
@@ -82,7 +82,7 @@ impl GossipState {
     pub(super) fn syn(&self, cell: u8) -> Vec<u8> {
         let mut frame = head(SYN);
         self.write_digest(cell, &mut frame);
-        write_text(Site::FARM, &mut frame);
+        write_text(LoopbackSite::FARM, &mut frame);
         frame
     }
 
@@ -280,7 +280,7 @@ mod tests {
 
     /// Returns the state of a farm with `n_servers` in [`CELL`].
     fn gossip_state(n_servers: usize) -> GossipState {
-        let identity = Site::create().identity("agent", "srv");
+        let identity = LoopbackSite::create().identity("agent", "srv");
         let servers = Server::many(n_servers * 40, 0).unwrap();
         let address = "127.0.0.1:4711".parse().unwrap();
         let servers = servers

@@ -6,7 +6,7 @@ use proto::{PamAnswer, PamRefusal, PamVerdict};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
-use super::site::Site;
+use super::site::FrontendSite;
 use crate::auth::testing::{Farm, serve_verdicts};
 
 /// The users whose passwords the authservice was asked to check.
@@ -34,7 +34,7 @@ const PROFILE: &str = "[a]\nname=A\nhost=s1\n";
 async fn accounts_are_looked_up_only_after_the_password_was_checked() {
     let farm = Farm::new("lab");
     let (asked, _service) = serve(&farm, |_| true);
-    let site = Site::in_farm(&farm, "[http]\nrefusal = 401\n", PROFILE);
+    let site = FrontendSite::in_farm(&farm, "[http]\nrefusal = 401\n", PROFILE);
     // An account of every system.
     for (user, login, password, status) in [
         ("alice", "daemon", "wrong", "401 "),
@@ -66,7 +66,7 @@ async fn email_address_can_be_the_user_name() {
         let farm = Farm::new("lab");
         let (asked, _service) = serve(&farm, move |name| name == user);
         let config = format!("[global]\nenable-uccs-output = true\n{config}");
-        let site = Site::in_farm(&farm, &config, PROFILE);
+        let site = FrontendSite::in_farm(&farm, &config, PROFILE);
         // printf 'daemon@example.org:pw' | base64
         let sent = "Basic ZGFlbW9uQGV4YW1wbGUub3JnOnB3";
         let got = site.ask("GET", "/uccs/inifile/api/5/", sent, "").await;
@@ -94,7 +94,7 @@ async fn both_names_of_an_email_address_are_tried_whatever_the_cause_of_a_refusa
                 ..PamVerdict::Refused.into()
             }
         });
-        let site = Site::in_farm(&farm, "[global]\nenable-uccs-output = true\n", PROFILE);
+        let site = FrontendSite::in_farm(&farm, "[global]\nenable-uccs-output = true\n", PROFILE);
         // printf 'daemon@example.org:pw' | base64
         let sent = "Basic ZGFlbW9uQGV4YW1wbGUub3JnOnB3";
         site.ask("GET", "/uccs/inifile/api/5/", sent, "").await;

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use tokio::net::UnixListener;
 
-use super::Site;
+use super::FrontendSite;
 use crate::auth::testing::{Farm, serve_passwords};
 
 #[tokio::test]
@@ -25,7 +25,7 @@ async fn script_can_reject_a_password_change() {
          [http]\nrefusal = 401\n[scripts]\ndirectory = {}\n",
         scripts.path().display()
     );
-    let site = Site::in_farm(&farm, &config, "[a]\nhost=s1\n");
+    let site = FrontendSite::in_farm(&farm, &config, "[a]\nhost=s1\n");
     let change = async |user: &str, old: &str| {
         let form = format!("task=setpass&user={user}&password={old}&newpass=second");
         let got = site.post("/plain/", &form).await;

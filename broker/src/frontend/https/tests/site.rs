@@ -31,7 +31,7 @@ use crate::requests::{Broker, FarmServices};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::RequestMetrics;
 
-pub(super) struct Site {
+pub(super) struct FrontendSite {
     app: Router,
     _keys: tempfile::TempDir,
     _resolver: ClientNamesResolver,
@@ -46,7 +46,7 @@ pub(super) struct TestResponse {
     pub(super) body: String,
 }
 
-impl Site {
+impl FrontendSite {
     pub(super) fn new(config: &str, profiles: &str) -> Self {
         Self::in_farm(&Farm::new("lab"), config, profiles)
     }
