@@ -1,6 +1,7 @@
 //! Tests of the options of `x2gobroker-agentd`.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::fmt::Display;
 use std::fs::{File, Permissions};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -11,7 +12,7 @@ use agent::shim_client::ShimClient;
 use proto::{Code, Findings, Problem};
 use tests::site::{LoopbackSite, PROFILES_FILE};
 
-fn with_config(site: &LoopbackSite, config: &str, option: &str) -> Output {
+fn with_config(site: &LoopbackSite, config: &(impl Display + ?Sized), option: &str) -> Output {
     let mut agentd = site.agentd("agentd", config);
     agentd.arg(option).output().unwrap()
 }
@@ -93,10 +94,11 @@ fn check_reports_all_problems_and_fails() {
         std::fs::set_permissions(&program, Permissions::from_mode(mode)).unwrap();
     };
     set_mode(0o755);
-    let database = &format!(
-        "{}advertise = '10.0.0.1:1'\nx2gosql = {settings:?}\nagent_program = {program:?}\n",
-        site.agent("s1", &[broker.mesh])
-    );
+    let database = &site
+        .agent("s1", &[broker.mesh])
+        .set("advertise", "10.0.0.1:1")
+        .set("x2gosql", &settings)
+        .set("agent_program", &program);
     let output = with_config(&site, database, "--check");
     assert!(output.status.success(), "{output:?}");
     set_mode(0o777);
@@ -104,12 +106,14 @@ fn check_reports_all_problems_and_fails() {
     let message = text(&output.stderr);
     assert!(message.contains("can change it; run: chown"), "{message}");
     set_mode(0o755);
-    let alone = database.replace("seeds", "#seeds");
+    let alone = database.clone().without("seeds");
     let output = with_config(&site, &alone, "--check");
     let message = text(&output.stderr);
     assert!(message.contains("no broker is known"), "{message}");
-    let incomplete = database.replace(program.to_str().unwrap(), "/nowhere");
-    let incomplete = incomplete.replace("identity = \"", "identity = \"/nowhere");
+    let incomplete = database
+        .clone()
+        .set("agent_program", "/nowhere")
+        .set("identity", "/nowhere/agent-s1");
     let output = with_config(&site, &incomplete, "--check");
     assert_eq!(output.status.code(), Some(1));
     let message = text(&output.stderr);
@@ -129,17 +133,17 @@ fn check_reports_all_problems_and_fails() {
         "{message}"
     );
     site.write("sql", "backend=postgres\n");
-    let password = "postgres_password_file = '/nowhere/pgpass'\n";
-    let output = with_config(&site, &format!("{database}{password}"), "--check");
+    let postgres = database
+        .clone()
+        .set("postgres_password_file", "/nowhere/pgpass");
+    let output = with_config(&site, &postgres, "--check");
     assert_eq!(output.status.code(), Some(1));
     let message = text(&output.stderr);
     assert!(
         message.contains("backend=postgres") && message.contains("/nowhere/pgpass"),
         "{message}"
     );
-    let bad = database
-        .replace("127.0.0.1:0", "x")
-        .replace("\"local", "\"y");
+    let bad = database.clone().set("listen", "x").set("gossip", "y");
     let output = with_config(&site, &bad, "--check");
     assert_eq!(output.status.code(), Some(1));
     let expected = format!(

@@ -29,7 +29,7 @@ fn main() -> anyhow::Result<ExitCode> {
     ));
     let site = LoopbackSite::create();
     let servers = Server::many(N_HOSTS, N_SESSIONS)?;
-    let mut replica = site.https_replica(BROKER, &[], &profiles(&servers), str::to_owned);
+    let mut replica = site.https_replica(BROKER, site.replica(BROKER, &[]), &profiles(&servers));
     let endpoint = site.endpoint(&mut replica)?;
     let mut simulated = SimulatedAgents::start(&site, servers)?;
     simulated.gossip_with(replica.mesh, Role::Broker);

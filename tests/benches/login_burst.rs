@@ -62,9 +62,9 @@ fn measure(n_users: u32) -> anyhow::Result<ExitCode> {
     site.write(PROFILES_FILE, &profile);
     let config = site
         .replica(BROKER, &[])
-        .replace("mech = none", "mech = pam\nautologin-key-type = ecdsa");
-    let config = tests::bench::farm::in_lan(&config);
-    let (replica, _authservice) = site.start_with_authservice(BROKER, &config, Proofs::Signed)?;
+        .in_lan()
+        .set("global", "autologin-key-type", "ecdsa");
+    let (replica, _authservice) = site.start_with_authservice(BROKER, config, Proofs::Signed)?;
     let start = |node: String| Server::start(&site, node, replica.mesh);
     let farm = Farm {
         broker: replica.http,
@@ -179,12 +179,10 @@ impl Server {
         let sessions = SessionDatabase::create(&site.session_database(&node), &node)?;
         let config = site
             .agent(&node, &[seed])
-            .replace("proof = false", "proof = true")
-            .replace("= 2400", "= 200000");
-        let config = format!(
-            "{}agent_program = {HELPER:?}\n",
-            tests::bench::farm::in_lan(&config)
-        );
+            .in_lan()
+            .set("require_login_proof", true)
+            .set("capacity_mhz", 20_000)
+            .set("agent_program", HELPER);
         let own_files = [format!("agent-{node}"), format!("{node}-state")];
         let mut agentd = site.as_service(&site.agentd(&node, &config), &own_files)?;
         let mut agent = site.start(&node, &mut agentd);

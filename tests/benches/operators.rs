@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use pki::Role;
-use tests::bench::farm::in_lan;
 use tests::bench::https::HttpsClient;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, median};
 use tests::bench::simulated_agents::{Server, SimulatedAgents, profile_of_all, request};
+use tests::config::BrokerConfig;
 use tests::lab::WebCa;
 use tests::process::{Process, command, run};
-use tests::site::{BROKER, LoopbackSite};
+use tests::site::{ANY_PORT, BROKER, LoopbackSite};
 use tests::wait::now;
 
 const N_SERVERS: usize = 300;
@@ -45,14 +45,18 @@ fn main() -> anyhow::Result<ExitCode> {
     ));
     let mut targets = PerformanceTargets::new("operator commands and page");
     let site = LoopbackSite::create();
-    let (_passwords, checked_there) = start_password_server(&site)?;
+    let config = site
+        .replica(BROKER, &[])
+        .in_lan()
+        .set("operators", "group", "root")
+        .set("operators", "bind", ANY_PORT);
+    let (_passwords, config) = start_password_server(&site, config)?;
     let servers = Server::many(N_SERVERS, N_SESSIONS / N_SERVERS)?;
-    let mut replica = site.https_replica(BROKER, &[], &profile_of_all(&servers), |text| {
-        in_lan(text).replace("mech = none", "mech = https_get") + &checked_there
-    });
+    let mut replica = site.https_replica(BROKER, config, &profile_of_all(&servers));
     let mut simulated = SimulatedAgents::start(&site, servers)?;
     simulated.gossip_with(replica.mesh, Role::Broker);
-    let _server = site.fast_server("real-server", &[replica.mesh], in_lan);
+    let config = site.agent("real-server", &[replica.mesh]).in_lan();
+    let _server = site.fast_server("real-server", config);
     replica.wait_for_servers(N_SERVERS + 1);
     let endpoint = site.endpoint(&mut replica)?;
     HttpsClient::connect(&endpoint)?.send(&request("selectsession", "user20000"))?;
@@ -95,8 +99,11 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(targets.finish())
 }
 
-/// Starts a web server that accepts all passwords. Returns it with the settings for the replica.
-fn start_password_server(site: &LoopbackSite) -> anyhow::Result<(Process, String)> {
+/// Starts a web server that accepts all passwords. Returns it with the configuration of a replica that asks it.
+fn start_password_server(
+    site: &LoopbackSite,
+    config: BrokerConfig,
+) -> anyhow::Result<(Process, BrokerConfig)> {
     let ca = WebCa::new("Passwords")?;
     let web = ca.issue("localhost")?;
     let certificate = site.write("passwords.pem", &(web.certificate + &web.key));
@@ -106,12 +113,12 @@ fn start_password_server(site: &LoopbackSite) -> anyhow::Result<(Process, String
     let mut server = site.start("openssl", server.arg(certificate));
     let line = server.wait_for_log(&["ACCEPT 127.0.0.1:"])?;
     let port = line.rsplit(':').next().unwrap_or_default().to_owned();
-    let settings = format!(
-        "[authmech_https_get]\nhost = localhost\nport = {port}\nca-file = {}\n\
-         [operators]\ngroup = root\nbind = 127.0.0.1:0\n",
-        ca_file.display()
-    );
-    Ok((server, settings))
+    let config = config
+        .set("global", "default-auth-mech", "https_get")
+        .set("authmech_https_get", "host", "localhost")
+        .set("authmech_https_get", "port", port)
+        .set("authmech_https_get", "ca-file", ca_file.display());
+    Ok((server, config))
 }
 
 const N_TIMES: usize = 7;

@@ -170,8 +170,8 @@ impl Broker {
             Proofs::Signed => "broker1",
             Proofs::None => "broker2",
         };
-        let config = site.replica(node, &[]).replace("mech = none", "mech = pam");
-        let (replica, authservice) = site.start_with_authservice(node, &config, proofs)?;
+        let config = site.replica(node, &[]);
+        let (replica, authservice) = site.start_with_authservice(node, config, proofs)?;
         let broker = Self {
             replica,
             authservice,
@@ -211,12 +211,15 @@ impl Broker {
 
     /// Starts the agent of the only server, and waits until it gets sessions.
     fn start_server(&mut self, site: &LoopbackSite, proofs: Proofs) -> anyhow::Result<Server> {
-        let (node, proof) = match proofs {
-            Proofs::Signed => ("s1", "proof = true"),
-            Proofs::None => ("s2", "proof = false"),
+        let node = match proofs {
+            Proofs::Signed => "s1",
+            Proofs::None => "s2",
         };
-        let change = |text: &str| text.replace("proof = false", proof);
-        let server = site.fast_server(node, &[self.replica.mesh], change);
+        let config = site.agent(node, &[self.replica.mesh]);
+        let server = site.fast_server(
+            node,
+            config.set("require_login_proof", proofs == Proofs::Signed),
+        );
         self.server = Some(node);
         self.wait_until_up();
         Ok(server)

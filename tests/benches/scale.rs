@@ -14,7 +14,6 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use pki::Role;
 use proto::{Load, NodeId};
-use tests::bench::farm::in_lan;
 use tests::bench::https::HttpsClient;
 use tests::bench::load::{Answers, Endpoint};
 use tests::bench::performance_targets::{
@@ -85,7 +84,8 @@ fn measure(
     for number in 1..=n_replicas {
         let seeds: Vec<_> = replicas.iter().map(|replica| replica.mesh).collect();
         let node = format!("broker{number}");
-        replicas.push(site.https_replica(&node, &seeds, &profiles, in_lan));
+        let config = site.replica(&node, &seeds).in_lan();
+        replicas.push(site.https_replica(&node, config, &profiles));
     }
     let began = now();
     for replica in &replicas {
@@ -97,7 +97,7 @@ fn measure(
     let joined = began.elapsed();
     let node = NodeId::parse("real-server")?;
     let seeds: Vec<_> = replicas.iter().map(|replica| replica.mesh).collect();
-    let server = site.fast_server(node.as_str(), &seeds, in_lan);
+    let server = site.fast_server(node.as_str(), site.agent(node.as_str(), &seeds).in_lan());
     simulated.gossip_with_agent(server.mesh, &node);
     let endpoints = replicas.iter_mut().map(|replica| site.endpoint(replica));
     let endpoints = endpoints.collect::<anyhow::Result<_>>()?;

@@ -33,9 +33,10 @@ fn main() -> anyhow::Result<ExitCode> {
         machine()
     ));
     let site = LoopbackSite::create();
-    let mut replica = site.https_replica(BROKER, &[], PROFILES, str::to_owned);
+    let mut replica = site.https_replica(BROKER, site.replica(BROKER, &[]), PROFILES);
     let endpoint = site.endpoint(&mut replica)?;
-    let servers = SERVERS.map(|server| site.fast_server(server, &[replica.mesh], str::to_owned));
+    let servers =
+        SERVERS.map(|server| site.fast_server(server, site.agent(server, &[replica.mesh])));
     let resuming = suspend_sessions(&servers)?;
     replica.wait_for_servers(servers.len());
     // The first three users have their sessions on different servers. Once all can resume them, the

@@ -20,6 +20,7 @@ use gateway::packet::{HEADER_BYTES, Header, parts};
 use proto::Secret;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, mb, ms, note};
 use tests::binaries::binary;
+use tests::config::BrokerConfig;
 use tests::process::{Process, command};
 use tests::wait::{LIMIT, Progress, now, wait_until};
 
@@ -58,12 +59,14 @@ fn main() -> anyhow::Result<ExitCode> {
 
     let config = folder.path().join("gateway.conf");
     let [port, proxy_port] = [free_port()?, free_port()?];
-    let text = format!(
-        "[gateway]\nlisten = {port}\nlogin = users\nusers = {}\nstatus = off\noperator-socket = {}\n",
-        users.display(),
-        folder.path().join("operators").display()
-    );
-    fs::write(&config, text)?;
+    let operators = folder.path().join("operators");
+    let settings = BrokerConfig::default()
+        .set("gateway", "listen", port)
+        .set("gateway", "login", "users")
+        .set("gateway", "users", users.display())
+        .set("gateway", "status", "off")
+        .set("gateway", "operator-socket", operators.display());
+    fs::write(&config, settings.to_string())?;
     let mut gateway = command(binary("x2gobroker-gateway")?);
     gateway.arg("--config-file").arg(&config);
     let gateway = Process::start("gateway", &mut gateway, &folder.path().join("gateway.log"))?;

@@ -10,6 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tests::binaries;
+use tests::config::AgentConfig;
 use tests::process::{Process, command, run};
 use tests::session_db::SessionDatabase;
 
@@ -234,23 +235,19 @@ fn write_config(
     listen: &str,
     seed: SocketAddr,
 ) -> PathBuf {
-    let text = format!(
-        "node = \"{name}\"\n\
-         identity = \"{}\"\n\
-         listen = \"{listen}\"\n\
-         seeds = [\"{seed}\"]\n\
-         state_directory = \"{}\"\n\
-         session_database = \"{}\"\n\
-         check_session_owners = false\n\
-         capacity_mhz = 2400\n\
-         require_login_proof = false\n\
-         gossip = \"local\"\n",
-        site.identity("agent", name).display(),
-        folder.display(),
-        folder.join("x2go_sessions").display(),
-    );
+    let config = AgentConfig::default()
+        .set("node", name)
+        .set("identity", site.identity("agent", name))
+        .set("listen", listen)
+        .set("seeds", [seed.to_string()])
+        .set("state_directory", folder)
+        .set("session_database", folder.join("x2go_sessions"))
+        .set("check_session_owners", false)
+        .set("capacity_mhz", 2400)
+        .set("require_login_proof", false)
+        .set("gossip", "local");
     let path = folder.join("agentd.toml");
-    fs::write(&path, text).unwrap();
+    fs::write(&path, config.to_string()).unwrap();
     path
 }
 

@@ -96,7 +96,7 @@ fn users_and_groups_of_a_directory_are_meant_in_every_spelling() {
 fn login_rules_are_for_users_of_a_directory_in_every_spelling() {
     let setup = Setup {
         servers: 1,
-        global: "[logins]\nCORP\\Alice = bob\n",
+        settings: &[("logins", "CORP\\Alice", "bob")],
         ..Setup::default()
     };
     let server = HostName::server(1);

@@ -27,7 +27,7 @@ fn authids_work_once_on_any_replica() {
     let mut site = LabSite::up(Setup {
         brokers: 3,
         servers: 3,
-        http: REFUSAL,
+        settings: &[REFUSAL],
         clocks: &[(B2, 60), (B3, -30)],
         ..Setup::default()
     });

@@ -43,7 +43,10 @@ fn clients_start_and_take_over_sessions_without_a_password() {
     let setup = Setup {
         servers: 2,
         // A client on a busy machine can need more than the default of 20 s until it uses its key.
-        global: "autologin-key-life = 600\nautologin-key-type = ecdsa",
+        settings: &[
+            ("global", "autologin-key-life", "600"),
+            ("global", "autologin-key-type", "ecdsa"),
+        ],
         profiles: PROFILES,
         ..Setup::default()
     };
@@ -62,7 +65,7 @@ fn clients_start_and_take_over_sessions_without_a_password() {
     site.kill_agent(S1);
     site.start_agent(S1);
     site.reconfigure(Setup {
-        global: "autologin-key-life = 3",
+        settings: &[("global", "autologin-key-life", "3")],
         ..setup
     });
     wait_until(|| {

@@ -170,8 +170,12 @@ pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> La
     let setup = Setup {
         brokers,
         servers: 1,
-        http: "https-bind = 0.0.0.0:8443\nbrowser-desktops = yes\n[limits]\nmax-connections-per-client = 600",
-        global: "default-session-autologin = true",
+        settings: &[
+            ("http", "https-bind", "0.0.0.0:8443"),
+            ("http", "browser-desktops", "yes"),
+            ("limits", "max-connections-per-client", "600"),
+            ("global", "default-session-autologin", "true"),
+        ],
         web: Some(&ca),
         profiles,
         ..Setup::default()

@@ -9,8 +9,10 @@ use crate::site::{BROKER, LabSite};
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn x2goclient_reports_events_until_its_session_is_terminated() {
-    let keys = "client-events = true\nclient-live-event = 2\n";
-    let site = LabSite::open(keys);
+    let site = LabSite::open(&[
+        ("global", "client-events", "true"),
+        ("global", "client-live-event", "2"),
+    ]);
     for release in ClientRelease::ALL {
         println!("{release:?}");
         site.lab.use_client(release).unwrap();

@@ -31,20 +31,20 @@ fn promises_hold_under_random_faults() {
         shares_the_machine: true,
         ..Schedule::new(setting("X2GOBROKER_SEED", 1), shape)
     };
-    let max_of_user = schedule.max_of_user.iter();
-    let global: Vec<String> = max_of_user
-        .map(|max| format!("max-sessions-per-user = {max}"))
-        .collect();
-    let agent = format!(
-        "max_sessions = {}\nsession_database = \"{}/NODE-sessions\"",
-        schedule.max_of_server,
-        Lab::SHARED
-    );
+    let max_of_user = schedule.max_of_user.map(|max| max.to_string());
+    let limit = max_of_user
+        .as_deref()
+        .map(|max| ("global", "max-sessions-per-user", max));
     let setup = Setup {
         brokers: shape.brokers,
         servers: shape.servers,
-        global: &global.concat(),
-        agent: &agent,
+        settings: limit.as_slice(),
+        agent: &|config, server| {
+            config.set("max_sessions", schedule.max_of_server).set(
+                "session_database",
+                format!("{}/{server}-sessions", Lab::SHARED),
+            )
+        },
         profiles: &shape.profiles(schedule.first_limit, |server| server.to_string()),
         log: "info",
         ..Setup::default()

@@ -6,23 +6,24 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use tests::config::Setting;
 use tests::lab::{HostName, SERVICE, WebCa};
 use tests::process::Process;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
 use crate::mesh::operate_farm;
 use crate::site::{BROKER, LabSite, Setup};
-use crate::xpra_lab::start_gateway;
+use crate::xpra_lab::{configure_gateway, start_gateway};
 use ways::{Held, Sent, Way};
 
 const IN: bool = true;
 const OUT: bool = false;
 
-/// Its name, lines of `[global]` and of the profile, what alice sends, and whether she gets in, for each of
+/// Its name, settings, lines of the profile, what alice sends, and whether she gets in, for each of
 /// [`Way::ALL`].
 type Row = (
     &'static str,
-    &'static str,
+    &'static [Setting<'static>],
     &'static str,
     Sent<'static>,
     [bool; Way::ALL.len()],
@@ -33,13 +34,13 @@ type Row = (
 #[rustfmt::skip]
 const TABLE: [Row; 9] = [
     //                                                                    plain json uccs ssh users operators gateway
-    ("no gate",       "",          "",                               RIGHT,  [IN,  IN,  IN,  IN,  IN,  IN,  IN]),
-    ("password",      "",          "",                               WRONG,  [OUT, OUT, OUT, IN,  OUT, OUT, OUT]),
+    ("no gate",       &[],         "",                               RIGHT,  [IN,  IN,  IN,  IN,  IN,  IN,  IN]),
+    ("password",      &[],         "",                               WRONG,  [OUT, OUT, OUT, IN,  OUT, OUT, OUT]),
     ("no cookie",     COOKIE,      "",                               RIGHT,  [OUT, OUT, OUT, OUT, OUT, OUT, OUT]),
     ("with cookie",   COOKIE,      "",                               PRESET, [IN,  IN,  OUT, IN,  IN,  IN,  OUT]),
-    ("user ACL",      "",          "acl-users-allow = bob",          RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
-    ("group ACL",     "",          NO_OPERATORS,                     RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
-    ("client ACL",    "",          OTHER_NETWORK,                    RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
+    ("user ACL",      &[],         "acl-users-allow = bob",          RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
+    ("group ACL",     &[],         NO_OPERATORS,                     RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
+    ("client ACL",    &[],         OTHER_NETWORK,                    RIGHT,  [OUT, OUT, OUT, OUT, OUT, IN,  OUT]),
     ("script before", PRE_SCRIPT,  "",                               RIGHT,  [OUT, OUT, OUT, OUT, OUT, OUT, OUT]),
     ("script after",  POST_SCRIPT, "",                               RIGHT,  [OUT, OUT, OUT, OUT, OUT, OUT, OUT]),
 ];
@@ -59,15 +60,18 @@ const PRESET: Sent<'_> = Sent {
     authid: "first-authid",
     ..RIGHT
 };
-const COOKIE: &str = "require-cookie = yes\nmy-cookie = first-authid";
+const COOKIE: &[Setting<'_>] = &[
+    ("global", "require-cookie", "yes"),
+    ("global", "my-cookie", "first-authid"),
+];
 const NO_OPERATORS: &str = "acl-groups-allow = ALL\nacl-groups-deny = x2gobroker-operators";
 /// With another profile, so that the user still gets onto the page.
 const OTHER_NETWORK: &str = "acl-clients-allow = 192.0.2.0/24\n[other]\nname = Other\nhost = s9";
 /// The server is only in a profile that has never been in use.
 const NEW_AND_INVALID: &str =
     "[new]\nhost = s1\nsshport = x\nacl-users-allow = bob\n[other]\nname = Other\nhost = s9\n";
-const PRE_SCRIPT: &str = "pre_auth_scripts = refuse";
-const POST_SCRIPT: &str = "post_auth_scripts = refuse";
+const PRE_SCRIPT: &[Setting<'_>] = &[("global", "pre_auth_scripts", "refuse")];
+const POST_SCRIPT: &[Setting<'_>] = &[("global", "post_auth_scripts", "refuse")];
 
 const B2: HostName = HostName::broker(2);
 
@@ -97,11 +101,11 @@ fn every_way_in_passes_every_gate() {
         .unwrap();
     site.script(BROKER, "chmod 755 /opt/hooks/refuse");
     let _gateway = start_gateway(lab, BROKER, SERVICE, GATEWAY);
-    for (gate, global, rules, sent, expected) in TABLE {
-        let all = format!("{global}\n{GLOBAL}");
+    for (gate, settings, rules, sent, expected) in TABLE {
+        let all = [settings, SETTINGS].concat();
         let profiles = format!("[farm]\nname = Farm\nhost = s1\n{rules}\n");
         site.reconfigure(setup(&ca, &all, &profiles));
-        configure_gateway(&site, global);
+        configure_gateway(lab, BROKER, SERVICE, &[settings, GATEWAY].concat());
         // The profiles and the configuration can be read in two steps.
         let reloaded = || Way::Plain.log_in(lab, BROKER, sent).is_some() == expected[0];
         wait_until(|| Progress::when(reloaded(), || format!("{gate}: the old settings apply")));
@@ -110,7 +114,7 @@ fn every_way_in_passes_every_gate() {
     }
 
     let apply = |profiles, is_open: bool| {
-        site.reconfigure(setup(&ca, GLOBAL, profiles));
+        site.reconfigure(setup(&ca, SETTINGS, profiles));
         let reloaded = || Way::Plain.log_in(lab, BROKER, RIGHT).is_some() == is_open;
         wait_until(|| Progress::when(reloaded(), || format!("not in use: {profiles}")));
     };
@@ -120,7 +124,7 @@ fn every_way_in_passes_every_gate() {
     assert_eq!(found, [OUT, OUT, OUT, OUT, OUT, IN, OUT], "invalid profile");
 
     apply(PROFILE, true);
-    configure_gateway(&site, "");
+    configure_gateway(lab, BROKER, SERVICE, GATEWAY);
     let mut held = each_way(|way| way.log_in(lab, BROKER, RIGHT)).map(Option::unwrap);
     site.script(BROKER, "passwd -l alice");
     let locked = now();
@@ -216,7 +220,7 @@ fn credentials_serve_one_purpose_until_an_operator_ends_them() {
 #[ignore = "needs root and X2Go software"]
 fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
     let site = LabSite::up(Setup {
-        global: "[operators]\ngroup = x2gobroker-operators",
+        settings: &[("operators", "group", "x2gobroker-operators")],
         ..Setup::default()
     });
     for (origin, is_secure) in [
@@ -236,7 +240,7 @@ fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
 fn up(ca: &WebCa, brokers: u8) -> (LabSite, Process) {
     let site = LabSite::up(Setup {
         brokers,
-        ..setup(ca, GLOBAL, PROFILE)
+        ..setup(ca, SETTINGS, PROFILE)
     });
     let argv = ["/usr/bin/python3", "-c", LISTEN_LIKE_XPRA];
     let session = site
@@ -253,25 +257,15 @@ fn up(ca: &WebCa, brokers: u8) -> (LabSite, Process) {
     (site, session.unwrap())
 }
 
-fn setup<'a>(ca: &'a WebCa, global: &'a str, profiles: &'a str) -> Setup<'a> {
+fn setup<'a>(ca: &'a WebCa, settings: &'a [Setting<'a>], profiles: &'a str) -> Setup<'a> {
     Setup {
         servers: 1,
-        global,
+        settings,
         profiles,
-        http: "https-bind = 0.0.0.0:8443\nuser-page = yes\nrefusal = 401",
         web: Some(ca),
         ssh: true,
         ..Setup::default()
     }
-}
-
-/// Replaces the lines of `[global]` for the running gateway.
-fn configure_gateway(site: &LabSite, global: &str) {
-    let file = "/etc/x2go/broker/gateway.conf";
-    site.script(
-        BROKER,
-        &format!("sed -i '/^.global/q' {file}; echo '{global}' >>{file}"),
-    );
 }
 
 /// At the same time, since each wrong password takes seconds.
@@ -283,26 +277,24 @@ fn each_way<T: Send>(try_way: impl Fn(Way) -> T + Sync) -> [T; Way::ALL.len()] {
     })
 }
 
-const GLOBAL: &str = "\
-enable-uccs-output = yes
-[limits]
-free-login-failures = 1000
-[scripts]
-directory = /opt/hooks
-[operators]
-group = x2gobroker-operators
-bind = 0.0.0.0";
+const SETTINGS: &[Setting<'_>] = &[
+    ("global", "enable-uccs-output", "yes"),
+    ("http", "https-bind", "0.0.0.0:8443"),
+    ("http", "user-page", "yes"),
+    ("http", "refusal", "401"),
+    ("limits", "free-login-failures", "1000"),
+    ("scripts", "directory", "/opt/hooks"),
+    ("operators", "group", "x2gobroker-operators"),
+    ("operators", "bind", "0.0.0.0"),
+];
 
-const GATEWAY: &str = "\
-login = broker
-brokers = broker1
-web-directory = /usr/share/xpra/www
-[limits]
-free-login-failures = 1000
-[scripts]
-directory = /opt/hooks
-[global]
-";
+const GATEWAY: &[Setting<'_>] = &[
+    ("gateway", "login", "broker"),
+    ("gateway", "brokers", "broker1"),
+    ("gateway", "web-directory", "/usr/share/xpra/www"),
+    ("limits", "free-login-failures", "1000"),
+    ("scripts", "directory", "/opt/hooks"),
+];
 
 const PROFILE: &str = "[farm]\nname = Farm\nhost = s1\n";
 

@@ -4,6 +4,7 @@
 //! requests of remote-logon-service.
 
 use serde_json::Value;
+use tests::config::Setting;
 use tests::lab::{CLIENT_HOST, password};
 use tests::wait::now;
 
@@ -13,7 +14,7 @@ use crate::site::{LabSite, Setup};
 #[ignore = "needs root and X2Go software"]
 fn greeter_gets_the_servers_of_the_user() {
     let setup = Setup {
-        global: UCCS,
+        settings: UCCS,
         profiles: RECORDED_PROFILES,
         ..Setup::default()
     };
@@ -52,7 +53,7 @@ fn greeter_gets_the_servers_of_the_user() {
     );
 
     site.reconfigure(Setup {
-        global: &format!("{UCCS}require-password = false\n"),
+        settings: &[UCCS, &[("global", "require-password", "false")]].concat(),
         ..setup
     });
     for (api, recorded) in [("4", RECORDED_API_4), ("5", RECORDED_API_5)] {
@@ -111,10 +112,14 @@ fn check(answer: &Value, recorded: &str, user: &str) {
     assert!(servers.iter().any(|server| &server["Name"] == default));
 }
 
-const UCCS: &str = "\
-enable-uccs-output = true
-my-uccs-url-base = https://broker.lab.test:8080/
-";
+const UCCS: &[Setting<'_>] = &[
+    ("global", "enable-uccs-output", "true"),
+    (
+        "global",
+        "my-uccs-url-base",
+        "https://broker.lab.test:8080/",
+    ),
+];
 const RECORDED_PROFILES: &str = include_str!("../golden/uccs-api5/sessionprofiles.conf");
 const RECORDED_API_4: &str = include_str!("../golden/uccs-api4/response.http");
 const RECORDED_API_5: &str = include_str!("../golden/uccs-api5/response.http");

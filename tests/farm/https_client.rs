@@ -13,7 +13,7 @@ fn x2goclient_starts_a_session_over_https_with_pam_through_each_replica() {
     let site = LabSite::up(Setup {
         brokers: 3,
         servers: 1,
-        http: "https-bind = 0.0.0.0:8443",
+        settings: &[("http", "https-bind", "0.0.0.0:8443")],
         web: Some(&ca),
         ..Setup::default()
     });
@@ -45,7 +45,7 @@ fn x2goclient_trusts_the_right_broker_and_asks_again_after_a_wrong_password() {
     let (own, foreign) = (WebCa::new("Own").unwrap(), WebCa::new("Foreign").unwrap());
     let site = LabSite::up(Setup {
         // x2goclient tests port 443 regardless of the URL, and SSH on the same host.
-        http: "https-bind = 0.0.0.0:443",
+        settings: &[("http", "https-bind", "0.0.0.0:443")],
         web: Some(&own),
         ssh: true,
         ..Setup::default()

@@ -44,7 +44,7 @@ fn sessions_in_a_shared_database_are_offered_only_on_their_own_reachable_server(
         legacy: &[BUSY, IDLE],
         shared_database: true,
         open: true,
-        global: "default-agent-query-mode = SSH",
+        settings: &[("global", "default-agent-query-mode", "SSH")],
         profiles: PROFILES,
         ..Setup::default()
     };

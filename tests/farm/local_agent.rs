@@ -30,7 +30,7 @@ fn local_agents_find_sessions_on_other_servers() {
         legacy: &[HostName::server(1), SECOND],
         shared_database: true,
         open: true,
-        global: "default-agent-query-mode = LOCAL",
+        settings: &[("global", "default-agent-query-mode", "LOCAL")],
         profiles: PROFILES,
         ..Setup::default()
     };

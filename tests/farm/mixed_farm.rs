@@ -60,7 +60,10 @@ fn sessions_and_keys_work_on_legacy_and_mesh_servers() {
         servers: 3,
         legacy: &[LEGACY],
         open: true,
-        global: "default-agent-query-mode = SSH\nautologin-key-type = ecdsa",
+        settings: &[
+            ("global", "default-agent-query-mode", "SSH"),
+            ("global", "autologin-key-type", "ecdsa"),
+        ],
         profiles: PROFILES,
         ..Setup::default()
     };

@@ -28,8 +28,7 @@ const LOG: &str = "debug,broker=trace,gateway=trace,runtime=trace,gossip=trace,p
 fn secrets_do_not_leak_into_logs_processes_or_core_dumps() {
     let mut farm = LabSite::up(Setup {
         servers: 1,
-        global: "allow-password-change = true",
-        http: REFUSAL,
+        settings: &[("global", "allow-password-change", "true"), REFUSAL],
         log: LOG,
         ..Setup::default()
     });

@@ -19,9 +19,12 @@ fn user_with_a_private_tmp_is_warned_of_a_drain_and_reads_afterwards_what_happen
     let ca = WebCa::new("Own web CA").unwrap();
     let mut site = LabSite::up(Setup {
         servers: 1,
-        global: "allow-password-change = yes",
-        http: "https-bind = 0.0.0.0:8443\nuser-page = yes",
-        agent: "notice_program = \"/usr/local/bin/mail-notice\"",
+        settings: &[
+            ("global", "allow-password-change", "yes"),
+            ("http", "https-bind", "0.0.0.0:8443"),
+            ("http", "user-page", "yes"),
+        ],
+        agent: &|config, _| config.set("notice_program", "/usr/local/bin/mail-notice"),
         profiles: terminal_profiles!(
             "[farm]\nname=Farm\nhost=EACH_SERVER\nacl-users-allow=alice\n"
         ),

@@ -13,7 +13,7 @@ use crate::site::LabSite;
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn operators_see_and_control_a_farm_with_real_sessions() {
-    let site = LabSite::open("");
+    let site = LabSite::open(&[]);
     let mut commands = Transcript::new(&site.lab);
     let follow = format!("{X2GOBROKERCTL}; x2gobrokerctl events --follow --user alice");
     let follow = ["sh", "-c", &follow, &program("x2gobrokerctl"), OPERATOR];

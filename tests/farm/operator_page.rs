@@ -12,8 +12,11 @@ fn operators_see_the_farm_and_drain_servers_in_a_browser() {
     let mut site = LabSite::up(Setup {
         servers: 2,
         // Alice is a member.
-        global: "[operators]\ngroup = x2gobroker-operators\nbind = 0.0.0.0",
-        http: "https-bind = 0.0.0.0:8443",
+        settings: &[
+            ("operators", "group", "x2gobroker-operators"),
+            ("operators", "bind", "0.0.0.0"),
+            ("http", "https-bind", "0.0.0.0:8443"),
+        ],
         web: Some(&ca),
         ..Setup::default()
     });

@@ -12,7 +12,7 @@ use crate::site::{BROKER, LabSite, Setup};
 fn user_gets_the_same_desktop_while_its_host_lives_and_another_one_afterwards() {
     let mut site = LabSite::up(Setup {
         servers: 2,
-        global: "other-server-after = never",
+        settings: &[("global", "other-server-after", "never")],
         ..Setup::default()
     });
     let (desktop, session) = site.start_session(BROKER, "alice", "Farm");

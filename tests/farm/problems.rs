@@ -88,7 +88,7 @@ fn doctor_on_a_server_reports_its_problem_once() {
     let site = LabSite::up(Setup {
         servers: 1,
         open: true,
-        agent: "operators = \"wardens\"",
+        agent: &|config, _| config.set("operators", "wardens"),
         ..Setup::default()
     });
     enrol(&site.lab, SERVER, "operator", "s1");

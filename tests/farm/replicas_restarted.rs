@@ -14,7 +14,7 @@ use crate::units::{DAEMON, install_units, start};
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn users_do_not_notice_restarts_of_replicas() {
-    let mut mesh = LabSite::open("");
+    let mut mesh = LabSite::open(&[]);
     let brokers = mesh.lab.brokers();
     for broker in &brokers {
         mesh.replica(*broker).terminate().unwrap();

@@ -2,12 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use tests::config::Setting;
 use tests::lab::{Call, HostName, password};
 
 use crate::site::LabSite;
 
-/// The setting of `[http]` with which wrong passwords and AUTHIDs have a status of their own.
-pub(crate) const REFUSAL: &str = "refusal = 401";
+/// The setting with which wrong passwords and AUTHIDs have a status of their own.
+pub(crate) const REFUSAL: Setting<'_> = ("http", "refusal", "401");
 
 /// What a replica logs when a client sends an AUTHID again.
 pub(crate) const USED_BEFORE: &str = "the AUTHID was used before";

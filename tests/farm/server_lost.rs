@@ -21,7 +21,7 @@ const LOST: HostName = HostName::server(2);
 #[ignore = "needs root and X2Go software"]
 fn no_login_fails_or_waits_when_a_replica_or_server_is_lost() {
     // These users keep reservations from earlier logins, which they would wait for by default.
-    let mut site = LabSite::open("other-server-after = 0");
+    let mut site = LabSite::open(&[("global", "other-server-after", "0")]);
     let mut users = Users::default();
     check_logins(&site, &mut users);
     check_reservations(&site);

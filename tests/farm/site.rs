@@ -5,6 +5,7 @@ mod configuration;
 use std::collections::BTreeMap;
 
 use tests::binaries;
+use tests::config::{AgentConfig, Setting};
 use tests::lab::{
     CLIENT_HOST, Call, Caller, Desktop, HostName, Lab, ListedSession, Login, Plan, SERVICE, WebCa,
 };
@@ -19,7 +20,7 @@ use configuration::{command_line, configure, configure_agent, prepare_authservic
 pub(crate) const BROKER: HostName = HostName::broker(1);
 
 /// Options of a test farm.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Setup<'a> {
     pub(crate) brokers: u8,
     pub(crate) servers: u8,
@@ -29,15 +30,13 @@ pub(crate) struct Setup<'a> {
     pub(crate) shared_database: bool,
     /// Whether the replicas accept all passwords. The agents need no proof of a login then.
     pub(crate) open: bool,
-    /// Lines of the section `[global]`.
-    pub(crate) global: &'a str,
-    /// Lines of the section `[http]`.
-    pub(crate) http: &'a str,
-    /// Further lines of `agentd.toml`. `NODE` stands for the name of the server.
-    pub(crate) agent: &'a str,
+    /// Further settings of the replicas.
+    pub(crate) settings: &'a [Setting<'a>],
+    /// Changes the configuration of the agent of a server.
+    pub(crate) agent: &'a (dyn Fn(AgentConfig, HostName) -> AgentConfig + Sync),
     /// The session profiles. `EACH_SERVER` stands for the names of all servers.
     pub(crate) profiles: &'a str,
-    /// The CA of the certificates for HTTPS, whose address `http` sets.
+    /// The CA of the certificates for HTTPS, whose address is in `settings`.
     pub(crate) web: Option<&'a WebCa>,
     /// Whether the replicas also serve x2gobroker-ssh.
     pub(crate) ssh: bool,
@@ -57,9 +56,8 @@ impl Default for Setup<'_> {
             legacy: &[],
             shared_database: false,
             open: false,
-            global: "",
-            http: "",
-            agent: "",
+            settings: &[],
+            agent: &|config, _| config,
             profiles: PROFILES,
             web: None,
             ssh: false,
@@ -115,12 +113,12 @@ impl LabSite {
 
     /// [`Self::up`] with two replicas and three servers, where all passwords are accepted. Returns once
     /// the replicas place sessions.
-    pub(crate) fn open(global: &str) -> Self {
+    pub(crate) fn open(settings: &[Setting<'_>]) -> Self {
         let mut site = Self::up(Setup {
             brokers: 2,
             servers: 3,
             open: true,
-            global,
+            settings,
             ..Setup::default()
         });
         for broker in site.lab.brokers() {

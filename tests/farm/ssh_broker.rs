@@ -17,7 +17,10 @@ fn session_starts_over_ssh_with_password_key_kerberos_and_forced_command() {
     let setup = Setup {
         servers: 1,
         profiles: PROFILES,
-        global: "client-events = true\nclient-live-event = 2",
+        settings: &[
+            ("global", "client-events", "true"),
+            ("global", "client-live-event", "2"),
+        ],
         ssh: true,
         ..Setup::default()
     };

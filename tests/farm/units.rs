@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use tests::config::{AgentConfig, BrokerConfig};
 use tests::lab::{Booted, HostName, Lab, Plan, SERVICE, password};
 use tests::wait::{LIMIT, Progress, wait_for, wait_until};
 
@@ -303,15 +304,19 @@ fn configure(lab: &Lab) {
     let create = ["x2godbadmin", "--createdb"];
     lab.exec(BROKER, "root", &create).unwrap();
     // Without `advertise`: the replica finds its address, although hosts of a lab have no default route.
-    let broker = format!(
-        "[global]\ndefault-auth-mech = pam\nallow-password-change = true\nselect_session_scripts = port\n\
-         [broker_inifile]\nenable = true\nsession-profiles = {PROFILES_PATH}\n\
-         [mesh]\nidentity = {IDENTITY}\n"
-    );
-    let agent = format!(
-        "identity = \"{IDENTITY}\"\nadvertise = \"{}:7464\"\nseeds = [\"{BROKER}:7465\"]\n",
-        Lab::address(SERVER),
-    );
+    let broker = BrokerConfig::default()
+        .set("global", "default-auth-mech", "pam")
+        .set("global", "allow-password-change", true)
+        .set("global", "select_session_scripts", "port")
+        .set("broker_inifile", "enable", true)
+        .set("broker_inifile", "session-profiles", PROFILES_PATH)
+        .set("mesh", "identity", IDENTITY)
+        .to_string();
+    let agent = AgentConfig::default()
+        .set("identity", IDENTITY)
+        .set("advertise", format!("{}:7464", Lab::address(SERVER)))
+        .set("seeds", [format!("{BROKER}:7465")])
+        .to_string();
     for (host, path, text) in [
         (BROKER, "/etc/x2go/x2gobroker.conf", broker.as_str()),
         (BROKER, PROFILES_PATH, PROFILES),

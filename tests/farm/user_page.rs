@@ -15,7 +15,10 @@ fn users_end_only_their_own_stuck_sessions_in_a_browser() {
     let site = LabSite::up(Setup {
         brokers: 2,
         servers: 1,
-        http: "https-bind = 0.0.0.0:8443\nuser-page = yes",
+        settings: &[
+            ("http", "https-bind", "0.0.0.0:8443"),
+            ("http", "user-page", "yes"),
+        ],
         web: Some(&ca),
         ..Setup::default()
     });

@@ -29,7 +29,7 @@ fn x2goclient_shows_and_starts_profiles_with_special_characters() {
     site.wait_until_logged(BROKER, &["user=alice", "profile=Büro; 1"]);
 
     site.reconfigure(Setup {
-        global: "plain-values = raw",
+        settings: &[("global", "plain-values", "raw")],
         ..setup
     });
     let shown = shown_after_login(&site);

@@ -15,7 +15,7 @@ const SECOND: HostName = HostName::broker(2);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
-    let mut site = LabSite::open("");
+    let mut site = LabSite::open(&[]);
     let (mut desktop, session) = site.start_session(FIRST, "alice", "Farm");
     // This session has no desktop with notifications.
     let output = operate(&site.lab, session.server, &["message", "Update at 20:00"]);

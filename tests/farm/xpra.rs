@@ -6,6 +6,7 @@ use tests::wait::{Progress, wait_until};
 
 use crate::mesh::operate_farm;
 use crate::site::{BROKER, LabSite, Setup};
+use crate::xpra_clients::SETTINGS;
 use crate::xpra_lab::{SERVER_CONFIG, Screen, Session, ask_gateway, ready, start_gateway};
 
 const ALICE: Session<'_> = Session {
@@ -43,8 +44,7 @@ fn users_reach_only_their_own_xpra_sessions_on_another_host() {
         ALICE.start(lab, &[]),
         BOB.start(lab, &["--session-name=desk-of-bob"]),
     ];
-    let login = "login = broker\nbrokers = broker1\nweb-directory = /usr/share/xpra/www\n";
-    let mut gateway = start_gateway(lab, BROKER, SERVICE, login);
+    let mut gateway = start_gateway(lab, BROKER, SERVICE, SETTINGS);
     let screen = Screen::start(lab);
     sessions.iter_mut().for_each(ready);
 

@@ -1,6 +1,7 @@
 //! xpra clients and browsers that log in with the password of the broker, and lose the host of their
 //! session, or their gateway.
 
+use tests::config::Setting;
 use tests::lab::{CLIENT_HOST, HostName, SERVICE, password};
 use tests::wait::now;
 
@@ -70,8 +71,11 @@ fn browsers_and_clients_use_a_session_until_its_host_is_lost() {
     assert!(gateway.wait_exit().unwrap().success());
 }
 
-pub(crate) const SETTINGS: &str =
-    "login = broker\nbrokers = broker1\nweb-directory = /usr/share/xpra/www\n";
+pub(crate) const SETTINGS: &[Setting<'_>] = &[
+    ("gateway", "login", "broker"),
+    ("gateway", "brokers", "broker1"),
+    ("gateway", "web-directory", "/usr/share/xpra/www"),
+];
 /// Browsers open connections before they need them. xpra's own proxy server treats a client that is
 /// silent for a second as an xpra client.
 const LATE_REQUEST: &str = r"

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tests::config::{BrokerConfig, Setting};
 use tests::lab::{CLIENT_HOST, HostName, Lab, WebCa, password};
 use tests::process::{Process, run};
 use tests::wait::{Progress, wait_for, wait_until};
@@ -165,28 +166,37 @@ impl<'a> Screen<'a> {
 }
 
 /// Starts the gateway on a broker host. It listens on port 14500, with a certificate.
-pub(crate) fn start_gateway(lab: &Lab, host: HostName, user: &str, settings: &str) -> Process {
+pub(crate) fn start_gateway(
+    lab: &Lab,
+    host: HostName,
+    user: &str,
+    settings: &[Setting<'_>],
+) -> Process {
     let issued = WebCa::new("web").unwrap().issue("broker1").unwrap();
-    let text = format!(
-        "[gateway]\n\
-         certificate = {FOLDER}/gateway.crt\n\
-         key = {FOLDER}/gateway.key\n\
-         operator-socket = {FOLDER}/operators\n\
-         {settings}"
-    );
     for (name, text) in [
         ("gateway.crt", &issued.certificate),
         ("gateway.key", &issued.key),
-        ("gateway.conf", &text),
     ] {
         let path = format!("{FOLDER}/{name}");
         lab.write(host, user, &path, text).unwrap();
     }
+    configure_gateway(lab, host, user, settings);
     let mut command = lab.command(host, user, &GATEWAY).unwrap();
     command.env("NO_COLOR", "1");
     let mut gateway = lab.start_command(host, "gateway", &mut command).unwrap();
     gateway.wait_for_log(&["xpra clients"]).unwrap();
     gateway
+}
+
+/// Writes the configuration of the gateway, which may be running.
+pub(crate) fn configure_gateway(lab: &Lab, host: HostName, user: &str, settings: &[Setting<'_>]) {
+    let config = BrokerConfig::default()
+        .set("gateway", "certificate", format!("{FOLDER}/gateway.crt"))
+        .set("gateway", "key", format!("{FOLDER}/gateway.key"))
+        .set("gateway", "operator-socket", format!("{FOLDER}/operators"))
+        .with(settings);
+    let path = format!("{FOLDER}/gateway.conf");
+    lab.write(host, user, &path, &config.to_string()).unwrap();
 }
 
 /// Sends a request to the running gateway, and returns the answer.

@@ -54,15 +54,22 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
     let screen = Screen::start(lab);
     add_user(lab, "foo", "tcp://s1:14501/", "");
     add_user(lab, "moo", "tcp://s1:14502/", "compression=0");
-    let settings = format!("login = users\nusers = {USERS}\nweb-directory = /usr/share/xpra/www\n");
+    let settings = [
+        ("gateway", "login", "users"),
+        ("gateway", "users", USERS),
+        ("gateway", "web-directory", "/usr/share/xpra/www"),
+    ];
     let mut gateway = start_gateway(lab, BROKER, "root", &settings);
     // For all sessions of a user on this host, without a password. One user has only a display of alice.
     let line = "local|unused|alice|alice|:52||\n";
     lab.write(BLUE.host, "root", "/root/users", line).unwrap();
-    let open = format!(
-        "login = allow\nallow-from = {}\nsessions = /home/alice/.xpra\nusers = /root/users\n",
-        Lab::address(CLIENT_HOST)
-    );
+    let client = Lab::address(CLIENT_HOST).to_string();
+    let open = [
+        ("gateway", "login", "allow"),
+        ("gateway", "allow-from", &client),
+        ("gateway", "sessions", "/home/alice/.xpra"),
+        ("gateway", "users", "/root/users"),
+    ];
     let _open = start_gateway(lab, BLUE.host, "root", &open);
     ready(&mut blue);
     ready(&mut red);

@@ -1,5 +1,6 @@
 //! Several brokers in one daemon, each with its own files.
 
+use tests::config::BrokerConfig;
 use tests::http::HttpClient;
 use tests::wait::{Progress, wait_until};
 
@@ -10,15 +11,18 @@ const SALES: &str = "[sales]\nname=Sales\nhost=s1 (127.0.0.1:22001)\n";
 /// A farm whose daemon serves a second broker under `/sales`.
 fn farm() -> SmallFarm {
     SmallFarm::up(Plan {
-        sections: |site| {
+        broker: |config, site| {
             let profiles = site.write("sales-profiles.conf", SALES);
-            let text = format!(
-                "[global]\ndefault-auth-mech = none\n[broker_inifile]\nenable = true\n\
-                 session-profiles = {}\n[http]\nbase-path = /sales\n",
-                profiles.display()
-            );
-            let config = site.write("sales.conf", &text);
-            format!("[brokers]\nsales = {}\n", config.display())
+            let sales = BrokerConfig::default()
+                .set("global", "default-auth-mech", "none")
+                .set("broker_inifile", "enable", true)
+                .set("broker_inifile", "session-profiles", profiles.display())
+                .set("http", "base-path", "/sales");
+            config.set(
+                "brokers",
+                "sales",
+                site.write("sales.conf", &sales).display(),
+            )
         },
         ..Plan::ONE_SERVER
     })

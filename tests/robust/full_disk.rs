@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use tests::config::BrokerConfig;
 use tests::http::HttpClient;
 use tests::plain::select_session;
 use tests::process::{command, run};
@@ -66,13 +67,13 @@ fn broker_without_a_farm_starts_with_a_full_disk() {
     let site = LoopbackSite::create();
     let disk = FullDisk::mount(site.path("state"));
     let profiles = site.write(PROFILES_FILE, "[farm]\nhost=s1 (127.0.0.1:22001)\n");
-    let text = format!(
-        "[global]\ndefault-auth-mech = none\n[broker_inifile]\nenable = true\nsession-profiles = {}\n\
-         [mesh]\nlisten = 127.0.0.1:0\nstate-directory = {}\n",
-        profiles.display(),
-        disk.0.display()
-    );
-    let config = site.write("x2gobroker.conf", &text);
+    let config = BrokerConfig::default()
+        .set("global", "default-auth-mech", "none")
+        .set("broker_inifile", "enable", true)
+        .set("broker_inifile", "session-profiles", profiles.display())
+        .set("mesh", "listen", "127.0.0.1:0")
+        .set("mesh", "state-directory", disk.0.display());
+    let config = site.write("x2gobroker.conf", &config);
     let replica = site.start_replica("daemon", &mut site.daemon(&config));
     let answer = select_session(&mut HttpClient::new(replica.http), "alice", "pw", "farm").unwrap();
     assert!(is_placed(&answer), "{}", answer.text);

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use tests::binaries;
+use tests::config::{BrokerConfig, Setting};
 use tests::process::{Process, command};
 use tests::site::LoopbackSite;
 use tests::wait::{LIMIT, Progress, wait_until};
@@ -87,14 +88,13 @@ impl DeadSession {
 }
 
 pub(crate) fn start_gateway(site: &LoopbackSite, users: &str) -> (Process, SocketAddr) {
-    start_gateway_with(site, users, "")
+    start_gateway_with(site, users, &[])
 }
 
-/// `settings` are further lines of `[gateway]`, and perhaps other sections.
 pub(crate) fn start_gateway_with(
     site: &LoopbackSite,
     users: &str,
-    settings: &str,
+    settings: &[Setting<'_>],
 ) -> (Process, SocketAddr) {
     start_gateway_with_login(site, "allow", &site.write("users", users), settings)
 }
@@ -103,15 +103,19 @@ pub(crate) fn start_gateway_with_login(
     site: &LoopbackSite,
     login: &str,
     users: &Path,
-    settings: &str,
+    settings: &[Setting<'_>],
 ) -> (Process, SocketAddr) {
-    let text = format!(
-        "[gateway]\nlisten = 127.0.0.1:0\nlogin = {login}\nusers = {}\noperator-socket = {}\n\
-         status = off\n{settings}",
-        users.display(),
-        site.path("operators").display()
-    );
-    let config = site.write("gateway.conf", &text);
+    let config = BrokerConfig::default()
+        .set("gateway", "listen", "127.0.0.1:0")
+        .set("gateway", "login", login)
+        .set("gateway", "users", users.display())
+        .set(
+            "gateway",
+            "operator-socket",
+            site.path("operators").display(),
+        )
+        .set("gateway", "status", "off");
+    let config = site.write("gateway.conf", &config.with(settings));
     let mut gateway = command(binaries::binary("x2gobroker-gateway").unwrap());
     gateway
         .arg("--config-file")
@@ -139,7 +143,11 @@ fn dead_clients_and_sessions_affect_only_each_other() {
         "root|x|nobody|nobody|tcp://{session}/||\nfoo|x|nobody|nobody|tcp://{}/||\n",
         dead.address
     );
-    let limit = format!("[limits]\nmax-connections-per-client = {MAX_CLIENTS}\n");
+    let limit = [(
+        "limits",
+        "max-connections-per-client",
+        &*MAX_CLIENTS.to_string(),
+    )];
     let (mut gateway, address) = start_gateway_with(&site, &users, &limit);
     // The gateway opens this socket after its port.
     wait_until(|| Progress::when(site.path("operators").exists(), String::new));
@@ -211,13 +219,13 @@ fn browser_is_told_that_its_network_has_too_many_connections() {
     let certificate = identity.join(pki::LEAF_CERTIFICATE);
     let pages = site.path("pages");
     std::fs::create_dir(&pages).unwrap();
-    let settings = format!(
-        "certificate = {}\nkey = {}\nweb-directory = {}\n\
-         [limits]\nmax-connections-per-client = 1\n",
-        certificate.display(),
-        identity.join(pki::LEAF_KEY).display(),
-        pages.display()
-    );
+    let key = identity.join(pki::LEAF_KEY);
+    let settings = [
+        ("gateway", "certificate", certificate.to_str().unwrap()),
+        ("gateway", "key", key.to_str().unwrap()),
+        ("gateway", "web-directory", pages.to_str().unwrap()),
+        ("limits", "max-connections-per-client", "1"),
+    ];
     let users = format!("root|x|nobody|nobody|tcp://{}/||\n", start_session());
     let (_gateway, address) = start_gateway_with(&site, &users, &settings);
     let within_limit = get_page_of_sessions(address, &certificate);
@@ -334,12 +342,12 @@ fn web_server_gets_logins_that_are_not_for_the_gateway() {
     let users = format!("root|x|nobody|nobody|tcp/{}||\n", start_session());
     for has_pages in [false, true] {
         let site = LoopbackSite::create();
-        let mut settings = format!("web-server = http://{web_server}/\n");
+        let (url, pages) = (format!("http://{web_server}/"), site.path("pages"));
+        let mut settings = vec![("gateway", "web-server", url.as_str())];
         if has_pages {
-            let pages = site.path("pages");
             std::fs::create_dir(&pages).unwrap();
             std::fs::write(pages.join("index.html"), "the HTML5 client").unwrap();
-            settings += &format!("web-directory = {}\n", pages.display());
+            settings.push(("gateway", "web-directory", pages.to_str().unwrap()));
         }
         let (_gateway, address) = start_gateway_with(&site, &users, &settings);
         for (login, is_passed) in [("Basic cm9vdDp4", !has_pages), ("Bearer t0ken", true)] {
@@ -348,7 +356,7 @@ fn web_server_gets_logins_that_are_not_for_the_gateway() {
             );
             let answer = exchange(address, request.as_bytes()).text();
             assert!(answer.contains("GET /shop "), "{answer}");
-            assert_eq!(answer.contains(login), is_passed, "{settings}{answer}");
+            assert_eq!(answer.contains(login), is_passed, "{settings:?}{answer}");
         }
     }
 }
@@ -361,10 +369,11 @@ fn web_server_gets_requests_that_are_not_about_xpra() {
     std::fs::create_dir(&pages).unwrap();
     std::fs::write(pages.join("index.html"), "the HTML5 client").unwrap();
     let session = start_session();
-    let settings = format!(
-        "web-server = http://{web_server}/\nweb-directory = {}",
-        pages.display()
-    );
+    let url = format!("http://{web_server}/");
+    let settings = [
+        ("gateway", "web-server", url.as_str()),
+        ("gateway", "web-directory", pages.to_str().unwrap()),
+    ];
     let users = format!("root|x|nobody|nobody|tcp/{session}||\n");
     let (_gateway, address) = start_gateway_with(&site, &users, &settings);
     let get = |path: &str| {

@@ -89,7 +89,7 @@ fn each_password_in_a_database_leads_to_its_own_session() {
     );
     let database = rusqlite::Connection::open(&users).unwrap();
     database.execute_batch(&sql).unwrap();
-    let (mut gateway, address) = start_gateway_with_login(&site, "users", &users, "");
+    let (mut gateway, address) = start_gateway_with_login(&site, "users", &users, &[]);
     for (password, session) in [("second", second), ("first", first)] {
         assert_eq!(log_in(address, password), SESSION_HELLO[8..], "{password}");
         let url = format!("tcp://{session}");
@@ -133,13 +133,13 @@ fn self_signed_session_is_reached_only_if_session_ca_file_names_it() {
     let (certificate, key) = self_signed(&site);
     let session = start_tls_session(&certificate, &key);
     let users = format!("root|x|||ssl://{session}/||\n");
-    let named = format!("session-ca-file = {}\n", certificate.display());
+    let named = [("gateway", "session-ca-file", certificate.to_str().unwrap())];
     let (_gateway, address) = start_gateway_with(&site, &users, &named);
     attach(address);
 
     let other_site = LoopbackSite::create();
     let other_ca = other_site.path("ca/root.crt");
-    let not_named = format!("session-ca-file = {}\n", other_ca.display());
+    let not_named = [("gateway", "session-ca-file", other_ca.to_str().unwrap())];
     let (_other_gateway, address) = start_gateway_with(&other_site, &users, &not_named);
     let refused = exchange(address, HELLO).text();
     let reason = format!("ssl://{session} can't be reached: invalid peer certificate");

@@ -10,7 +10,7 @@ const INJECTED: &str = "INJECTED";
 fn invalid_requests_get_an_error_and_the_daemon_keeps_running() {
     let farm = SmallFarm::up(Plan {
         log_level: "debug",
-        sections: |_| "[http]\nrefusal = 401\n".to_owned(),
+        broker: |config, _| config.set("http", "refusal", 401),
         ..Plan::ONE_SERVER
     });
     for (what, request, status) in invalid_requests() {

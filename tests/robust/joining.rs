@@ -248,10 +248,13 @@ fn users_log_in_while_cas_and_servers_are_replaced() {
 /// Starts another agent with the name, the certificate and the settings of s1.
 fn start_clone(farm: &SmallFarm) -> Process {
     let site = &farm.site;
-    let original = std::fs::read_to_string(site.path("s1.toml")).unwrap();
-    let clone = original.replace("listen = \"127.0.0.1:0\"", "listen = \"127.0.0.2:0\"");
-    let clone = clone.replace("s1-state", "clone-state");
-    std::fs::create_dir(site.path("clone-state")).unwrap();
+    let state = site.path("clone-state");
+    std::fs::create_dir(&state).unwrap();
+    let clone = farm
+        .agent_config("s1")
+        .set("listen", "127.0.0.2:0")
+        .set("sessions_socket", state.join("sessions.sock"))
+        .set("state_directory", state);
     site.start("clone", &mut site.agentd("clone", &clone))
 }
 

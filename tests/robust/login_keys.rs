@@ -27,8 +27,13 @@ usebrokerpass=true
 fn farm() -> SmallFarm {
     let farm = SmallFarm::up(Plan {
         profiles: Some(PROFILES),
-        agent: "keys = 'command'\nkeys_socket = 'FOLDER/NODE-keys'\n",
-        sections: |_| "[status]\nbind = 127.0.0.1:0\n".to_owned(),
+        agent: |config, site, node| {
+            config
+                .set("keys", "command")
+                .set("keys_socket", site.path(&format!("{node}-keys")))
+        },
+        has_accounts: true,
+        broker: |config, _| config.set("status", "bind", "127.0.0.1:0"),
         ..Plan::ONE_SERVER
     });
     // Wait until the replica knows that the agent can install keys.
@@ -43,11 +48,11 @@ fn farm() -> SmallFarm {
 fn answer_with(farm: &SmallFarm, script: &str) {
     let script = farm.site.write("said", &format!("#!/bin/sh\n{script}\n"));
     fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
-    let file = farm.site.path("x2gobroker.conf");
-    let config = fs::read_to_string(file).unwrap();
-    let config = config.replacen("[global]\n", "[global]\nselect_session_scripts = said\n", 1);
-    let folder = script.parent().unwrap().display();
-    let config = format!("{config}[scripts]\ndirectory = {folder}\n");
+    let config = farm
+        .config
+        .clone()
+        .set("global", "select_session_scripts", "said")
+        .set("scripts", "directory", script.parent().unwrap().display());
     farm.site.write("x2gobroker.conf", &config);
     farm.daemon.signal("HUP").unwrap();
     wait_until(|| {

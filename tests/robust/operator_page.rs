@@ -11,7 +11,11 @@ use crate::small_farm::{Plan, SmallFarm, field};
 fn operator_page_needs_a_login_from_the_page_itself() {
     let farm = SmallFarm::up(Plan {
         servers: &[],
-        sections: |_| "[operators]\ngroup = root\nbind = 127.0.0.1:0\n".to_owned(),
+        broker: |config, _| {
+            config
+                .set("operators", "group", "root")
+                .set("operators", "bind", "127.0.0.1:0")
+        },
         ..Plan::ONE_SERVER
     });
     let line = farm.daemon.log_lines(&["listening for operators"]).pop();
@@ -39,9 +43,12 @@ static TAKEN: LazyLock<TcpListener> = LazyLock::new(|| TcpListener::bind("127.0.
 fn clients_are_served_although_the_ports_for_operators_are_taken() {
     let farm = SmallFarm::up(Plan {
         servers: &[],
-        sections: |_| {
+        broker: |config, _| {
             let taken = TAKEN.local_addr().unwrap();
-            format!("[operators]\ngroup = root\nbind = {taken}\n[status]\nbind = {taken}\n")
+            config
+                .set("operators", "group", "root")
+                .set("operators", "bind", taken)
+                .set("status", "bind", taken)
         },
         ..Plan::ONE_SERVER
     });

@@ -1,5 +1,6 @@
 //! Operators see and change the farm with `x2gobrokerctl`, and Prometheus notices a dead server.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,8 +19,12 @@ const FARM: Plan = Plan {
          [room]\nhost=@room=s2\nsshport=22009\n\
          [alias]\nhost=alias-of-s2\nsshport=22010\n",
     ),
-    sections: |_| "[status]\nbind = 127.0.0.1:0\n".to_owned(),
-    agent: "labels = { room = 'NODE', all = 'yes' }\nnames = ['alias-of-NODE']\n",
+    broker: |config, _| config.set("status", "bind", "127.0.0.1:0"),
+    agent: |config, _, node| {
+        config
+            .set("labels", BTreeMap::from([("room", node), ("all", "yes")]))
+            .set("names", [format!("alias-of-{node}")])
+    },
     ..Plan::ONE_SERVER
 };
 
@@ -111,7 +116,10 @@ fn doctor_names_a_socket_that_an_agent_could_not_open() {
     });
     SessionDatabase::create(&farm.site.session_database("s1"), "s1").unwrap();
     let config = farm.site.agent("s1", &[farm.seed]);
-    let config = config.replace("sessions.sock", "lost/sessions.sock");
+    let config = config.set(
+        "sessions_socket",
+        farm.site.path("s1-state/lost/sessions.sock"),
+    );
     let _agent = farm.site.start("s1", &mut farm.site.agentd("s1", &config));
     wait_for_doctor(&farm, |found| {
         found.contains("lost/sessions.sock: this socket is missing")
@@ -150,7 +158,10 @@ fn prometheus_alerts_when_a_server_dies() {
     run(promtool.arg(rules.join("x2gobroker.test.yml"))).unwrap();
 
     let mut farm = SmallFarm::up(FARM);
-    let config = farm.site.replica("broker2", &[farm.seed]) + "[status]\nbind = 127.0.0.1:0\n";
+    let config = farm
+        .site
+        .replica("broker2", &[farm.seed])
+        .set("status", "bind", "127.0.0.1:0");
     let config = farm.site.write("second.conf", &config);
     let mut second = farm.site.daemon(&config);
     let second = farm.site.start_replica("broker2", &mut second).process;

@@ -95,7 +95,7 @@ fn login_waits_for_an_agent_that_restarts() {
 #[test]
 fn only_the_owner_of_a_desktop_is_told_to_wait_for_its_server() {
     let (mut farm, _s1) = up(Plan {
-        global: "other-server-after = never",
+        broker: |config, _| config.set("global", "other-server-after", "never"),
         ..TWO_SERVERS
     });
     lose_agent(&mut farm);
@@ -131,7 +131,7 @@ fn session_that_starts_while_its_agent_is_dead_is_awaited() {
 #[test]
 fn second_desktop_is_given_after_the_set_time_and_reported() {
     let (mut farm, _s1) = up(Plan {
-        global: "other-server-after = 3",
+        broker: |config, _| config.set("global", "other-server-after", 3),
         ..TWO_SERVERS
     });
     let killed = tests::wait::now();
@@ -165,7 +165,11 @@ fn second_desktop_is_reported_if_the_server_refuses_to_resume_the_first() {
 #[test]
 fn session_without_an_agent_counts_for_the_limit_of_its_user() {
     let (mut farm, _s1) = up(Plan {
-        global: "other-server-after = 0\nmax-sessions-per-user = 1",
+        broker: |config, _| {
+            config
+                .set("global", "other-server-after", 0)
+                .set("global", "max-sessions-per-user", 1)
+        },
         ..TWO_SERVERS
     });
     lose_agent(&mut farm);
@@ -179,7 +183,7 @@ fn session_without_an_agent_counts_for_the_limit_of_its_user() {
 #[test]
 fn user_with_a_second_desktop_is_offered_both_and_named_by_doctor() {
     let (mut farm, s1) = up(Plan {
-        global: "other-server-after = 0",
+        broker: |config, _| config.set("global", "other-server-after", 0),
         // Clients use one port for all sessions that they are offered.
         profiles: Some(
             "[DEFAULT]\nhost=s1 (127.0.0.2:22002),s2 (127.0.0.1:22002)\n[farm]\n[second]\n",
@@ -215,12 +219,12 @@ fn user_with_a_second_desktop_is_offered_both_and_named_by_doctor() {
 #[test]
 fn new_replica_learns_from_another_one_of_a_session_whose_agent_is_dead() {
     let plan = Plan {
-        global: "other-server-after = never",
+        broker: |config, _| config.set("global", "other-server-after", "never"),
         ..TWO_SERVERS
     };
     let (mut farm, _s1) = up(plan);
     lose_agent(&mut farm);
-    let other = farm.start_replica("broker2", plan.global);
+    let other = farm.start_replica("broker2", &[("global", "other-server-after", "never")]);
     let mut client = HttpClient::new(other.http);
     let answer = tests::plain::select_session(&mut client, "alice", "pw", "farm").unwrap();
     assert!(is_told_to_wait(&answer), "{}", answer.text);

@@ -32,11 +32,10 @@ acl-clients-allow=127.0.0.2
 ";
 const PLAN: Plan = Plan {
     profiles: Some(PROFILES),
-    sections: |site| {
-        format!(
-            "[http]\nunix-socket = {}\nbrowser-desktops = yes\n",
-            socket(site)
-        )
+    broker: |config, site| {
+        config
+            .set("http", "unix-socket", socket(site))
+            .set("http", "browser-desktops", "yes")
     },
     ..Plan::ONE_SERVER
 };
@@ -79,8 +78,11 @@ fn proxies_name_the_client_with_the_shipped_settings() {
     );
     site.write("defaults.conf", &format!("[daemon]\n{files}"));
     let plan = Plan {
-        sections: |_site| {
-            "[http]\ntrusted-proxies = 127.0.0.1\nhttps-bind = 127.0.0.1:0\nbrowser-desktops = yes\n".to_owned()
+        broker: |config, _| {
+            config
+                .set("http", "trusted-proxies", "127.0.0.1")
+                .set("http", "https-bind", "127.0.0.1:0")
+                .set("http", "browser-desktops", "yes")
         },
         ..PLAN
     };
@@ -266,7 +268,7 @@ fn check_unix_socket(farm: &mut SmallFarm) {
 #[test]
 fn forwarded_addresses_are_trusted_from_configured_proxies() {
     let named = SmallFarm::up(Plan {
-        sections: |_| "[http]\ntrusted-proxies = 127.0.0.1\n".to_owned(),
+        broker: |config, _| config.set("http", "trusted-proxies", "127.0.0.1"),
         ..PLAN
     });
     let mut stream = connect_from(CLIENT, named.http).unwrap();

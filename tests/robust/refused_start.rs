@@ -1,5 +1,6 @@
 //! Startup errors of daemon and agent: each names the cause and the remedy.
 
+use std::fmt::Display;
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,8 +15,11 @@ use tests::wait::now;
 #[test]
 fn check_config_names_a_missing_group_and_a_missing_folder() {
     let site = LoopbackSite::create();
-    let sections = "[ssh]\ngroup = no-such-group\n[http]\nunix-socket = /nonexistent/socket\n";
-    let config = site.write("x2gobroker.conf", &(site.replica(BROKER, &[]) + sections));
+    let config = site
+        .replica(BROKER, &[])
+        .set("ssh", "group", "no-such-group")
+        .set("http", "unix-socket", "/nonexistent/socket");
+    let config = site.write("x2gobroker.conf", &config);
     let mut check = command(binary("x2gobroker").unwrap());
     check.args(["check-config", "--defaults-file", "/dev/null", "-C"]);
     let output = check.arg(config).output().unwrap();
@@ -32,7 +36,7 @@ fn check_config_names_a_missing_group_and_a_missing_folder() {
 fn daemon_reports_all_configuration_errors_and_exits() {
     let site = LoopbackSite::create();
     let good = site.replica(BROKER, &[]);
-    let refused = |what: &str, text: &str, words: &[&str]| {
+    let refused = |what: &str, text: &dyn Display, words: &[&str]| {
         let config = site.write("x2gobroker.conf", text);
         check_refused(&site, what, &mut site.daemon(&config), words);
     };
@@ -42,7 +46,7 @@ fn daemon_reports_all_configuration_errors_and_exits() {
     let unparsable = "what is this\n[global]\nrequire-password = true\nno separator\n[global]\n";
     refused(
         "unparsable",
-        unparsable,
+        &unparsable,
         &[&at(1), &at(4), &at(5), "error(s); see above"],
     );
     let wrong = "[global]\nrequire-password = perhaps\ndefault-auth-mech = magic\n\
@@ -50,7 +54,7 @@ fn daemon_reports_all_configuration_errors_and_exits() {
                  [http]\nhttps-bind = 127.0.0.1:0\n";
     refused(
         "wrong values",
-        wrong,
+        &wrong,
         &[
             &at(2),
             &at(3),
@@ -61,20 +65,20 @@ fn daemon_reports_all_configuration_errors_and_exits() {
             "6 error(s)",
         ],
     );
-    let web = good.replace("default-auth-mech = none", "default-auth-mech = https_get");
+    let web = good.clone().set("global", "default-auth-mech", "https_get");
     refused(
         "https_get without a host",
         &web,
         &[&at(2), "https_get needs a [authmech_https_get] host"],
     );
-    let own = good.replace("enable = true", "enable = true\nauth-mech = ldap");
+    let own = good.clone().set("broker_inifile", "auth-mech", "ldap");
     refused(
         "an unknown mechanism of a backend",
         &own,
         &["auth-mech", "not one of pam, none, https_get"],
     );
-    let cookie = good.replace("[global]", "[global]\nrequire-cookie = perhaps");
-    refused("an AUTHID", &cookie, &[&at(2), "neither true nor false"]);
+    let cookie = good.set("global", "require-cookie", "perhaps");
+    refused("an AUTHID", &cookie, &[&at(3), "neither true nor false"]);
 
     let mut missing = site.daemon(&site.path("nothing.conf"));
     check_refused(
@@ -89,14 +93,17 @@ fn daemon_reports_all_configuration_errors_and_exits() {
 fn daemon_refuses_foreign_certificates_and_ports_in_use() {
     let site = LoopbackSite::create();
     let good = site.replica(BROKER, &[]);
-    let refused = |what: &str, text: &str, words: &[&str]| {
+    let refused = |what: &str, text: &dyn Display, words: &[&str]| {
         let config = site.write("x2gobroker.conf", text);
         check_refused(&site, what, &mut site.daemon(&config), words);
     };
     let how = "x2gobroker-ca token --role broker --node broker1";
-    let with = |identity: &str| good.replace("broker-broker1", identity);
+    let with = |identity: &str| {
+        good.clone()
+            .set("mesh", "identity", site.path(identity).display())
+    };
     // Without seeds, the daemon would serve alone.
-    let member = with("nowhere").replace("seeds = ", "seeds = 127.0.0.1:7464");
+    let member = with("nowhere").set("mesh", "seeds", "127.0.0.1:7464");
     refused("no certificate", &member, &["nowhere", "No such file", how]);
     site.issue("broker", "broker2");
     refused(
@@ -114,7 +121,7 @@ fn daemon_refuses_foreign_certificates_and_ports_in_use() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = listener.local_addr().unwrap().to_string();
     let in_use = "Address already in use";
-    let mesh = good.replace("listen = 127.0.0.1:0", &format!("listen = {taken}"));
+    let mesh = good.clone().set("mesh", "listen", &taken);
     refused("the mesh port", &mesh, &[&taken, in_use]);
     let config = site.write("x2gobroker.conf", &good);
     let mut http = site.daemon_at(&config, &taken);
@@ -142,10 +149,10 @@ fn daemon_refuses_foreign_certificates_and_ports_in_use() {
 fn agent_reports_startup_errors_and_exits() {
     let site = LoopbackSite::create();
     let good = site.agent("s1", &[]);
-    let refused = |what: &str, text: &str, words: &[&str]| {
+    let refused = |what: &str, text: &dyn Display, words: &[&str]| {
         check_refused(&site, what, &mut site.agentd("agentd", text), words);
     };
-    let with = |identity: &str| good.replace("agent-s1", identity);
+    let with = |identity: &str| good.clone().set("identity", site.path(identity));
     refused(
         "no certificate",
         &with("nowhere"),
@@ -172,13 +179,13 @@ fn agent_reports_startup_errors_and_exits() {
     let wrong = "node = \"a b\"\nlisten = \"everywhere\"\nseeds = [\"c d\"]\ngossip = \"fast\"\n";
     refused(
         "wrong values",
-        wrong,
+        &wrong,
         &["\n  node:", "\n  listen:", "\n  seeds:", "\n  gossip:"],
     );
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = listener.local_addr().unwrap().to_string();
-    let port = good.replace("listen = \"127.0.0.1:0\"", &format!("listen = \"{taken}\""));
+    let port = good.clone().set("listen", &taken);
     refused(
         "a port that is taken",
         &port,

@@ -7,7 +7,6 @@ use std::thread;
 use std::time::Duration;
 
 use tests::http::HttpClient;
-use tests::site::PROFILES_FILE;
 use tests::wait::{Progress, now, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm};
@@ -32,8 +31,7 @@ fn reloads_under_load_drop_no_request_and_never_mix_configurations() {
         servers: &[],
         ..Plan::ONE_SERVER
     });
-    let config = std::fs::read_to_string(farm.site.path("x2gobroker.conf")).unwrap();
-    write_generation(&farm, &config, 0);
+    write_generation(&farm, 0);
     farm.daemon.signal("HUP").unwrap();
     wait_for_generation(&farm, 0);
     let stop = AtomicBool::new(false);
@@ -49,7 +47,7 @@ fn reloads_under_load_drop_no_request_and_never_mix_configurations() {
                 farm.site.write("x2gobroker.conf", "[global\nbroken = 1\n");
                 farm.daemon.signal("HUP").unwrap();
             }
-            write_generation(&farm, &config, generation);
+            write_generation(&farm, generation);
             farm.daemon.signal("HUP").unwrap();
             wait_for_generation(&farm, generation);
         }
@@ -75,22 +73,22 @@ fn reloads_under_load_drop_no_request_and_never_mix_configurations() {
 
 /// Writes the profiles of a generation to a new file, then the configuration that names it, so
 /// that both change atomically. The query mode changes, too, and with it the listed hosts.
-fn write_generation(farm: &SmallFarm, config: &str, generation: usize) {
+fn write_generation(farm: &SmallFarm, generation: usize) {
     let profiles: String = (0..N_PROFILES)
         .map(|n| format!("[p{n}]\nname=G{generation}-{n}\nhost=s{generation},t{generation}\n\n"))
         .collect();
     let name = format!("profiles-{generation}");
-    let path = farm.site.write(&name, &profiles).display().to_string();
-    let first = farm.site.path(PROFILES_FILE).display().to_string();
+    let path = farm.site.write(&name, &profiles);
     let mode = if generation.is_multiple_of(2) {
         "NONE"
     } else {
         "SSH"
     };
-    let config = config.replace(&first, &path).replace(
-        "[global]\n",
-        &format!("[global]\ndefault-agent-query-mode = {mode}\n"),
-    );
+    let config = farm
+        .config
+        .clone()
+        .set("broker_inifile", "session-profiles", path.display())
+        .set("global", "default-agent-query-mode", mode);
     farm.site.write("x2gobroker.conf", &config);
 }
 

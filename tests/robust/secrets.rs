@@ -22,10 +22,10 @@ const AUTHID: &str = "pl4nted-4uthid";
 fn logs_contain_no_cookies_passwords_or_authids() {
     let mut farm = SmallFarm::up(Plan {
         log_level: LOG_LEVEL,
-        sections: |site| {
-            let log = site.path(LOGS[0]);
-            let log = log.display();
-            format!("[DEFAULT]\naudit-log = {log}\n[http]\nrefusal = 401\n")
+        broker: |config, site| {
+            config
+                .set("DEFAULT", "audit-log", site.path(LOGS[0]).display())
+                .set("http", "refusal", 401)
         },
         ..Plan::ONE_SERVER
     });

@@ -10,7 +10,7 @@ use tests::session_db::SessionDatabase;
 use tests::site::PROFILES_FILE;
 use tests::wait::{Progress, wait_until};
 
-use crate::small_farm::{PROFILES, Plan, SmallFarm, is_placed};
+use crate::small_farm::{ConfigureAgent, PROFILES, Plan, SmallFarm, is_placed};
 
 /// The first user already has a reservation when the farm is up.
 const USERS: [&str; 4] = ["probe", "alice", "bob", "carol"];
@@ -49,7 +49,11 @@ fn suspended(farm: &SmallFarm, database: &SessionDatabase, user: &str, display: 
 
 #[test]
 fn server_gives_out_exactly_max_sessions_places() {
-    let limits = ["max_sessions = 1", "max_sessions = 2", "max_sessions = 3"];
+    let limits: [ConfigureAgent; 3] = [
+        |config, _, _| config.set("max_sessions", 1),
+        |config, _, _| config.set("max_sessions", 2),
+        |config, _, _| config.set("max_sessions", 3),
+    ];
     for (max, agent) in (1..).zip(limits) {
         let farm = SmallFarm::up(Plan {
             agent,
@@ -63,7 +67,7 @@ fn server_gives_out_exactly_max_sessions_places() {
 fn last_place_of_each_server_is_used() {
     let farm = SmallFarm::up(Plan {
         servers: &["s1", "s2"],
-        agent: "max_sessions = 1",
+        agent: |config, _, _| config.set("max_sessions", 1),
         ..Plan::ONE_SERVER
     });
     // A server that has only just joined may not be ready yet.
@@ -78,7 +82,7 @@ fn last_place_of_each_server_is_used() {
 #[test]
 fn full_server_resumes_its_sessions_and_gives_out_a_freed_place() {
     let farm = SmallFarm::up(Plan {
-        agent: "max_sessions = 2",
+        agent: |config, _, _| config.set("max_sessions", 2),
         ..Plan::ONE_SERVER
     });
     let s1 = database(&farm, "s1");
@@ -115,7 +119,7 @@ fn profile_gives_out_exactly_broker_max_sessions_places() {
 #[test]
 fn user_can_start_exactly_max_sessions_per_user_sessions() {
     let farm = SmallFarm::up(Plan {
-        global: "max-sessions-per-user = 2",
+        broker: |config, _| config.set("global", "max-sessions-per-user", 2),
         ..Plan::ONE_SERVER
     });
     let s1 = database(&farm, "s1");
@@ -136,7 +140,7 @@ fn simultaneous_logins_at_three_replicas_take_exactly_the_free_places() {
         profiles: Some(profiles),
         ..Plan::ONE_SERVER
     });
-    let mut others = ["broker2", "broker3"].map(|node| farm.start_replica(node, ""));
+    let mut others = ["broker2", "broker3"].map(|node| farm.start_replica(node, &[]));
     // On a busy machine, a new replica serves clients before it has heard of any server.
     for replica in &mut others {
         for server in ["node=s1 ", "node=s2 "] {
@@ -178,7 +182,7 @@ fn reservation_of_another_profile_is_no_way_around_a_limit() {
 #[test]
 fn doctor_reports_more_sessions_than_a_limit_allows() {
     let farm = SmallFarm::up(Plan {
-        global: "max-sessions-per-user = 1",
+        broker: |config, _| config.set("global", "max-sessions-per-user", 1),
         ..Plan::ONE_SERVER
     });
     let s1 = database(&farm, "s1");

@@ -44,7 +44,7 @@ fn daemon_finishes_running_requests_on_sigterm() {
 #[test]
 fn daemon_stops_despite_an_unfinished_request() {
     let mut farm = SmallFarm::up(Plan {
-        limits: "request-timeout = 600\n",
+        broker: |config, _| config.set("limits", "request-timeout", 600),
         ..Plan::ONE_SERVER
     });
     let half_sent = begin_login(&farm);

@@ -11,7 +11,11 @@ use crate::raw::{RawAnswer, connect, is_closed, login_form};
 use crate::small_farm::{Plan, SmallFarm};
 
 const PLAN: Plan = Plan {
-    limits: "request-timeout = 1\nidle-timeout = 2\n",
+    broker: |config, _| {
+        config
+            .set("limits", "request-timeout", 1)
+            .set("limits", "idle-timeout", 2)
+    },
     ..Plan::ONE_SERVER
 };
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

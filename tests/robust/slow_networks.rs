@@ -34,7 +34,11 @@ fn slow_connections_from_large_networks_do_not_delay_logins() {
         servers: &[],
         bind: Ipv6Addr::LOCALHOST.into(),
         // Only the limits on connections end slow ones before the test does.
-        limits: "request-timeout = 3600\nidle-timeout = 3600",
+        broker: |config, _| {
+            config
+                .set("limits", "request-timeout", 3600)
+                .set("limits", "idle-timeout", 3600)
+        },
         ..Plan::ONE_SERVER
     });
     // The first case exceeds the limit of a /48 network, the second the total limit.

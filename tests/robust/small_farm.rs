@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::time::Duration;
 
+use tests::config::{AgentConfig, BrokerConfig, Setting};
 use tests::http::HttpClient;
 use tests::plain::{PlainAnswer, list_sessions, select_session};
 pub(crate) use tests::process::field;
@@ -19,11 +20,15 @@ pub(crate) struct SmallFarm {
     pub(crate) agents: Vec<Process>,
     pub(crate) http: SocketAddr,
     pub(crate) seed: SocketAddr,
-    log_level: &'static str,
-    agent: &'static str,
+    /// The configuration with which the replica has started.
+    pub(crate) config: BrokerConfig,
+    plan: Plan,
     // Dropped last: the programs use these files.
     pub(crate) site: LoopbackSite,
 }
+
+/// Changes the configuration of the agent with this name.
+pub(crate) type ConfigureAgent = fn(AgentConfig, &LoopbackSite, &str) -> AgentConfig;
 
 /// Options of a test farm.
 #[derive(Clone, Copy, Debug)]
@@ -34,18 +39,15 @@ pub(crate) struct Plan {
     pub(crate) profiles: Option<&'static str>,
     /// Address where the replica serves HTTP.
     pub(crate) bind: IpAddr,
-    /// Lines of the section `[global]`.
-    pub(crate) global: &'static str,
-    /// Lines of the section `[limits]`.
-    pub(crate) limits: &'static str,
     /// Whether the replica also serves HTTPS.
     pub(crate) https: bool,
     /// `RUST_LOG` of all programs.
     pub(crate) log_level: &'static str,
-    /// Further sections of `x2gobroker.conf`.
-    pub(crate) sections: fn(&LoopbackSite) -> String,
-    /// Further lines of `agentd.toml`; FOLDER and NODE are replaced with those of the agent.
-    pub(crate) agent: &'static str,
+    /// Changes the configuration of the replica.
+    pub(crate) broker: fn(BrokerConfig, &LoopbackSite) -> BrokerConfig,
+    pub(crate) agent: ConfigureAgent,
+    /// Whether agents see accounts for alice, bob and carol, which they need to install keys. Needs root.
+    pub(crate) has_accounts: bool,
 }
 
 impl Plan {
@@ -54,12 +56,11 @@ impl Plan {
         servers: &["s1"],
         profiles: Some(PROFILES),
         bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        global: "",
-        limits: "",
         https: false,
         log_level: "info",
-        sections: |_| String::new(),
-        agent: "",
+        broker: |config, _| config,
+        agent: |config, _, _| config,
+        has_accounts: false,
     };
 }
 
@@ -72,26 +73,23 @@ impl SmallFarm {
 
     /// Like [`Self::up`], at a site that may already have certificates.
     pub(crate) fn up_at(site: LoopbackSite, plan: Plan) -> Self {
-        let global = format!("[global]\n{}\n", plan.global);
-        let mut text = site.replica(BROKER, &[]).replace("[global]\n", &global);
-        text += &format!("[limits]\n{}\n", plan.limits);
+        let mut config = (plan.broker)(site.replica(BROKER, &[]), &site);
         if plan.https {
-            text += site.https();
+            config = site.with_https(config);
         }
-        text += &(plan.sections)(&site);
-        let config = site.write("x2gobroker.conf", &text);
+        let file = site.write("x2gobroker.conf", &config);
         if let Some(profiles) = plan.profiles {
             site.write(PROFILES_FILE, profiles);
         }
-        let mut daemon = site.daemon_at(&config, &site.reserve_port(plan.bind));
+        let mut daemon = site.daemon_at(&file, &site.reserve_port(plan.bind));
         let replica = site.start_replica("daemon", daemon.env("RUST_LOG", plan.log_level));
         let mut farm = Self {
             daemon: replica.process,
             agents: Vec::new(),
             http: replica.http,
             seed: replica.mesh,
-            log_level: plan.log_level,
-            agent: plan.agent,
+            config,
+            plan,
             site,
         };
         for server in plan.servers {
@@ -112,29 +110,30 @@ impl SmallFarm {
         address.unwrap()
     }
 
+    /// Returns the configuration of the agent of a server.
+    pub(crate) fn agent_config(&self, node: &str) -> AgentConfig {
+        (self.plan.agent)(self.site.agent(node, &[self.seed]), &self.site, node)
+    }
+
     /// Starts the agent of a server, and waits until it joins the mesh.
     pub(crate) fn start_agent(&mut self, node: &str) {
-        let folder = self.site.path("").display().to_string();
-        let more = self.agent.replace("FOLDER/", &folder);
-        let text = self.site.agent(node, &[self.seed]) + &more.replace("NODE", node);
-        let mut agentd = self.site.agentd(node, &text);
-        if self.agent.contains("keys") {
+        let mut agentd = self.site.agentd(node, &self.agent_config(node));
+        if self.plan.has_accounts {
             agentd = self.with_test_accounts(&agentd);
         }
         let agent = self
             .site
-            .start(node, agentd.env("RUST_LOG", self.log_level));
+            .start(node, agentd.env("RUST_LOG", self.plan.log_level));
         self.agents.push(agent);
         self.daemon
             .wait_for_log(&["member joined", &format!("node={node} ")])
             .unwrap();
     }
 
-    /// Starts another replica with these lines of `[global]`, and returns when it serves clients.
-    pub(crate) fn start_replica(&self, node: &str, global: &str) -> Replica {
-        let text = self.site.replica(node, &[self.seed]);
-        let text = text.replace("[global]\n", &format!("[global]\n{global}\n"));
-        let config = self.site.write(&format!("{node}.conf"), &text);
+    /// Starts another replica with these settings, and returns when it serves clients.
+    pub(crate) fn start_replica(&self, node: &str, settings: &[Setting<'_>]) -> Replica {
+        let config = self.site.replica(node, &[self.seed]).with(settings);
+        let config = self.site.write(&format!("{node}.conf"), &config);
         self.site
             .start_replica(node, &mut self.site.daemon(&config))
     }
@@ -145,8 +144,7 @@ impl SmallFarm {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Wraps a command so that it sees accounts for alice, bob and carol, which agents need to
-    /// install keys. Needs root and mount namespaces.
+    /// Wraps a command so that it sees accounts for alice, bob and carol.
     fn with_test_accounts(&self, program: &Command) -> Command {
         let mut users = std::fs::read_to_string("/etc/passwd").unwrap();
         for (number, user) in (2001..).zip(["alice", "bob", "carol"]) {

@@ -17,10 +17,12 @@ const AUTHID: &str = "pl4nted-4uthid";
 const PLAN: Plan = Plan {
     servers: &[],
     log_level: "debug,broker=trace",
-    sections: |site| {
+    broker: |config, site| {
         let group = run(command("id").arg("-gn")).unwrap();
         let socket = site.path("ssh");
-        format!("[ssh]\nsocket = {}\ngroup = {group}\n", socket.display())
+        config
+            .set("ssh", "socket", socket.display())
+            .set("ssh", "group", group.trim())
     },
     ..Plan::ONE_SERVER
 };

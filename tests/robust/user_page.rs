@@ -21,7 +21,11 @@ fn user_page_is_off_by_default() {
 fn user_page_needs_a_login_from_the_page_itself() {
     let farm = SmallFarm::up(Plan {
         servers: &[],
-        sections: |_| "[http]\nuser-page = yes\nbase-path = /desk\n".to_owned(),
+        broker: |config, _| {
+            config
+                .set("http", "user-page", "yes")
+                .set("http", "base-path", "/desk")
+        },
         ..Plan::ONE_SERVER
     });
     let mut client = farm.client();
@@ -44,7 +48,7 @@ fn user_page_needs_a_login_from_the_page_itself() {
 fn desktops_are_off_unless_they_are_turned_on() {
     let farm = SmallFarm::up(Plan {
         servers: &[],
-        sections: |_| "[http]\nuser-page = yes\n".to_owned(),
+        broker: |config, _| config.set("http", "user-page", "yes"),
         ..Plan::ONE_SERVER
     });
     assert_eq!(status(&farm, "/", &["Accept: text/html"]), "200");
@@ -106,15 +110,16 @@ fn status(farm: &SmallFarm, path: &str, headers: &[&str]) -> String {
 
 const WITH_DESKTOPS: Plan = Plan {
     servers: &[],
-    sections: |site| {
+    broker: |config, site| {
         let novnc = site.path("novnc");
         fs::create_dir_all(novnc.join("core")).unwrap();
         for file in ["core/rfb.js", "core/page.html", "app.js"] {
             fs::write(novnc.join(file), "").unwrap();
         }
-        format!(
-            "[http]\nbrowser-desktops = yes\nnovnc-directory = {}\n",
-            novnc.display()
+        config.set("http", "browser-desktops", "yes").set(
+            "http",
+            "novnc-directory",
+            novnc.display(),
         )
     },
     ..Plan::ONE_SERVER

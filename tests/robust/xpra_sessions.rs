@@ -80,7 +80,7 @@ fn session_is_found_while_its_agent_stalls_or_restarts() {
     server.agent.terminate().unwrap();
     server.agent.wait_exit().unwrap();
     farm.daemon.wait_for_log(&["member left"]).unwrap();
-    let same_port = config.replace("127.0.0.1:0", &server.mesh.to_string());
+    let same_port = config.set("listen", server.mesh.to_string());
     thread::scope(|scope| {
         let found = scope.spawn(displays);
         thread::sleep(STALL);

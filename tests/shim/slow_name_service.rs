@@ -3,7 +3,7 @@
 use proto::v1;
 use tokio::task::JoinSet;
 
-use crate::temporary_keys::{Server, key, outcome};
+use crate::temporary_keys::{Server, key, keys_by_command, outcome};
 
 /// Installs an NSS module before `files`. It finds no user, after a delay of 0.1 s.
 const SLOW: &str = r#"
@@ -22,8 +22,7 @@ getent passwd alice >/dev/null"#;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn concurrent_requests_get_keys_with_slow_lookups() {
-    let settings = "keys = 'command'\nkeys_socket = 'FOLDER/run/keys.sock'";
-    let server = Server::up(settings);
+    let server = Server::up_with(keys_by_command);
     server.sandbox.root_script(SLOW);
     let mut requests = JoinSet::new();
     for number in 0..20u8 {

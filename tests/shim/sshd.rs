@@ -15,7 +15,7 @@ use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
 use crate::sandbox::{BROKER, Caller, ROOT};
-use crate::temporary_keys::{Server, outcome};
+use crate::temporary_keys::{Configure, Server, keys_by_command, outcome};
 
 const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
 
@@ -26,8 +26,8 @@ struct SshLogin {
 }
 
 impl SshLogin {
-    fn up(settings: &str, sshd_config: &str) -> Self {
-        let server = Server::up(settings);
+    fn up(configure: Configure, sshd_config: &str) -> Self {
+        let server = Server::up_with(configure);
         let folder = server.folder.display().to_string();
         for name in ["host", "id", "own"] {
             let path = server.folder.join(name);
@@ -111,7 +111,7 @@ impl SshLogin {
 #[ignore = "needs root"]
 async fn sshd_accepts_temporary_key_from_users_file() {
     let files = example("sshd-keys-files.conf");
-    let login = SshLogin::up("keys_expiry = 'on'", &files);
+    let login = SshLogin::up(|config, _| config.set("keys_expiry", "on"), &files);
     assert!(!login.lets_in("id"));
     let mut client = login.server.client();
     let installed = outcome(&mut client, "alice", login.key.clone()).await;
@@ -130,7 +130,7 @@ async fn sshd_accepts_temporary_key_from_users_file() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn sshd_queries_agent_for_temporary_keys() {
-    let mut login = SshLogin::up(COMMAND, "");
+    let mut login = SshLogin::up(keys_by_command, "");
     let folder = login.server.folder.display().to_string();
     let lines = example("sshd-keys-command.conf");
     assert!(lines.contains(&format!("{HELPER} %u\n")), "{lines}");
@@ -183,7 +183,7 @@ async fn sshd_queries_agent_for_temporary_keys() {
 #[test]
 #[ignore = "needs root"]
 fn compromised_agent_gives_no_key_to_root_and_no_command_to_users() {
-    let mut login = SshLogin::up(COMMAND, "");
+    let mut login = SshLogin::up(keys_by_command, "");
     login.server.agent.take().unwrap().kill().unwrap();
     let path = login.server.folder.join("run/keys.sock");
     fs::remove_file(&path).unwrap();
@@ -252,6 +252,5 @@ fn example(name: &str) -> String {
 }
 
 const SSHD: &str = "/usr/sbin/sshd";
-const COMMAND: &str = "keys = 'command'\nkeys_socket = 'FOLDER/run/keys.sock'";
 /// The helper's timeout is a second; the rest is for a busy machine.
 const HELPER_LIMIT: Duration = Duration::from_secs(15);

@@ -26,7 +26,7 @@ mv /usr/bin/x2gosuspend-session.new /usr/bin/x2gosuspend-session"#;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn stopped_runs_block_other_users_only_briefly() {
-    let server = Server::up("");
+    let server = Server::up();
     server.sandbox.root_script(STOPS);
     let database = SessionDatabase::open(&server.site.session_database("s1"), "s1").unwrap();
     let mut display = 50;

@@ -8,6 +8,7 @@ use pki::Role;
 use proto::v1;
 use proto::v1::agent_client::AgentClient;
 use tests::binaries;
+use tests::config::AgentConfig;
 use tests::process::{Process, command, field, run};
 use tests::session_db::SessionDatabase;
 use tests::site::LoopbackSite;
@@ -16,6 +17,16 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use crate::sandbox::{BROKER, PROGRAM, Sandbox};
+
+/// Changes the configuration of an agent.
+pub(crate) type Configure = fn(AgentConfig, &LoopbackSite) -> AgentConfig;
+
+/// Lets an agent keep its keys for sshd's `AuthorizedKeysCommand`.
+pub(crate) fn keys_by_command(config: AgentConfig, site: &LoopbackSite) -> AgentConfig {
+    config
+        .set("keys", "command")
+        .set("keys_socket", site.path("run/keys.sock"))
+}
 
 /// A sandbox with an agent that runs as the broker's account.
 pub(crate) struct Server {
@@ -26,15 +37,16 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn up(settings: &str) -> Self {
+    /// Starts an agent with the default settings.
+    pub(crate) fn up() -> Self {
+        Self::up_with(|config, _| config)
+    }
+
+    pub(crate) fn up_with(configure: Configure) -> Self {
         let sandbox = Sandbox::up();
         let site = LoopbackSite::create();
         let folder = site.path("");
-        let config = format!(
-            "{}agent_program = '{PROGRAM}'\n{}\n",
-            site.agent("s1", &[]),
-            settings.replace("FOLDER/", &folder.display().to_string()),
-        );
+        let config = configure(site.agent("s1", &[]).set("agent_program", PROGRAM), &site);
         site.write("agentd.toml", &config);
         fs::create_dir(site.path("run")).unwrap();
         SessionDatabase::create(&site.session_database("s1"), "s1").unwrap();
@@ -123,7 +135,8 @@ pub(crate) async fn outcome(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn key_is_removed_when_it_expires_even_if_agent_was_killed() {
-    let mut server = Server::up("keys_from = true\nkeys_expiry = 'on'");
+    let mut server =
+        Server::up_with(|config, _| config.set("keys_from", true).set("keys_expiry", "on"));
     let own = "ssh-rsa AAAA of alice\n";
     server.sandbox.root_script(&format!(
         "install -d -o 2001 -g 2001 /home/alice/.x2go
@@ -160,7 +173,7 @@ async fn key_is_removed_when_it_expires_even_if_agent_was_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn refused_users_get_no_key() {
-    let server = Server::up("");
+    let server = Server::up();
     let mut client = server.client();
     for user in ["root", "small", "rooted", "nobody_of_that_name"] {
         let refused = outcome(&mut client, user, key(1, 20)).await;
@@ -184,7 +197,7 @@ async fn refused_users_get_no_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn inaccessible_key_file_leaves_no_journal_entry() {
-    let server = Server::up("");
+    let server = Server::up();
     // alice's key folder is a symbolic link that she made; bob's disk is full.
     server.sandbox.root_script(
         "install -d -o 2001 /home/alice/real
@@ -205,7 +218,7 @@ async fn inaccessible_key_file_leaves_no_journal_entry() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn key_in_unavailable_home_is_removed_when_home_is_back() {
-    let mut server = Server::up("");
+    let mut server = Server::up();
     let mut client = server.client();
     let installed = outcome(&mut client, "alice", key(1, 3)).await;
     assert_eq!(installed, v1::KeyOutcome::Installed);
@@ -224,7 +237,7 @@ async fn key_in_unavailable_home_is_removed_when_home_is_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn agent_installs_keys_for_its_own_node_and_counts_them() {
-    let server = Server::up("");
+    let server = Server::up();
     let mut client = server.client();
     let installed = outcome(&mut client, "alice", key(1, 0)).await;
     assert_eq!(installed, v1::KeyOutcome::Installed);
@@ -244,7 +257,7 @@ async fn agent_installs_keys_for_its_own_node_and_counts_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
 async fn two_hundred_concurrent_keys_are_installed_and_removed() {
-    let server = Server::up("");
+    let server = Server::up();
     server.sandbox.root_script(HUNDRED_USERS);
     let client = server.client();
     let start = now();

@@ -3,7 +3,7 @@
 //! * [`wait`]: polling with a time limit and a status text;
 //! * [`process`]: child processes that are killed with their owner; [`binaries`]: paths of the
 //!   programs under test;
-//! * [`site`]: a farm of these programs on the loopback interface;
+//! * [`site`]: a farm of these programs on the loopback interface; [`config`]: their configuration files;
 //! * [`session_db`] and [`postgres`]: session databases with x2goserver's schema; [`session_process`]:
 //!   processes for their sessions;
 //! * [`http`] and [`plain`]: a small blocking HTTP client and a parser for `/plain/` answers;
@@ -16,6 +16,7 @@
 
 pub mod bench;
 pub mod binaries;
+pub mod config;
 pub mod demo;
 pub mod faults;
 pub mod http;

@@ -4,6 +4,7 @@
     reason = "a test fails by panicking if its files can't be written or a program does not start"
 )]
 
+use std::fmt::Display;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ use tokio::net::TcpSocket;
 use tonic::transport::Channel;
 
 use crate::binaries::binary;
+use crate::config::{AgentConfig, BrokerConfig};
 use crate::process::{Process, command};
 use crate::session_db::SessionDatabase;
 use crate::wait::{LIMIT, now};
@@ -80,9 +82,9 @@ impl LoopbackSite {
     }
 
     /// Writes a file atomically, and returns its path.
-    pub fn write(&self, name: &str, text: &str) -> PathBuf {
+    pub fn write(&self, name: &str, text: &(impl Display + ?Sized)) -> PathBuf {
         let (path, new) = (self.path(name), self.path(&format!("{name}.new")));
-        fs::write(&new, text).unwrap();
+        fs::write(&new, text.to_string()).unwrap();
         fs::rename(&new, &path).unwrap();
         path
     }
@@ -104,33 +106,36 @@ impl LoopbackSite {
         IdentityPublisher::new(identity).1
     }
 
-    /// Returns the configuration of a replica. It ends with the section `[mesh]`.
-    pub fn replica(&self, node: &str, seeds: &[SocketAddr]) -> String {
-        format!(
-            "[global]\ndefault-auth-mech = none\n\
-             [broker_inifile]\nenable = true\nsession-profiles = {}\n\
-             [mesh]\nnode = {node}\nidentity = {}\nlisten = 127.0.0.1:0\nseeds = {}\n\
-             state-directory = {}\ngossip = local\n",
-            self.path(PROFILES_FILE).display(),
-            self.issue("broker", node).display(),
-            texts(seeds).join(", "),
-            self.state(node).display(),
-        )
+    /// Returns the configuration of a replica that accepts all passwords.
+    pub fn replica(&self, node: &str, seeds: &[SocketAddr]) -> BrokerConfig {
+        let profiles = self.path(PROFILES_FILE);
+        BrokerConfig::default()
+            .set("global", "default-auth-mech", "none")
+            .set("broker_inifile", "enable", true)
+            .set("broker_inifile", "session-profiles", profiles.display())
+            .set("mesh", "node", node)
+            .set("mesh", "identity", self.issue("broker", node).display())
+            .set("mesh", "listen", ANY_PORT)
+            .set("mesh", "seeds", texts(seeds).join(", "))
+            .set("mesh", "state-directory", self.state(node).display())
+            .set("mesh", "gossip", "local")
     }
 
     /// Returns the configuration of the agent of a server.
-    pub fn agent(&self, node: &str, seeds: &[SocketAddr]) -> String {
+    pub fn agent(&self, node: &str, seeds: &[SocketAddr]) -> AgentConfig {
         let state = self.state(node);
-        format!(
-            "node = {node:?}\nidentity = {:?}\nlisten = \"127.0.0.1:0\"\nseeds = {:?}\n\
-             state_directory = {state:?}\nsession_database = {:?}\nsessions_socket = {:?}\n\
-             check_session_owners = false\ncapacity_mhz = 2400\nrequire_login_proof = false\n\
-             gossip = \"local\"\n",
-            self.issue("agent", node),
-            texts(seeds),
-            self.session_database(node),
-            state.join("sessions.sock"),
-        )
+        AgentConfig::default()
+            .set("node", node)
+            .set("identity", self.issue("agent", node))
+            .set("listen", ANY_PORT)
+            .set("seeds", texts(seeds))
+            .set("state_directory", &state)
+            .set("session_database", self.session_database(node))
+            .set("sessions_socket", state.join("sessions.sock"))
+            .set("check_session_owners", false)
+            .set("capacity_mhz", 2400)
+            .set("require_login_proof", false)
+            .set("gossip", "local")
     }
 
     /// Creates the state directory of a member.
@@ -145,17 +150,16 @@ impl LoopbackSite {
         self.path(&format!("{node}-x2go_sessions"))
     }
 
-    /// Lets all replicas also serve HTTPS, and returns the settings for that. Clients must trust
-    /// `ca/root.crt`.
-    pub fn https(&self) -> &'static str {
+    /// Lets a replica also serve HTTPS. Clients must trust `ca/root.crt`.
+    pub fn with_https(&self, config: BrokerConfig) -> BrokerConfig {
         let identity = self.issue("broker", BROKER);
-        let files = format!(
-            "[daemon]\nX2GOBROKER_SSL_CERTFILE={}\nX2GOBROKER_SSL_KEYFILE={}\n",
-            identity.join(pki::LEAF_CERTIFICATE).display(),
-            identity.join(pki::LEAF_KEY).display()
-        );
-        self.write("defaults.conf", &files);
-        "[http]\nhttps-bind = 127.0.0.1:0\n"
+        let [certificate, key] =
+            [pki::LEAF_CERTIFICATE, pki::LEAF_KEY].map(|name| identity.join(name));
+        let defaults = BrokerConfig::default()
+            .set("daemon", "X2GOBROKER_SSL_CERTFILE", certificate.display())
+            .set("daemon", "X2GOBROKER_SSL_KEYFILE", key.display());
+        self.write("defaults.conf", &defaults);
+        config.set("http", "https-bind", ANY_PORT)
     }
 
     /// Returns an address with a free port. It stays bound, so that only a program that names it can listen there.
@@ -185,7 +189,7 @@ impl LoopbackSite {
     }
 
     /// Returns the command for an agent. Writes its configuration to `NAME.toml`.
-    pub fn agentd(&self, name: &str, config: &str) -> Command {
+    pub fn agentd(&self, name: &str, config: &(impl Display + ?Sized)) -> Command {
         let mut agentd = program("x2gobroker-agentd");
         agentd.arg("--config");
         agentd.arg(self.write(&format!("{name}.toml"), config));
@@ -222,7 +226,7 @@ impl LoopbackSite {
     }
 
     /// Creates the session database of a server, and starts its agent.
-    pub fn start_server(&self, node: &str, config: &str) -> Server {
+    pub fn start_server(&self, node: &str, config: &AgentConfig) -> Server {
         let sessions = SessionDatabase::create(&self.session_database(node), node).unwrap();
         let (agent, mesh) = self.start_agent(node, config);
         Server {
@@ -234,7 +238,7 @@ impl LoopbackSite {
     }
 
     /// Starts an agent. Returns it with its address for members of the mesh.
-    pub fn start_agent(&self, node: &str, config: &str) -> (Process, SocketAddr) {
+    pub fn start_agent(&self, node: &str, config: &AgentConfig) -> (Process, SocketAddr) {
         let mut agent = self.start(node, &mut self.agentd(node, config));
         let mesh = agent.logged_address("agent started", "address").unwrap();
         (agent, mesh)
@@ -287,6 +291,8 @@ fn texts(addresses: &[SocketAddr]) -> Vec<String> {
     addresses.iter().map(ToString::to_string).collect()
 }
 
+/// An address on the loopback interface, with a port that the kernel chooses.
+pub const ANY_PORT: &str = "127.0.0.1:0";
 /// The time between two requests for the state of an agent.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The node name of the first replica.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use pki::Role;
 use proto::v1::watch_event::What;
 use proto::{Drain, NodeState, Readiness, SessionRecord, v1};
+use tests::config::AgentConfig;
 use tests::site::{LoopbackSite, Server};
 use tests::wait::LIMIT;
 use tonic::{Code, Streaming};
@@ -24,7 +25,7 @@ async fn start() -> Server {
 }
 
 /// Like [`start`], with this configuration.
-async fn start_with(site: &LoopbackSite, config: &str) -> Server {
+async fn start_with(site: &LoopbackSite, config: &AgentConfig) -> Server {
     let server = site.start_server("s1", config);
     let is_up = |state: &NodeState| state.readiness.is_ready() && state.load.is_some();
     server.wait_for(is_up).await;
@@ -38,10 +39,10 @@ fn stop(server: &mut Server) {
 }
 
 /// Returns the configuration of the agent of s1 with this script as its setuid program.
-fn with_program(site: &LoopbackSite, script: &str) -> String {
+fn with_program(site: &LoopbackSite, script: &str) -> AgentConfig {
     let program = site.write("program", script);
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-    format!("{}agent_program = {program:?}\n", site.agent("s1", &[]))
+    site.agent("s1", &[]).set("agent_program", program)
 }
 
 fn admit(user: &str) -> v1::AdmitRequest {
@@ -244,7 +245,7 @@ async fn number_of_watch_streams_is_limited() {
 async fn agent_is_not_ready_while_x2goserver_uses_another_session_database() {
     let site = LoopbackSite::create();
     let settings = site.write("sql", "backend=mysql\n");
-    let config = format!("{}x2gosql = {settings:?}\n", site.agent("s1", &[]));
+    let config = site.agent("s1", &[]).set("x2gosql", &settings);
     let server = site.start_server("s1", &config);
     server.sessions.run("alice", 50).unwrap();
     let is_expected = |state: &NodeState| match &state.readiness {

@@ -3,6 +3,8 @@
 use pki::Role;
 use proto::{BrokerUser, LoginFacts, LoginProof, v1};
 use runtime::Clock;
+use std::collections::BTreeMap;
+use tests::config::AgentConfig;
 use tests::site::{LoopbackSite, Server};
 use tonic::Code;
 
@@ -45,16 +47,16 @@ pub(crate) fn proof_for(
 }
 
 /// Starts an agent that needs proofs, with additional settings.
-pub(crate) async fn start_strict(settings: &str) -> Server {
+pub(crate) async fn start_strict(configure: fn(AgentConfig) -> AgentConfig) -> Server {
     let site = LoopbackSite::create();
-    let config = site.agent("s1", &[]);
-    let config = config.replace("login_proof = false", "login_proof = true");
-    start_with(&site, &(config + settings)).await
+    let config = site.agent("s1", &[]).set("require_login_proof", true);
+    start_with(&site, &configure(config)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broker_acts_only_for_users_who_have_logged_in() {
-    let server = start_strict("logins = { 'CORP\\*' = '%u' }\n").await;
+    let server =
+        start_strict(|config| config.set("logins", BTreeMap::from([("CORP\\*", "%u")]))).await;
     let site = &server.site;
     let mut broker = server.client(Role::Broker);
     let mut forged = proof(site, Role::Auth, "alice", 10);
@@ -102,7 +104,7 @@ async fn broker_acts_only_for_users_who_have_logged_in() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broker_drains_and_ends_sessions_only_for_operators_who_have_logged_in() {
     // A user and a group of every system.
-    let server = start_strict("operators = 'daemon'\n").await;
+    let server = start_strict(|config| config.set("operators", "daemon")).await;
     let site = &server.site;
     let mut broker = server.client(Role::Broker);
     for (proof, expected) in [
@@ -145,7 +147,7 @@ async fn broker_drains_and_ends_sessions_only_for_operators_who_have_logged_in()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_for_a_user_needs_a_proof_except_of_operators() {
-    let server = start_strict("").await;
+    let server = start_strict(|config| config).await;
     let (node, user) = ("s1".to_owned(), "alice".to_owned());
     let session_id = "alice-50-1795323740_stRTERMINAL_dp24".to_owned();
     for role in [Role::Broker, Role::Operator] {

@@ -31,7 +31,7 @@ async fn refusal(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gateway_reaches_only_sessions_of_users_who_log_in_through_it() {
-    let server = start_strict("agent_program = '/nowhere'\n").await;
+    let server = start_strict(|config| config.set("agent_program", "/nowhere")).await;
     let site = &server.site;
     let at = |gateway: &str, user, age| {
         proof_for(site, &gateway_audience(gateway), Role::Auth, user, age)

@@ -30,7 +30,7 @@ fn broken_servers_get_users_only_until_they_fail_and_again_after_the_repair() {
     let mut site = LabSite::up(Setup {
         servers: 3,
         open: true,
-        global: "autologin-key-life = 600",
+        settings: &[("global", "autologin-key-life", "600")],
         profiles: PROFILES,
         ..Setup::default()
     });

@@ -1,5 +1,8 @@
 //! Configuration of the programs of a test farm.
 
+use std::collections::BTreeMap;
+
+use tests::config::{AgentConfig, BrokerConfig};
 use tests::lab::{HostName, Lab, PERL_WITHOUT_CHECKS, SERVICE};
 
 use super::{AGENT_CONFIG, CONFIG, Setup};
@@ -9,26 +12,22 @@ use crate::mesh::{IDENTITY, PROFILES_PATH, STATE, install_shim, program};
 pub(super) fn configure(lab: &Lab, broker: HostName, setup: Setup<'_>) {
     let seeds = lab.brokers().into_iter();
     let seeds: Vec<String> = seeds.map(|broker| format!("{broker}:7465")).collect();
-    let text = format!(
-        "[global]\n\
-         default-auth-mech = {}\n\
-         {}\n\
-         [http]\n\
-         {}\n\
-         [broker_inifile]\n\
-         enable = true\n\
-         session-profiles = {PROFILES_PATH}\n\
-         [mesh]\n\
-         identity = {IDENTITY}\n\
-         {}\n\
-         seeds = {}\n\
-         state-directory = {STATE}\n",
-        if setup.open { "none" } else { "pam" },
-        setup.global,
-        setup.http,
-        advertise(setup, format_args!("{}:7465", Lab::address(broker))),
-        seeds.join(", "),
-    );
+    let mechanism = if setup.open { "none" } else { "pam" };
+    let mut config = BrokerConfig::default()
+        .set("global", "default-auth-mech", mechanism)
+        .set("broker_inifile", "enable", true)
+        .set("broker_inifile", "session-profiles", PROFILES_PATH)
+        .set("mesh", "identity", IDENTITY)
+        .set("mesh", "seeds", seeds.join(", "))
+        .set("mesh", "state-directory", STATE);
+    if !setup.finds_addresses {
+        config = config.set(
+            "mesh",
+            "advertise",
+            format!("{}:7465", Lab::address(broker)),
+        );
+    }
+    let text = config.with(setup.settings).to_string();
     let servers = (1..=setup.servers.max(1)).map(HostName::server);
     let servers: Vec<String> = servers.map(|server| server.to_string()).collect();
     let profiles = setup.profiles.replace("EACH_SERVER", &servers.join(","));
@@ -44,15 +43,6 @@ pub(super) fn configure(lab: &Lab, broker: HostName, setup: Setup<'_>) {
     // Lets the service account bind port 443, as systemd does for the unit.
     let ports = "echo 443 >/proc/sys/net/ipv4/ip_unprivileged_port_start";
     lab.exec(broker, "root", &["sh", "-c", ports]).unwrap();
-}
-
-/// Returns the line that sets the address of a member, unless members are to find it.
-fn advertise(setup: Setup<'_>, value: std::fmt::Arguments<'_>) -> String {
-    if setup.finds_addresses {
-        String::new()
-    } else {
-        format!("advertise = {value}")
-    }
 }
 
 /// Returns the command line of a replica, after its environment variables.
@@ -106,22 +96,19 @@ pub(super) fn configure_agent(lab: &Lab, server: HostName, setup: Setup<'_>) {
         .unwrap();
     lab.exec(server, "root", &["chmod", "755", perl]).unwrap();
     let seeds = lab.brokers().into_iter();
-    let seeds: Vec<String> = seeds.map(|broker| format!("\"{broker}:7465\"")).collect();
+    let seeds: Vec<String> = seeds.map(|broker| format!("{broker}:7465")).collect();
     let is_first = server == HostName::server(1);
     let rack = if is_first { "a" } else { "b" };
-    let text = format!(
-        "identity = \"{IDENTITY}\"\n\
-         labels = {{ rack = \"{rack}\" }}\n\
-         xpra_starters = \"team-b\"\n\
-         {}\n\
-         seeds = [{}]\n\
-         state_directory = \"{STATE}\"\n\
-         require_login_proof = {}\n\
-         {}\n",
-        advertise(setup, format_args!("\"{}:7464\"", Lab::address(server))),
-        seeds.join(", "),
-        !setup.open,
-        setup.agent.replace("NODE", &server.to_string()),
-    );
+    let mut config = AgentConfig::default()
+        .set("identity", IDENTITY)
+        .set("labels", BTreeMap::from([("rack", rack)]))
+        .set("xpra_starters", "team-b")
+        .set("seeds", seeds)
+        .set("state_directory", STATE)
+        .set("require_login_proof", !setup.open);
+    if !setup.finds_addresses {
+        config = config.set("advertise", format!("{}:7464", Lab::address(server)));
+    }
+    let text = (setup.agent)(config, server).to_string();
     lab.write(server, SERVICE, AGENT_CONFIG, &text).unwrap();
 }

@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use tests::binaries;
+use tests::config::BrokerConfig;
 use tests::process::{Process, command, run};
 use tests::site::{BROKER, LoopbackSite};
 use tests::wait::{LIMIT, Progress, wait_until};
@@ -17,11 +18,8 @@ const PROGRAM: &str = "x2gobroker-loadchecker";
 
 fn farm() -> SmallFarm {
     SmallFarm::up(Plan {
-        sections: |site| {
-            format!(
-                "[http]\nload-checker-socket = {}\n",
-                site.path("loads").display()
-            )
+        broker: |config, site| {
+            config.set("http", "load-checker-socket", site.path("loads").display())
         },
         ..Plan::ONE_SERVER
     })
@@ -117,8 +115,8 @@ fn missing_daemon_socket_is_explained() {
 fn loadchecker_started_by_root_switches_to_the_daemon_account() {
     let account = Account::up();
     let path = |name: &str| account.home().join(name).display().to_string();
-    let config = format!("[http]\nload-checker-socket = {}\n", path("loads"));
-    std::fs::write(path("x2gobroker.conf"), config).unwrap();
+    let config = BrokerConfig::default().set("http", "load-checker-socket", path("loads"));
+    std::fs::write(path("x2gobroker.conf"), config.to_string()).unwrap();
     let (socket, pid_file) = (path("known"), path("pid"));
     let config = path("x2gobroker.conf");
     let begun = account.run(

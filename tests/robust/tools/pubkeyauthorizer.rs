@@ -8,6 +8,7 @@ use std::path::Path;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use tests::config::BrokerConfig;
 use tests::site::LoopbackSite;
 use tests::wait::{Progress, wait_for};
 
@@ -22,11 +23,11 @@ const MEMBER: &str = "member.x2gofarm.internal";
 const KEY: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
-fn keys(site: &LoopbackSite) -> String {
+fn publish_key(config: BrokerConfig, site: &LoopbackSite) -> BrokerConfig {
     let folder = site.path("keys");
     fs::create_dir(&folder).unwrap();
     fs::write(folder.join("id_ed25519.pub"), format!("{KEY} me@here\n")).unwrap();
-    format!("[http]\npublic-keys-directory = {}\n", folder.display())
+    config.set("http", "public-keys-directory", folder.display())
 }
 
 fn authorized(account: &Account) -> String {
@@ -39,7 +40,7 @@ fn broker_keys_are_added_once_and_other_lines_are_kept() {
     let account = Account::up();
     let farm = SmallFarm::up(Plan {
         servers: &[],
-        sections: |site| keys(site),
+        broker: publish_key,
         ..Plan::ONE_SERVER
     });
     let url = format!("http://{}/pubkeys/", farm.http);
@@ -84,8 +85,7 @@ fn https_requires_the_certificate_of_the_broker() {
     let mut farm = SmallFarm::up(Plan {
         servers: &[],
         https: true,
-        // `https` has already written the section header.
-        sections: |site| keys(site).replace("[http]\n", ""),
+        broker: publish_key,
         ..Plan::ONE_SERVER
     });
     let port = farm.https().port();

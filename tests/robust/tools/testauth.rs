@@ -12,9 +12,11 @@ use tests::site::{BROKER, LoopbackSite};
 
 fn site(mechanism: &str) -> LoopbackSite {
     let site = LoopbackSite::create();
-    let text = site.replica(BROKER, &[]);
-    let text = text.replace("mech = none", &format!("mech = {mechanism}"));
-    site.write("x2gobroker.conf", &text);
+    let config = site.replica(BROKER, &[]);
+    site.write(
+        "x2gobroker.conf",
+        &config.set("global", "default-auth-mech", mechanism),
+    );
     let socket = site.path("authservice");
     let defaults = format!(
         "[common]\nX2GOBROKER_AUTHSERVICE_SOCKET={}\n",

@@ -1,36 +1,21 @@
 //! Replicas with HTTPS, and agents of fast servers.
 
-use std::net::SocketAddr;
-
 use super::load::Endpoint;
+use crate::config::{AgentConfig, BrokerConfig};
 use crate::site::{LoopbackSite, PROFILES_FILE, Replica, Server};
 use crate::wait::{Progress, wait_until};
 
 impl LoopbackSite {
-    /// Starts a replica that also serves HTTPS. `change` changes its configuration.
-    pub fn https_replica(
-        &self,
-        node: &str,
-        seeds: &[SocketAddr],
-        profiles: &str,
-        change: impl Fn(&str) -> String,
-    ) -> Replica {
+    /// Starts a replica that also serves HTTPS.
+    pub fn https_replica(&self, node: &str, config: BrokerConfig, profiles: &str) -> Replica {
         self.write(PROFILES_FILE, profiles);
-        let text = self.replica(node, seeds) + self.https();
-        let config = self.write(&format!("{node}.conf"), &change(&text));
+        let config = self.write(&format!("{node}.conf"), &self.with_https(config));
         self.start_replica(node, &mut self.daemon(&config))
     }
 
     /// Starts the agent of a server that is not full after a few logins.
-    pub fn fast_server(
-        &self,
-        node: &str,
-        seeds: &[SocketAddr],
-        change: impl Fn(&str) -> String,
-    ) -> Server {
-        let text = self.agent(node, seeds);
-        let text = text.replace("capacity_mhz = 2400", "capacity_mhz = 20000");
-        self.start_server(node, &change(&text))
+    pub fn fast_server(&self, node: &str, config: AgentConfig) -> Server {
+        self.start_server(node, &config.set("capacity_mhz", 20_000))
     }
 
     /// Returns the HTTPS address of a replica.
@@ -56,8 +41,16 @@ impl Replica {
     }
 }
 
-/// Changes the configuration of a replica or an agent to the gossip of production.
-pub fn in_lan(config: &str) -> String {
-    let config = config.replace("gossip = local", "gossip = lan");
-    config.replace("gossip = \"local\"", "gossip = \"lan\"")
+impl BrokerConfig {
+    /// Selects the gossip of production.
+    pub fn in_lan(self) -> Self {
+        self.set("mesh", "gossip", "lan")
+    }
+}
+
+impl AgentConfig {
+    /// Selects the gossip of production.
+    pub fn in_lan(self) -> Self {
+        self.set("gossip", "lan")
+    }
 }

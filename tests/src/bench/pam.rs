@@ -9,6 +9,7 @@ use std::process::{Command, ExitCode};
 use anyhow::Context as _;
 
 use crate::binaries;
+use crate::config::BrokerConfig;
 use crate::lab::{SERVICE, password, write_accounts};
 use crate::process::{Process, command, run};
 use crate::site::{LoopbackSite, Replica};
@@ -73,11 +74,11 @@ pub enum Proofs {
 }
 
 impl LoopbackSite {
-    /// Starts a replica as the service account, with its authservice. Works only in the sandbox.
+    /// Starts a replica that uses PAM, as the service account, and its authservice. Works only in the sandbox.
     pub fn start_with_authservice(
         &self,
         node: &str,
-        config: &str,
+        config: BrokerConfig,
         proofs: Proofs,
     ) -> anyhow::Result<(Replica, Process)> {
         run(command("install")
@@ -90,7 +91,8 @@ impl LoopbackSite {
             authservice.arg("--identity").arg(self.issue("auth", node));
         }
         let authservice = self.start(&format!("{node}-auth"), &mut authservice);
-        let config = self.write(&format!("{node}.conf"), config);
+        let config = config.set("global", "default-auth-mech", "pam");
+        let config = self.write(&format!("{node}.conf"), &config);
         let own_files = [format!("broker-{node}"), format!("{node}-state")];
         let mut daemon = self.as_service(&self.daemon(&config), &own_files)?;
         daemon.env("X2GOBROKER_AUTHSERVICE_SOCKET", socket);
