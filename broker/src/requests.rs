@@ -3,7 +3,6 @@
 
 pub mod access;
 mod audit;
-mod browser_wish;
 mod check_login;
 mod client_event;
 mod farm_service;
@@ -22,6 +21,7 @@ mod select_session;
 mod selected;
 mod services;
 mod shared_account;
+mod wanted_desktop;
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -33,7 +33,6 @@ use crate::placement::PlacementKey;
 use crate::scripts::Scripts;
 use access::Directory;
 use audit::Decision;
-pub use browser_wish::BrowserWish;
 use client_event::log_client_event;
 pub(crate) use farm_service::FarmService;
 use list_profiles::list_profiles;
@@ -48,6 +47,7 @@ pub use select_session::{Applicant, Cause, Client, NoServer, select_server};
 pub use selected::{GivenKey, NewSession, Selected, SelectedAgent};
 pub use services::FarmServices;
 use shared_account::with_login_as_user;
+pub use wanted_desktop::WantedDesktop;
 
 /// Answers requests of clients.
 #[derive(Clone, Debug)]

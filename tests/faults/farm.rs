@@ -10,7 +10,7 @@ use agent::inventory::Inventory;
 use broker::config::Config;
 use broker::live_config::Settings;
 use broker::profiles::SessionProfiles;
-use broker::requests::BrowserWish;
+use broker::requests::WantedDesktop;
 use futures_util::future::join_all;
 use proto::{Drain, SessionRecord, Username};
 use runtime::{Clock, UnixTime};
@@ -243,10 +243,10 @@ impl Farm<'_> {
         brokers: Vec<HostName>,
     ) -> Option<Login> {
         let name = Username::parse(&format!("user{user}")).unwrap();
-        let wish = match client {
+        let wanted = match client {
             Client::X2Go | Client::OldX2Go => None,
-            Client::Browser => Some(BrowserWish::AnyDesktop),
-            Client::BrowserFor(idx) => Some(BrowserWish::Only(self.row(idx).id)),
+            Client::Browser => Some(WantedDesktop::Any),
+            Client::BrowserFor(idx) => Some(WantedDesktop::Only(self.row(idx).id)),
         };
         for broker in brokers {
             let replica = self.replicas.borrow().get(&broker).cloned();
@@ -261,7 +261,11 @@ impl Farm<'_> {
                     }
                     sleep(Duration::from_millis(100)).await;
                 }
-                Some(replica.select(&name, profile, client, wish.as_ref()).await)
+                Some(
+                    replica
+                        .select(&name, profile, client, wanted.as_ref())
+                        .await,
+                )
             };
             let answering = Box::pin(answering);
             if let Some(Some(answer)) = replica.end.run_until_cancelled(answering).await {

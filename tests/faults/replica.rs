@@ -16,7 +16,7 @@ use broker::legacy_agents::{LegacyAgents, Poller};
 use broker::live_config::SettingsWatch;
 use broker::placement::{CapacityBounds, PlacementKey};
 use broker::requests::{
-    self, Applicant, BrowserWish, Cause, FarmServices, NewSession, Selected, select_server,
+    self, Applicant, Cause, FarmServices, NewSession, Selected, WantedDesktop, select_server,
 };
 use broker::telemetry::metrics::RequestMetrics;
 use gossip::{Member, Members};
@@ -119,7 +119,7 @@ impl Replica {
         user: &Username,
         profile: Profile,
         client: Client,
-        browser: Option<&BrowserWish>,
+        browser: Option<&WantedDesktop>,
     ) -> Answer {
         let settings = Arc::clone(&self.settings.borrow());
         let backend = settings.backend("inifile").unwrap();
@@ -129,7 +129,7 @@ impl Replica {
             proof: None,
             has_account: true,
             client: match (browser, client) {
-                (Some(wish), _) => requests::Client::Browser(wish),
+                (Some(wanted), _) => requests::Client::Browser(wanted),
                 (None, Client::X2Go) => requests::Client::Choosing,
                 (None, _) => requests::Client::Basic,
             },

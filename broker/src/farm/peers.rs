@@ -26,7 +26,7 @@ use tracing::{debug, error};
 
 use super::network::{Endpoint, Transport};
 use super::view::feed::{FarmEvent, FeedHandle};
-use claims::{Claim, Claims, Competitors};
+use claims::{Claim, Claims, Competitors, Usage};
 pub use compare::PeerStatus;
 use compare::{MAX_NEWS, compare};
 use notes::{read_admitted, read_claim};
@@ -233,17 +233,19 @@ impl Peers {
         known.iter().filter(is_active).cloned().collect()
     }
 
-    /// Announces a login that needs a place under a limit, and returns those that go first. `limit` has the number of
-    /// sessions in the view and their maximum; with None, the limit counts as near.
+    /// Announces a login that needs a place under a limit, and returns those that go first. Without `usage`,
+    /// the limit counts as near.
     pub(crate) async fn claim(
         &self,
         user: &Username,
         profile: &SessionProfileId,
-        limit: Option<(u32, u32)>,
+        usage: Option<Usage>,
     ) -> (Claim, Competitors) {
         let peers = self.active();
         let n_replicas = u32::try_from(peers.len() + 1).unwrap_or(u32::MAX);
-        let allowance = limit.map_or(0, |(n, max)| claims::allowance(n, max, n_replicas));
+        let allowance = usage.map_or(0, |usage| {
+            claims::allowance(usage.n_sessions, usage.max, n_replicas)
+        });
         let (claim, mut competitors) = self.claims.enter(user, profile, allowance);
         if claim.must_ask() {
             let asked = peers.into_iter().map(|peer| self.compete(peer, &claim));

@@ -30,11 +30,11 @@ pub(crate) async fn xpra_sessions(
             && node
                 .reachability
                 .changed_at()
-                .is_some_and(|at| now < at + RESTART_LIMIT);
+                .is_some_and(|at| now < at + RESTART_TIMEOUT);
         if let Some(link) = &node.link
             && (node.reachability.is_live() || may_restart)
         {
-            let until = if has_sessions { now + PATIENCE } else { now };
+            let until = if has_sessions { now + ASK_TIMEOUT } else { now };
             asked.spawn(ask(Arc::clone(link), user.clone(), until));
         }
     }
@@ -92,10 +92,10 @@ fn ranking(
 }
 
 /// How long a server with sessions is asked again. Gateways wait 5 s for the whole answer.
-const PATIENCE: Duration = Duration::from_secs(4);
+const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An agent that has been down for longer is probably not being restarted.
-const RESTART_LIMIT: Duration = Duration::from_secs(30);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A stopped agent refuses connections at once.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

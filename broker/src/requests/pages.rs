@@ -12,7 +12,7 @@ use super::login::log_in;
 use super::open_servers::OpenServers;
 use super::request::{Request, Task};
 use super::selected::{GivenKey, SelectedAgent};
-use super::{Answer, Broker, BrowserWish};
+use super::{Answer, Broker, WantedDesktop};
 use crate::auth::{Authenticated, Credentials, Granted, Terms, WhyDenied, WhyKept};
 use crate::config::{AuthConfig, Mechanism};
 use crate::farm::names::ServerAddress;
@@ -212,7 +212,7 @@ impl PageGate {
         &self,
         credentials: Credentials,
         client: IpAddr,
-        (profile, wish): (&str, &BrowserWish),
+        (profile, wanted): (&str, &WantedDesktop),
         key: PublicKey,
     ) -> Result<Desktop, NoDesktop> {
         let backend = self.backend(&self.settings())?;
@@ -220,14 +220,14 @@ impl PageGate {
             task: Task::SelectSession,
             sid: profile.to_owned(),
             pubkey: Some(key),
-            browser: Some(wish.clone()),
+            browser: Some(wanted.clone()),
             ..Request::log_in("selectsession", credentials)
         };
         let reply = self.broker.answer(&backend, &request, client).await?;
         let selected = match reply.answer {
             Answer::Selected(selected) => selected,
             Answer::NoServer { is_limit: true, .. } => return Err(NoDesktop::Limit),
-            Answer::NoServer { .. } if *wish == BrowserWish::AnyDesktop => {
+            Answer::NoServer { .. } if *wanted == WantedDesktop::Any => {
                 return Err(NoDesktop::NoServer);
             }
             Answer::NoServer { .. } => return Err(NoDesktop::NoSuchSession),

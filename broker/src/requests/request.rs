@@ -3,7 +3,7 @@
 use proto::{PublicKey, Secret};
 use serde::{Deserialize, Serialize};
 
-use super::browser_wish::BrowserWish;
+use super::wanted_desktop::WantedDesktop;
 use crate::auth::{Credentials, PasswordUse, Terms};
 
 /// The task that a client requests.
@@ -40,7 +40,7 @@ pub struct Request {
     pub new_password: Secret,
     pub event: EventFields,
     /// Set if the page for users selects a session for a browser.
-    pub browser: Option<BrowserWish>,
+    pub browser: Option<WantedDesktop>,
 }
 
 /// Fields of a `clientevent`, as sent. Each may be empty.

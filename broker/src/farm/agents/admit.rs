@@ -15,7 +15,7 @@ use crate::profiles::SessionProfile;
 /// How a session is requested.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt {
-    /// Ignore the limit on concurrent logins.
+    /// Ignore the limit on concurrent logins, failed login checks and failed starts of the user.
     pub forced: bool,
     /// Ask only for a new session, although the user can resume one: X2Go Client lets the user choose.
     pub only_new: bool,

@@ -57,6 +57,13 @@ pub(crate) struct Competitors {
     pub(crate) admitted: Vec<Admitted>,
 }
 
+/// The sessions of a profile in the view, and their limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    pub(crate) n_sessions: u32,
+    pub(crate) max: u32,
+}
+
 /// Returns how many logins a broker may have under way without asking the others, if its view has `n` of `max`
 /// sessions. All allowances together are at most a quarter of the limit, and fit below it.
 pub(super) fn allowance(n: u32, max: u32, n_replicas: u32) -> u32 {

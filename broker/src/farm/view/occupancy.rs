@@ -273,7 +273,7 @@ impl Occupancy {
         reachability: &Reachability,
     ) -> u32 {
         let counts = |(user, pending): &(&Username, &Pending)| {
-            pending.profile == *profile && self.stands_in(user, pending, reachability)
+            pending.profile == *profile && self.is_unreportable(user, pending, reachability)
         };
         let reported = self.profiles.get(profile).copied().unwrap_or(0);
         self.pending
@@ -286,14 +286,19 @@ impl Occupancy {
     pub(super) fn counts(&self, admitted: &Admitted, reachability: &Reachability) -> bool {
         let Admitted { user, revision, .. } = admitted;
         let covers = |pending: &Pending| {
-            pending.revision >= *revision && self.stands_in(user, pending, reachability)
+            pending.revision >= *revision && self.is_unreportable(user, pending, reachability)
         };
         self.revision >= *revision || self.pending.get(user).is_some_and(covers)
     }
 
-    /// Returns whether a pending reservation counts because no report of it is to be expected. The others count as
+    /// Returns whether no report of a pending reservation is to be expected, so that it counts itself. Others count as
     /// logins under way, which delay a login near a limit, but do not refuse it.
-    fn stands_in(&self, user: &Username, pending: &Pending, reachability: &Reachability) -> bool {
+    fn is_unreportable(
+        &self,
+        user: &Username,
+        pending: &Pending,
+        reachability: &Reachability,
+    ) -> bool {
         let is_reported = || {
             self.reported
                 .get(user)

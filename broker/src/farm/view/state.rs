@@ -95,9 +95,9 @@ impl FarmState {
                 to_follow.push((member.node.clone(), member.address));
             }
         }
+        let followed: HashSet<NodeId> = to_follow.iter().map(|(node, _)| node.clone()).collect();
         for node in mem::take(&mut self.restored) {
-            let is_followed = to_follow.iter().any(|(other, _)| *other == node);
-            if !is_followed && let Some(server) = self.view.node(&node) {
+            if let Some(server) = self.view.node(&node).filter(|_| !followed.contains(&node)) {
                 to_follow.push((node, server.address));
             }
         }

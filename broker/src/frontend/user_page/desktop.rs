@@ -27,7 +27,7 @@ use crate::farm::view::FarmView;
 use crate::frontend::form::field;
 use crate::frontend::https::{ClientAddress, Upgrade, failure};
 use crate::net::websocket;
-use crate::requests::{BrowserWish, Desktop, NoDesktop};
+use crate::requests::{Desktop, NoDesktop, WantedDesktop};
 use crate::screen::{LoginKey, Screen, ScreenError, Sshd};
 
 /// What a browser asks for.
@@ -36,7 +36,7 @@ struct Visit {
     credentials: Option<Credentials>,
     client: IpAddr,
     profile: String,
-    wish: BrowserWish,
+    wanted: WantedDesktop,
     size: Size,
     keyboard: Keyboard,
 }
@@ -100,7 +100,7 @@ impl UserPage {
     ) -> Result<std::convert::Infallible, End> {
         let credentials = visit.credentials.as_ref().ok_or(NoDesktop::LoggedOut)?;
         let key = LoginKey::generate().ok_or(NoDesktop::Unchecked)?;
-        let wanted = (visit.profile.as_str(), &visit.wish);
+        let wanted = (visit.profile.as_str(), &visit.wanted);
         let select = self.gate.select_desktop(
             credentials.clone(),
             visit.client,
@@ -229,9 +229,9 @@ impl Visit {
             credentials: credentials_in(request.headers()),
             client,
             profile: field("profile"),
-            wish: match field("session").as_str() {
-                "" => BrowserWish::AnyDesktop,
-                id => BrowserWish::Only(SessionId::parse(id).ok()?),
+            wanted: match field("session").as_str() {
+                "" => WantedDesktop::Any,
+                id => WantedDesktop::Only(SessionId::parse(id).ok()?),
             },
             size: Size::nearest(field("width").parse().ok()?, field("height").parse().ok()?),
             keyboard: Keyboard::parse(&field("keyboard"))?,

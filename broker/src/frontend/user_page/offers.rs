@@ -4,7 +4,7 @@ use super::own_sessions::{OwnSession, User};
 use crate::farm::view::FarmView;
 use crate::live_config::Settings;
 use crate::profiles::SessionProfile;
-use crate::requests::BrowserWish;
+use crate::requests::WantedDesktop;
 
 /// The profiles that a user may open in a browser.
 pub(super) struct Offers<'a> {
@@ -83,7 +83,7 @@ impl<'a> Offers<'a> {
     }
 
     fn resumes(&self, profile: &SessionProfile, own: &OwnSession) -> bool {
-        BrowserWish::AnyDesktop.accepts(&own.session, profile)
+        WantedDesktop::Any.accepts(&own.session, profile)
             && self.view.servers_of(profile).position(&own.node).is_some()
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::facts::MeshServer;
 use crate::farm::agents::{Admission, AskError, Attempt};
 use crate::farm::names::ServerAddress;
-use crate::farm::peers::claims::Competitors;
+use crate::farm::peers::claims::{Competitors, Usage};
 use crate::farm::view::Admitted;
 use crate::farm::view::feed::FarmEvent;
 use crate::legacy_agents::{CallError, LegacyServer};
@@ -27,14 +27,15 @@ pub(super) enum Action<'a> {
     Refuse(NoServer),
 }
 
-/// The result of a step, unless something has to be done first. After a call, the step runs again with the answer.
+/// The result of a step, unless something has to be done first. After a call, the step runs again from its
+/// start, and takes the answer. So all that it does before a call must be repeatable.
 pub(super) type Flow<'a, T> = ControlFlow<Action<'a>, T>;
 
 /// Everything that a selection waits for. Each call has the [`Answer`] with the same name.
 #[derive(Debug)]
 pub(super) enum Call<'a> {
     /// Ask an agent for a session or a slot.
-    Admit(MeshServer<'a>, Attempt, Patience),
+    Admit(MeshServer<'a>, Attempt, AdmitTimeout),
     /// Suspend a running session, so that this client can resume it.
     Suspend(MeshServer<'a>, SessionId),
     /// The same on a legacy server, which then lists the user's sessions.
@@ -43,8 +44,8 @@ pub(super) enum Call<'a> {
     ListSessions(Vec<MeshServer<'a>>),
     /// Find out which of these hosts are alive, although their agents are silent.
     ProbeHosts(Vec<Probe<'a>>),
-    /// Announce the login to all brokers. Has the sessions of the profile and their limit, if no other limit applies.
-    Compete(Option<(u32, u32)>),
+    /// Announce the login to all brokers. Without the usage of the profile, a limit counts as near.
+    Compete(Option<Usage>),
     /// Wait for the first of the legacy agents that were too slow.
     AwaitLegacy,
     /// Find the first of these hosts whose SSH port is open.
@@ -72,7 +73,7 @@ pub(super) enum Answer<'a> {
 
 /// How long to wait for an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Patience {
+pub(super) enum AdmitTimeout {
     /// The usual time, after which another server is the better choice.
     Usual,
     /// This long, unless its host accepts no connections either.
@@ -163,11 +164,16 @@ impl NoServer {
     }
 }
 
+/// Ends a selection without a server.
+pub(super) fn refuse<'a, T>(none: NoServer) -> Flow<'a, T> {
+    ControlFlow::Break(Action::Refuse(none))
+}
+
 /// Ends a selection with the error, if there is one.
 pub(super) fn or_refuse<'a, T>(result: Result<T, NoServer>) -> Flow<'a, T> {
     match result {
         Ok(value) => ControlFlow::Continue(value),
-        Err(none) => ControlFlow::Break(Action::Refuse(none)),
+        Err(none) => refuse(none),
     }
 }
 

@@ -12,8 +12,8 @@ use crate::farm::view::{FarmView, NodeView, ProfileServers};
 use crate::legacy_agents::LegacyServer;
 use crate::placement::PlacementKey;
 use crate::profiles::{ProfileHost, SessionProfile};
-use crate::requests::browser_wish::BrowserWish;
 use crate::requests::selected::Selected;
+use crate::requests::wanted_desktop::WantedDesktop;
 
 /// A user who has logged in, and wants a session of a profile that they may use.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ pub enum Client<'a> {
     /// starting a new one on the server of the answer, and does not ask the broker again.
     Choosing,
     /// It shows only desktops, and only on servers with a VNC server and temporary keys.
-    Browser(&'a BrowserWish),
+    Browser(&'a WantedDesktop),
 }
 
 /// The settings of a broker that selection follows.
@@ -98,7 +98,9 @@ impl Applicant<'_> {
     pub(super) fn can_resume(&self, session: &Session) -> bool {
         match self.client {
             Client::Basic | Client::Choosing => session.is_resumable(),
-            Client::Browser(wish) => session.is_resumable() && wish.accepts(session, self.profile),
+            Client::Browser(wanted) => {
+                session.is_resumable() && wanted.accepts(session, self.profile)
+            }
         }
     }
 
@@ -184,10 +186,10 @@ impl<'a> Facts<'a> {
             client,
             ..
         } = self.applicant;
-        let Client::Browser(wish) = client else {
+        let Client::Browser(wanted) = client else {
             return None;
         };
-        let is_wanted = |session: &Session| wish.accepts(session, profile);
+        let is_wanted = |session: &Session| wanted.accepts(session, profile);
         let with_desktop = self.view.servers_with(user).filter(|(server, here)| {
             self.host_of(&server.node).is_some()
                 && server.reachability.is_streaming()

@@ -1,5 +1,8 @@
 //! The two promises that can keep a user from a new session: no second desktop, and no limit exceeded. They are invariants
 //! 9 and 10 in docs/architecture.md.
+//!
+//! A selection comes here after it has asked all servers that may have a desktop. [`Presence`] says which of them still
+//! may.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
@@ -8,12 +11,12 @@ use std::time::Duration;
 use proto::{NodeId, Session, Username};
 use tokio::time::Instant;
 
-use super::action::{Answer, Call, Cause, Flow, NoServer, Now, Probe, call, or_refuse};
+use super::action::{Answer, Call, Cause, Flow, NoServer, Now, Probe, call, refuse};
 use super::facts::{Applicant, Facts};
 use super::presence::Presence;
 use super::progress::Progress;
 use crate::access::names::is_same_in_any_case;
-use crate::farm::peers::claims::Competitors;
+use crate::farm::peers::claims::{Competitors, Usage};
 use crate::farm::view::{Admitted, FarmView, NodeView, UserOnServer};
 
 /// A desktop that the user does not get back.
@@ -24,8 +27,8 @@ pub(super) struct LostDesktop<'a> {
 }
 
 /// Makes the user wait while a server of the profile may have their desktop and its host is alive, for at most
-/// `other-server-after`. Otherwise, returns the desktops that a new one leaves behind. These servers have been asked by
-/// `asked_at`, and none has accepted.
+/// `other-server-after`. Otherwise, returns the desktops that a new one leaves behind. By `asked_at`, all of these
+/// servers that are not down have been asked, and none has accepted.
 pub(super) fn wait_for_desktop<'a>(
     facts: &Facts<'a>,
     progress: &mut Progress<'a>,
@@ -52,7 +55,7 @@ pub(super) fn wait_for_desktop<'a>(
         .map(|(server, _)| *server)
         .filter(|server| is_awaited(server));
     if let Some(server) = find_alive(facts, progress, awaited.collect())?.first() {
-        return or_refuse(Err(NoServer::waiting_for(&server.node)));
+        return refuse(NoServer::waiting_for(&server.node));
     }
 
     let with_session = silent
@@ -160,7 +163,7 @@ impl<'a> Limits<'a> {
             (_, Some(_), _) => return call(Call::Compete(None)),
             (_, None, Some(max)) => {
                 let n_sessions = facts.view.n_sessions_of(&profile.id, progress.now.instant);
-                return call(Call::Compete(Some((n_sessions, max))));
+                return call(Call::Compete(Some(Usage { n_sessions, max })));
             }
         }
         Continue(())
@@ -206,13 +209,13 @@ impl<'a> Limits<'a> {
         self.check_profile(facts, progress.now, 0)
     }
 
+    /// Returns whether the limit of the profile allows a new reservation.
+    pub(super) fn has_room_in_profile(&self, facts: &Facts<'_>, now: Now) -> bool {
+        self.check_profile(facts, now, 0).is_ok()
+    }
+
     /// Checks the limit of the profile. `n_own` of its slots in the view are for this login.
-    pub(super) fn check_profile(
-        &self,
-        facts: &Facts<'_>,
-        now: Now,
-        n_own: u32,
-    ) -> Result<(), NoServer> {
+    fn check_profile(&self, facts: &Facts<'_>, now: Now, n_own: u32) -> Result<(), NoServer> {
         let id = &facts.applicant.profile.id;
         let Some(max) = facts.applicant.profile.max_sessions else {
             return Ok(());

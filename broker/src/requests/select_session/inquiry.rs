@@ -7,7 +7,7 @@ use proto::notice::{Cause, Kind, Notice};
 use proto::{NodeId, NodeState, SessionId, SessionRecord, SessionState};
 use tracing::{debug, info, warn};
 
-use super::action::{Answer, Call, Effect, Flow, Patience, call};
+use super::action::{AdmitTimeout, Answer, Call, Effect, Flow, call};
 use super::facts::{Applicant, Client, Facts, MeshServer, Server};
 use super::presence::Reply;
 use super::progress::Progress;
@@ -38,7 +38,7 @@ pub(super) enum Question {
     ReservedSlot,
     /// A session, or a slot for a new one.
     Slot {
-        /// The server must not refuse because it is crowded, or because a login check fails.
+        /// See [`Attempt::forced`].
         forced: bool,
         /// No other server is left, so a busy one is worth waiting for.
         is_last_resort: bool,
@@ -174,7 +174,7 @@ impl<'a> Inquiry<'a> {
         if records.is_empty() && attempt.only_existing {
             admission.verdict = Verdict::Refused(Refusal::NoSession);
         } else if records.is_empty() {
-            // Only once: the answer to `only_new` has no sessions.
+            // Only once: `AgentLink::admit` answers `only_new` without sessions, whatever the agent says.
             return self.call_agent(
                 progress,
                 server,
@@ -208,13 +208,15 @@ impl<'a> Inquiry<'a> {
             }
         ) || progress.presence.is_desktop_in_view(self.node());
         let time = ADMIT_TIMEOUT.max(progress.time_left());
-        let patience = match server.view.reachability.state() {
-            State::Direct if is_awaited => Patience::WhileAlive(time),
+        let wait = match server.view.reachability.state() {
+            State::Direct if is_awaited => AdmitTimeout::WhileAlive(time),
             // A probe of the host would not take the relay.
-            State::Relayed if is_awaited => Patience::Fixed(time),
-            State::Direct | State::Relayed | State::Disconnected | State::Down => Patience::Usual,
+            State::Relayed if is_awaited => AdmitTimeout::Fixed(time),
+            State::Direct | State::Relayed | State::Disconnected | State::Down => {
+                AdmitTimeout::Usual
+            }
         };
-        call(Call::Admit(server, attempt, patience))
+        call(Call::Admit(server, attempt, wait))
     }
 
     /// Draws the conclusions from an agent's answer, for this login and for the view.

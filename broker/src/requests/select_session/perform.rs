@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
-use super::action::{Action, Answer, Call, Effect, NoServer, Now, Patience};
+use super::action::{Action, AdmitTimeout, Answer, Call, Effect, NoServer, Now};
 use super::facts::{Applicant, Facts, MeshServer};
 use super::probes::{accepts_ssh, first_passing, is_host_alive};
 use super::selection::Selection;
@@ -96,8 +96,8 @@ impl<'a> Performer<'_, 'a> {
         } = self.applicant;
         let (network, agents) = (self.services.feed.network(), &self.services.legacy_agents);
         match call {
-            Call::Admit(server, attempt, patience) => {
-                Answer::Admit(self.admit(server, attempt, patience).await)
+            Call::Admit(server, attempt, wait) => {
+                Answer::Admit(self.admit(server, attempt, wait).await)
             }
             Call::Suspend(server, session) => Answer::Suspend(
                 server
@@ -121,8 +121,8 @@ impl<'a> Performer<'_, 'a> {
                     .filter(|(_, is_alive)| *is_alive);
                 Answer::ProbeHosts(alive.map(|(probe, _)| probe.node).collect())
             }
-            Call::Compete(limit) => {
-                let (claim, ahead) = self.services.peers.claim(user, &profile.id, limit).await;
+            Call::Compete(usage) => {
+                let (claim, ahead) = self.services.peers.claim(user, &profile.id, usage).await;
                 self.claim = Some(claim);
                 Answer::Compete(ahead)
             }
@@ -144,7 +144,7 @@ impl<'a> Performer<'_, 'a> {
         &self,
         server: MeshServer<'_>,
         attempt: Attempt,
-        patience: Patience,
+        wait: AdmitTimeout,
     ) -> Result<Admission, AskError> {
         let Applicant {
             user,
@@ -152,15 +152,15 @@ impl<'a> Performer<'_, 'a> {
             proof,
             ..
         } = self.applicant;
-        let time = match patience {
-            Patience::Usual => ADMIT_TIMEOUT,
-            Patience::WhileAlive(time) | Patience::Fixed(time) => time,
+        let time = match wait {
+            AdmitTimeout::Usual => ADMIT_TIMEOUT,
+            AdmitTimeout::WhileAlive(time) | AdmitTimeout::Fixed(time) => time,
         };
         let target = self.view.target_of(profile, server.host);
         tokio::select! {
             biased;
             answer = server.link.admit(user, (profile, target), attempt, proof, time) => answer,
-            () = self.wait_until_lost(server, user), if matches!(patience, Patience::WhileAlive(_)) => Err(AskError::TimedOut {
+            () = self.wait_until_lost(server, user), if matches!(wait, AdmitTimeout::WhileAlive(_)) => Err(AskError::TimedOut {
                 node: server.view.node.clone(),
                 limit: ADMIT_TIMEOUT,
             }),

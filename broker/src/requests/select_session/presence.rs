@@ -8,7 +8,7 @@ use super::facts::Facts;
 use crate::farm::view::{NodeView, UserOnServer};
 use crate::placement::{Prior, Reason};
 
-/// What one login knows of its user on each server of the mesh.
+/// What one login knows of its user: from the view, and from the replies of all servers, including legacy ones.
 #[derive(Debug)]
 pub(super) struct UserPresence<'a> {
     /// The servers on which the view has something of the user, sorted by name.
@@ -32,7 +32,7 @@ pub(super) enum Reply {
     TimedOut,
     /// The call failed in another way.
     Failed,
-    /// The session in the view has ended.
+    /// The server has no session for this client, although it seemed to have one or a reservation.
     NoSession,
     /// The server refuses because of a fault or a restart, which may pass.
     NotReady,
@@ -125,7 +125,7 @@ impl<'a> UserPresence<'a> {
         })
     }
 
-    /// Returns the servers to ask for a session, once for each of their sessions.
+    /// Returns a server for each session that the client could resume, even if it is down or not in the profile.
     pub(super) fn resumable(&self, facts: &Facts<'a>) -> Vec<Prior<'a>> {
         let mut found = Vec::new();
         for (server, here) in self.servers() {

@@ -56,5 +56,5 @@ impl<'a> Progress<'a> {
 }
 
 /// Time for asking the servers with a session of the user, again for those with a reservation, and again for the
-/// others. X2Go Client would wait much longer, but users would not.
+/// others, except for an alternative. X2Go Client would wait much longer, but users would not.
 pub(super) const ASKING_TIMEOUT: Duration = Duration::from_secs(2);

@@ -7,7 +7,7 @@ use proto::Readiness;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::action::{Action, Answer, Call, Effect, Flow, NoServer, Now, call, or_refuse};
+use super::action::{Action, Answer, Call, Effect, Flow, NoServer, Now, call, or_refuse, refuse};
 use super::facts::{Applicant, Client, Facts, Goal};
 use super::guards::{Limits, LostDesktop, wait_for_desktop};
 use super::inquiry::{Inquiry, Outcome, Question};
@@ -16,8 +16,8 @@ use super::progress::Progress;
 use super::search::{PriorSearch, SlotSearch};
 use crate::placement::Prior;
 use crate::profiles::ProfileHost;
-use crate::requests::browser_wish::BrowserWish;
 use crate::requests::selected::{NewSession, Selected};
+use crate::requests::wanted_desktop::WantedDesktop;
 
 /// One attempt to select a server, with one snapshot of the farm.
 #[derive(Debug)]
@@ -30,15 +30,19 @@ pub(super) struct Selection<'a> {
     lost: Vec<LostDesktop<'a>>,
 }
 
-/// In the order in which they are taken.
+/// The steps, in their order. If a [`Client::Choosing`] gets a session to resume, a second round looks for a
+/// [`Goal::Alternative`]: either only `CheckAlternative`, or from `CountSlots` to `Place`.
 #[derive(Debug)]
 enum Step<'a> {
     Resume(PriorSearch<'a>),
     WaitForDesktop(Instant),
     CountSlots,
     Compete,
-    /// Also has the servers among them that have not been silent so far.
-    UseReservation(PriorSearch<'a>, Vec<Prior<'a>>),
+    UseReservation {
+        search: PriorSearch<'a>,
+        /// Its servers that have not been silent before.
+        responsive: Vec<Prior<'a>>,
+    },
     WaitForReserved(Instant),
     CheckLimits,
     Place(Box<SlotSearch<'a>>),
@@ -86,6 +90,7 @@ impl<'a> Selection<'a> {
                 (Break(action), _) => break action,
             }
         };
+        debug_assert!(self.progress.answer.is_none(), "no step took the answer");
         (mem::take(&mut self.progress.effects), action)
     }
 
@@ -107,10 +112,8 @@ impl<'a> Selection<'a> {
             // Before the reservations: one on another server would lead to a second desktop, too.
             Step::WaitForDesktop(asked_at) => {
                 *lost = wait_for_desktop(facts, progress, *asked_at)?;
-                if let Client::Browser(BrowserWish::Only(session)) = facts.applicant.client {
-                    return or_refuse(Err(NoServer::because(format!(
-                        "no server resumes {session}"
-                    ))));
+                if let Client::Browser(WantedDesktop::Only(session)) = facts.applicant.client {
+                    return refuse(NoServer::because(format!("no server resumes {session}")));
                 }
                 Step::CountSlots
             }
@@ -123,18 +126,17 @@ impl<'a> Selection<'a> {
                 progress.renew_deadline();
                 or_refuse(plan_reservations(facts, progress, limits))?
             }
-            Step::UseReservation(search, responsive) => match search.advance(facts, progress)? {
-                Some(selected) => self.accept(selected)?,
-                // The user has a desktop to resume in any case.
-                None if facts.seeks_alternative() => Step::CheckLimits,
-                None if responsive
-                    .iter()
-                    .any(|prior| progress.presence.is_silent(prior.node)) =>
-                {
-                    Step::WaitForReserved(now)
+            Step::UseReservation { search, responsive } => {
+                let found = search.advance(facts, progress)?;
+                let has_fallen_silent = |prior: &Prior<'_>| progress.presence.is_silent(prior.node);
+                match found {
+                    Some(selected) => self.accept(selected)?,
+                    // The user has a desktop to resume in any case.
+                    None if facts.seeks_alternative() => Step::CheckLimits,
+                    None if responsive.iter().any(has_fallen_silent) => Step::WaitForReserved(now),
+                    None => Step::CheckLimits,
                 }
-                None => Step::CheckLimits,
-            },
+            }
             // A reservation on a server that has just fallen silent may have become a desktop.
             Step::WaitForReserved(asked_at) => {
                 wait_for_desktop(facts, progress, *asked_at)?;
@@ -152,7 +154,7 @@ impl<'a> Selection<'a> {
                 Ok(selected) => self.accept(selected)?,
                 // A browser needs a key, and so an agent of the mesh.
                 Err(none) if facts.applicant.is_browser() || facts.seeks_alternative() => {
-                    return or_refuse(Err(none));
+                    return refuse(none);
                 }
                 Err(none) => Step::AwaitLegacy(none, None),
             },
@@ -162,7 +164,7 @@ impl<'a> Selection<'a> {
             },
             Step::FindHost(none) => match find_host_without_agent(facts, progress)? {
                 Some(host) => Step::HandOut(none.clone(), host),
-                None => return or_refuse(Err(none.clone())),
+                None => return refuse(none.clone()),
             },
             Step::HandOut(none, host) => {
                 let selected = hand_out(facts, progress, host, none)?;
@@ -246,22 +248,21 @@ fn plan_reservations<'a>(
     }
     limits.check_reserved(facts, progress.now)?;
     // The reservation may be for another profile.
-    let question = match limits.check_profile(facts, progress.now, 0) {
-        Ok(()) => Question::Slot {
+    let question = if limits.has_room_in_profile(facts, progress.now) {
+        Question::Slot {
             forced: false,
             is_last_resort: false,
-        },
-        Err(_) => Question::ReservedSlot,
+        }
+    } else {
+        Question::ReservedSlot
     };
     let responsive = servers
         .iter()
         .copied()
         .filter(|prior| !presence.is_silent(prior.node))
         .collect();
-    Ok(Step::UseReservation(
-        PriorSearch::new(servers, question),
-        responsive,
-    ))
+    let search = PriorSearch::new(servers, question);
+    Ok(Step::UseReservation { search, responsive })
 }
 
 /// Waits for the first of the legacy servers that did not answer in time.

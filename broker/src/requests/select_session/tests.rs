@@ -13,7 +13,7 @@ use proto::{
 };
 use tokio::time::Instant;
 
-use super::action::{Action, Answer, Call, Cause, Effect, Now, Patience};
+use super::action::{Action, AdmitTimeout, Answer, Call, Cause, Effect, Now};
 use super::facts::{Applicant, Client, Facts, Policy};
 use super::presence::{Presence, Reply, UserPresence};
 use super::selection::Selection;
@@ -25,8 +25,8 @@ use crate::farm::view::testing::{TestServer, node, snapshot, state, user, view_w
 use crate::legacy_agents::testing::{agent, profile};
 use crate::legacy_agents::{CallError, LegacyServer};
 use crate::placement::PlacementKey;
-use crate::requests::browser_wish::BrowserWish;
 use crate::requests::selected::NewSession;
+use crate::requests::wanted_desktop::WantedDesktop;
 
 #[test]
 fn user_gets_the_existing_desktop_or_reservation_first() {
@@ -441,13 +441,13 @@ fn play(facts: Facts<'_>, now: Now, answers: &[&str]) -> String {
 
 fn describe(call: &Call<'_>) -> String {
     match call {
-        Call::Admit(server, attempt, patience) => {
+        Call::Admit(server, attempt, wait) => {
             let options = [
                 (attempt.forced, " forced"),
                 (attempt.only_new, " new"),
                 (attempt.only_existing, " existing"),
-                (matches!(patience, Patience::WhileAlive(_)), " patiently"),
-                (matches!(patience, Patience::Fixed(_)), " long"),
+                (matches!(wait, AdmitTimeout::WhileAlive(_)), " patiently"),
+                (matches!(wait, AdmitTimeout::Fixed(_)), " long"),
             ];
             let options = options
                 .into_iter()
@@ -584,10 +584,10 @@ fn with_facts<T>(settings: &str, farm: &str, test: impl FnOnce(Facts<'_>, Now) -
         mesh.into_iter().map(|words| mesh_server(words)).collect(),
         start,
     );
-    let only = BrowserWish::Only(records("s1", &["suspended"]).remove(0).id);
+    let only = WantedDesktop::Only(records("s1", &["suspended"]).remove(0).id);
     let clients = [
         ("choosing", Client::Choosing),
-        ("browser", Client::Browser(&BrowserWish::AnyDesktop)),
+        ("browser", Client::Browser(&WantedDesktop::Any)),
         ("browser-only", Client::Browser(&only)),
     ];
     let applicant = Applicant {
