@@ -79,7 +79,10 @@ impl<'a> Inquiry<'a> {
     pub(super) fn with_listing(server: &'a LegacyServer<'a>, sessions: Vec<SessionRecord>) -> Self {
         Self {
             server: Server::Legacy(server),
-            question: Question::Session,
+            question: Question::Slot {
+                forced: false,
+                is_last_resort: true,
+            },
             stage: Stage::Listed(sessions),
         }
     }
@@ -111,7 +114,7 @@ impl<'a> Inquiry<'a> {
                 }
                 (Stage::Listed(sessions), Server::Legacy(server)) => {
                     take_over_legacy(facts, progress, server, sessions)?;
-                    if sessions.is_empty() {
+                    if sessions.is_empty() && self.question != Question::Session {
                         progress.effects.push(Effect::PlaceOnLegacy(server));
                     }
                     Stage::Offer(offer(facts, self.server, mem::take(sessions)))
@@ -333,6 +336,7 @@ fn take_over_legacy<'a>(
         return call(Call::SuspendLegacy(server, session));
     };
     let (user, node) = (facts.applicant.user, &server.node);
+    progress.renew_deadline();
     match listed {
         Ok(mut listed) => {
             let time = progress.now.since_epoch.as_secs();
@@ -458,7 +462,10 @@ fn add_other_sessions<'a>(
         }
     };
     for server in facts.legacy {
-        if server.node != *selected_node && has_same_port(server.host) {
+        let has_ended = progress
+            .presence
+            .has_replied(&server.node, Reply::NoSession);
+        if server.node != *selected_node && !has_ended && has_same_port(server.host) {
             let records = server.sessions.clone().unwrap_or_default();
             selected
                 .resume

@@ -82,6 +82,10 @@ fn running_session_is_taken_over_and_offered_even_if_that_fails() {
             ("s1 legacy running", "suspend s1: suspended => resume on s1"),
             ("s1 legacy running", "suspend s1: failed => resume on s1"),
             ("s1 legacy running", "suspend s1: none => new on s1"),
+            (
+                "s1 legacy running; s2 legacy running",
+                "suspend s1: none, suspend s2: suspended => resume on s2",
+            ),
         ],
     );
 }
@@ -390,7 +394,7 @@ fn check(settings: &str, rows: &[(&str, &str)]) {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-fn play(facts: Facts<'_>, now: Now, answers: &[&str]) -> String {
+fn play(facts: Facts<'_>, mut now: Now, answers: &[&str]) -> String {
     if let Some(node) = facts.find_unfit_server() {
         return format!(" => unfit {node}");
     }
@@ -411,6 +415,9 @@ fn play(facts: Facts<'_>, now: Now, answers: &[&str]) -> String {
                     break format!("another call: {}", describe(&call));
                 };
                 calls.push(format!("{}: {word}", describe(&call)));
+                if matches!(call, Call::Suspend(..) | Call::SuspendLegacy(..)) {
+                    now.instant += Duration::from_secs(11);
+                }
                 answer = Some(answer_with(call, word, legacy));
             }
             Action::Select(selected) if selected.resume.is_empty() => {
