@@ -55,12 +55,8 @@ impl AgentLink {
 
     /// Returns a link to the same agent through another broker.
     pub(crate) fn relayed(&self, replica: &Endpoint, network: &dyn Network) -> Self {
-        let agent = Endpoint {
-            node: self.node.clone(),
-            address: self.address,
-        };
         Self {
-            transport: network.to_agent_through(&agent, replica),
+            transport: network.to_agent_through(&self.endpoint(), replica),
             through: Some(replica.node.clone()),
             ..self.clone()
         }
@@ -83,6 +79,13 @@ impl AgentLink {
 
     pub(crate) fn node(&self) -> &NodeId {
         &self.node
+    }
+
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            node: self.node.clone(),
+            address: self.address,
+        }
     }
 
     pub fn address(&self) -> SocketAddr {

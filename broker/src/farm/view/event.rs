@@ -10,12 +10,13 @@ use proto::{NodeId, NodeState, Problem, Revision, Session, SessionId, SessionPro
 use tokio::sync::oneshot;
 
 use crate::farm::agents::AgentLink;
+use crate::farm::network::Endpoint;
 
 /// An event, with the server that it is about.
 #[derive(Debug)]
 pub(crate) enum FarmEvent {
-    /// The watch stream of a server sent an update.
-    Watched(NodeId, WatchUpdate),
+    /// The watch stream from this address sent an update.
+    Watched(Endpoint, Box<WatchUpdate>),
     /// The watch stream of a server ended, or could not be opened.
     WatchBroke(NodeId),
     /// The watch stream of a server could not be opened, for this reason.

@@ -21,7 +21,7 @@ use tracing::{debug, error};
 
 use super::FarmView;
 pub(crate) use super::event::{FarmEvent, PeerReport, RememberedServer};
-use super::follower::Follower;
+use super::follower::{FIRST_HEAD_START, Follower, HEAD_START};
 use super::occupancy::Origin;
 use super::state::FarmState;
 use crate::farm::agents::AgentLink;
@@ -193,7 +193,12 @@ impl Feed {
     fn apply(&mut self, event: FarmEvent) -> bool {
         let now = Instant::now();
         match event {
-            FarmEvent::Watched(node, update) => return self.state.watched(&node, update, now),
+            FarmEvent::Watched(Endpoint { node, address }, update) => {
+                // It may come from the follower of a previous address.
+                let server = self.state.view().node(&node);
+                return server.is_some_and(|server| server.address == address)
+                    && self.state.watched(&node, *update, now);
+            }
             FarmEvent::WatchBroke(node) => {
                 let was_open = self.state.watch_broke(&node, now);
                 if was_open {
@@ -241,6 +246,18 @@ impl Feed {
         let now = Instant::now();
         let to_follow = self.state.apply_members(&members, now);
         for (node, address) in to_follow {
+            let previous = self
+                .state
+                .view()
+                .node(&node)
+                .and_then(|server| server.link.as_ref());
+            // A server that has moved may need its relay again at once.
+            let has_moved = previous.is_some_and(|link| link.address() != address);
+            let head_start = if has_moved {
+                HEAD_START
+            } else {
+                FIRST_HEAD_START
+            };
             let agent = Endpoint { node, address };
             let link = AgentLink::new(&agent, &*self.network);
             let follower = Follower {
@@ -251,7 +268,7 @@ impl Feed {
                 events: self.sender.clone(),
             };
             // In a box, because each function that takes the future needs memory for it.
-            let follower = Box::pin(follower.run());
+            let follower = Box::pin(follower.run(head_start));
             let stop_follower = stop.child_token();
             let guard = stop_follower.clone().drop_guard();
             followers.spawn(async move {
@@ -309,19 +326,18 @@ mod tests {
             );
             let s1 = || Arc::clone(handle.view().node(&node("s1")).unwrap());
             let test = async {
-                handle
-                    .send(FarmEvent::Watched(node("s1"), snapshot(1, 1, vec![])))
-                    .await;
+                let agent = Endpoint {
+                    node: node("s1"),
+                    address: old,
+                };
+                let report = || FarmEvent::Watched(agent.clone(), Box::new(snapshot(1, 1, vec![])));
+                handle.send(report()).await;
                 for step in steps {
                     handle.flush().await;
                     assert_eq!(s1().address, old);
                     if step == "gossip" {
                         gossip.send_replace(at(new));
                     } else {
-                        let agent = Endpoint {
-                            node: node("s1"),
-                            address: old,
-                        };
                         let link = AgentLink::new(&agent, &OnlyProbes).relayed(&agent, &OnlyProbes);
                         handle.send(FarmEvent::Rerouted(link)).await;
                     }
@@ -330,6 +346,9 @@ mod tests {
                 let moved = views.wait_for(|view| view.nodes().all(|server| server.address == new));
                 let has_moved = timeout(Duration::from_secs(60), moved).await.is_ok();
                 assert!(has_moved, "{steps:?}");
+                // A last message of the old stream says nothing about the new address.
+                handle.send(report()).await;
+                handle.flush().await;
                 assert_eq!(s1().link.as_ref().unwrap().address(), new);
                 assert_eq!(s1().reachability.state(), State::Disconnected);
             };

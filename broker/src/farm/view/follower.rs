@@ -32,12 +32,11 @@ pub(super) struct Follower {
 type Opened = (AgentLink, Streaming<WatchEvent>);
 
 impl Follower {
-    /// Never returns.
-    pub(super) async fn run(self) {
+    /// Never returns. `head_start` is for the first attempt.
+    pub(super) async fn run(self, mut head_start: Duration) {
         let node = self.direct.node();
         let mut backoff = FIRST_BACKOFF;
         let mut spent_until = Instant::now();
-        let mut head_start = FIRST_HEAD_START;
         loop {
             // Calls are in boxes, so that the task needs no memory for them while it reads the stream.
             match Box::pin(self.open(head_start)).await {
@@ -49,7 +48,7 @@ impl Follower {
                 Err(error) => Box::pin(self.report_unreachable(error)).await,
             }
             head_start = HEAD_START;
-            // Sent even if no stream was opened: a late message from the stream to a previous address may have
+            // Sent even if no stream was opened: a late message from the previous follower of this server may have
             // marked the server as connected.
             self.send(FarmEvent::WatchBroke(node.clone())).await;
             sleep(jittered(backoff)).await;
@@ -101,7 +100,7 @@ impl Follower {
 
     /// Reads the stream, and changes to a better one if there is one. Returns why the last one has ended.
     async fn read_until_broken(&self, mut opened: Opened, spent_until: &mut Instant) -> String {
-        let node = self.direct.node();
+        let agent = self.direct.endpoint();
         let mut was_relayed = false;
         let end = loop {
             let (link, stream) = &mut opened;
@@ -112,7 +111,7 @@ impl Follower {
             was_relayed = is_relayed;
             opened = tokio::select! {
                 biased;
-                end = read(node, stream, &self.events, spent_until) => break end,
+                end = read(&agent, stream, &self.events, spent_until) => break end,
                 direct = self.reopen_directly(), if is_relayed => direct,
                 other = self.reopen_after_doubt() => other,
             };
@@ -206,9 +205,9 @@ const LIVE_BACKOFF: Duration = Duration::from_secs(1);
 const LAST_BACKOFF: Duration = Duration::from_secs(30);
 
 /// The time for the direct link until relays are tried, too.
-const HEAD_START: Duration = Duration::from_millis(250);
+pub(super) const HEAD_START: Duration = Duration::from_millis(250);
 /// The same for the first attempt. A broker that starts connects to all servers at once, which takes seconds.
-const FIRST_HEAD_START: Duration = Duration::from_secs(5);
+pub(super) const FIRST_HEAD_START: Duration = Duration::from_secs(5);
 /// The time for relays after the direct link has failed. It is tried again only afterwards.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before an open stream is replaced, since each new one begins with all sessions.

@@ -13,16 +13,18 @@ use tonic::{Code, Status};
 use tracing::warn;
 
 use super::event::{Changes, FailedStart, FarmEvent, NoticeChanges, WatchUpdate};
+use crate::farm::network::Endpoint;
 
 /// Reads until the stream ends, and returns the reason. So that no server sends too much, each message costs
 /// it some time: until `spent_until`, its time is spent.
 pub(super) async fn read(
-    node: &NodeId,
+    agent: &Endpoint,
     stream: &mut tonic::Streaming<WatchEvent>,
     events: &mpsc::Sender<FarmEvent>,
     spent_until: &mut Instant,
 ) -> String {
     static WARNINGS: LogLimit<NodeId> = LogLimit::new(Duration::from_secs(600));
+    let node = &agent.node;
     loop {
         let event = match stream.message().await {
             Ok(Some(event)) => event,
@@ -42,7 +44,7 @@ pub(super) async fn read(
         }
         wait_for_turn(spent_until, cost).await;
         let Some(update) = update else { continue };
-        let event = FarmEvent::Watched(node.clone(), update);
+        let event = FarmEvent::Watched(agent.clone(), Box::new(update));
         if events.send(event).await.is_err() {
             return "the feed ended".to_owned();
         }
