@@ -142,7 +142,7 @@ const IMPURE: &[&str] = &[
     "SystemTime",
     "Instant::now",
     ".elapsed()",
-    ".await",
+    "async ",
     "Clock",
 ];
 

@@ -135,7 +135,7 @@ pub(super) async fn select_session(
 ///
 /// # Time limits
 /// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only busy, it has up to
-///   [`ASKING_TIMEOUT`](progress::ASKING_TIMEOUT). So has a busy server if no other one accepts the session.
+///   2 s. So has a busy server if no other one accepts the session.
 /// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most
 ///   [`LIST_TIMEOUT`](crate::legacy_agents::LIST_TIMEOUT). If no server accepts the session, the
 ///   silent ones are asked again, for at most
