@@ -23,16 +23,17 @@ pub struct History {
 #[derive(Debug)]
 struct Entry {
     event: Event,
-    known_to: KnownTo,
+    kind: EntryKind,
 }
 
-/// The brokers whose history has an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum KnownTo {
-    /// Such as the logins that it has handled.
-    ThisReplica,
-    /// Such as changes of servers.
-    AllReplicas,
+enum EntryKind {
+    /// Only this broker has it, such as the logins that it has handled.
+    Local,
+    /// A local one that a late session can prove wrong.
+    MissedStart,
+    /// All brokers have it, such as changes of servers.
+    Shared,
 }
 
 impl History {
@@ -62,38 +63,44 @@ impl History {
     /// Adds a login, with the server and the reasons for it, or another request of a user. `server` is empty if
     /// the user got none.
     pub fn login(&self, user: &Username, server: &str, why: String) {
-        self.add(user.as_str(), server, why, KnownTo::ThisReplica);
+        self.add(user.as_str(), server, why, EntryKind::Local);
     }
 
-    /// Adds `text` if the last event of a user on a server is `wrong`.
-    pub(crate) fn correct(&self, user: &Username, node: &NodeId, wrong: &str, text: String) {
-        let last = self.find(&EventsRequest {
-            user: user.to_string(),
-            node: node.to_string(),
-            limit: 1,
-            ..EventsRequest::default()
-        });
-        if last.iter().any(|event| event.text == wrong) {
+    /// Adds that a user who was sent to a server has started no session there.
+    pub(crate) fn start_missed(&self, user: &Username, node: &NodeId) {
+        let text = format!("on {node}: no session was started");
+        self.add(user.as_str(), node.as_str(), text, EntryKind::MissedStart);
+    }
+
+    /// Corrects [`Self::start_missed`], if that is the last event of the user on this server.
+    pub(crate) fn started_late(&self, user: &Username, node: &NodeId) {
+        let is_here =
+            |entry: &&Entry| entry.event.user == user.as_str() && entry.event.node == node.as_str();
+        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = entries.iter().rfind(is_here).map(|entry| entry.kind);
+        drop(entries);
+        if last == Some(EntryKind::MissedStart) {
+            let text = format!("on {node}: the session has started after all");
             self.login(user, node.as_str(), text);
         }
     }
 
     /// Adds a change of a server, such as `stopped`.
     pub fn server_changed(&self, node: &NodeId, change: String) {
-        self.add("", node.as_str(), change, KnownTo::AllReplicas);
+        self.add("", node.as_str(), change, EntryKind::Shared);
     }
 
     /// Adds a session that an agent has suspended or ended.
     pub(crate) fn session_changed(&self, node: &NodeId, notice: &Notice) {
-        self.add_outcome(node, notice, KnownTo::AllReplicas);
+        self.add_outcome(node, notice, EntryKind::Shared);
     }
 
     /// Adds a session that this broker has suspended through a legacy agent.
     pub(crate) fn legacy_session_changed(&self, node: &NodeId, notice: &Notice) {
-        self.add_outcome(node, notice, KnownTo::ThisReplica);
+        self.add_outcome(node, notice, EntryKind::Local);
     }
 
-    fn add_outcome(&self, node: &NodeId, notice: &Notice, known_to: KnownTo) {
+    fn add_outcome(&self, node: &NodeId, notice: &Notice, kind: EntryKind) {
         let at = rfc3339(UnixTime::since_unix_epoch(Duration::from_secs(notice.time)));
         let reason = notice.reason();
         let record = Record::of_session()
@@ -120,10 +127,10 @@ impl History {
             String::new()
         };
         let text = format!("{what} on {node}{when}: {reason}");
-        self.add(notice.user.as_str(), node.as_str(), text, known_to);
+        self.add(notice.user.as_str(), node.as_str(), text, kind);
     }
 
-    fn add(&self, user: &str, node: &str, text: String, known_to: KnownTo) {
+    fn add(&self, user: &str, node: &str, text: String, kind: EntryKind) {
         let now = runtime::milliseconds(self.clock.since_epoch());
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         let last_time = entries.back().map_or(0, |last| last.event.time);
@@ -137,16 +144,16 @@ impl History {
             // Different for each event, because operators ask for the events after the last one they saw.
             time: now.max(last_time.saturating_add(1)),
         };
-        entries.push_back(Entry { event, known_to });
+        entries.push_back(Entry { event, kind });
     }
 
     /// Returns the last events that fulfil the conditions, the oldest first.
     pub(crate) fn find(&self, wanted: &EventsRequest) -> Vec<Event> {
         let user = normal_form(&wanted.user);
-        let is_wanted = |Entry { event, known_to }: &&Entry| {
+        let is_wanted = |Entry { event, kind }: &&Entry| {
             (user.is_empty() || has_normal_form(&event.user, &user))
                 && (wanted.node.is_empty() || event.node == wanted.node)
-                && (*known_to == KnownTo::ThisReplica || !wanted.only_logins)
+                && (*kind != EntryKind::Shared || !wanted.only_logins)
         };
         let limit = match wanted.limit {
             // Not set.
@@ -233,5 +240,26 @@ mod tests {
             history.server_changed(&node("s1"), "ready".to_owned());
         }
         assert_eq!(history.len(), MAX_EVENTS);
+    }
+
+    #[test]
+    fn late_session_corrects_only_a_missed_start() {
+        use crate::farm::view::testing::{node, user};
+        let history = History::new(Clock::system());
+        history.login(
+            &user("bob"),
+            "s1",
+            "on s1: no session was started".to_owned(),
+        );
+        history.start_missed(&user("alice"), &node("s1"));
+        for (name, server, n_events) in [
+            ("bob", "s1", 2),
+            ("alice", "s2", 2),
+            ("alice", "s1", 3),
+            ("alice", "s1", 3),
+        ] {
+            history.started_late(&user(name), &node(server));
+            assert_eq!(history.len(), n_events, "{name} {server}");
+        }
     }
 }

@@ -185,19 +185,19 @@ impl FarmState {
     /// Adds to the history what became of a login, if this broker sent the user there. The history of the
     /// others does not have the login.
     fn add_failed_start(&mut self, node: &NodeId, failed: &FailedStart, now: Instant) {
-        let missed = format!("on {node}: no session was started");
         if failed.is_revoked {
-            let what = format!("on {node}: the session has started after all");
-            return self.history.correct(&failed.user, node, &missed, what);
+            return self.history.started_late(&failed.user, node);
         }
         if !self.record(node).forget_placed(&failed.user, now) {
             return;
         }
-        let what = match failed.lasted {
-            None => missed,
-            Some(seconds) => format!("on {node}: the session ended after {seconds} s"),
-        };
-        self.history.login(&failed.user, node.as_str(), what);
+        match failed.lasted {
+            None => self.history.start_missed(&failed.user, node),
+            Some(seconds) => {
+                let text = format!("on {node}: the session ended after {seconds} s");
+                self.history.login(&failed.user, node.as_str(), text);
+            }
+        }
     }
 
     /// Logs that a server has joined or returned, once.
