@@ -8,6 +8,8 @@ use proto::{Code, Problem, Username};
 use runtime::locked;
 use tokio::time::Instant;
 
+use crate::telemetry::metrics::NO_KEY_REASONS;
+
 /// Why a login with autologin ended without a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoKey {
@@ -20,12 +22,9 @@ pub(crate) enum NoKey {
 }
 
 impl NoKey {
-    /// All results of [`Self::label`].
-    pub(crate) const LABELS: [&str; 3] = ["no key pair", "not installed", "no agent"];
-
     /// Returns the label in the metrics.
     pub(crate) fn label(&self) -> &'static str {
-        let [no_pair, not_installed, no_agent] = Self::LABELS;
+        let [no_pair, not_installed, no_agent] = NO_KEY_REASONS;
         match self {
             Self::NoPair => no_pair,
             Self::NotInstalled(_) => not_installed,

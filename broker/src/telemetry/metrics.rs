@@ -10,8 +10,6 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 pub use table::{Exposition, Metric};
 
-use crate::autologin::NoKey;
-
 /// Counts requests by task and answer, and measures their duration. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RequestMetrics {
@@ -23,6 +21,9 @@ pub struct RequestMetrics {
     ecdsa_fallbacks: Counter,
 }
 
+/// The labels for logins that got no temporary key.
+pub(crate) const NO_KEY_REASONS: [&str; 3] = ["no key pair", "not installed", "no agent"];
+
 type Label = (&'static str, &'static str);
 
 impl Default for RequestMetrics {
@@ -33,7 +34,7 @@ impl Default for RequestMetrics {
         let no_server = [("task", "selectsession"), ("answer", "no server")];
         answers.get_or_create(&no_server).inc_by(0);
         let logins_without_key = Family::<[Label; 1], Counter>::default();
-        for why in NoKey::LABELS {
+        for why in NO_KEY_REASONS {
             logins_without_key
                 .get_or_create(&[("reason", why)])
                 .inc_by(0);
