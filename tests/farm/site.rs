@@ -173,6 +173,11 @@ impl LabSite {
         }
         let listening = ["listening for HTTP"];
         replica.wait_for_log(&listening).unwrap();
+        // A broker that has started just before the agents is cut off until its next round.
+        wait_until(|| {
+            let readyz = self.script(broker, "curl -s http://127.0.0.1:7466/readyz || true");
+            Progress::when(readyz.starts_with("ok"), || readyz)
+        });
     }
 
     /// Waits until a replica places sessions, in a farm where all passwords are accepted.
