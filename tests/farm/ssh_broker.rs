@@ -119,6 +119,9 @@ fn session_runs(
     drop(desktop);
     let end = ["x2goterminate-session", session.id.as_str()];
     site.lab.exec(S1, user, &end).unwrap();
+    // That command only sends a signal. The next user gets the same display, so it has to be free.
+    let free_display = format!("pkill -KILL -u {user} || :; rm -f /tmp/.X*-lock /tmp/.X11-unix/X*");
+    site.script(S1, &free_display);
 }
 
 /// Types the password for the X2Go server. The broker needs none, as the client has a key for it.
