@@ -344,7 +344,8 @@ mod tests {
                 }
                 let mut views = handle.views();
                 let moved = views.wait_for(|view| view.nodes().all(|server| server.address == new));
-                let has_moved = timeout(Duration::from_secs(60), moved).await.is_ok();
+                // Sooner than the follower gives up its first call, which would close the stream anyway.
+                let has_moved = timeout(Duration::from_secs(1), moved).await.is_ok();
                 assert!(has_moved, "{steps:?}");
                 // A last message of the old stream says nothing about the new address.
                 handle.send(report()).await;

@@ -82,11 +82,13 @@ fn running_session_is_taken_over_and_offered_even_if_that_fails() {
             ("s1 legacy running", "suspend s1: suspended => resume on s1"),
             ("s1 legacy running", "suspend s1: failed => resume on s1"),
             ("s1 legacy running", "suspend s1: none => new on s1"),
-            (
-                "s1 legacy running; s2 legacy running",
-                "suspend s1: none, suspend s2: suspended => resume on s2",
-            ),
         ],
+    );
+    // The limit shows that s2 is asked before the search for a new slot, which would compete.
+    let both = "suspend s1: none, suspend s2: suspended => resume on s2";
+    check(
+        "user-limit=1",
+        &[("s1 legacy running; s2 legacy running", both)],
     );
 }
 
