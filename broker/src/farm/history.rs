@@ -1,13 +1,13 @@
 //! Recent logins and changes of servers, in memory, for operators.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
 use proto::operator::{Event, EventsRequest};
 use proto::{NodeId, Username};
-use runtime::{Clock, UnixTime, rfc3339};
+use runtime::{Clock, UnixTime, locked, rfc3339};
 
 use crate::access::names::{has_normal_form, normal_form};
 use crate::telemetry::audit::{Audit, Field, Record};
@@ -57,7 +57,7 @@ impl History {
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.entries.lock().unwrap().len()
+        locked(&self.entries).len()
     }
 
     /// Adds a login, with the server and the reasons for it, or another request of a user. `server` is empty if
@@ -76,7 +76,7 @@ impl History {
     pub(crate) fn started_late(&self, user: &Username, node: &NodeId) {
         let is_here =
             |entry: &&Entry| entry.event.user == user.as_str() && entry.event.node == node.as_str();
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = locked(&self.entries);
         let last = entries.iter().rfind(is_here).map(|entry| entry.kind);
         drop(entries);
         if last == Some(EntryKind::MissedStart) {
@@ -132,7 +132,7 @@ impl History {
 
     fn add(&self, user: &str, node: &str, text: String, kind: EntryKind) {
         let now = runtime::milliseconds(self.clock.since_epoch());
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = locked(&self.entries);
         let last_time = entries.back().map_or(0, |last| last.event.time);
         if entries.len() >= MAX_EVENTS {
             entries.pop_front();
@@ -160,7 +160,7 @@ impl History {
             0 => MAX_ANSWER,
             limit => MAX_ANSWER.min(limit as usize),
         };
-        let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = locked(&self.entries);
         let mut found: Vec<Event> = entries
             .iter()
             .rev()

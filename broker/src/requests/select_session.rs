@@ -16,6 +16,8 @@ mod search;
 mod selection;
 mod shadow;
 #[cfg(test)]
+mod testing;
+#[cfg(test)]
 mod tests;
 mod without_agent;
 
