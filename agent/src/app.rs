@@ -127,8 +127,8 @@ impl App {
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());
         rest.add("checks", checking);
         rest.add(
-            "session starts",
-            check::report_starts(inventory.clone(), board.clone(), rest.stop_token()),
+            "problems of sessions",
+            check::report_sessions(inventory.clone(), board.clone(), rest.stop_token()),
         );
         if config.file.keys == KeysMode::Command {
             let socket = LocalSocket::bind(&config.file.keys_socket, 0o660)

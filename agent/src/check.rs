@@ -145,17 +145,12 @@ pub(crate) fn notes(config: &Config) -> Vec<String> {
     notes
 }
 
-/// Reports whether sessions start on this server, until `stop`.
-pub(crate) async fn report_starts(inventory: Inventory, board: Board, stop: CancellationToken) {
+/// Reports whether sessions start on this server, and stay within its limit, until `stop`.
+pub(crate) async fn report_sessions(inventory: Inventory, board: Board, stop: CancellationToken) {
     let mut snapshots = inventory.snapshots();
     loop {
-        let mut problems = Vec::new();
-        if snapshots.borrow_and_update().starts_fail {
-            let text =
-                "several users in a row got no session here, or one that ended within seconds";
-            problems.push(Problem::new(Code::SessionsDoNotStart, text));
-        }
-        board.report("session starts", problems);
+        let problems = snapshots.borrow_and_update().problems();
+        board.report("sessions", problems);
         let changed = stop.run_until_cancelled(snapshots.changed()).await;
         if !matches!(changed, Some(Ok(()))) {
             return;

@@ -221,7 +221,7 @@ impl Inventory {
         state.record(session)
     }
 
-    /// Returns the profile of a session, if it was started through a broker.
+    /// Returns the profile of a session, if it has used a reservation.
     pub fn profile_of(&self, session: &SessionId) -> Option<SessionProfileId> {
         let (state, _) = self.lock();
         state.profiles.get(session).cloned()

@@ -1,5 +1,5 @@
-//! What decides when a suspended session ends, and is not in the session database: how long this agent has seen it
-//! suspended, and which profiles it may have.
+//! What the session database does not say about a session: how long this agent has seen it suspended, and which
+//! profiles it may have.
 //!
 //! The times in the database are in the zone of each user, and the clock can be set. So all times here are those since
 //! the start of the host. They mean the same to the next agent process, and sessions don't survive their host.
@@ -12,7 +12,7 @@ use proto::{SessionId, SessionProfileId, SessionRecord, SessionState, Username};
 /// The history of all sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct History {
-    /// When users last asked for a profile here, to the hour.
+    /// When users last asked for a profile here, to the hour. The order of one user's profiles is exact.
     asked: BTreeMap<(Username, SessionProfileId), Duration>,
     sessions: BTreeMap<SessionId, Seen>,
 }
@@ -21,6 +21,8 @@ pub(super) struct History {
 struct Seen {
     /// Those that the user had asked for when the session appeared.
     profiles: BTreeSet<SessionProfileId>,
+    /// The last of them. None for a shadow session, which takes no slot.
+    likely_profile: Option<SessionProfileId>,
     /// If it is suspended: the time in its row, which changes with each suspension, and when that was first seen.
     suspended: Option<(String, Duration)>,
 }
@@ -34,12 +36,17 @@ impl History {
         uptime: Duration,
     ) -> bool {
         let key = (user.clone(), profile.clone());
+        let latest = self.asked_by(user).max_by_key(|(_, at)| *at);
+        let of_other = latest.filter(|(other, _)| *other != profile);
+        // The file has whole seconds.
+        let after_other = of_other.map(|(_, at)| at.saturating_add(Duration::from_secs(1)));
         let is_new = match self.asked.get(&key) {
-            Some(last) => uptime.saturating_sub(*last) >= HOUR,
+            Some(last) => after_other.is_some() || uptime.saturating_sub(*last) >= HOUR,
             None => self.asked.len() < MAX_ASKED,
         };
         if is_new {
-            self.asked.insert(key, uptime);
+            self.asked
+                .insert(key, uptime.max(after_other.unwrap_or_default()));
         }
         is_new
     }
@@ -53,10 +60,7 @@ impl History {
         let before = std::mem::take(&mut self.sessions);
         for row in rows {
             let known = before.get(&row.id).cloned();
-            let mut seen = known.unwrap_or_else(|| Seen {
-                profiles: self.asked_by(&row.user),
-                suspended: None,
-            });
+            let mut seen = known.unwrap_or_else(|| self.first_sight(row));
             let is_same =
                 |(time, since): &(String, Duration)| *time == row.last_seen_at && *since <= uptime;
             seen.suspended = (row.state == SessionState::Suspended).then(|| {
@@ -83,9 +87,31 @@ impl History {
         seen.map(|seen| seen.profiles.clone()).unwrap_or_default()
     }
 
-    fn asked_by(&self, user: &Username) -> BTreeSet<SessionProfileId> {
-        let of_user = self.asked.keys().filter(|(other, _)| other == user);
-        of_user.map(|(_, profile)| profile.clone()).collect()
+    /// Returns the profile that the user of a session had last asked for when it appeared.
+    pub(super) fn likely_profile(&self, session: &SessionId) -> Option<&SessionProfileId> {
+        self.sessions.get(session)?.likely_profile.as_ref()
+    }
+
+    /// Returns all sessions, including those that the kernel does not confirm.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = &SessionId> {
+        self.sessions.keys()
+    }
+
+    fn first_sight(&self, row: &SessionRecord) -> Seen {
+        let asked = || self.asked_by(&row.user);
+        let latest = asked().max_by_key(|(_, at)| *at);
+        Seen {
+            profiles: asked().map(|(profile, _)| profile.clone()).collect(),
+            likely_profile: latest
+                .filter(|_| row.summary().is_resumable())
+                .map(|(profile, _)| profile.clone()),
+            suspended: None,
+        }
+    }
+
+    fn asked_by(&self, user: &Username) -> impl Iterator<Item = (&SessionProfileId, Duration)> {
+        let of_user = self.asked.iter().filter(move |((other, _), _)| other == user);
+        of_user.map(|((_, profile), at)| (profile, *at))
     }
 
     /// Returns the lines for a file. Their fields are separated by tabs.
@@ -105,6 +131,9 @@ impl History {
                     .iter()
                     .map(|it| format!("maybe\t{id}\t{it}\n")),
             );
+            if let Some(profile) = &seen.likely_profile {
+                lines.push(format!("likely\t{id}\t{profile}\n"));
+            }
             if let Some((time, since)) = &seen.suspended {
                 lines.push(format!("suspended\t{id}\t{time}\t{}\n", seconds(since)));
             }
@@ -126,6 +155,9 @@ impl History {
             }
             ["maybe", id, of] => {
                 self.seen(id)?.profiles.insert(profile(of)?);
+            }
+            ["likely", id, of] => {
+                self.seen(id)?.likely_profile = Some(profile(of)?);
             }
             ["suspended", id, time, since] => {
                 self.seen(id)?.suspended = Some((time.to_owned(), seconds(since)?));

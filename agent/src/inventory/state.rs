@@ -2,6 +2,7 @@
 
 pub(super) mod admission;
 mod entry;
+mod problems;
 mod starts;
 
 use std::cmp::Reverse;
@@ -37,7 +38,7 @@ pub(super) struct State {
     offered: BTreeMap<Username, Reservation>,
     /// What became of the users who were admitted.
     pub(super) starts: Starts,
-    /// The profiles of the sessions, also of those that an earlier agent process admitted.
+    /// The profiles of the sessions that have used a reservation, also one of an earlier agent process.
     pub(super) profiles: BTreeMap<SessionId, SessionProfileId>,
     pub(super) history: History,
     /// Whether the profiles, the history, or the reservations that count for a limit, have changed since they were saved.
@@ -96,6 +97,8 @@ pub struct Snapshot {
     pub failed_starts: Vec<FailedStart>,
     /// Whether the last starts of several users failed, which is probably the fault of this server.
     pub starts_fail: bool,
+    /// The maximum number of sessions.
+    pub max_sessions: Option<u32>,
     /// What users are told.
     pub notices: Notices,
 }
@@ -296,7 +299,7 @@ impl State {
 
     pub(super) fn snapshot(&self, now: Now) -> Snapshot {
         let x2go = self.sessions.iter().map(|(id, entry)| Session {
-            profile: self.profiles.get(id).cloned(),
+            profile: self.counted_profile(id).cloned(),
             ..entry.session()
         });
         let xpra = self.xpra.values().map(|(session, _)| session.clone());
@@ -317,17 +320,27 @@ impl State {
             reserved: self.reservations.keys().cloned().collect(),
             failed_starts: self.starts.failed().to_vec(),
             starts_fail: self.starts.is_server_at_fault(),
+            max_sessions: self.max_sessions,
             notices: Notices::clone(&self.notices.issued),
         }
     }
 
+    /// Returns the profile whose limit and rules apply to a session. A session can start long after its reservation has
+    /// ended, for example if the client has shown a dialog.
+    fn counted_profile(&self, session: &SessionId) -> Option<&SessionProfileId> {
+        let reserved_for = self.profiles.get(session);
+        reserved_for.or_else(|| self.history.likely_profile(session))
+    }
+
     /// Returns the number of sessions and reservations of each profile.
     fn count_by_profile(&self) -> BTreeMap<SessionProfileId, u32> {
-        let of_sessions = self.profiles.iter();
-        // Until the first reading, those of the last process count.
-        let of_sessions = of_sessions
-            .filter(|(id, _)| !self.was_read || self.sessions.contains_key(*id))
-            .map(|(_, profile)| profile);
+        let ids: BTreeSet<&SessionId> = if self.was_read {
+            self.sessions.keys().collect()
+        } else {
+            // Until the first reading, those of the last process count.
+            self.profiles.keys().chain(self.history.sessions()).collect()
+        };
+        let of_sessions = ids.into_iter().filter_map(|id| self.counted_profile(id));
         let of_reservations = self
             .reservations
             .values()

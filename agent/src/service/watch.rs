@@ -234,6 +234,7 @@ mod tests {
             reserved,
             failed_starts: Vec::new(),
             starts_fail: false,
+            max_sessions: None,
             notices: Arc::default(),
         })
     }

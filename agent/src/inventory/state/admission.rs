@@ -74,6 +74,9 @@ impl State {
             && !matches!(verdict, Verdict::Refused(_))
         {
             self.has_unsaved |= self.history.ask(&request.user, profile, now.uptime);
+            if let Some(offered) = self.offered.get_mut(&request.user) {
+                offered.profile = Some(profile.clone());
+            }
         }
         // The reservation is now for the profile of this request. A request that may be for xpra changes
         // nothing: it has no profile, and the user may also be starting an X2Go session.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_oneof, proptest};
 use proto::{Generation, SessionId, SessionProfileId, SessionRecord, SessionState};
 
-use super::{Fixture, NOW, Now, Reading, Request, State, record, request};
+use super::{Fixture, NOW, Now, Reading, Request, State, record, request, running};
 use crate::inventory::profiles;
 
 #[derive(Clone, Debug)]
@@ -101,6 +101,7 @@ proptest! {
             for real in &mut sessions {
                 let history = &fixture.state.history;
                 prop_assert!(history.possible_profiles(&real.row.id).contains(&real.profile));
+                prop_assert!(history.likely_profile(&real.row.id).is_some());
                 let age = history.suspended_for(&real.row.id, now.uptime);
                 let seen_for = now.uptime.saturating_sub(*real.visible_since.get_or_insert(now.uptime));
                 if real.row.state == SessionState::Suspended {
@@ -111,5 +112,48 @@ proptest! {
                 }
             }
         }
+    }
+}
+
+#[test]
+fn late_session_counts_for_the_profile_that_was_last_asked_for() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("profiles");
+    let restart = |fixture: &mut Fixture| {
+        profiles::store(&file, &fixture.state.take_unsaved().unwrap());
+        let saved = profiles::load(&file);
+        fixture.state = State::new(Generation(8), None, saved, None, fixture.now());
+    };
+    for asked in [&["cad"][..], &["office", "cad"], &["cad", "office", "cad"]] {
+        let mut fixture = Fixture::ready();
+        for profile in asked {
+            let request = Request {
+                profile: SessionProfileId::parse(profile).ok(),
+                ..request("alice")
+            };
+            fixture.state.admit(&request, fixture.now());
+        }
+        fixture.pass(61);
+        restart(&mut fixture);
+        fixture.read(&[running("alice"), running("bob")]);
+        let cad = SessionProfileId::parse("cad").unwrap();
+        let sessions = fixture.snapshot().sessions.into_values();
+        let profiles: Vec<_> = sessions.map(|session| session.profile).collect();
+        assert_eq!(profiles, [Some(cad.clone()), None], "{asked:?}");
+        // It may have been started without a broker, so the profile's limit of suspended sessions must not end it.
+        assert!(fixture.state.profiles.is_empty());
+        restart(&mut fixture);
+        assert_eq!(fixture.snapshot().profiles, [(cad, 1)].into(), "{asked:?}");
+    }
+}
+
+#[test]
+fn sessions_beyond_the_limit_of_the_server_are_a_problem() {
+    let mut fixture = Fixture::new(Some(2), None);
+    let sessions = ["alice", "bob", "carol"].map(running);
+    for (n_sessions, expected) in [(1, ""), (2, ""), (3, "the limit of 2 is exceeded by 1")] {
+        fixture.read(&sessions[..n_sessions]);
+        let problems = fixture.snapshot().problems().into_iter();
+        assert_eq!(problems.map(|problem| problem.text).collect::<String>(), expected);
     }
 }
