@@ -266,6 +266,9 @@ codes! {
     /// The program that a profile starts is not installed on a server.
     ProgramMissing = "program-missing", Error, stops_logins: true,
         Always("install them, or correct command or host of these profiles");
+    /// Within the last minute, an agent has refused the proof that a user has logged in.
+    ProofRefused = "proof-refused", Warning, stops_logins: false,
+        Always("for the cause, see on that server: journalctl -u x2gobroker-agentd -g 'refused to act'");
     /// A broker cannot reach any server, and refuses clients.
     ReplicaCutOff = "replica-cut-off", Error, stops_logins: false,
         Always("check its network and its firewall");

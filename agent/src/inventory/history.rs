@@ -110,7 +110,10 @@ impl History {
     }
 
     fn asked_by(&self, user: &Username) -> impl Iterator<Item = (&SessionProfileId, Duration)> {
-        let of_user = self.asked.iter().filter(move |((other, _), _)| other == user);
+        let of_user = self
+            .asked
+            .iter()
+            .filter(move |((other, _), _)| other == user);
         of_user.map(|((_, profile), at)| (profile, *at))
     }
 

@@ -338,7 +338,10 @@ impl State {
             self.sessions.keys().collect()
         } else {
             // Until the first reading, those of the last process count.
-            self.profiles.keys().chain(self.history.sessions()).collect()
+            self.profiles
+                .keys()
+                .chain(self.history.sessions())
+                .collect()
         };
         let of_sessions = ids.into_iter().filter_map(|id| self.counted_profile(id));
         let of_reservations = self

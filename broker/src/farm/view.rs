@@ -14,6 +14,7 @@ mod nodes;
 mod occupancy;
 mod profile_servers;
 mod reachability;
+mod refused_users;
 pub mod startup;
 mod state;
 pub(super) mod stream;
@@ -45,6 +46,8 @@ use nodes::Nodes;
 pub use occupancy::{Occupancy, Reservation, UserOnServer};
 use profile_servers::{Cache, Kind, LookedUp};
 pub use reachability::{BrokenLink, Reachability, State, Unreachable};
+pub use refused_users::RefusedUsers;
+pub(crate) use refused_users::UserFault;
 use user_index::UserIndex;
 
 /// One server of the mesh, as known to this broker.
@@ -59,6 +62,8 @@ pub struct NodeView {
     pub member: Arc<Member>,
     /// Whether it is there.
     pub reachability: Reachability,
+    /// The users whom its agent refuses because of a fault.
+    pub refused_users: RefusedUsers,
     /// Its sessions and reservations.
     pub occupancy: Occupancy,
     /// The newest known state, from any source.

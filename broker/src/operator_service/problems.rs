@@ -8,6 +8,7 @@ use proto::{Code, NodeId, Problem, Readiness};
 use tokio::time::Instant;
 
 use super::report::{Moment, list};
+use crate::farm::names::first_names;
 use crate::farm::view::{FarmView, NodeView};
 
 /// Returns the problems of all servers. `replica` is this one.
@@ -27,7 +28,7 @@ pub(super) fn of_servers(
             Some((problem, since)) => lasting(problem, since, RECONNECT, now),
             None => seen(view, server, now),
         };
-        let found = [seen, duplicate(members, node)].into_iter();
+        let found = [seen, refused_proofs(server, now), duplicate(members, node)].into_iter();
         problems.extend(
             found
                 .flatten()
@@ -103,6 +104,18 @@ fn lasting(problem: Problem, since: Instant, patience: Duration, now: Moment) ->
     })
 }
 
+/// Returns a problem if the agent has lately refused to act for users. They are told only that there is no server.
+fn refused_proofs(server: &NodeView, now: Moment) -> Option<Problem> {
+    let refused = server.refused_users.without_proof();
+    let recent = refused.filter(|(_, at)| now.instant < *at + RECENT);
+    let users: Vec<&str> = recent.map(|(user, _)| user.as_str()).collect();
+    (!users.is_empty()).then(|| {
+        let users = first_names(users.into_iter());
+        let text = format!("its agent does not accept the logins of {users}");
+        Problem::new(Code::ProofRefused, text)
+    })
+}
+
 /// Returns a problem if several hosts use the name of a server.
 fn duplicate(members: &Members, server: &NodeId) -> Option<Problem> {
     let hosts = members.hosts(Role::Agent, server);
@@ -113,6 +126,8 @@ fn duplicate(members: &Members, server: &NodeId) -> Option<Problem> {
     Some(Problem::new(Code::DuplicateName, text))
 }
 
+/// How long a failed login shows a problem. Without another login, nothing would show its end.
+const RECENT: Duration = Duration::from_secs(60);
 /// Replicas connect to an agent within this time of each other.
 const RECONNECT: Duration = Duration::from_secs(10);
 /// An agent that is restarted is back sooner.

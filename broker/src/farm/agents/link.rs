@@ -41,6 +41,13 @@ pub enum AskError {
     InvalidAnswer { node: NodeId, source: WireError },
 }
 
+impl AskError {
+    /// Returns whether the agent works, but does not act for this user.
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self, Self::Failed { status, .. } if status.code() == Code::PermissionDenied)
+    }
+}
+
 impl AgentLink {
     /// Creates the client. Connects only with the first call.
     pub fn new(agent: &Endpoint, network: &dyn Network) -> Self {

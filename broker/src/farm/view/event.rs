@@ -9,6 +9,7 @@ use proto::notice::Notice;
 use proto::{NodeId, NodeState, Problem, Revision, Session, SessionId, SessionProfileId, Username};
 use tokio::sync::oneshot;
 
+use super::refused_users::UserFault;
 use crate::farm::agents::AgentLink;
 use crate::farm::network::Endpoint;
 
@@ -42,6 +43,10 @@ pub(crate) enum FarmEvent {
     OverShare(NodeId),
     /// A server did not answer a login.
     NoAnswer(NodeId),
+    /// A server has refused a user because of a fault.
+    UserRefused(NodeId, Username, UserFault),
+    /// A server has served a user whom it had refused.
+    UserServed(NodeId, Username),
     /// Asks to be told when the earlier events are in the published view.
     Flush(oneshot::Sender<()>),
     /// An operator says that a server is gone.

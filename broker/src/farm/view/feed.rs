@@ -234,6 +234,15 @@ impl Feed {
             } => self.state.answered(&node, &state, admitted, now),
             FarmEvent::OverShare(node) => self.state.over_share(&node, now),
             FarmEvent::NoAnswer(node) => self.state.no_answer(&node, now),
+            FarmEvent::UserRefused(node, user, fault) => {
+                self.state.change(&node, now, |server| {
+                    server.refused_users.add(user, fault, now)
+                });
+            }
+            FarmEvent::UserServed(node, user) => {
+                self.state
+                    .change(&node, now, |server| server.refused_users.remove(&user));
+            }
             FarmEvent::Flush(waiting) => self.waiting.push(waiting),
             FarmEvent::Forget(node) => self.state.forget(&node),
         }

@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::event::RememberedServer;
 use super::occupancy::Occupancy;
 use super::reachability::{Event, Gossip, Reachability, Route};
-use super::{FarmView, NodeView};
+use super::{FarmView, NodeView, RefusedUsers};
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
@@ -358,8 +358,18 @@ impl FarmState {
 
     /// Applies an event that changes only the reachability of a server.
     fn apply(&mut self, node: &NodeId, event: Event, now: Instant) {
+        self.change(node, now, |server| server.reachability.apply(event, now));
+    }
+
+    /// Changes a server, if it is in the view.
+    pub(super) fn change(
+        &mut self,
+        node: &NodeId,
+        now: Instant,
+        change: impl FnOnce(&mut NodeView),
+    ) {
         if let Some(mut next) = self.node(node) {
-            next.reachability.apply(event, now);
+            change(&mut next);
             self.replace(next, now);
         }
     }
@@ -415,6 +425,7 @@ impl NodeView {
             link: None,
             member: Arc::clone(member),
             reachability,
+            refused_users: RefusedUsers::default(),
             occupancy: Occupancy::default(),
             state: unknown_state(),
             placed: 0,

@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 use super::action::{Answer, Call, Cause, Flow, NoServer, Now, Probe, call, refuse};
 use super::facts::{Applicant, Facts};
-use super::presence::Presence;
+use super::presence::{Presence, Slots};
 use super::progress::Progress;
 use crate::access::names::is_same_in_any_case;
 use crate::farm::peers::claims::{Competitors, Usage};
-use crate::farm::view::{Admitted, FarmView, NodeView, UserOnServer};
+use crate::farm::view::{Admitted, FarmView, NodeView};
 
 /// A desktop that the user does not get back.
 #[derive(Debug)]
@@ -47,7 +47,9 @@ pub(super) fn wait_for_desktop<'a>(
         .take(MAX_PROBED)
         .collect();
     let is_awaited = |server: &NodeView| {
+        let refused_since = server.refused_users.since(facts.applicant.user, asked_at);
         let since = facts.view.unavailable_since(server);
+        let since = since.into_iter().chain(refused_since).min();
         since.map_or(Duration::ZERO, |since| asked_at - since) < facts.policy.other_server_after
     };
     let awaited = silent
@@ -119,7 +121,7 @@ fn find_alive<'a>(
 #[derive(Debug, Default)]
 pub(super) struct Limits<'a> {
     /// What the user has. Empty if users have no limit.
-    of_user: Vec<(&'a NodeView, UserOnServer<'a>)>,
+    of_user: Vec<Slots<'a>>,
     /// The logins at all brokers that are under way and go first.
     ahead: Competitors,
 }
@@ -130,13 +132,13 @@ impl<'a> Limits<'a> {
         if facts.policy.max_of_user.is_none() {
             return Continue(Self::default());
         }
-        let mut of_user: Vec<_> = progress.presence.taken_slots().collect();
+        let mut of_user: Vec<_> = progress.presence.taken_slots(facts).collect();
         let down = of_user
             .iter()
-            .map(|(server, _)| *server)
+            .map(|slots| slots.server)
             .filter(|server| !server.reachability.is_live());
         let alive = find_alive(facts, progress, down.take(MAX_PROBED).collect())?;
-        of_user.retain(|(server, _)| {
+        of_user.retain(|Slots { server, .. }| {
             server.reachability.is_live() || alive.iter().any(|other| other.node == server.node)
         });
         Continue(Self {
@@ -192,7 +194,7 @@ impl<'a> Limits<'a> {
         // Logins that only confirm a known reservation take no other slot.
         let is_other_slot = |admitted: &Admitted| {
             let mut known = self.of_user.iter();
-            !known.any(|(server, here)| server.node == admitted.node && here.reservation.is_some())
+            !known.any(|slots| slots.server.node == admitted.node && slots.has_reservation)
         };
         self.check_user(facts, now, is_silent, is_other_slot)?;
         self.check_profile(facts, now, 1)
@@ -249,22 +251,21 @@ impl<'a> Limits<'a> {
         let Some(max) = facts.policy.max_of_user else {
             return Ok(());
         };
-        let count_slots = |server: &NodeView, here: UserOnServer<'_>, with_reservation: bool| {
-            let sessions = here
-                .sessions
-                .iter()
-                .filter(|session| server.can_resume(session, now.since_epoch));
-            sessions.count() + usize::from(with_reservation && here.reservation.is_some())
+        let count_slots = |slots: &Slots<'_>, with_reservation: bool| {
+            let sessions = slots.sessions.iter();
+            let sessions =
+                sessions.filter(|session| slots.server.can_resume(session, now.since_epoch));
+            sessions.count() + usize::from(with_reservation && slots.has_reservation)
         };
         let own = self.of_user.iter();
         let mut n_taken: usize = own
-            .map(|(server, here)| count_slots(server, *here, counts_reservation(server)))
+            .map(|slots| count_slots(slots, counts_reservation(slots.server)))
             .sum();
         if !has_account {
             for spelling in facts.view.in_other_case(user) {
                 let servers = facts.view.live_servers_with(spelling);
                 n_taken += servers
-                    .map(|(server, here)| count_slots(server, here, true))
+                    .map(|(server, here)| count_slots(&Slots::new(server, here), true))
                     .sum::<usize>();
             }
         }

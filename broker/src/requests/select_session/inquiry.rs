@@ -17,7 +17,7 @@ use crate::farm::agents::{
 };
 use crate::farm::names::ServerAddress;
 use crate::farm::view::feed::FarmEvent;
-use crate::farm::view::{Admitted, NodeView, State};
+use crate::farm::view::{Admitted, NodeView, State, UserFault};
 use crate::legacy_agents::LegacyServer;
 use crate::requests::selected::{NewSession, Selected, SelectedAgent};
 
@@ -108,7 +108,7 @@ impl<'a> Inquiry<'a> {
                         Ok(Outcome::Accepted(selected)) => Stage::Offer(selected),
                         Ok(other) => return Continue(other),
                         Err(error) => {
-                            return Continue(note_silence(facts, progress, self.node(), &error));
+                            return Continue(note_failure(facts, progress, self.node(), &error));
                         }
                     }
                 }
@@ -243,13 +243,23 @@ impl<'a> Inquiry<'a> {
             .clone()
             .filter(|_| self.question != Question::Session);
         progress.effects.extend(slot.map(Effect::TakeSlot));
-        progress
-            .effects
-            .push(Effect::Report(Box::new(FarmEvent::Answered {
-                node: node.clone(),
-                state: state.clone(),
-                admitted,
-            })));
+        progress.report(FarmEvent::Answered {
+            node: node.clone(),
+            state: state.clone(),
+            admitted,
+        });
+        let refused_since = server.view.refused_users.since(user, progress.now.instant);
+        if verdict != Verdict::Refused(Refusal::NoAccount) {
+            if refused_since.is_some() {
+                progress.report(FarmEvent::UserServed(node.clone(), user.clone()));
+            }
+        } else if progress.presence.is_desktop_in_view(node) {
+            progress.report(FarmEvent::UserRefused(
+                node.clone(),
+                user.clone(),
+                UserFault::Account,
+            ));
+        }
         match verdict {
             Verdict::Admitted => Outcome::Accepted(offer(facts, self.server, Vec::new())),
             Verdict::Resume(records) if records.iter().any(|record| record.user != *user) => {
@@ -270,7 +280,8 @@ impl<'a> Inquiry<'a> {
                 debug!(%user, %node, refusal = describe_refusal(refusal), "a server refused");
                 let reply = match refusal {
                     Refusal::NoSession => Reply::NoSession,
-                    Refusal::NotReady | Refusal::Leaving => Reply::NotReady,
+                    // A name service that is down knows no accounts.
+                    Refusal::NotReady | Refusal::Leaving | Refusal::NoAccount => Reply::NotReady,
                     _ => Reply::Refused,
                 };
                 progress.presence.record(node, reply);
@@ -285,7 +296,8 @@ impl<'a> Inquiry<'a> {
     }
 }
 
-fn note_silence<'a>(
+/// Draws the conclusions from a call without a verdict, for this login and for the view.
+fn note_failure<'a>(
     facts: &Facts<'_>,
     progress: &mut Progress<'a>,
     node: &'a NodeId,
@@ -293,6 +305,17 @@ fn note_silence<'a>(
 ) -> Outcome {
     let user = facts.applicant.user;
     warn!(%user, %node, error = runtime::chain_text(error), "asking a server failed; trying the next one");
+    // This says nothing about the logins of other users, so the server does not become suspect.
+    if error.is_denial() {
+        progress.presence.record(node, Reply::Failed);
+        progress.effects.push(Effect::CountRefusal("proof refused"));
+        progress.report(FarmEvent::UserRefused(
+            node.clone(),
+            user.clone(),
+            UserFault::Proof,
+        ));
+        return Outcome::Failed("refused the proof of the login");
+    }
     let (reply, why) = match error {
         AskError::TimedOut { .. } => (Reply::TimedOut, "timed out"),
         AskError::Unreachable { .. } => (Reply::Failed, "unreachable"),
@@ -301,9 +324,7 @@ fn note_silence<'a>(
     };
     progress.presence.record(node, reply);
     progress.effects.push(Effect::CountRefusal("no answer"));
-    progress
-        .effects
-        .push(Effect::Report(Box::new(FarmEvent::NoAnswer(node.clone()))));
+    progress.report(FarmEvent::NoAnswer(node.clone()));
     Outcome::Failed(why)
 }
 

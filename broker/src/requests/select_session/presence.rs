@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use proto::NodeId;
+use proto::{NodeId, Session};
 
 use super::facts::Facts;
 use crate::farm::view::{NodeView, UserOnServer};
@@ -52,6 +52,24 @@ pub(super) enum Presence {
     Desktop,
     /// Such a session on a server that refuses to resume it.
     WithheldDesktop,
+}
+
+/// What counts for the limit of a user on one server.
+#[derive(Debug)]
+pub(super) struct Slots<'a> {
+    pub(super) server: &'a NodeView,
+    pub(super) sessions: Vec<&'a Session>,
+    pub(super) has_reservation: bool,
+}
+
+impl<'a> Slots<'a> {
+    pub(super) fn new(server: &'a NodeView, here: UserOnServer<'a>) -> Self {
+        Self {
+            server,
+            sessions: here.sessions.iter().collect(),
+            has_reservation: here.reservation.is_some(),
+        }
+    }
 }
 
 impl<'a> UserPresence<'a> {
@@ -114,14 +132,17 @@ impl<'a> UserPresence<'a> {
         self.servers.iter().map(|known| (known.server, known.here))
     }
 
-    /// Like [`Self::servers`], for the limit of the user. Unlike [`Self::on`], this has the sessions of all profiles and
-    /// kinds, unless their server has said that they have ended.
-    pub(super) fn taken_slots(&self) -> impl Iterator<Item = (&'a NodeView, UserOnServer<'a>)> {
-        self.servers().map(|(server, mut here)| {
+    /// Like [`Self::servers`], for the limit of the user. Unlike [`Self::on`], this has the sessions of all profiles,
+    /// unless their server has said that they have ended. It says nothing of those that the client can't resume.
+    pub(super) fn taken_slots(&self, facts: &Facts<'a>) -> impl Iterator<Item = Slots<'a>> {
+        self.servers().map(|(server, here)| {
+            let mut slots = Slots::new(server, here);
             if self.has_replied(&server.node, Reply::NoSession) {
-                here.sessions = &[];
+                slots
+                    .sessions
+                    .retain(|session| !facts.applicant.can_resume(session));
             }
-            (server, here)
+            slots
         })
     }
 

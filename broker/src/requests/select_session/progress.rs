@@ -9,6 +9,7 @@ use tracing::{debug, info};
 use super::action::{Answer, Effect, Now};
 use super::facts::{Applicant, Facts};
 use super::presence::UserPresence;
+use crate::farm::view::feed::FarmEvent;
 
 #[derive(Debug)]
 pub(super) struct Progress<'a> {
@@ -40,6 +41,11 @@ impl<'a> Progress<'a> {
 
     pub(super) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(self.now.instant)
+    }
+
+    /// Tells the farm view, before the next action.
+    pub(super) fn report(&mut self, event: FarmEvent) {
+        self.effects.push(Effect::Report(Box::new(event)));
     }
 
     /// Logs why a server was selected, and adds this to the user's history.

@@ -5,7 +5,7 @@ use std::vec;
 
 use tracing::debug;
 
-use super::action::{Effect, Flow, NoServer};
+use super::action::{Flow, NoServer};
 use super::facts::{Facts, Server};
 use super::inquiry::{Inquiry, Outcome, Question};
 use super::presence::Reply;
@@ -156,10 +156,9 @@ impl<'a> SlotSearch<'a> {
                 match inquiry.advance(facts, progress)? {
                     Outcome::Accepted(selected) => {
                         placement.admitted();
-                        let over_share = placement.over_share().cloned().map(FarmEvent::OverShare);
-                        progress
-                            .effects
-                            .extend(over_share.map(Box::new).map(Effect::Report));
+                        for node in placement.over_share() {
+                            progress.report(FarmEvent::OverShare(node.clone()));
+                        }
                         progress.explain(facts, inquiry.node(), placement.to_string());
                         return Continue(Ok(selected));
                     }

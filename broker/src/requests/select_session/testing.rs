@@ -143,6 +143,11 @@ fn answer_with<'a>(call: Call<'a>, word: &str, legacy: &'a [LegacyServer<'a>]) -
                     limit: Duration::ZERO,
                 }),
                 "failed" => Err(failure()),
+                "denied" => Err(AskError::Failed {
+                    node,
+                    status: Box::new(tonic::Status::permission_denied("no rule")),
+                }),
+                "no-account" => Ok(Verdict::Refused(Refusal::NoAccount)),
                 "slot" => Ok(Verdict::Admitted),
                 "ended" => Ok(Verdict::Refused(Refusal::NoSession)),
                 "not-ready" => Ok(Verdict::Refused(Refusal::NotReady)),
@@ -203,7 +208,11 @@ fn answer_with<'a>(call: Call<'a>, word: &str, legacy: &'a [LegacyServer<'a>]) -
 }
 
 /// Builds the facts of a login of alice. The profile has the servers up to s7.
-pub(super) fn with_facts<T>(settings: &str, farm: &str, test: impl FnOnce(Facts<'_>, Now) -> T) -> T {
+pub(super) fn with_facts<T>(
+    settings: &str,
+    farm: &str,
+    test: impl FnOnce(Facts<'_>, Now) -> T,
+) -> T {
     let has = |word| settings.split(' ').any(|setting| setting == word);
     let number = |key: &str| {
         settings

@@ -83,6 +83,14 @@ fn user_gets_no_second_desktop_while_the_host_of_the_first_is_alive() {
                 "admit s1 existing patiently: not-ready => wait for s1",
             ),
             (
+                "s1 suspended; s2",
+                "admit s1 existing patiently: no-account => wait for s1",
+            ),
+            (
+                "s1 suspended; s2",
+                "admit s1 existing patiently: denied => wait for s1",
+            ),
+            (
                 "s1 relayed suspended; s2",
                 "admit s1 existing long: failed => wait for s1",
             ),
@@ -170,6 +178,13 @@ fn limit_of_a_user_counts_all_servers_whose_hosts_are_alive() {
             ),
             ("s1; s8 running; s9 suspended", "compete: none => limit"),
         ],
+    );
+    check(
+        "user-limit=1 browser",
+        &[(
+            "s1 other-profile reserved; s2 reserved",
+            "admit s2 existing: ended, admit s1 existing: suspended, compete: none => limit",
+        )],
     );
     // Only the servers have accounts, and do not distinguish capitals.
     check(

@@ -154,6 +154,9 @@ fn sessions_beyond_the_limit_of_the_server_are_a_problem() {
     for (n_sessions, expected) in [(1, ""), (2, ""), (3, "the limit of 2 is exceeded by 1")] {
         fixture.read(&sessions[..n_sessions]);
         let problems = fixture.snapshot().problems().into_iter();
-        assert_eq!(problems.map(|problem| problem.text).collect::<String>(), expected);
+        assert_eq!(
+            problems.map(|problem| problem.text).collect::<String>(),
+            expected
+        );
     }
 }
