@@ -96,6 +96,8 @@ const PURE: &[&str] = &[
     "broker/src/farm/names.rs",
     "broker/src/farm/view/occupancy.rs",
     "broker/src/farm/view/reachability.rs",
+    "broker/src/farm/view/refused_users.rs",
+    "broker/src/farm/view/response_time.rs",
     "broker/src/requests/select_session/action.rs",
     "broker/src/requests/select_session/facts.rs",
     "broker/src/requests/select_session/guards.rs",

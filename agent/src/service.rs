@@ -296,6 +296,14 @@ impl v1::agent_server::Agent for AgentService {
         Ok(Response::new(self.try_check_login(request).await?))
     }
 
+    async fn ping(
+        &self,
+        request: Request<v1::PingRequest>,
+    ) -> Result<Response<v1::PingResponse>, Status> {
+        authorise(request.extensions(), Rpc::Ping).map_err(ServiceError::from)?;
+        Ok(Response::new(v1::PingResponse {}))
+    }
+
     async fn status(
         &self,
         request: Request<v1::StatusRequest>,

@@ -296,6 +296,9 @@ codes! {
     /// A server does not accept new sessions.
     ServerNotReady = "server-not-ready", Error, stops_logins: false,
         General("on this server, see: journalctl -eu x2gobroker-agentd");
+    /// A server's agent keeps missing a broker's deadline, so the server gets few new sessions.
+    ServerSlow = "server-slow", Warning, stops_logins: false,
+        Always("check the load and the name service of this server, and the network between it and the broker");
     /// A server's agent was stopped more than two minutes ago.
     ServerStopped = "server-stopped", Warning, stops_logins: false,
         General("on this server, run: systemctl start x2gobroker-agentd");

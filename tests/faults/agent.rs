@@ -155,6 +155,10 @@ impl Agent for Service {
         }))
     }
 
+    async fn ping(&self, _: Request<v1::PingRequest>) -> Answer<v1::PingResponse> {
+        Ok(Response::new(v1::PingResponse {}))
+    }
+
     async fn set_drain(&self, _: Request<v1::SetDrainRequest>) -> Answer<v1::SetDrainResponse> {
         Err(Status::unimplemented("logins do not call this"))
     }

@@ -19,6 +19,7 @@ pub enum Rpc {
     ListXpraSessions,
     MissingPrograms,
     CheckLogin,
+    Ping,
     Status,
 }
 
@@ -51,7 +52,8 @@ fn is_allowed(role: Role, rpc: Rpc) -> bool {
         | Rpc::ListSessions
         | Rpc::ListXpraSessions
         | Rpc::MissingPrograms
-        | Rpc::CheckLogin => &[Role::Broker],
+        | Rpc::CheckLogin
+        | Rpc::Ping => &[Role::Broker],
         Rpc::ShowMessage => &[Role::Operator],
         Rpc::Watch
         | Rpc::Status
@@ -104,6 +106,7 @@ mod tests {
             (Rpc::ShowMessage, OPERATOR),
             (Rpc::ListXpraSessions, BROKER),
             (Rpc::MissingPrograms, BROKER),
+            (Rpc::Ping, BROKER),
             (Rpc::Status, BOTH),
         ];
         for (rpc, allowed) in rows {

@@ -5,7 +5,7 @@ mod admit;
 mod link;
 mod operate;
 
-pub use admit::{ADMIT_TIMEOUT, Admission, Attempt, Verdict, describe_refusal};
-pub use link::{AgentLink, AskError};
+pub use admit::{Admission, Attempt, Verdict, describe_refusal};
+pub use link::{AgentLink, AskError, LONGEST_TIMEOUT};
 pub use operate::{DESKTOPS_TIMEOUT, SUSPEND_TIMEOUT};
 pub use proto::v1::refused::Reason as Refusal;

@@ -15,6 +15,7 @@ mod occupancy;
 mod profile_servers;
 mod reachability;
 mod refused_users;
+mod response_time;
 pub mod startup;
 mod state;
 pub(super) mod stream;
@@ -48,6 +49,8 @@ use profile_servers::{Cache, Kind, LookedUp};
 pub use reachability::{BrokenLink, Reachability, State, Unreachable};
 pub use refused_users::RefusedUsers;
 pub(crate) use refused_users::UserFault;
+pub use response_time::ResponseTime;
+pub(crate) use response_time::Timing;
 use user_index::UserIndex;
 
 /// One server of the mesh, as known to this broker.
@@ -62,6 +65,8 @@ pub struct NodeView {
     pub member: Arc<Member>,
     /// Whether it is there.
     pub reachability: Reachability,
+    /// How fast its agent answers.
+    pub response_time: ResponseTime,
     /// The users whom its agent refuses because of a fault.
     pub refused_users: RefusedUsers,
     /// Its sessions and reservations.

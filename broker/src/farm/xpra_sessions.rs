@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use super::agents::AgentLink;
+use super::agents::{AgentLink, LONGEST_TIMEOUT};
 use super::view::FarmView;
 use crate::placement::{Placement, PlacementKey, Server};
 
@@ -34,8 +34,12 @@ pub(crate) async fn xpra_sessions(
         if let Some(link) = &node.link
             && (node.reachability.is_live() || may_restart)
         {
-            let until = if has_sessions { now + ASK_TIMEOUT } else { now };
-            asked.spawn(ask(Arc::clone(link), user.clone(), until));
+            let (limit, until) = if has_sessions {
+                (LONGEST_TIMEOUT, now + ASK_TIMEOUT)
+            } else {
+                (node.response_time.deadline(), now)
+            };
+            asked.spawn(ask(Arc::clone(link), user.clone(), limit, until));
         }
     }
     let mut servers: Vec<XpraServer> = asked.join_all().await.into_iter().flatten().collect();
@@ -50,10 +54,15 @@ pub(crate) async fn xpra_sessions(
     servers
 }
 
-/// Asks a server until it answers, but not again after `until`.
-async fn ask(link: Arc<AgentLink>, user: Username, until: Instant) -> Option<XpraServer> {
+/// Asks a server until it answers, but not again after `until`. The first call has this `limit`, and later ones end by then.
+async fn ask(
+    link: Arc<AgentLink>,
+    user: Username,
+    mut limit: Duration,
+    until: Instant,
+) -> Option<XpraServer> {
     loop {
-        match link.xpra_sessions(&user).await {
+        match link.xpra_sessions(&user, limit).await {
             Ok(found) => return Some(found),
             Err(error) if Instant::now() >= until => {
                 debug!(%error, "the xpra sessions of a server are unknown");
@@ -61,6 +70,7 @@ async fn ask(link: Arc<AgentLink>, user: Username, until: Instant) -> Option<Xpr
             }
             Err(_) => sleep(RETRY_INTERVAL).await,
         }
+        limit = until.saturating_duration_since(Instant::now());
     }
 }
 

@@ -28,7 +28,13 @@ pub(super) fn of_servers(
             Some((problem, since)) => lasting(problem, since, RECONNECT, now),
             None => seen(view, server, now),
         };
-        let found = [seen, refused_proofs(server, now), duplicate(members, node)].into_iter();
+        let found = [
+            seen,
+            slow(replica, server, now),
+            refused_proofs(server, now),
+            duplicate(members, node),
+        ]
+        .into_iter();
         problems.extend(
             found
                 .flatten()
@@ -102,6 +108,24 @@ fn lasting(problem: Problem, since: Instant, patience: Duration, now: Moment) ->
         since: now.unix.saturating_sub(lasts.as_secs()),
         ..problem
     })
+}
+
+/// Returns a problem if the agent is connected, but keeps missing the deadline for logins.
+fn slow(replica: &NodeId, server: &NodeView, now: Moment) -> Option<Problem> {
+    let time = &server.response_time;
+    let since = time
+        .slow_since(now.instant)
+        .filter(|_| server.reachability.is_streaming())?;
+    let text = format!(
+        "its agent keeps missing the deadline of {} ms, with a round trip of {} ms",
+        time.deadline().as_millis(),
+        time.round_trip().as_millis()
+    );
+    let problem = Problem {
+        key: Some(format!("link from {replica}")),
+        ..Problem::new(Code::ServerSlow, text)
+    };
+    lasting(problem, since, Duration::ZERO, now)
 }
 
 /// Returns a problem if the agent has lately refused to act for users. They are told only that there is no server.

@@ -136,8 +136,8 @@ pub(super) async fn select_session(
 /// is not available, or other logins compete for the last slots under a limit.
 ///
 /// # Time limits
-/// * A mesh server has 250 ms to answer. If the user has a session there, and the server is only busy, it has up to
-///   2 s. So has a busy server if no other one accepts the session.
+/// * A mesh server has 250 ms to answer, and up to 1 s if it is distant. If the user has a session there, it has 2 s. A
+///   busy server gets the rest of 2 s if no other one accepts the session.
 /// * Legacy servers take longer. All of the profile are queried first, concurrently, for at most
 ///   [`LIST_TIMEOUT`](crate::legacy_agents::LIST_TIMEOUT). If no server accepts the session, the
 ///   silent ones are asked again, for at most

@@ -151,10 +151,6 @@ pub fn describe_refusal(refusal: Refusal) -> &'static str {
     }
 }
 
-/// How long a login waits for one agent: a hundred round trips in a local network, but too
-/// short for users to notice that a server has just died.
-pub const ADMIT_TIMEOUT: Duration = Duration::from_millis(250);
-
 #[cfg(test)]
 mod tests {
     use proto::v1;

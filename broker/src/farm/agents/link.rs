@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::v1::agent_client::AgentClient;
-use proto::v1::{WatchEvent, WatchRequest};
+use proto::v1::{PingRequest, WatchEvent, WatchRequest};
 use proto::{NodeId, WireError};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tonic::{Code, Response, Status, Streaming};
 
 use crate::farm::network::{Endpoint, Network, Transport};
@@ -106,6 +107,19 @@ impl AgentLink {
             .await
     }
 
+    /// Returns the time that a call without work takes. None if the agent does not answer.
+    pub(crate) async fn measure_round_trip(&self) -> Option<Duration> {
+        let begun = Instant::now();
+        match self
+            .answer(PING_TIMEOUT, self.client().ping(PingRequest {}))
+            .await
+        {
+            // Agents of earlier versions don't know the call, and say so just as fast.
+            Ok(_) | Err(AskError::Failed { .. }) => Some(begun.elapsed()),
+            Err(_) => None,
+        }
+    }
+
     pub(super) fn client(&self) -> AgentClient<Transport> {
         AgentClient::new(self.transport.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
@@ -148,6 +162,13 @@ impl AgentLink {
         }
     }
 }
+
+/// The longest time that an agent gets for a quick call: if the user has a session there, or no user waits. X2Go Client
+/// would wait much longer, but users would not.
+pub const LONGEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Longer than [`LONGEST_TIMEOUT`], so that a link that is too slow for logins can be measured.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Enough for a connection and a TLS handshake on a busy machine. Only a background task waits
 /// for it.

@@ -14,8 +14,7 @@ use proto::{
     StepResult, Username, WireError,
 };
 
-use super::admit::ADMIT_TIMEOUT;
-use super::link::{AgentLink, AskError};
+use super::link::{AgentLink, AskError, LONGEST_TIMEOUT};
 
 impl AgentLink {
     /// Returns when the session is suspended. `cause` is the user's order on the page, or a take-over.
@@ -105,7 +104,7 @@ impl AgentLink {
         &self,
         needs: MissingProgramsRequest,
     ) -> Result<MissingProgramsResponse, AskError> {
-        self.answer(ADMIT_TIMEOUT, self.client().missing_programs(needs))
+        self.answer(LONGEST_TIMEOUT, self.client().missing_programs(needs))
             .await
     }
 
@@ -159,7 +158,7 @@ impl AgentLink {
             proof: proof.cloned(),
         };
         let response = self
-            .answer(ADMIT_TIMEOUT, self.client().list_sessions(request))
+            .answer(LONGEST_TIMEOUT, self.client().list_sessions(request))
             .await?;
         let sessions = response.sessions.into_iter();
         self.valid(sessions.map(TryInto::try_into).collect())
@@ -185,13 +184,17 @@ impl AgentLink {
 
     /// Returns this server with the displays of the user's xpra sessions, and whether the user may
     /// start one.
-    pub async fn xpra_sessions(&self, user: &Username) -> Result<XpraServer, AskError> {
+    pub async fn xpra_sessions(
+        &self,
+        user: &Username,
+        limit: Duration,
+    ) -> Result<XpraServer, AskError> {
         let request = ListXpraSessionsRequest {
             node: self.node.as_str().to_owned(),
             user: user.as_str().to_owned(),
         };
         let answer = self
-            .answer(ADMIT_TIMEOUT, self.client().list_xpra_sessions(request))
+            .answer(limit, self.client().list_xpra_sessions(request))
             .await?;
         Ok(XpraServer {
             node: self.node.as_str().to_owned(),

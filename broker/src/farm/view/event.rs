@@ -10,6 +10,7 @@ use proto::{NodeId, NodeState, Problem, Revision, Session, SessionId, SessionPro
 use tokio::sync::oneshot;
 
 use super::refused_users::UserFault;
+use super::response_time::Timing;
 use crate::farm::agents::AgentLink;
 use crate::farm::network::Endpoint;
 
@@ -43,6 +44,8 @@ pub(crate) enum FarmEvent {
     OverShare(NodeId),
     /// A server did not answer a login.
     NoAnswer(NodeId),
+    /// A call has shown how fast a server answers.
+    Timed(NodeId, Timing),
     /// A server has refused a user because of a fault.
     UserRefused(NodeId, Username, UserFault),
     /// A server has served a user whom it had refused.

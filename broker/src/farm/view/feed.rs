@@ -23,6 +23,7 @@ use super::FarmView;
 pub(crate) use super::event::{FarmEvent, PeerReport, RememberedServer};
 use super::follower::{FIRST_HEAD_START, Follower, HEAD_START};
 use super::occupancy::Origin;
+use super::response_time::{NEAR, Timing};
 use super::state::FarmState;
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
@@ -234,6 +235,12 @@ impl Feed {
             } => self.state.answered(&node, &state, admitted, now),
             FarmEvent::OverShare(node) => self.state.over_share(&node, now),
             FarmEvent::NoAnswer(node) => self.state.no_answer(&node, now),
+            FarmEvent::Timed(node, timing) => {
+                self.state
+                    .change(&node, now, |server| server.response_time.apply(timing, now));
+                // A broker that starts measures all servers, and most are near.
+                return matches!(timing, Timing::RoundTrip(time) if time >= NEAR);
+            }
             FarmEvent::UserRefused(node, user, fault) => {
                 self.state.change(&node, now, |server| {
                     server.refused_users.add(user, fault, now)

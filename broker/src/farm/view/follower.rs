@@ -1,5 +1,8 @@
-//! Keeps the watch stream of one server open: directly if that is possible, and otherwise through another broker.
+//! Keeps the watch stream of one server open: directly if that is possible, and otherwise through another broker. Also
+//! measures the round trip of that connection.
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +17,7 @@ use tracing::{debug, info};
 
 use super::FarmView;
 use super::event::FarmEvent;
+use super::response_time::{NEAR, Timing};
 use super::stream::{read, report_version};
 use crate::farm::agents::{AgentLink, AskError};
 use crate::farm::network::{Endpoint, Network};
@@ -114,12 +118,35 @@ impl Follower {
                 end = read(&agent, stream, &self.events, spent_until) => break end,
                 direct = self.reopen_directly(), if is_relayed => direct,
                 other = self.reopen_after_doubt() => other,
+                never = self.measure(link) => match never {},
             };
         };
         if was_relayed {
             self.send(FarmEvent::Rerouted(self.direct.clone())).await;
         }
         end
+    }
+
+    /// Measures the round trip, and repeats that while it is long. A server that was near and misses a deadline is measured
+    /// again, too, because the doubt leads to a new stream.
+    async fn measure(&self, link: &AgentLink) -> Infallible {
+        loop {
+            // A busy host or a lost packet only make a call slower, so the shortest one counts.
+            let mut shortest = Duration::MAX;
+            for _ in 0..N_PINGS {
+                let Some(time) = Box::pin(link.measure_round_trip()).await else {
+                    break;
+                };
+                shortest = shortest.min(time);
+                let timing = Timing::RoundTrip(shortest);
+                self.send(FarmEvent::Timed(link.node().clone(), timing))
+                    .await;
+                if shortest < NEAR {
+                    return pending().await;
+                }
+            }
+            sleep(MEASURE_PAUSE).await;
+        }
     }
 
     async fn reopen_directly(&self) -> Opened {
@@ -212,6 +239,10 @@ pub(super) const FIRST_HEAD_START: Duration = Duration::from_secs(5);
 const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before an open stream is replaced, since each new one begins with all sessions.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
+/// Calls in one measurement of a server that seems distant.
+const N_PINGS: u32 = 3;
+/// The pause between these measurements. A deadline that is too long delays logins only if the server dies meanwhile.
+const MEASURE_PAUSE: Duration = Duration::from_secs(10);
 /// Brokers that are asked for a relay at once.
 const MAX_RELAYS: usize = 3;
 

@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::event::RememberedServer;
 use super::occupancy::Occupancy;
 use super::reachability::{Event, Gossip, Reachability, Route};
-use super::{FarmView, NodeView, RefusedUsers};
+use super::{FarmView, NodeView, RefusedUsers, ResponseTime};
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
@@ -425,6 +425,7 @@ impl NodeView {
             link: None,
             member: Arc::clone(member),
             reachability,
+            response_time: ResponseTime::default(),
             refused_users: RefusedUsers::default(),
             occupancy: Occupancy::default(),
             state: unknown_state(),

@@ -74,12 +74,12 @@ pub(super) enum Answer<'a> {
 /// How long to wait for an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AdmitTimeout {
-    /// The usual time, after which another server is the better choice.
+    /// The deadline of this server, after which another one is the better choice.
     Usual,
+    /// The upper bound, unless the server turns out to be down, or to need another link.
+    Longest,
     /// This long, unless its host accepts no connections either.
     WhileAlive(Duration),
-    /// This long.
-    Fixed(Duration),
 }
 
 /// The addresses at which a host shows that it is alive.
@@ -89,6 +89,8 @@ pub(super) struct Probe<'a> {
     pub(super) agent: SocketAddr,
     /// The address in the profile, if the server is in it.
     pub(super) sshd: Option<ServerAddress>,
+    /// The extra time for a distant host.
+    pub(super) allowance: Duration,
 }
 
 /// Something to tell the rest of the broker before the next action. It takes no time, and has no answer.

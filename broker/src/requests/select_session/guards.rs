@@ -103,6 +103,7 @@ fn find_alive<'a>(
     let probe = |server: &'a NodeView| Probe {
         node: &server.node,
         agent: server.address,
+        allowance: server.response_time.allowance(),
         sshd: facts
             .host_of(&server.node)
             .map(|host| facts.applicant.address_of(host)),

@@ -12,12 +12,10 @@ use super::facts::{Applicant, Client, Facts, MeshServer, Server};
 use super::presence::Reply;
 use super::progress::Progress;
 use crate::config::Offered;
-use crate::farm::agents::{
-    ADMIT_TIMEOUT, Admission, AskError, Attempt, Refusal, Verdict, describe_refusal,
-};
+use crate::farm::agents::{Admission, AskError, Attempt, Refusal, Verdict, describe_refusal};
 use crate::farm::names::ServerAddress;
 use crate::farm::view::feed::FarmEvent;
-use crate::farm::view::{Admitted, NodeView, State, UserFault};
+use crate::farm::view::{Admitted, NodeView, UserFault};
 use crate::legacy_agents::LegacyServer;
 use crate::requests::selected::{NewSession, Selected, SelectedAgent};
 
@@ -195,29 +193,33 @@ impl<'a> Inquiry<'a> {
         Continue(Ok(admission))
     }
 
-    /// A busy server with a desktop of the user may take until the deadline, because the user would get a second one
-    /// elsewhere.
+    /// A slow server with a desktop of the user gets the longest time, because the user would get a second one elsewhere.
     fn call_agent<T>(
         &self,
-        progress: &Progress<'a>,
+        progress: &mut Progress<'a>,
         server: MeshServer<'a>,
         attempt: Attempt,
     ) -> Flow<'a, T> {
-        let is_awaited = matches!(
+        let NodeView {
+            reachability,
+            response_time,
+            ..
+        } = server.view;
+        let is_last_resort = matches!(
             self.question,
             Question::Slot {
                 is_last_resort: true,
                 ..
             }
-        ) || progress.presence.is_desktop_in_view(self.node());
-        let time = ADMIT_TIMEOUT.max(progress.time_left());
-        let wait = match server.view.reachability.state() {
-            State::Direct if is_awaited => AdmitTimeout::WhileAlive(time),
-            // A probe of the host would not take the relay.
-            State::Relayed if is_awaited => AdmitTimeout::Fixed(time),
-            State::Direct | State::Relayed | State::Disconnected | State::Down => {
-                AdmitTimeout::Usual
-            }
+        );
+        let wait = if progress.presence.is_desktop_in_view(self.node()) {
+            AdmitTimeout::Longest
+        } else if is_last_resort && reachability.is_streaming() {
+            AdmitTimeout::WhileAlive(response_time.deadline().max(progress.time_left()))
+        } else {
+            // If a distant site has failed, its servers must not use up the time for all others.
+            progress.extend_deadline(response_time.allowance());
+            AdmitTimeout::Usual
         };
         call(Call::Admit(server, attempt, wait))
     }

@@ -1,22 +1,24 @@
 //! Performs the actions of a selection.
 
+use std::convert::Infallible;
 use std::future::pending;
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use proto::SessionRecord;
 use proto::notice::Cause;
-use proto::{SessionRecord, Username};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::action::{Action, AdmitTimeout, Answer, Call, Effect, NoServer, Now};
 use super::facts::{Applicant, Facts, MeshServer};
-use super::probes::{accepts_ssh, first_passing, is_host_alive};
+use super::probes::{accepts_ssh, first_passing, host_answers, is_host_alive};
 use super::selection::Selection;
-use crate::farm::agents::{ADMIT_TIMEOUT, Admission, AskError, Attempt};
+use crate::farm::agents::{Admission, AskError, Attempt, LONGEST_TIMEOUT};
 use crate::farm::peers::claims::Claim;
 use crate::farm::view::feed::FarmEvent;
-use crate::farm::view::{Admitted, FarmView};
+use crate::farm::view::{Admitted, FarmView, NodeView, State, Timing};
 use crate::legacy_agents::{self, LegacyServer};
 use crate::profiles::ProfileHost;
 use crate::requests::selected::Selected;
@@ -130,7 +132,19 @@ impl<'a> Performer<'_, 'a> {
                 Answer::AwaitLegacy(legacy_agents::first_answer(agents, self.legacy, user).await)
             }
             Call::FindOpenHost(hosts) => {
-                let is_open = |host| accepts_ssh(network, self.applicant.address_of(host));
+                let is_open = |host| {
+                    let server = self
+                        .view
+                        .hosts()
+                        .resolve(host)
+                        .and_then(|node| self.view.node(node));
+                    let allowance = server.map(|server| server.response_time.allowance());
+                    accepts_ssh(
+                        network,
+                        self.applicant.address_of(host),
+                        allowance.unwrap_or_default(),
+                    )
+                };
                 Answer::FindOpenHost(first_passing(&hosts, is_open).await)
             }
             Call::ExpectSession(host) => {
@@ -152,35 +166,82 @@ impl<'a> Performer<'_, 'a> {
             proof,
             ..
         } = self.applicant;
+        let NodeView {
+            node,
+            response_time,
+            ..
+        } = server.view;
         let time = match wait {
-            AdmitTimeout::Usual => ADMIT_TIMEOUT,
-            AdmitTimeout::WhileAlive(time) | AdmitTimeout::Fixed(time) => time,
+            AdmitTimeout::Usual => response_time.deadline(),
+            AdmitTimeout::Longest => LONGEST_TIMEOUT,
+            AdmitTimeout::WhileAlive(time) => time,
         };
         let target = self.view.target_of(profile, server.host);
-        tokio::select! {
+        let begun = Instant::now();
+        let answer = tokio::select! {
             biased;
             answer = server.link.admit(user, (profile, target), attempt, proof, time) => answer,
-            () = self.wait_until_lost(server, user), if matches!(wait, AdmitTimeout::WhileAlive(_)) => Err(AskError::TimedOut {
-                node: server.view.node.clone(),
-                limit: ADMIT_TIMEOUT,
+            () = self.wait_until_lost(server, wait) => Err(AskError::TimedOut {
+                node: node.clone(),
+                limit: begun.elapsed(),
             }),
+            never = self.doubt_if_late(server), if wait == AdmitTimeout::Longest => match never {},
+        };
+        let timing = if begun.elapsed() >= response_time.deadline() {
+            Some(Timing::Late)
+        } else {
+            (answer.is_ok() && response_time.was_late()).then_some(Timing::InTime)
+        };
+        // An agent that has no connection is not slow.
+        if let Some(timing) = timing.filter(|_| server.view.reachability.is_streaming()) {
+            self.services
+                .feed
+                .report(FarmEvent::Timed(node.clone(), timing));
+        }
+        answer
+    }
+
+    /// Returns if it is useless to wait longer for an agent.
+    async fn wait_until_lost(&self, server: MeshServer<'_>, wait: AdmitTimeout) {
+        if wait == AdmitTimeout::Usual {
+            return pending().await;
+        }
+        sleep(LOST_PAUSE).await;
+        while !self.is_lost(server, wait).await {
+            sleep(LOST_PAUSE).await;
         }
     }
 
-    /// Waits until an agent is late, and returns only if its host accepts no connections either. The kernel of a busy host
-    /// accepts them. The stream of a host that has just died still seems open.
-    async fn wait_until_lost(&self, server: MeshServer<'_>, user: &Username) {
-        sleep(ADMIT_TIMEOUT / 2).await;
-        let probe = self.services.feed.network().probe(server.link.address());
-        if let Ok(Ok(())) = timeout(ADMIT_TIMEOUT / 2, probe).await {
-            let sessions = server.view.occupancy.get(user).sessions;
-            if sessions
-                .iter()
-                .any(|session| self.applicant.can_resume(session))
-            {
-                info!(%user, node = %server.view.node, "waiting for the busy server with the user's session");
+    /// Doubts the link to an agent that is late, so that a relay is found if only the link is broken.
+    async fn doubt_if_late(&self, server: MeshServer<'_>) -> Infallible {
+        sleep(server.view.response_time.deadline()).await;
+        info!(user = %self.applicant.user, node = %server.view.node, "waiting for the busy server with the user's session");
+        server.link.doubt();
+        pending().await
+    }
+
+    /// Returns whether a call that is under way will get no answer. The stream of a host that has just died still seems
+    /// open, but unlike a busy host, it accepts no connections.
+    async fn is_lost(&self, asked: MeshServer<'_>, wait: AdmitTimeout) -> bool {
+        let feed = &self.services.feed;
+        let view = feed.view();
+        let Some(server) = view.node(&asked.view.node) else {
+            return true;
+        };
+        match server.reachability.state() {
+            State::Down => true,
+            _ if server.address != asked.link.address() => true,
+            // A probe of the host would not take the relay.
+            _ if asked.link.through().is_some() => false,
+            State::Relayed => true,
+            // If gossip loses the server, the login starts again with that news.
+            _ if wait == AdmitTimeout::Longest && asked.view.reachability.is_heard() => {
+                !server.reachability.is_heard()
             }
-            pending::<()>().await;
+            State::Direct | State::Disconnected => {
+                let allowance = server.response_time.allowance();
+                !host_answers(feed.network(), server.address, allowance).await
+            }
         }
     }
 
@@ -222,3 +283,6 @@ impl<'a> Performer<'_, 'a> {
         feed.report(FarmEvent::Unasked(admitted));
     }
 }
+
+/// The pause between two checks of a late agent.
+const LOST_PAUSE: Duration = Duration::from_millis(100);

@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use tokio::net::lookup_host;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::action::Probe;
 use super::progress::ASKING_TIMEOUT;
@@ -18,33 +18,43 @@ use crate::profiles::{DEFAULT_SSH_PORT, ProfileHost};
 pub(super) async fn is_host_alive(network: &dyn Network, probe: &Probe<'_>) -> bool {
     let sshd_answers = async {
         match probe.sshd.clone() {
-            Some(sshd) => accepts_ssh(network, sshd).await,
+            Some(sshd) => accepts_ssh(network, sshd, probe.allowance).await,
             None => false,
         }
     };
     tokio::select! {
         biased;
-        true = host_answers(network, probe.agent) => true,
-        true = host_answers(network, (probe.agent.ip(), DEFAULT_SSH_PORT).into()) => true,
+        true = host_answers(network, probe.agent, probe.allowance) => true,
+        true = host_answers(network, (probe.agent.ip(), DEFAULT_SSH_PORT).into(), probe.allowance) => true,
         true = sshd_answers => true,
         else => false,
     }
 }
 
 /// Returns whether a host accepts or refuses a connection. A dead one does neither. Tries several times, since the
-/// kernel would repeat a lost packet only after a second.
-async fn host_answers(network: &dyn Network, address: SocketAddr) -> bool {
-    for _ in 0..N_PROBES {
-        match timeout(PROBE_TIMEOUT, network.probe(address)).await {
-            Ok(Ok(())) => return true,
-            Ok(Err(error)) => return error.kind() == ErrorKind::ConnectionRefused,
-            Err(_elapsed) => {}
-        }
+/// kernel would repeat a lost packet only after a second. Earlier attempts stay open, since the host may be distant.
+pub(super) async fn host_answers(
+    network: &dyn Network,
+    address: SocketAddr,
+    allowance: Duration,
+) -> bool {
+    let attempt = |number| async move {
+        sleep(PROBE_PAUSE * number).await;
+        network.probe(address).await
+    };
+    let mut attempts: FuturesUnordered<_> = (0..N_PROBES).map(attempt).collect();
+    match timeout(PROBE_PAUSE * N_PROBES + allowance, attempts.next()).await {
+        Ok(Some(Ok(()))) => true,
+        Ok(Some(Err(error))) => error.kind() == ErrorKind::ConnectionRefused,
+        Ok(None) | Err(_) => false,
     }
-    false
 }
 
-pub(super) async fn accepts_ssh(network: &dyn Network, server: ServerAddress) -> bool {
+pub(super) async fn accepts_ssh(
+    network: &dyn Network,
+    server: ServerAddress,
+    allowance: Duration,
+) -> bool {
     let any_is_open = async {
         let Ok(addresses) = lookup_host((server.host.as_str(), server.port)).await else {
             return false;
@@ -56,7 +66,9 @@ pub(super) async fn accepts_ssh(network: &dyn Network, server: ServerAddress) ->
         }
         false
     };
-    timeout(SSH_TIMEOUT, any_is_open).await.unwrap_or(false)
+    timeout(SSH_TIMEOUT + allowance, any_is_open)
+        .await
+        .unwrap_or(false)
 }
 
 /// Returns the first of these hosts that passes a check. Usually, this is the first of all. If it is down, probably
@@ -82,9 +94,8 @@ pub(super) async fn first_passing<'p, F: Future<Output = bool>>(
     timeout(ASKING_TIMEOUT, search).await.unwrap_or(None)
 }
 
-/// The kernel of a host answers at once, however busy the host is. The probe of the address in the profile waits longer,
-/// for distant hosts.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
+/// The kernel of a host answers at once, however busy the host is.
+const PROBE_PAUSE: Duration = Duration::from_millis(50);
 const N_PROBES: u32 = 10;
 
 /// Hosts that a login checks at the same time. Within [`ASKING_TIMEOUT`], it gets past 96 that are switched off.

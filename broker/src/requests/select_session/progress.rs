@@ -39,6 +39,10 @@ impl<'a> Progress<'a> {
         self.deadline = self.now.instant + ASKING_TIMEOUT;
     }
 
+    pub(super) fn extend_deadline(&mut self, time: Duration) {
+        self.deadline += time;
+    }
+
     pub(super) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(self.now.instant)
     }

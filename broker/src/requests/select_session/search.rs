@@ -21,6 +21,7 @@ pub(super) struct PriorSearch<'a> {
     question: Question,
     left: vec::IntoIter<Prior<'a>>,
     current: Option<(Inquiry<'a>, Reason)>,
+    n_asked: usize,
 }
 
 impl<'a> PriorSearch<'a> {
@@ -29,6 +30,7 @@ impl<'a> PriorSearch<'a> {
             question,
             left: best_first(servers).into_iter(),
             current: None,
+            n_asked: 0,
         }
     }
 
@@ -52,9 +54,14 @@ impl<'a> PriorSearch<'a> {
             let next = self
                 .left
                 .find_map(|prior| Some((facts.server(prior.node)?, prior.reason)));
-            let Some((server, reason)) = next.filter(|_| !progress.time_left().is_zero()) else {
+            let has_time = |(server, _): &(Server<'_>, _)| {
+                let has_desktop = progress.presence.is_desktop_in_view(server.node());
+                !progress.time_left().is_zero() || (has_desktop && self.n_asked < MAX_AWAITED)
+            };
+            let Some((server, reason)) = next.filter(has_time) else {
                 return Continue(None);
             };
+            self.n_asked += 1;
             self.current = Some((Inquiry::new(server, self.question), reason));
         }
     }
@@ -197,3 +204,6 @@ impl<'a> SlotSearch<'a> {
 fn is_suspect(server: Server<'_>) -> bool {
     matches!(server, Server::Mesh(server) if server.view.reachability.is_suspect())
 }
+
+/// Servers with a desktop of the user that are asked although the one before has used up the time. Few users have more.
+const MAX_AWAITED: usize = 3;

@@ -17,7 +17,7 @@ use super::action::{Action, AdmitTimeout, Answer, Call, Cause, Effect, Now};
 use super::facts::{Applicant, Client, Facts, Policy};
 use super::selection::Selection;
 use crate::config::Offered;
-use crate::farm::agents::{Admission, AskError, Refusal, Verdict};
+use crate::farm::agents::{Admission, AskError, LONGEST_TIMEOUT, Refusal, Verdict};
 use crate::farm::peers::claims::{Competitors, SlotRequest};
 use crate::farm::view::State;
 use crate::farm::view::testing::{TestServer, node, snapshot, state, user, view_with};
@@ -69,6 +69,9 @@ fn play(facts: Facts<'_>, mut now: Now, answers: &[&str]) -> String {
                 if matches!(call, Call::Suspend(..) | Call::SuspendLegacy(..)) {
                     now.instant += Duration::from_secs(11);
                 }
+                if *word == "timeout" && matches!(call, Call::Admit(_, _, AdmitTimeout::Longest)) {
+                    now.instant += LONGEST_TIMEOUT;
+                }
                 answer = Some(answer_with(call, word, legacy));
             }
             Action::Select(selected) if selected.resume.is_empty() => {
@@ -104,8 +107,8 @@ fn describe(call: &Call<'_>) -> String {
                 (attempt.forced, " forced"),
                 (attempt.only_new, " new"),
                 (attempt.only_existing, " existing"),
-                (matches!(wait, AdmitTimeout::WhileAlive(_)), " patiently"),
-                (matches!(wait, AdmitTimeout::Fixed(_)), " long"),
+                (*wait == AdmitTimeout::Longest, " patiently"),
+                (matches!(wait, AdmitTimeout::WhileAlive(_)), " again"),
             ];
             let options = options
                 .into_iter()

@@ -19,6 +19,10 @@ fn user_gets_the_existing_desktop_or_reservation_first() {
                 "s1 running; s2 suspended",
                 "admit s2 existing patiently: suspended => resume on s2",
             ),
+            (
+                "s1 running; s2 suspended",
+                "admit s2 existing patiently: timeout, admit s1 existing patiently: suspended => resume on s1",
+            ),
             ("s1; s2 reserved", "admit s2: slot => new on s2"),
             (
                 "s1 suspended",
@@ -92,11 +96,11 @@ fn user_gets_no_second_desktop_while_the_host_of_the_first_is_alive() {
             ),
             (
                 "s1 relayed suspended; s2",
-                "admit s1 existing long: failed => wait for s1",
+                "admit s1 existing patiently: failed => wait for s1",
             ),
             (
                 "s1 disconnected suspended; s2",
-                "admit s1 existing: failed => wait for s1",
+                "admit s1 existing patiently: failed => wait for s1",
             ),
             ("s1 down suspended; s2", "probe s1: s1 => wait for s1"),
             (
@@ -236,7 +240,7 @@ fn silent_servers_are_the_last_resort() {
             ),
             (
                 "s1; s2 down",
-                "admit s1: timeout, admit s1 patiently: slot => new on s1",
+                "admit s1: timeout, admit s1 again: slot => new on s1",
             ),
             ("s1; s2 down", "admit s1: failed => no server"),
             (

@@ -1,5 +1,7 @@
 //! Selection of a host if no agent can be asked: the profile's hosts have none, or the client has no account of its own.
 
+use std::time::Duration;
+
 use proto::Username;
 use tracing::info;
 
@@ -88,7 +90,12 @@ async fn first_reachable_or_any<'p>(
 ) -> Option<&'p ProfileHost> {
     let is_up = |host: &'p ProfileHost| async move {
         !view.never_had_agent(host)
-            || accepts_ssh(network, address_for_client(host, profile.sshport)).await
+            || accepts_ssh(
+                network,
+                address_for_client(host, profile.sshport),
+                Duration::ZERO,
+            )
+            .await
     };
     if hosts.len() > 1
         && let Some(host) = first_passing(hosts, is_up).await

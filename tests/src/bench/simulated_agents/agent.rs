@@ -307,6 +307,13 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn ping(
+        &self,
+        _request: Request<v1::PingRequest>,
+    ) -> Result<Response<v1::PingResponse>, Status> {
+        Ok(Response::new(v1::PingResponse {}))
+    }
+
     async fn check_login(
         &self,
         _request: Request<v1::CheckLoginRequest>,
