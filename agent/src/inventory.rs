@@ -34,7 +34,7 @@ pub(crate) use processes::has_process;
 pub use reading::{Reading, Skip};
 pub use sqlite::{DatabaseError, Locker, SessionDatabase};
 pub use state::admission::{Refusal, Request, Verdict};
-pub use state::{ActiveSession, FailedStart, Snapshot};
+pub use state::{ActiveSession, Blame, Culprit, Snapshot};
 
 impl Inventory {
     /// Creates the inventory, and the poller of `database`. `max_sessions` includes suspended

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use gossip::Members;
 use pki::Subject;
-use proto::{NodeId, PublicKey, SessionProfileId, SessionRecord, Username, v1};
+use proto::{FailedStart, NodeId, PublicKey, SessionProfileId, SessionRecord, Username, v1};
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -294,6 +294,17 @@ impl v1::agent_server::Agent for AgentService {
         request: Request<v1::CheckLoginRequest>,
     ) -> Result<Response<v1::CheckLoginResponse>, Status> {
         Ok(Response::new(self.try_check_login(request).await?))
+    }
+
+    async fn explain_starts(
+        &self,
+        request: Request<v1::ExplainStartsRequest>,
+    ) -> Result<Response<v1::ExplainStartsResponse>, Status> {
+        authorise(request.extensions(), Rpc::ExplainStarts).map_err(ServiceError::from)?;
+        let starts = request.get_ref().starts.iter();
+        self.inventory
+            .explain_starts(starts.filter_map(FailedStart::from_wire));
+        Ok(Response::new(v1::ExplainStartsResponse {}))
     }
 
     async fn ping(

@@ -9,7 +9,7 @@ mod pam;
 pub(crate) mod profile_hosts;
 pub(crate) mod programs;
 pub(crate) mod replicas;
-pub(crate) mod sessions;
+pub mod sessions;
 
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;

@@ -23,7 +23,7 @@ pub mod access;
 pub mod app;
 pub mod auth;
 pub mod autologin;
-mod checks;
+pub mod checks;
 pub mod cli;
 pub mod config;
 pub mod farm;

@@ -3,6 +3,7 @@
 
 mod check_login;
 pub mod events;
+pub(crate) mod failed_starts;
 pub(crate) mod health;
 mod overview;
 mod problems;
@@ -39,6 +40,7 @@ use crate::telemetry::audit::{Audit, Field, Record};
 pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows};
 use health::ProfileFiles;
 pub use overview::Overview;
+pub use problems::problems_in;
 use report::UnknownServer;
 pub use report::live_state;
 pub use server_state::ServerState;

@@ -257,6 +257,9 @@ codes! {
     /// The port of a member or seed does not accept connections.
     PortClosed = "port-closed", Error, stops_logins: false,
         Always("check that its service runs, and that firewalls let this port pass");
+    /// The sessions of a profile end within seconds, for several users and on several servers.
+    ProfileFails = "profile-fails", Warning, stops_logins: false,
+        Always("check the command of this profile; if it works for you, run x2gobrokerctl check-login with these users");
     /// An agent's `suspended_session_limits` names a profile that does not exist.
     ProfileUnknown = "profile-unknown", Warning, stops_logins: false,
         Always("write the name of its section in the session profiles");
@@ -311,7 +314,7 @@ codes! {
     /// `doctor` could not query systemd.
     ServicesUnknown = "services-unknown", Error, stops_logins: false,
         General("check that systemctl works on this host");
-    /// Several users in a row got no session on a server.
+    /// Several users in a row got no session on a server. A warning while the users or their profile may be the cause.
     SessionsDoNotStart = "sessions-do-not-start", Error, stops_logins: true,
         Always("try x2gobrokerctl check-login with one of them, see: journalctl -u x2gobroker-agentd -g 'got no session'; \
                 brokers prefer other servers until a session starts");
@@ -348,6 +351,9 @@ codes! {
     /// sshd does not print its settings.
     SshdUnknown = "sshd-unknown", Error, stops_logins: false,
         General("correct the settings of sshd; to test them, run: sshd -t");
+    /// A user's last session on a server did not start, or ended within seconds. Only in `check-login`.
+    StartFailed = "start-failed", Warning, stops_logins: false,
+        General("check what the message names: the user's startup files, the profile's command, or the server");
     /// A copy in `/etc/systemd/system` overrides a packaged unit.
     UnitHidden = "unit-hidden", Warning, stops_logins: false,
         General("move your changes into a drop-in (systemctl edit), and remove the copy");

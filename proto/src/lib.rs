@@ -29,6 +29,7 @@ pub mod screen;
 mod secret;
 mod session;
 mod spelling;
+mod start;
 mod step;
 mod tunnel;
 mod user;
@@ -62,6 +63,9 @@ pub use session::{
     RecordError, Session, SessionId, SessionIdError, SessionKind, SessionRecord, SessionState,
 };
 pub use spelling::spellings_of;
+pub use start::{
+    Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED, StartReport,
+};
 pub use step::{Outcome, ReportedStep, Step, StepResult};
 pub use tunnel::{ANY_DISPLAY, MAX_TUNNEL_MESSAGE, TUNNEL_PROOF_LIFE, gateway_audience};
 pub use user::{BrokerUser, Username, UsernameError, is_same_user, split_domain};

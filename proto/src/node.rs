@@ -319,6 +319,7 @@ mod tests {
                 reserved: 4,
                 failed_starts: 5,
                 unused_places: 6,
+                unexplained_starts: 7,
             },
             load: Some(Load {
                 cores: 4,

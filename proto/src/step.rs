@@ -46,6 +46,9 @@ pub enum Step {
     Cleaner,
     /// The program of the profile is installed.
     Desktop,
+    /// On the broker: no recent start of the user has failed on the server.
+    #[serde(skip)]
+    Start,
 }
 
 /// What one step has found.
@@ -78,7 +81,7 @@ pub enum Outcome {
 }
 
 impl Step {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::User,
         Self::Password,
         Self::Pam,
@@ -93,6 +96,7 @@ impl Step {
         Self::Room,
         Self::Cleaner,
         Self::Desktop,
+        Self::Start,
     ];
 
     pub fn name(self) -> &'static str {
@@ -111,6 +115,7 @@ impl Step {
             Self::Room => "room",
             Self::Cleaner => "cleaner",
             Self::Desktop => "desktop",
+            Self::Start => "start",
         }
     }
 

@@ -8,7 +8,7 @@ use agent::inventory::{self, Inventory, SessionDatabase};
 use agent::keys::KeysState;
 use agent::service::{verdict_to_wire, watch as stream};
 use proto::v1::agent_server::{Agent, AgentServer};
-use proto::{Generation, Load, Problem, PublicKey, SessionProfileId, Username, v1};
+use proto::{FailedStart, Generation, Load, Problem, PublicKey, SessionProfileId, Username, v1};
 use runtime::{Clock, milliseconds};
 use tests::faults::Schedule;
 use tests::lab::HostName;
@@ -153,6 +153,16 @@ impl Agent for Service {
             state: Some(self.inventory.state().into()),
             sessions: records.into_iter().map(Into::into).collect(),
         }))
+    }
+
+    async fn explain_starts(
+        &self,
+        request: Request<v1::ExplainStartsRequest>,
+    ) -> Answer<v1::ExplainStartsResponse> {
+        let starts = request.get_ref().starts.iter();
+        self.inventory
+            .explain_starts(starts.filter_map(FailedStart::from_wire));
+        Ok(Response::new(v1::ExplainStartsResponse {}))
     }
 
     async fn ping(&self, _: Request<v1::PingRequest>) -> Answer<v1::PingResponse> {

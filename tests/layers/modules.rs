@@ -261,6 +261,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "tunnel",
             "codec",
             "released",
+            "start",
             "step",
         ],
     ),

@@ -239,6 +239,7 @@ impl SimServer {
             reserved: self.reservations.len() as u32,
             failed_starts: 0,
             unused_places: 0,
+            unexplained_starts: 0,
         }
     }
 

@@ -19,6 +19,7 @@ pub enum Rpc {
     ListXpraSessions,
     MissingPrograms,
     CheckLogin,
+    ExplainStarts,
     Ping,
     Status,
 }
@@ -53,6 +54,7 @@ fn is_allowed(role: Role, rpc: Rpc) -> bool {
         | Rpc::ListXpraSessions
         | Rpc::MissingPrograms
         | Rpc::CheckLogin
+        | Rpc::ExplainStarts
         | Rpc::Ping => &[Role::Broker],
         Rpc::ShowMessage => &[Role::Operator],
         Rpc::Watch
@@ -106,6 +108,7 @@ mod tests {
             (Rpc::ShowMessage, OPERATOR),
             (Rpc::ListXpraSessions, BROKER),
             (Rpc::MissingPrograms, BROKER),
+            (Rpc::ExplainStarts, BROKER),
             (Rpc::Ping, BROKER),
             (Rpc::Status, BOTH),
         ];

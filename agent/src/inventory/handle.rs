@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
 use proto::{
-    Drain, Generation, Load, NodeState, Session, SessionId, SessionProfileId, SessionRecord,
-    Username,
+    Drain, FailedStart, Generation, Load, NodeState, Session, SessionId, SessionProfileId,
+    SessionRecord, Username,
 };
 use runtime::files::FileError;
 use runtime::{Clock, locked};
@@ -295,6 +295,16 @@ impl Inventory {
         }
     }
 
+    /// Notes that a login check fails for a user, so that their failed start is not held against this server.
+    pub(crate) fn excuse(&self, user: &Username) {
+        self.change(|state, now| state.starts.excuse(user, now.instant));
+    }
+
+    /// Adds what a broker has seen of the users of failed starts on other servers.
+    pub fn explain_starts(&self, starts: impl Iterator<Item = FailedStart>) {
+        self.change(|state, _| starts.for_each(|start| state.starts.explain(&start)));
+    }
+
     /// Sets the current load.
     pub fn set_load(&self, load: Load) {
         self.change(|state, _| state.load = Some(load));
@@ -363,7 +373,7 @@ impl Inventory {
     fn lock(&self) -> (MutexGuard<'_, State>, Now) {
         let mut state = locked(&self.0.state);
         let now = self.0.clock.now();
-        state.expire(now.instant);
+        state.expire(now);
         (state, now)
     }
 
@@ -386,11 +396,9 @@ impl Inventory {
 
 /// Logs each start that has failed since the last snapshot.
 fn log_failed_starts(last: &Snapshot, next: &Snapshot) {
-    for failed in &next.failed_starts {
-        if !last.failed_starts.contains(failed) {
-            let lasted = failed.lasted.map(|lasted| lasted.as_secs());
-            tracing::warn!(user = %failed.user, lasted, "an admitted user got no session that lasted");
-        }
+    for failed in next.starts.failed_since(&last.starts) {
+        let profile = failed.profile.as_ref().map(SessionProfileId::as_str);
+        tracing::warn!(user = %failed.user, profile, lasted = failed.lasted, "an admitted user got no session that lasted");
     }
 }
 

@@ -1,6 +1,7 @@
 //! State and rules of the inventory, without clocks and other I/O.
 
 pub(super) mod admission;
+mod blame;
 mod entry;
 mod problems;
 mod starts;
@@ -13,16 +14,17 @@ use std::time::{Duration, Instant};
 use proto::notice::Notices;
 use proto::{
     AtDeadline, Counts, Drain, Generation, Load, NodeState, Readiness, Session, SessionId,
-    SessionProfileId, SessionRecord, SessionState, Username, Version,
+    SessionProfileId, SessionRecord, SessionState, StartReport, Username, Version,
 };
 
 use super::history::History;
 use super::notices::NoticeBook;
 use super::profiles::Profiles;
 use super::reading::{self, Reading};
+use blame::Sign;
+pub use blame::{Blame, Culprit};
 use entry::SessionEntry;
-pub use starts::FailedStart;
-use starts::Starts;
+use starts::{Start, Starts};
 
 /// The state of this server.
 #[derive(Debug, Default)]
@@ -83,6 +85,20 @@ pub(super) struct Now {
     pub(super) uptime: Duration,
 }
 
+impl Now {
+    /// Returns an attempt to start a session that began at this time or earlier.
+    fn start(self, user: Username, profile: Option<SessionProfileId>, begun: Instant) -> Start {
+        let age = self.instant.saturating_duration_since(begun);
+        let time = runtime::milliseconds(self.since_epoch.saturating_sub(age));
+        Start {
+            user,
+            profile,
+            begun,
+            time,
+        }
+    }
+}
+
 /// All that this server publishes, at one moment.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Snapshot {
@@ -93,10 +109,10 @@ pub struct Snapshot {
     pub sessions: BTreeMap<SessionId, Session>,
     /// Users with a reservation.
     pub reserved: BTreeSet<Username>,
-    /// Users who got no session that lasted, the latest one last.
-    pub failed_starts: Vec<FailedStart>,
-    /// Whether the last starts of several users failed, which is probably the fault of this server.
-    pub starts_fail: bool,
+    /// What has become of the users who were admitted.
+    pub starts: StartReport,
+    /// The cause, if the last starts of several users have failed.
+    pub blame: Option<Blame>,
     /// The maximum number of sessions.
     pub max_sessions: Option<u32>,
     /// What users are told.
@@ -169,6 +185,7 @@ impl State {
                 if !self.profiles.contains_key(&id) && record.summary().is_resumable() {
                     self.use_reservation(&record);
                 }
+                self.note_working_profile(&record, now);
                 SessionEntry::preexisting(record, self.database_time(now), now.instant)
             } else {
                 // A shadow session needs no reservation, and may end at any time. The kernel confirms only the user of
@@ -176,8 +193,9 @@ impl State {
                 let is_shadow = !record.summary().is_resumable();
                 if !is_shadow {
                     self.use_reservation(&record);
-                    let user = record.user.clone();
-                    self.starts.begin(id.clone(), user, now.instant);
+                    let profile = self.counted_profile(&id).cloned();
+                    let start = now.start(record.user.clone(), profile, now.instant);
+                    self.starts.begin(id.clone(), start);
                 }
                 SessionEntry::started(record, now.instant)
             };
@@ -192,6 +210,18 @@ impl State {
         self.profiles
             .retain(|id, _| self.sessions.contains_key(id) || unconfirmed.contains(id));
         self.has_unsaved |= self.profiles.len() != n_profiles;
+    }
+
+    /// Notes a session that is older than this agent process, and so has probably lasted.
+    fn note_working_profile(&mut self, record: &SessionRecord, now: Now) {
+        if let Some(profile) = self.counted_profile(&record.id).cloned()
+            && let Some(seconds) = record.summary().started()
+        {
+            // Its user chooses the time in its ID.
+            let started = Duration::from_secs(seconds).min(now.since_epoch);
+            self.starts
+                .add_working(profile, runtime::milliseconds(started));
+        }
     }
 
     /// Brings the notices in line with the sessions, once these are known.
@@ -240,19 +270,20 @@ impl State {
     }
 
     /// Removes reservations that have expired, and notes which sessions have lasted.
-    pub(super) fn expire(&mut self, now: Instant) {
-        self.offered.retain(|_, offered| offered.until > now);
+    pub(super) fn expire(&mut self, now: Now) {
+        self.offered
+            .retain(|_, offered| offered.until > now.instant);
         for (user, reservation) in &self.reservations {
-            if reservation.until <= now
+            if reservation.until <= now.instant
                 && let Some(since) = reservation.awaited_since
             {
-                self.starts
-                    .miss(user.clone(), since, starts::Sign::NeverCame);
+                let start = now.start(user.clone(), reservation.profile.clone(), since);
+                self.starts.miss(start, Sign::NeverCame);
             }
         }
         self.reservations
-            .retain(|_, reservation| reservation.until > now);
-        self.starts.settle(now);
+            .retain(|_, reservation| reservation.until > now.instant);
+        self.starts.settle(now.instant);
     }
 
     /// Returns whether a user has lately been offered a session to resume.
@@ -318,8 +349,8 @@ impl State {
                 .map(|session| (session.id.clone(), session))
                 .collect(),
             reserved: self.reservations.keys().cloned().collect(),
-            failed_starts: self.starts.failed().to_vec(),
-            starts_fail: self.starts.is_server_at_fault(),
+            starts: self.starts.report(),
+            blame: self.starts.blame(now.instant),
             max_sessions: self.max_sessions,
             notices: Notices::clone(&self.notices.issued),
         }
@@ -408,19 +439,25 @@ impl State {
         }
     }
 
+    /// Returns the failed starts because of which users should get other servers now. From time to time, one user may try.
+    fn warning(&self, now: Instant) -> Option<Blame> {
+        let blame = self.starts.blame(now)?;
+        let mut reservations = self.reservations.values();
+        let is_tried = reservations.any(|reservation| reservation.awaited_since.is_some());
+        (is_tried || !self.starts.needs_trial(now)).then_some(blame)
+    }
+
     fn counts(&self, now: Instant) -> Counts {
-        // From time to time, one user may try a server on which sessions do not start.
-        let is_tried = self
-            .reservations
-            .values()
-            .any(|reservation| reservation.awaited_since.is_some());
+        let warning = self.warning(now);
+        let n_blaming = |culprit| {
+            let blame = warning.as_ref().filter(|blame| blame.culprit == culprit);
+            blame.map_or(0, |blame| saturate(blame.users.len()))
+        };
         let mut counts = Counts {
             active: saturate(self.xpra.len()),
             reserved: saturate(self.reservations.len()),
-            failed_starts: self
-                .starts
-                .n_failed(is_tried, now)
-                .max(self.logins_would_fail.into()),
+            failed_starts: n_blaming(Culprit::Server).max(self.logins_would_fail.into()),
+            unexplained_starts: n_blaming(Culprit::Unknown),
             unused_places: self.starts.n_unused(now),
             ..Counts::default()
         };

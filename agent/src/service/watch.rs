@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use proto::notice::{Kind, Notice};
 use proto::v1::watch_event::What;
-use proto::{Problem, PublicKey, Session, SessionId, Username, v1};
+use proto::{FailedStart, Problem, PublicKey, Session, SessionId, Username, v1};
 use runtime::{Clock, milliseconds};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::inventory::{FailedStart, Snapshot};
+use crate::inventory::Snapshot;
 use crate::keys::KeysState;
 
 /// What the events contain.
@@ -74,6 +74,10 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
             failed_starts: last
                 .as_ref()
                 .map_or_else(Vec::new, |last| new_failures(last, &snapshot)),
+            starts: last
+                .as_ref()
+                .is_none_or(|last| last.starts != snapshot.starts)
+                .then(|| (&snapshot.starts).into()),
             time: milliseconds(clock.since_epoch()),
             notices: new_notices(last.as_deref(), &snapshot)
                 .map(Into::into)
@@ -140,28 +144,19 @@ fn new_notices<'a>(
 
 /// Returns the starts that have failed since the last snapshot, and those that were only slow.
 fn new_failures(before: &Snapshot, now: &Snapshot) -> Vec<v1::FailedStart> {
-    let to_wire = |failed: &FailedStart, is_revoked| v1::FailedStart {
-        user: failed.user.to_string(),
-        lasted_seconds: failed
-            .lasted
-            .map(|lasted| u32::try_from(lasted.as_secs()).unwrap_or(u32::MAX)),
-        is_revoked,
-    };
     let has_started = |failed: &&FailedStart| {
         let is_new = |it: &Session| it.user == failed.user && !before.sessions.contains_key(&it.id);
         failed.lasted.is_none()
             && !before.reserved.contains(&failed.user)
-            && !now.failed_starts.contains(failed)
             && now.sessions.values().any(is_new)
     };
-    let new = now
-        .failed_starts
-        .iter()
-        .filter(|failed| !before.failed_starts.contains(failed));
-    let slow = before.failed_starts.iter().filter(has_started);
-    new.map(|it| to_wire(it, false))
-        .chain(slow.map(|it| to_wire(it, true)))
-        .collect()
+    let new = now.starts.failed_since(&before.starts).map(Into::into);
+    let slow = before.starts.failed_since(&now.starts).filter(has_started);
+    let revoked = slow.map(|failed| v1::FailedStart {
+        is_revoked: true,
+        ..failed.into()
+    });
+    new.chain(revoked).collect()
 }
 
 fn profiles_to_wire(snapshot: &Snapshot) -> Vec<v1::ProfileCount> {
@@ -232,8 +227,8 @@ mod tests {
             profiles: BTreeMap::new(),
             sessions: BTreeMap::new(),
             reserved,
-            failed_starts: Vec::new(),
-            starts_fail: false,
+            starts: proto::StartReport::default(),
+            blame: None,
             max_sessions: None,
             notices: Arc::default(),
         })

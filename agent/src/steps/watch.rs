@@ -80,7 +80,7 @@ impl Watch {
         loop {
             sleep(PAUSE).await;
             let snapshot = self.inventory.snapshot();
-            let failed = snapshot.failed_starts.iter().map(|start| &start.user);
+            let failed = snapshot.starts.failed.iter().map(|start| &start.user);
             let waiting: BTreeSet<&Username> = snapshot
                 .reserved
                 .intersection(&reserved_before)
@@ -113,7 +113,11 @@ impl Watch {
         } else {
             return;
         };
-        locked(&steps.0.stopped).examined(user, &steps.unless_skipped(results));
+        let results = steps.unless_skipped(results);
+        if results.iter().any(StepResult::has_failed) {
+            self.inventory.excuse(user);
+        }
+        locked(&steps.0.stopped).examined(user, &results);
     }
 
     fn publish(&self) {

@@ -24,6 +24,7 @@ use crate::checks::replicas::Replicas;
 use crate::checks::{self, Host, clocks};
 use crate::config::Config;
 use crate::config::load::Origin;
+use crate::farm::failed_starts;
 use crate::farm::history::History;
 use crate::farm::network::MeshNetwork;
 use crate::farm::peers::Peers;
@@ -151,6 +152,8 @@ impl Builder<'_> {
         let peers = Peers::new(node.clone(), feed.clone(), members.clone());
         let comparing = peers.clone().run(*round, self.parts.stop_token());
         self.parts.add("other brokers", comparing);
+        let explaining = failed_starts::explain(feed.clone(), self.parts.stop_token());
+        self.parts.add("failed starts", explaining);
         Ok(FarmServices {
             feed: feed.clone(),
             peers,

@@ -12,7 +12,7 @@ use crate::live_config::Settings;
 use crate::profiles::SessionProfiles;
 
 /// Returns a warning for each server with second desktops, and for each exceeded limit. `now` is since 1970.
-pub(crate) fn unwanted(settings: &Settings, view: &FarmView, now: Duration) -> Vec<Problem> {
+pub fn unwanted(settings: &Settings, view: &FarmView, now: Duration) -> Vec<Problem> {
     let Some(backend) = settings.backend("inifile") else {
         return Vec::new();
     };

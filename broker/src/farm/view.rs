@@ -33,7 +33,7 @@ use proto::notice::Notices;
 use proto::v1::LoginTarget;
 use proto::{
     NodeId, NodeState, Problem, PublicKey, Readiness, Session, SessionProfileId, SessionState,
-    Username,
+    StartReport, Username,
 };
 use tokio::time::Instant;
 
@@ -73,6 +73,8 @@ pub struct NodeView {
     pub occupancy: Occupancy,
     /// The newest known state, from any source.
     pub state: NodeState,
+    /// What has lately become of the users whom it admitted.
+    pub starts: Arc<StartReport>,
     /// How many users this broker sent there within the last minute.
     pub placed: u32,
     /// Whether its agent installs temporary keys.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::events::{Events, ReplicaClients, SeenEvents, events};
-use super::problems;
+use super::problems::problems_in;
 use super::report::{self, Moment, UnknownServer};
 use crate::farm::view::feed::FeedHandle;
 
@@ -55,13 +55,12 @@ impl Overview {
     /// Returns all problems that this replica knows.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut problems = self.board.watch().borrow().to_vec();
-        let of_servers = problems::of_servers(
-            &self.replica,
+        problems.extend(problems_in(
             &self.feed.view(),
+            &self.replica,
             &self.members(),
-            self.now(),
-        );
-        problems.extend(of_servers);
+            &self.clock,
+        ));
         problems.truncate(MAX_PROBLEMS);
         problems
     }

@@ -5,19 +5,32 @@ use std::time::Duration;
 use gossip::Members;
 use pki::Role;
 use proto::{Code, NodeId, Problem, Readiness};
+use runtime::Clock;
 use tokio::time::Instant;
 
+use super::failed_starts;
 use super::report::{Moment, list};
 use crate::farm::names::first_names;
 use crate::farm::view::{FarmView, NodeView};
 
-/// Returns the problems of all servers. `replica` is this one.
-pub(super) fn of_servers(
-    replica: &NodeId,
+/// Returns the problems of servers and profiles that a view shows. `replica` is this one.
+pub fn problems_in(
     view: &FarmView,
+    replica: &NodeId,
     members: &Members,
-    now: Moment,
+    clock: &Clock,
 ) -> Vec<Problem> {
+    let now = Moment {
+        instant: Instant::now(),
+        unix: clock.since_epoch().as_secs(),
+    };
+    let mut problems = of_servers(replica, view, members, now);
+    let of_profiles = failed_starts::of_profiles(view).into_iter();
+    problems.extend(of_profiles.map(|problem| problem.on_host(replica.as_str())));
+    problems
+}
+
+fn of_servers(replica: &NodeId, view: &FarmView, members: &Members, now: Moment) -> Vec<Problem> {
     let mut problems = Vec::new();
     for server in view.nodes() {
         if server.reachability.is_live() {

@@ -34,7 +34,7 @@ impl Score {
         let recent = f64::from(state.counts.recently_started);
         let unused = f64::from(state.counts.unused_places.min(MAX_UNUSED));
         let logins = LOGIN_PENDING * pending + LOGIN_RECENT * (recent + unused);
-        let starts_fail = state.counts.failed_starts > 0;
+        let starts_fail = state.counts.failed_starts > 0 || state.counts.unexplained_starts > 0;
         let Some(load) = &state.load else {
             return Self {
                 logins,

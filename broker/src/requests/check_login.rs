@@ -18,7 +18,7 @@ use super::Broker;
 use super::access::Access;
 use crate::farm::view::FarmView;
 use crate::live_config::Backend;
-use crate::operator_service::{CheckError, LoginChecker};
+use crate::operator_service::{CheckError, LoginChecker, failed_starts};
 use crate::profiles::{ProfileHost, SessionProfile};
 
 /// A profile before the agents have answered.
@@ -165,9 +165,12 @@ impl Plan<'_> {
     fn finish(self, view: &FarmView, answers: &HashMap<Question, Vec<StepResult>>) -> ProfileCheck {
         let mut servers = Vec::new();
         for (host, question) in self.servers {
-            let answer = question.and_then(|question| answers.get(&question));
+            let answer = question.as_ref().and_then(|question| answers.get(question));
             let mut steps = vec![of_state(view, host)];
             steps.extend(answer.into_iter().flatten().cloned());
+            steps.extend(question.and_then(|(node, account, _)| {
+                failed_starts::of_user(view, view.node(&node)?, &account)
+            }));
             servers.push(ServerCheck {
                 server: host.name.clone(),
                 would_work: !steps.iter().any(StepResult::has_failed),
@@ -226,6 +229,11 @@ fn of_state(view: &FarmView, host: &ProfileHost) -> StepResult {
             Step::Server.failed(Code::ServerDown, "it is down")
         }
         Some(server) => match (&server.state.readiness, server.why_avoided()) {
+            (Readiness::Ready, None) if server.state.counts.unexplained_starts > 0 => Step::Server
+                .warning(
+                    Code::SessionsDoNotStart,
+                    "it is the last choice: the last starts of several users have failed",
+                ),
             (Readiness::Ready, None) => Step::Server.passed("it is ready"),
             (Readiness::Ready, Some(why)) => Step::Server.warning(
                 Code::ServerNotReady,

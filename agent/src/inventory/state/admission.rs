@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 pub use proto::v1::refused::Reason as Refusal;
 use proto::{RESERVATION_LIFE, Readiness, SessionProfileId, SessionRecord, Username};
 
-use super::starts::Sign;
+use super::blame::{Blame, Sign};
 use super::{Now, Reservation, State};
 
 /// A broker's admission request.
@@ -41,7 +41,10 @@ impl State {
     /// Decides an admission request, and adds a reservation if the user gets one.
     pub(in crate::inventory) fn admit(&mut self, request: &Request, now: Now) -> Verdict {
         if !request.only_new {
-            self.end_failed_attempt(&request.user, now.instant);
+            self.end_failed_attempt(&request.user, now);
+        }
+        if request.would_fail {
+            self.starts.excuse(&request.user, now.instant);
         }
         let verdict = self.decide(request, now);
         match &verdict {
@@ -132,13 +135,14 @@ impl State {
 
     /// Removes the reservation of a user who asks again, because the first attempt has failed. A client that
     /// only repeats its request, for example with another broker, does so earlier.
-    fn end_failed_attempt(&mut self, user: &Username, now: Instant) {
+    fn end_failed_attempt(&mut self, user: &Username, now: Now) {
         if let Some(reservation) = self.reservations.get(user)
             && let Some(since) = reservation.awaited_since
-            && now.saturating_duration_since(since) >= REPEATED_WITHIN
+            && now.instant.saturating_duration_since(since) >= REPEATED_WITHIN
         {
+            let start = now.start(user.clone(), reservation.profile.clone(), since);
             self.reservations.remove(user);
-            self.starts.miss(user.clone(), since, Sign::AskedAgain);
+            self.starts.miss(start, Sign::AskedAgain);
         }
     }
 
@@ -171,6 +175,9 @@ impl State {
             None if self.should_try_elsewhere(request, now.instant) => {
                 Verdict::Refused(Refusal::StartFailed)
             }
+            None if self.fails_for_others(request, now.instant) => {
+                Verdict::Refused(Refusal::WouldFail)
+            }
             None if self.is_crowded(request.forced, now) => Verdict::Refused(Refusal::Crowded),
             None => Verdict::Reserve,
         }
@@ -178,6 +185,13 @@ impl State {
 
     fn should_try_elsewhere(&self, request: &Request, now: Instant) -> bool {
         !request.forced && !request.only_new && self.starts.has_failed(&request.user, now)
+    }
+
+    /// The counts of this server can't say that only one profile fails, and brokers of earlier versions don't read all of them.
+    fn fails_for_others(&self, request: &Request, now: Instant) -> bool {
+        let may_be_for_xpra = request.only_new && request.profile.is_none();
+        let concerns_it = |blame: Blame| blame.concerns(request.profile.as_ref());
+        !request.forced && !may_be_for_xpra && self.warning(now).is_some_and(concerns_it)
     }
 
     /// Returns whether there are too many concurrent logins for the capacity of this server. `forced` ignores

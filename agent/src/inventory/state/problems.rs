@@ -1,8 +1,8 @@
 //! The problems that a snapshot of the inventory shows.
 
-use proto::{Code, Problem};
+use proto::{Code, Problem, Username};
 
-use super::Snapshot;
+use super::{Blame, Culprit, Snapshot};
 
 impl Snapshot {
     /// Returns what operators should know about the sessions of this server.
@@ -12,9 +12,19 @@ impl Snapshot {
     }
 
     fn failing_starts(&self) -> Option<Problem> {
+        let Blame { culprit, users } = self.blame.as_ref()?;
+        let latest = users.iter().rev().take(MAX_NAMED).rev();
+        let users = Vec::from_iter(latest.map(Username::as_str)).join(", ");
         let text = "several users in a row got no session here, or one that ended within seconds";
-        self.starts_fail
-            .then(|| Problem::new(Code::SessionsDoNotStart, text))
+        let problem =
+            |cause: &str| Problem::new(Code::SessionsDoNotStart, format!("{text}{cause}"));
+        Some(match culprit {
+            Culprit::Server => problem(""),
+            Culprit::Unknown => problem(&format!(", for an unknown reason: {users}")).as_warning(),
+            Culprit::Profile(id) => {
+                problem(&format!(", all with the profile {id}: {users}")).as_warning()
+            }
+        })
     }
 
     /// Nothing can refuse a session that starts after its reservation has ended, or without a broker.
@@ -30,3 +40,6 @@ impl Snapshot {
         })
     }
 }
+
+/// Enough users for `check-login`, and few enough for one line.
+const MAX_NAMED: usize = 3;

@@ -3,109 +3,157 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use proto::{SessionId, Username};
+use proto::{
+    Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED, SessionId,
+    SessionProfileId, StartReport, Username,
+};
+use runtime::milliseconds;
+
+use super::blame::{Blame, Failure, Sign};
 
 /// The latest starts of sessions.
 #[derive(Debug, Default)]
 pub(in crate::inventory) struct Starts {
-    /// Sessions that have not lasted for [`SETTLED`] yet: their users, and since when they exist.
-    young: BTreeMap<SessionId, (Username, Instant)>,
+    /// Sessions that have not lasted for [`START_SETTLED`] yet.
+    young: BTreeMap<SessionId, Start>,
     /// The last failed start of each user, the latest one last.
-    failed: Vec<FailedStart>,
+    failed: Vec<Failure>,
     /// When the latest session began that has lasted.
     worked: Option<Instant>,
+    /// See [`StartReport::working`].
+    working: BTreeMap<SessionProfileId, u64>,
+    /// Users for whom a login check has lately failed, and when.
+    stopped: BTreeMap<Username, Instant>,
     /// When the software of this server last changed, since 1970-01-01 UTC.
     software: Option<Duration>,
     /// When this change was noticed.
     repaired: Option<Instant>,
 }
 
-/// A user whom this server admitted, but who got no session that lasted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FailedStart {
-    pub user: Username,
-    /// How long the session lasted. None if there was none.
-    pub lasted: Option<Duration>,
+/// An attempt to start a session.
+#[derive(Debug)]
+pub(super) struct Start {
+    pub(super) user: Username,
+    pub(super) profile: Option<SessionProfileId>,
     /// When the session began, or the user was admitted.
     pub(super) begun: Instant,
-    sign: Sign,
-}
-
-/// What shows that a start has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sign {
-    /// The reservation has expired. Most such users have cancelled.
-    NeverCame,
-    /// The user still wanted a session while the reservation lasted.
-    AskedAgain,
-    /// The session has ended within seconds.
-    Ended,
+    /// The same in milliseconds since 1970.
+    pub(super) time: u64,
 }
 
 impl Starts {
     /// Adds a new session. If its user seemed to get none, the start was only slow.
-    pub(super) fn begin(&mut self, id: SessionId, user: Username, now: Instant) {
+    pub(super) fn begin(&mut self, id: SessionId, start: Start) {
         self.failed
-            .retain(|start| start.user != user || start.sign == Sign::Ended);
-        self.young.insert(id, (user, now));
+            .retain(|failure| failure.start.user != start.user || failure.sign == Sign::Ended);
+        self.young.insert(id, start);
     }
 
     /// Notes the end of a session. `is_forced` is whether an operator may have ended it.
     pub(super) fn end(&mut self, id: &SessionId, is_forced: bool, now: Instant) {
-        if let Some((user, begun)) = self.young.remove(id)
+        if let Some(start) = self.young.remove(id)
             && !is_forced
         {
-            let lasted = Some(now.saturating_duration_since(begun));
-            self.fail(FailedStart {
-                user,
-                lasted,
-                begun,
-                sign: Sign::Ended,
-            });
+            let lasted = now.saturating_duration_since(start.begun).as_secs();
+            self.fail(start, Sign::Ended, lasted.try_into().ok());
         }
     }
 
     /// Notes that a user got no session since this server admitted them.
-    pub(super) fn miss(&mut self, user: Username, begun: Instant, sign: Sign) {
+    pub(super) fn miss(&mut self, start: Start, sign: Sign) {
         // The last of several attempts ends like a cancelled one.
-        let is_earlier_attempt = |start: &FailedStart| {
-            start.user == user
-                && start.sign == Sign::AskedAgain
-                && begun.saturating_duration_since(start.begun) < ATTEMPTS
+        let is_earlier_attempt = |failure: &Failure| {
+            failure.start.user == start.user
+                && failure.sign == Sign::AskedAgain
+                && start.begun.saturating_duration_since(failure.begun) < ATTEMPTS
         };
         let has_asked_again = self.failed.iter().any(is_earlier_attempt);
-        self.fail(FailedStart {
-            user,
-            lasted: None,
-            begun,
-            sign: if has_asked_again {
+        self.fail(
+            start,
+            if has_asked_again {
                 Sign::AskedAgain
             } else {
                 sign
             },
+            None,
+        );
+    }
+
+    fn fail(&mut self, start: Start, sign: Sign, lasted: Option<u32>) {
+        let earlier = self
+            .failed
+            .iter()
+            .position(|failure| failure.start.user == start.user);
+        let earlier = earlier.map(|idx| self.failed.remove(idx).start.elsewhere);
+        if self.failed.len() >= MAX_FAILED_STARTS {
+            self.failed.remove(0);
+        }
+        self.failed.push(Failure {
+            start: FailedStart {
+                has_known_cause: self.stopped.contains_key(&start.user),
+                // A user who keeps trying must not count again until a broker has repeated this.
+                elsewhere: earlier
+                    .filter(|known| *known == Elsewhere::Fails)
+                    .unwrap_or_default(),
+                user: start.user,
+                profile: start.profile,
+                time: start.time,
+                lasted,
+            },
+            begun: start.begun,
+            sign,
         });
     }
 
-    fn fail(&mut self, failed: FailedStart) {
-        self.failed.retain(|other| other.user != failed.user);
-        if self.failed.len() >= MAX_FAILED {
-            self.failed.remove(0);
+    /// Notes that a login check fails for a user. This explains their last start, and one that is under way.
+    pub(in crate::inventory) fn excuse(&mut self, user: &Username, now: Instant) {
+        if self.stopped.len() < MAX_STOPPED || self.stopped.contains_key(user) {
+            self.stopped.insert(user.clone(), now);
         }
-        self.failed.push(failed);
+        for failure in self
+            .failed
+            .iter_mut()
+            .filter(|failure| failure.start.user == *user)
+        {
+            failure.start.has_known_cause = true;
+        }
+    }
+
+    /// Adds what a broker has seen of the user of a failed start on other servers.
+    pub(in crate::inventory) fn explain(&mut self, explained: &FailedStart) {
+        let mut starts = self.failed.iter_mut().map(|failure| &mut failure.start);
+        if let Some(start) = starts.find(|start| start.is_same(explained)) {
+            start.elsewhere = start.elsewhere.and(explained.elsewhere);
+        }
     }
 
     /// Notes which sessions have lasted, and forgets old failures.
     pub(super) fn settle(&mut self, now: Instant) {
+        let age = |then: Instant| now.saturating_duration_since(then);
         self.failed
-            .retain(|start| now.saturating_duration_since(start.begun) < start.sign.life());
-        let is_young = |begun| now.saturating_duration_since(begun) < SETTLED;
-        for (user, begun) in self.young.values() {
-            if !is_young(*begun) {
-                self.failed.retain(|other| other.user != *user);
-                self.worked = self.worked.max(Some(*begun));
+            .retain(|failure| age(failure.begun) < life(failure.sign));
+        self.stopped.retain(|_, at| age(*at) < EXCUSED);
+        let has_lasted = |_: &SessionId, start: &mut Start| age(start.begun) >= START_SETTLED;
+        let lasted: Vec<_> = self.young.extract_if(.., has_lasted).collect();
+        for (_, start) in lasted {
+            self.failed
+                .retain(|failure| failure.start.user != start.user);
+            self.worked = self.worked.max(Some(start.begun));
+            if let Some(profile) = start.profile {
+                self.add_working(profile, start.time);
             }
         }
-        self.young.retain(|_, (_, begun)| is_young(*begun));
+    }
+
+    /// Notes that a session of a profile has lasted. `time` is its start, in milliseconds since 1970.
+    pub(super) fn add_working(&mut self, profile: SessionProfileId, time: u64) {
+        let is_news = match self.working.get(&profile) {
+            Some(known) => time.saturating_sub(*known) >= milliseconds(WORKING_PRECISION),
+            None => self.working.len() < MAX_WORKING_PROFILES,
+        };
+        if is_news {
+            self.working.insert(profile, time);
+        }
     }
 
     /// Notes when the software of this server last changed. This may have been a repair.
@@ -121,182 +169,72 @@ impl Starts {
         self.failed.clear();
     }
 
-    pub(super) fn failed(&self) -> &[FailedStart] {
-        &self.failed
+    pub(super) fn report(&self) -> StartReport {
+        StartReport {
+            failed: self
+                .failed
+                .iter()
+                .map(|failure| failure.start.clone())
+                .collect(),
+            working: self.working.clone(),
+        }
     }
 
     /// Returns whether the last start of this user failed a short time ago, so that another server may be
     /// better for them.
     pub(super) fn has_failed(&self, user: &Username, now: Instant) -> bool {
-        self.failed.iter().any(|start| {
-            start.user == *user
-                && now.saturating_duration_since(start.begun) < AVOIDED
-                && !self.is_repaired_since(start.begun)
-        })
+        let mut failed = self.failed.iter();
+        failed.any(|failure| failure.start.user == *user && self.is_fresh(failure.begun, now))
     }
 
-    /// Returns whether the last starts of several users failed, which is probably the fault of this server.
-    pub(super) fn is_server_at_fault(&self) -> bool {
-        self.n_in_a_row() > 0
+    /// Returns the cause of the starts that have failed since the last one that worked. None if they prove nothing.
+    pub(super) fn blame(&self, now: Instant) -> Option<Blame> {
+        let has_worked = |profile: &SessionProfileId| self.working.contains_key(profile);
+        Blame::find(&Vec::from_iter(self.in_a_row()), has_worked, now)
     }
 
-    /// Returns the result of [`failed_users`].
-    fn n_in_a_row(&self) -> u32 {
-        failed_users(&self.failed, self.worked)
-    }
-
-    /// Like [`Self::n_in_a_row`], but 0 while another user may try. `is_tried` is whether one does.
-    pub(super) fn n_failed(&self, is_tried: bool, now: Instant) -> u32 {
-        let last = self.failed.iter().map(|start| start.begun).max();
-        let may_try = last.is_none_or(|last| {
-            now.saturating_duration_since(last) >= AVOIDED || self.is_repaired_since(last)
-        });
-        if may_try && !is_tried && self.young.is_empty() {
-            0
-        } else {
-            self.n_in_a_row()
-        }
+    /// Returns whether a user may find out if sessions start again. Nobody else must be about to start one.
+    pub(super) fn needs_trial(&self, now: Instant) -> bool {
+        let last = self.failed.iter().map(|failure| failure.begun).max();
+        self.young.is_empty() && last.is_none_or(|last| !self.is_fresh(last, now))
     }
 
     /// Returns how many users have lately got no session, since the last one that has lasted.
     pub(super) fn n_unused(&self, now: Instant) -> u32 {
-        let is_recent = |start: &&FailedStart| {
-            now.saturating_duration_since(start.begun) < Sign::NeverCame.life()
+        let is_recent = |failure: &&Failure| {
+            now.saturating_duration_since(failure.begun) < life(Sign::NeverCame)
         };
-        let unused = in_a_row(&self.failed, self.worked).filter(is_recent);
-        u32::try_from(unused.count()).unwrap_or(u32::MAX)
+        u32::try_from(self.in_a_row().filter(is_recent).count()).unwrap_or(u32::MAX)
     }
 
-    fn is_repaired_since(&self, then: Instant) -> bool {
-        self.repaired.is_some_and(|repaired| repaired > then)
-    }
-}
-
-impl Sign {
-    /// Returns its share of [`PROOF`]. One user never proves a fault, also with many attempts: some close the dialog of
-    /// their client, or log out at once.
-    fn weight(self) -> u32 {
-        match self {
-            Self::NeverCame => PROOF / 12,
-            Self::AskedAgain => PROOF / 3,
-            Self::Ended => PROOF / 2,
-        }
+    fn in_a_row(&self) -> impl Iterator<Item = &Failure> {
+        let failed = self.failed.iter();
+        failed.filter(|failure| self.worked.is_none_or(|worked| failure.begun > worked))
     }
 
-    /// Returns how long it counts.
-    fn life(self) -> Duration {
-        match self {
-            Self::NeverCame => AVOIDED / 2,
-            Self::AskedAgain | Self::Ended => AVOIDED * 3,
-        }
+    /// Returns whether a start that failed then would probably fail again.
+    fn is_fresh(&self, then: Instant, now: Instant) -> bool {
+        now.saturating_duration_since(then) < AVOIDED
+            && self.repaired.is_none_or(|repaired| repaired <= then)
     }
 }
 
-/// Returns how many users in a row got no session that lasted, if this is probably the fault of the server;
-/// otherwise 0.
-fn failed_users(failed: &[FailedStart], worked: Option<Instant>) -> u32 {
-    let weights: Vec<u32> = in_a_row(failed, worked)
-        .map(|start| start.sign.weight())
-        .collect();
-    if weights.iter().sum::<u32>() >= PROOF {
-        u32::try_from(weights.len()).unwrap_or(u32::MAX)
-    } else {
-        0
+/// Returns how long a failure counts.
+fn life(sign: Sign) -> Duration {
+    match sign {
+        Sign::NeverCame => AVOIDED / 2,
+        Sign::AskedAgain | Sign::Ended => AVOIDED * 3,
     }
 }
 
-/// `worked` is when the latest session began that has lasted.
-fn in_a_row(failed: &[FailedStart], worked: Option<Instant>) -> impl Iterator<Item = &FailedStart> {
-    failed
-        .iter()
-        .filter(move |start| worked.is_none_or(|worked| start.begun > worked))
-}
-
-/// The weight of failed starts that shows a fault of the server.
-const PROOF: u32 = 12;
 /// Attempts of a user within this time are for the same login.
 const ATTEMPTS: Duration = Duration::from_secs(60);
-/// A desktop that is missing or crashes ends its session before this time.
-const SETTLED: Duration = Duration::from_secs(15);
 /// Time until a user who got no session is sent to this server again, and until another user tries a server where
 /// all starts failed. Each attempt can cost a login. A repair of its software is noticed at once.
 const AVOIDED: Duration = Duration::from_secs(600);
-/// Users whose failed starts are remembered. Each change of the inventory copies them.
-const MAX_FAILED: usize = 32;
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use proto::{SessionId, Username};
-
-    use super::{FailedStart, Sign, Starts, failed_users};
-
-    #[test]
-    fn server_is_at_fault_if_all_starts_of_several_users_fail() {
-        let start = tokio::time::Instant::now().into_std();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        // Each word is a user, when the attempt began, and how it ended: `c` cancelled, `-` with another
-        // request, `e` after seconds.
-        for (failures, worked, expected) in [
-            ("", None, 0),
-            // The users may have closed the dialog of their client.
-            ("alice:1-", None, 0),
-            ("alice:1- bob:2-", None, 0),
-            ("alice:1- bob:2- carol:3-", None, 3),
-            ("alice:1c bob:2c carol:3c", None, 0),
-            (
-                "a:1c b:1c c:1c d:1c e:1c f:1c g:1c h:1c i:1c j:1c k:1c l:1c",
-                None,
-                12,
-            ),
-            // A user may log out at once.
-            ("alice:1e", None, 0),
-            ("alice:1e bob:2-", None, 0),
-            ("alice:1e bob:2e", None, 2),
-            ("alice:1e bob:2- carol:3-", None, 3),
-            // A session that lasted shows that the server worked at its start.
-            ("alice:1e bob:3e", Some(2), 0),
-            ("alice:1e bob:3e", Some(4), 0),
-            ("alice:3e bob:4e", Some(2), 2),
-            ("alice:1- bob:3- carol:4- dave:5-", Some(2), 3),
-        ] {
-            let failed: Vec<FailedStart> = failures
-                .split_whitespace()
-                .map(|word| {
-                    let (name, rest) = word.split_once(':').unwrap();
-                    let (seconds, end) = rest.split_at(1);
-                    FailedStart {
-                        user: Username::parse(name).unwrap(),
-                        lasted: (end == "e").then_some(Duration::from_secs(4)),
-                        begun: at(seconds.parse().unwrap()),
-                        sign: match end {
-                            "c" => Sign::NeverCame,
-                            "e" => Sign::Ended,
-                            _ => Sign::AskedAgain,
-                        },
-                    }
-                })
-                .collect();
-            let n_failed = failed_users(&failed, worked.map(at));
-            assert_eq!(n_failed, expected, "{failures:?}, worked at {worked:?}");
-        }
-    }
-
-    #[test]
-    fn mark_ends_with_a_late_session_or_with_its_age() {
-        let now = tokio::time::Instant::now().into_std();
-        let users = ["alice", "bob", "carol"].map(|name| Username::parse(name).unwrap());
-        let mut starts = Starts::default();
-        for user in &users {
-            starts.miss(user.clone(), now, Sign::AskedAgain);
-        }
-        assert!(starts.is_server_at_fault());
-        let late = SessionId::parse("alice-50").unwrap();
-        starts.begin(late, users[0].clone(), now);
-        assert!(!starts.is_server_at_fault() && !starts.has_failed(&users[0], now));
-        assert_eq!(starts.failed().len(), 2);
-        starts.settle(now + Duration::from_secs(30 * 60));
-        assert_eq!(starts.failed(), []);
-    }
-}
+/// How long a failed login check explains a start: longer than a reservation and the first seconds of a session.
+const EXCUSED: Duration = Duration::from_secs(90);
+/// Protects against a faulty broker.
+const MAX_STOPPED: usize = 1000;
+/// Each change is a message to all brokers, so not each login makes one.
+const WORKING_PRECISION: Duration = Duration::from_secs(60);

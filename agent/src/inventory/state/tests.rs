@@ -96,7 +96,7 @@ impl Fixture {
 
     fn pass(&mut self, seconds: u64) {
         self.passed += Duration::from_secs(seconds);
-        self.state.expire(self.now().instant);
+        self.state.expire(self.now());
     }
 
     fn read(&mut self, sessions: &[SessionRecord]) {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use proto::notice::Cause;
 use proto::v1::{
-    AddKeyRequest, CheckLoginRequest, ListDesktopsRequest, ListSessionsRequest,
-    ListXpraSessionsRequest, LoginProof, LoginTarget, MissingProgramsRequest,
+    AddKeyRequest, CheckLoginRequest, ExplainStartsRequest, ListDesktopsRequest,
+    ListSessionsRequest, ListXpraSessionsRequest, LoginProof, LoginTarget, MissingProgramsRequest,
     MissingProgramsResponse, SetDrainRequest, SuspendRequest, TerminateRequest, XpraServer,
 };
 use proto::{
-    Desktop, Drain, KEY_LIMIT, KeyGrant, KeyOutcome, NodeState, SessionId, SessionRecord,
-    StepResult, Username, WireError,
+    Desktop, Drain, FailedStart, KEY_LIMIT, KeyGrant, KeyOutcome, NodeState, SessionId,
+    SessionRecord, StepResult, Username, WireError,
 };
 
 use super::link::{AgentLink, AskError, LONGEST_TIMEOUT};
@@ -106,6 +106,16 @@ impl AgentLink {
     ) -> Result<MissingProgramsResponse, AskError> {
         self.answer(LONGEST_TIMEOUT, self.client().missing_programs(needs))
             .await
+    }
+
+    /// Tells the agent how the users of its failed starts fare on other servers.
+    pub(crate) async fn explain_starts(&self, starts: &[FailedStart]) -> Result<(), AskError> {
+        let request = ExplainStartsRequest {
+            starts: starts.iter().map(Into::into).collect(),
+        };
+        self.answer(LONGEST_TIMEOUT, self.client().explain_starts(request))
+            .await
+            .map(drop)
     }
 
     /// Runs the steps of a login on this server.

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use gossip::Member;
 use proto::notice::Notice;
-use proto::{NodeId, NodeState, Problem, Revision, Session, SessionId, SessionProfileId, Username};
+use proto::{
+    NodeId, NodeState, Problem, Revision, Session, SessionId, SessionProfileId, StartReport,
+    Username,
+};
 use tokio::sync::oneshot;
 
 use super::refused_users::UserFault;
@@ -104,7 +107,10 @@ pub(crate) struct WatchUpdate {
     /// Whether `changes` has all sessions and reservations of the server.
     pub(crate) is_snapshot: bool,
     pub(crate) changes: Changes,
+    /// Those since the last event.
     pub(crate) failed_starts: Vec<FailedStart>,
+    /// None if it has not changed.
+    pub(crate) starts: Option<StartReport>,
     pub(crate) notices: NoticeChanges,
 }
 

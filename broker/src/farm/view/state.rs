@@ -429,6 +429,7 @@ impl NodeView {
             refused_users: RefusedUsers::default(),
             occupancy: Occupancy::default(),
             state: unknown_state(),
+            starts: Arc::default(),
             placed: 0,
             installs_keys: false,
             browser_host_key: None,

@@ -90,7 +90,13 @@ fn cost_of(event: &WatchEvent) -> Duration {
     // Each message lists the profiles of all sessions, and they are cheap.
     let n_profiles = event.profiles.len() / 16;
     let n_notices = event.notices.len() + event.withdrawn_notices.len();
-    let n_entries = n_changed + event.failed_starts.len() + n_problems + n_profiles + n_notices;
+    // A report repeats all of its entries, too.
+    let n_reported = event
+        .starts
+        .as_ref()
+        .map_or(0, |all| all.failed.len() + all.working.len());
+    let n_starts = event.failed_starts.len() + n_reported / 16;
+    let n_entries = n_changed + n_starts + n_problems + n_profiles + n_notices;
     PER_MESSAGE + PER_ENTRY * u32::try_from(n_entries).unwrap_or(u32::MAX)
 }
 
@@ -162,6 +168,7 @@ pub(in crate::farm) fn read_event(
         is_snapshot,
         changes,
         failed_starts,
+        starts: event.starts.map(Into::into),
         notices: NoticeChanges {
             upserted: event.notices.iter().filter_map(Notice::from_wire).collect(),
             withdrawn: event.withdrawn_notices,

@@ -9,8 +9,9 @@ use futures_util::future::BoxFuture;
 use gossip::{Member, Members};
 use pki::Role;
 use proto::{
-    Advert, Counts, Generation, HostNames, Load, NodeId, NodeState, Problem, Readiness, Session,
-    SessionId, SessionState, Username, Version,
+    Advert, Counts, Elsewhere, FailedStart, Generation, HostNames, Load, NodeId, NodeState,
+    Problem, Readiness, Session, SessionId, SessionProfileId, SessionState, StartReport, Username,
+    Version,
 };
 
 use runtime::Clock;
@@ -120,6 +121,7 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
         browser_host_key: None,
         problems: None,
         failed_starts: Vec::new(),
+        starts: None,
         notices: NoticeChanges::default(),
         clock_difference: 0,
         is_snapshot: true,
@@ -136,6 +138,36 @@ pub(crate) struct TestServer {
     pub(crate) name: String,
     pub(crate) state: State,
     pub(crate) snapshot: WatchUpdate,
+}
+
+/// Returns a session that ended after two seconds, 1000 s after 1970.
+pub(crate) fn failed_start(user_name: &str, profile: &str) -> FailedStart {
+    FailedStart {
+        user: user(user_name),
+        profile: SessionProfileId::parse(profile).ok(),
+        time: 1_000_000,
+        lasted: Some(2),
+        elsewhere: Elsewhere::Unknown,
+        has_known_cause: false,
+    }
+}
+
+pub(crate) fn server_with_starts(
+    name: &str,
+    failed: Vec<FailedStart>,
+    sessions: Vec<Session>,
+) -> TestServer {
+    TestServer {
+        name: name.to_owned(),
+        state: State::Direct,
+        snapshot: WatchUpdate {
+            starts: Some(StartReport {
+                failed,
+                ..StartReport::default()
+            }),
+            ..snapshot(1, 1, sessions)
+        },
+    }
 }
 
 /// Returns a view in which each server has sent its snapshot at `now`, and has then reached its state.

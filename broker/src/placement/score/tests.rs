@@ -28,6 +28,7 @@ const COUNTS: Counts = Counts {
     reserved: 0,
     failed_starts: 0,
     unused_places: 0,
+    unexplained_starts: 0,
 };
 
 const AVERAGES: Averages = Averages {
@@ -169,7 +170,7 @@ proptest! {
         numbers in any::<[f64; 3]>(),
         optional in any::<(Option<f64>, Option<f64>)>(),
     ) {
-        let counts = Counts { active: counts[0], suspended: counts[1], recently_started: counts[2], reserved: counts[3], failed_starts: counts[3], unused_places: counts[2] };
+        let counts = Counts { active: counts[0], suspended: counts[1], recently_started: counts[2], reserved: counts[3], failed_starts: counts[3], unused_places: counts[2], unexplained_starts: 0 };
         for (cores, mhz, total) in [(cores, mhz, memory.0), (0, 0, 0), (0, mhz, 0), (cores, 0, 1)] {
             let load = Load {
                 cores, mhz, memory_total_mb: total, memory_used_mb: memory.1,

@@ -307,6 +307,13 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn explain_starts(
+        &self,
+        _request: Request<v1::ExplainStartsRequest>,
+    ) -> Result<Response<v1::ExplainStartsResponse>, Status> {
+        Err(Status::unimplemented(NOT_SIMULATED))
+    }
+
     async fn ping(
         &self,
         _request: Request<v1::PingRequest>,

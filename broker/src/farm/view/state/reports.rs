@@ -34,6 +34,7 @@ impl FarmState {
         if update.is_snapshot {
             next.reachability.apply(Event::Opened(next.route()), now);
             next.problems = Arc::default();
+            next.starts = Arc::default();
             // The generation increases with each start of an agent. If a copy of the server has reported a
             // higher one, the reports of this server would otherwise be ignored.
             next.state.generation = Generation::default();
@@ -52,6 +53,9 @@ impl FarmState {
         next.installs_keys = update.installs_keys;
         next.browser_host_key = update.browser_host_key;
         next.clock_difference = update.clock_difference;
+        if let Some(starts) = update.starts {
+            next.starts = Arc::new(starts);
+        }
         if let Some(problems) = update.problems {
             next.problems = problems;
         }
