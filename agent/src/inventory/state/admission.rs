@@ -81,15 +81,18 @@ impl State {
                 offered.profile = Some(profile.clone());
             }
         }
-        // The reservation is now for the profile of this request. A request that may be for xpra changes
-        // nothing: it has no profile, and the user may also be starting an X2Go session.
+        // The reservation is now for the profile of this request, and lasts as long as a new one. A request that may be
+        // for xpra changes nothing: it has no profile, and the user may also be starting an X2Go session.
         let may_be_for_xpra = request.only_new && request.profile.is_none();
-        if !may_be_for_xpra && let Some(reservation) = self.reservations.get_mut(&request.user) {
+        if verdict == Verdict::Reserve
+            && !may_be_for_xpra
+            && let Some(reservation) = self.reservations.get_mut(&request.user)
+        {
             let before = reservation.clone();
+            reservation.until = now.instant + RESERVATION_LIFE;
             reservation.profile.clone_from(&request.profile);
             let is_limited = request.is_limited || self.max_sessions.is_some();
-            let until = now.since_epoch + reservation.until.saturating_duration_since(now.instant);
-            let until = reservation.saved_until.unwrap_or(until.as_secs());
+            let until = (now.since_epoch + RESERVATION_LIFE).as_secs();
             reservation.saved_until = is_limited.then_some(until);
             let is_saved = is_limited || before.saved_until.is_some();
             self.has_unsaved |= is_saved && *reservation != before;
@@ -103,7 +106,16 @@ impl State {
         let has_place = reservation.is_some_and(|it| it.profile == request.profile);
         match self.decide(request, now) {
             Verdict::Resume(_) => self.admit(request, now),
-            Verdict::Reserve if has_place => Verdict::Reserve,
+            Verdict::Reserve if has_place => {
+                if !request.only_new {
+                    self.end_failed_attempt(&request.user, now);
+                }
+                if self.reservations.contains_key(&request.user) {
+                    self.admit(request, now)
+                } else {
+                    Verdict::Refused(Refusal::StartFailed)
+                }
+            }
             refused
             @ Verdict::Refused(Refusal::NotReady | Refusal::Leaving | Refusal::Draining) => refused,
             Verdict::Reserve | Verdict::Refused(_) => Verdict::Refused(Refusal::NoSession),

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::action::{Answer, Call, Cause, Flow, NoServer, Now, Probe, call, refuse};
 use super::facts::{Applicant, Facts};
-use super::presence::{Presence, Slots};
+use super::presence::{Presence, Reply, Slots};
 use super::progress::Progress;
 use crate::access::names::is_same_in_any_case;
 use crate::farm::peers::claims::{Competitors, Usage};
@@ -208,8 +208,15 @@ impl<'a> Limits<'a> {
         progress: &Progress<'_>,
     ) -> Result<(), NoServer> {
         let is_valid = |server: &NodeView| !progress.presence.has_refused(&server.node);
-        self.check_user(facts, progress.now, is_valid, |_| true)?;
-        self.check_profile(facts, progress.now, 0)
+        let of_user = self.check_user(facts, progress.now, is_valid, |_| true);
+        match of_user.and_then(|()| self.check_profile(facts, progress.now, 0)) {
+            // The view still counts that reservation, and the next one will not.
+            Err(none) if progress.presence.has_any(Reply::ReservationEnded) => Err(NoServer {
+                cause: Cause::Contested,
+                ..none
+            }),
+            checked => checked,
+        }
     }
 
     /// Returns whether the limit of the profile allows a new reservation.

@@ -64,6 +64,12 @@ pub(super) enum Outcome {
     Failed(&'static str),
 }
 
+impl Question {
+    fn is_only_existing(self) -> bool {
+        matches!(self, Self::Session | Self::ReservedSlot)
+    }
+}
+
 impl<'a> Inquiry<'a> {
     pub(super) fn new(server: Server<'a>, question: Question) -> Self {
         Self {
@@ -145,7 +151,7 @@ impl<'a> Inquiry<'a> {
         let attempt = Attempt {
             forced: matches!(self.question, Question::Slot { forced: true, .. }),
             only_new: facts.seeks_alternative(),
-            only_existing: matches!(self.question, Question::Session | Question::ReservedSlot),
+            only_existing: self.question.is_only_existing(),
         };
         let mut admission = match (progress.answer.take(), &self.stage) {
             (Some(Answer::Admit(Ok(admission))), _) => admission,
@@ -282,6 +288,10 @@ impl<'a> Inquiry<'a> {
                 debug!(%user, %node, refusal = describe_refusal(refusal), "a server refused");
                 let reply = match refusal {
                     Refusal::NoSession => Reply::NoSession,
+                    Refusal::StartFailed if self.question.is_only_existing() => {
+                        progress.presence.record(node, Reply::ReservationEnded);
+                        Reply::NoSession
+                    }
                     // A name service that is down knows no accounts.
                     Refusal::NotReady | Refusal::Leaving | Refusal::NoAccount => Reply::NotReady,
                     _ => Reply::Refused,

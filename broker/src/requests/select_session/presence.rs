@@ -34,6 +34,8 @@ pub(super) enum Reply {
     Failed,
     /// The server has no session for this client, although it seemed to have one or a reservation.
     NoSession,
+    /// With [`Self::NoSession`]: this request has ended the reservation there, since the user's last start has failed.
+    ReservationEnded,
     /// The server refuses because of a fault or a restart, which may pass.
     NotReady,
     /// The server refuses on purpose, for example in a drain. Waiting would not help.

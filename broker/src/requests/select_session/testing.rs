@@ -150,6 +150,7 @@ fn answer_with<'a>(call: Call<'a>, word: &str, legacy: &'a [LegacyServer<'a>]) -
                     node,
                     status: Box::new(tonic::Status::permission_denied("no rule")),
                 }),
+                "start-failed" => Ok(Verdict::Refused(Refusal::StartFailed)),
                 "no-account" => Ok(Verdict::Refused(Refusal::NoAccount)),
                 "slot" => Ok(Verdict::Admitted),
                 "ended" => Ok(Verdict::Refused(Refusal::NoSession)),

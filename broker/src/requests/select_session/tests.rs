@@ -219,6 +219,10 @@ fn limit_of_a_profile_counts_sessions_reservations_and_logins_under_way() {
                 "s1 bob reserved",
                 "compete: none, admit s1 existing: ended => limit",
             ),
+            (
+                "s1 bob reserved",
+                "compete: none, admit s1 existing: start-failed => contested",
+            ),
             ("s1 bob reserved; s2 bob", "compete: none => limit"),
             (
                 "s1 bob suspended; s2 bob",

@@ -206,3 +206,43 @@ fn place_under_a_limit_survives_a_restart() {
         );
     }
 }
+
+#[test]
+fn each_answer_has_a_whole_reservation() {
+    for rule in [State::admit, State::confirm] {
+        let mut fixture = Fixture::ready();
+        let request = for_profile("alice", "cad");
+        fixture.state.admit(&request, fixture.now());
+        for _ in 0..2 {
+            fixture.pass(4);
+            let now = fixture.now();
+            assert_eq!(rule(&mut fixture.state, &request, now), Verdict::Reserve);
+        }
+        fixture.pass(59);
+        assert_eq!(fixture.counts(), (0, 0, 0, 1));
+        let now = fixture.now();
+        assert_eq!(
+            rule(&mut fixture.state, &request, now),
+            Verdict::Refused(Refusal::StartFailed)
+        );
+        assert_eq!(fixture.counts(), (0, 0, 0, 0));
+    }
+}
+
+#[test]
+fn resuming_does_not_move_a_reservation_to_another_profile() {
+    let mut fixture = Fixture::ready();
+    fixture.read(&[suspended("alice")]);
+    let beside = Request {
+        only_new: true,
+        ..for_profile("alice", "farm")
+    };
+    fixture.state.admit(&beside, fixture.now());
+    fixture
+        .state
+        .admit(&for_profile("alice", "cad"), fixture.now());
+    assert_eq!(
+        fixture.snapshot().profiles,
+        [(beside.profile.unwrap(), 1)].into()
+    );
+}
