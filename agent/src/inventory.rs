@@ -31,7 +31,7 @@ pub use poller::Poller;
 pub(crate) use postgres::Connection;
 pub use postgres::{ConnectError, PostgresAccess, PostgresDatabase, PostgresError};
 pub(crate) use processes::has_process;
-pub use reading::{Reading, Skip};
+pub use reading::{Owner, Reading, Skip};
 pub use sqlite::{DatabaseError, Locker, SessionDatabase};
 pub use state::admission::{Refusal, Request, Verdict};
 pub use state::{ActiveSession, Blame, Culprit, Snapshot};

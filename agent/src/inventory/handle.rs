@@ -1,6 +1,6 @@
 //! The handle of the inventory, which all parts of the agent share.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::logins::Host;
-use super::reading::Reading;
+use super::reading::{Owner, Reading};
 use super::state::admission::{Request, Verdict};
 use super::state::{ActiveSession, Now, Snapshot, State};
 use super::{drain, profiles};
@@ -230,6 +230,11 @@ impl Inventory {
     /// Returns the other profiles that a session may have, because its user had asked for them before it started.
     pub(crate) fn possible_profiles(&self, session: &SessionId) -> BTreeSet<SessionProfileId> {
         self.lock().0.history.possible_profiles(session)
+    }
+
+    /// Returns the accounts with which sessions were last confirmed, also by an earlier agent process.
+    pub(super) fn owners(&self) -> BTreeMap<SessionId, Owner> {
+        self.lock().0.history.owners()
     }
 
     /// Returns for how long this agent, or an earlier one, has seen that a session is suspended.

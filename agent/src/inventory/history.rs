@@ -1,5 +1,5 @@
-//! What the session database does not say about a session: how long this agent has seen it suspended, and which
-//! profiles it may have.
+//! What the session database does not say about a session: how long this agent has seen it suspended, which
+//! profiles it may have, and whose it is.
 //!
 //! The times in the database are in the zone of each user, and the clock can be set. So all times here are those since
 //! the start of the host. They mean the same to the next agent process, and sessions don't survive their host.
@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::{SessionId, SessionProfileId, SessionRecord, SessionState, Username};
+
+use super::reading::Owner;
 
 /// The history of all sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +25,8 @@ struct Seen {
     profiles: BTreeSet<SessionProfileId>,
     /// The last of them. None for a shadow session, which takes no slot.
     likely_profile: Option<SessionProfileId>,
+    /// None until the kernel has confirmed the session.
+    owner: Option<Owner>,
     /// If it is suspended: the time in its row, which changes with each suspension, and when that was first seen.
     suspended: Option<(String, Duration)>,
 }
@@ -75,6 +79,25 @@ impl History {
         self.sessions != before
     }
 
+    /// Notes the owners of sessions that it has seen. Returns whether there is something new to save.
+    pub(super) fn set_owners(&mut self, owners: BTreeMap<SessionId, Owner>) -> bool {
+        let mut has_changed = false;
+        for (id, owner) in owners {
+            if let Some(seen) = self.sessions.get_mut(&id) {
+                has_changed |= seen.owner.as_ref() != Some(&owner);
+                seen.owner = Some(owner);
+            }
+        }
+        has_changed
+    }
+
+    pub(super) fn owners(&self) -> BTreeMap<SessionId, Owner> {
+        let sessions = self.sessions.iter();
+        sessions
+            .filter_map(|(id, seen)| Some((id.clone(), seen.owner.clone()?)))
+            .collect()
+    }
+
     /// Returns for how long a session has certainly been suspended.
     pub(super) fn suspended_for(&self, session: &SessionId, uptime: Duration) -> Option<Duration> {
         let (_, since) = self.sessions.get(session)?.suspended.as_ref()?;
@@ -105,6 +128,7 @@ impl History {
             likely_profile: latest
                 .filter(|_| row.summary().is_resumable())
                 .map(|(profile, _)| profile.clone()),
+            owner: None,
             suspended: None,
         }
     }
@@ -137,6 +161,9 @@ impl History {
             if let Some(profile) = &seen.likely_profile {
                 lines.push(format!("likely\t{id}\t{profile}\n"));
             }
+            if let Some(Owner { uid, user }) = &seen.owner {
+                lines.push(format!("owner\t{id}\t{uid}\t{user}\n"));
+            }
             if let Some((time, since)) = &seen.suspended {
                 lines.push(format!("suspended\t{id}\t{time}\t{}\n", seconds(since)));
             }
@@ -161,6 +188,10 @@ impl History {
             }
             ["likely", id, of] => {
                 self.seen(id)?.likely_profile = Some(profile(of)?);
+            }
+            ["owner", id, uid, user] => {
+                let (uid, user) = (uid.parse().ok()?, Username::parse(user).ok()?);
+                self.seen(id)?.owner = Some(Owner { uid, user });
             }
             ["suspended", id, time, since] => {
                 self.seen(id)?.suspended = Some((time.to_owned(), seconds(since)?));

@@ -44,9 +44,9 @@ impl Poller {
         requests: thread_mpsc::Receiver<PollRequest>,
     ) -> Self {
         Self {
+            processes: SessionProcesses::new(inventory.owners()),
             inventory,
             source: SessionSource::new(database),
-            processes: SessionProcesses::default(),
             has_rows: false,
             requests,
             warned: None,

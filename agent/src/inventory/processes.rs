@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use nix::unistd::{Uid, User};
 use proto::{SessionId, SessionRecord, Username};
 
-use super::reading::{Reading, Skip};
+use super::reading::{Owner, Reading, Skip};
 pub(super) use kernel::ProcError;
 
 /// Returns whether the process of a session exists.
@@ -33,6 +33,8 @@ pub(super) struct SessionProcesses {
     /// The last content of the database, without its sessions.
     reading: Reading,
     rows: Vec<Row>,
+    /// The owners that an earlier agent process has found, until the database is read.
+    remembered: BTreeMap<SessionId, Owner>,
     ignores_owners: bool,
     /// Whether the result has changed since the caller got it.
     has_changed: bool,
@@ -51,15 +53,15 @@ struct Row {
     is_confirmed: bool,
 }
 
-/// The account that a session process runs as.
-#[derive(Clone, Debug)]
-struct Owner {
-    uid: u32,
-    /// The user of the session. Another account than `uid` if the session shows the desktop of `uid`.
-    user: Username,
-}
-
 impl SessionProcesses {
+    /// With the owners that an earlier agent process has found, its sessions are confirmed even if the name service is down.
+    pub(super) fn new(remembered: BTreeMap<SessionId, Owner>) -> Self {
+        Self {
+            remembered,
+            ..Self::default()
+        }
+    }
+
     /// Accepts processes of any user. Only for tests and demos without accounts.
     pub(super) fn ignore_owners(&mut self) {
         self.ignores_owners = true;
@@ -72,13 +74,17 @@ impl SessionProcesses {
             .drain(..)
             .map(|row| (row.record.id.clone(), row))
             .collect();
+        let mut remembered = std::mem::take(&mut self.remembered);
         for record in std::mem::take(&mut reading.sessions) {
             // A known owner needs no second lookup of the account.
             let known = previous
                 .remove(&record.id)
                 .filter(|row| row.record.user == record.user);
+            let earlier = remembered
+                .remove(&record.id)
+                .filter(|owner| owner.user.stored() == record.user.stored());
             self.rows.push(Row {
-                owner: known.and_then(|row| row.owner),
+                owner: known.and_then(|row| row.owner).or(earlier),
                 is_confirmed: false,
                 record,
             });
@@ -111,6 +117,11 @@ impl SessionProcesses {
         for row in &self.rows {
             if row.is_confirmed {
                 reading.add(Ok(row.session()));
+                reading.owners.extend(
+                    row.owner
+                        .clone()
+                        .map(|owner| (row.record.id.clone(), owner)),
+                );
             } else {
                 reading.add(Err(Skip::Unconfirmed));
                 reading.unconfirmed.push(row.session());

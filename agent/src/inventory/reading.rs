@@ -16,11 +16,21 @@ pub struct Reading {
     pub sessions: Vec<SessionRecord>,
     /// Rows for which the kernel confirms no session. Some are real, for example while the name service is down.
     pub unconfirmed: Vec<SessionRecord>,
+    /// The accounts with which the kernel has confirmed the sessions.
+    pub owners: BTreeMap<SessionId, Owner>,
     /// Offset of local time from UTC in seconds. x2goserver writes local times, with PostgreSQL
     /// those of the database host.
     pub utc_offset: i64,
     /// The number of skipped rows, by reason.
     pub skipped: BTreeMap<Skip, u32>,
+}
+
+/// The account that a session process runs as.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub(super) uid: u32,
+    /// The user of the session. Another account than `uid` if the session shows the desktop of `uid`.
+    pub(super) user: Username,
 }
 
 /// Why a row is skipped.

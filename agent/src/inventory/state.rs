@@ -174,6 +174,7 @@ impl State {
         self.utc_offset = reading.utc_offset;
         let rows = reading.sessions.iter().chain(&reading.unconfirmed);
         self.has_unsaved |= self.history.see(rows, now.uptime);
+        self.has_unsaved |= self.history.set_owners(mem::take(&mut reading.owners));
         let mut previous = mem::take(&mut self.sessions);
         for record in mem::take(&mut reading.sessions) {
             let id = record.id.clone();

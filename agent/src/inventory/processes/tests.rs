@@ -1,13 +1,14 @@
 //! Rows of a session database, checked against real processes.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use nix::unistd::{User, geteuid};
 use proto::{SessionId, SessionRecord, Username};
 use tests::session_process::SessionProcess;
 
 use super::{CHECK_INTERVAL, RETRY_INTERVAL, SessionProcesses};
-use crate::inventory::reading::Reading;
+use crate::inventory::history::History;
+use crate::inventory::reading::{Owner, Reading};
 
 /// Returns the row of a suspended session of `user` on display 50.
 fn row(user: &str, pid: u32) -> SessionRecord {
@@ -58,6 +59,33 @@ fn session_needs_a_process_of_its_user() {
         processes.replace(reading(std::slice::from_ref(&record)));
         let found = confirmed(&mut processes, now()).unwrap();
         assert_eq!(!found.is_empty(), expected, "{record:?}");
+    }
+}
+
+#[test]
+fn owner_that_an_earlier_agent_has_found_needs_no_name_service() {
+    // The name service knows no such account.
+    let process = SessionProcess::start("alice-50-1_stRTERMINAL_dp24", 50).unwrap();
+    let record = row("alice", process.pid());
+    let own = geteuid().as_raw();
+    for (uid, user, expected) in [
+        (own, "alice", true),
+        (own + 1, "alice", false),
+        (own, "bob", false),
+    ] {
+        let user = Username::parse(user).unwrap();
+        let mut history = History::default();
+        history.see([&record].into_iter(), Duration::ZERO);
+        history.set_owners([(record.id.clone(), Owner { uid, user })].into());
+        let mut stored = History::default();
+        for line in history.lines() {
+            stored.read_line(line.trim_end()).unwrap();
+        }
+        let mut processes = SessionProcesses::new(stored.owners());
+        processes.replace(reading(std::slice::from_ref(&record)));
+        let found = processes.confirmed(now(), &[]).unwrap().unwrap();
+        assert_eq!(found.owners == history.owners(), expected, "{found:?}");
+        assert_eq!(found.sessions.len(), usize::from(expected));
     }
 }
 
