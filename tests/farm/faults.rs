@@ -3,79 +3,134 @@
 //! Sessions are rows in a session database, each with a process of its user: thirty real desktops would need a larger
 //! machine. `X2GOBROKER_SEED` and `X2GOBROKER_SECONDS` select another run.
 
+mod links;
 mod operator;
 mod users;
+mod watcher;
 
 use std::thread;
+use std::time::Duration;
 
-use tests::faults::{Schedule, Shape, check, setting};
-use tests::lab::{HostName, Lab, SERVICE, farm_user, password};
+use tests::faults::{Account, Schedule, Shape, check, setting};
+use tests::lab::{HostName, Lab, SERVICE, password};
 
 use crate::mesh::STATE;
-use crate::site::{LabSite, Setup};
+use crate::site::{BROKER, LabSite, Setup};
 use operator::Operator;
-use users::Users;
+use users::{UNPROVEN_ACCOUNT, Users};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn promises_hold_under_random_faults() {
+    run(&plan(6));
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn promises_hold_whatever_people_do() {
+    run(&plan(4).with_people());
+}
+
+/// Plans a run whose faults last for at most such a part of it.
+fn plan(part: u64) -> Schedule {
     let seconds = setting("X2GOBROKER_SECONDS", 120);
     let shape = Shape {
         brokers: 3,
         servers: 5,
         users: 30,
         seconds,
-        longest_fault: (seconds / 6).clamp(5, 60),
+        longest_fault: (seconds / part).clamp(5, 60),
     };
-    let schedule = Schedule {
+    Schedule {
         shares_the_machine: true,
         ..Schedule::new(setting("X2GOBROKER_SEED", 1), shape)
-    };
+    }
+}
+
+fn run(schedule: &Schedule) {
+    let shape = schedule.shape;
+    let has_people = schedule.people.is_some();
     let max_of_user = schedule.max_of_user.map(|max| max.to_string());
-    let limit = max_of_user
-        .as_deref()
-        .map(|max| ("global", "max-sessions-per-user", max));
+    let unproven = names_with(schedule, Account::Unproven);
+    let mut settings = Vec::from_iter(
+        unproven
+            .iter()
+            .map(|name| ("logins", name.as_str(), UNPROVEN_ACCOUNT)),
+    );
+    settings.extend(
+        max_of_user
+            .as_deref()
+            .map(|max| ("global", "max-sessions-per-user", max)),
+    );
+    // The checker knows no end of the wait, and faults may follow each other closely.
+    settings.extend(has_people.then_some(("global", "other-server-after", "never")));
     let setup = Setup {
         brokers: shape.brokers,
         servers: shape.servers,
-        settings: limit.as_slice(),
+        settings: &settings,
         agent: &|config, server| {
-            config.set("max_sessions", schedule.max_of_server).set(
-                "session_database",
-                format!("{}/{server}-sessions", Lab::SHARED),
-            )
+            config
+                .set("max_sessions", schedule.max_of_server)
+                .set("skip_steps", ["cleaner"])
+                .set(
+                    "session_database",
+                    format!("{}/{server}-sessions", Lab::SHARED),
+                )
         },
         profiles: &shape.profiles(schedule.first_limit, |server| server.to_string()),
+        finds_addresses: has_people,
         log: "info",
         ..Setup::default()
     };
     let lab = setup.hosts();
     for host in shape.members() {
-        prepare(&lab, host, shape);
+        prepare(&lab, host, schedule);
     }
-    let mut users = Users::new(&lab, &schedule);
+    let mut users = Users::new(&lab, schedule);
+    let operators_host = lab.entrance(BROKER).unwrap();
     let mut site = LabSite::start(lab, setup);
     users.begin();
 
     thread::scope(|scope| {
+        let users = &users;
+        let mut operator = Operator::new(&mut site, users);
         for user in 0..shape.users {
-            let users = &users;
             scope.spawn(move || users.act_as(user));
         }
-        Operator::new(&mut site, &users).apply(&schedule);
+        let end = Duration::from_secs(shape.seconds) + AFTERMATH;
+        let watching = has_people.then(|| {
+            scope.spawn(move || watcher::watch(users, operators_host, || users.now() < end))
+        });
+        operator.apply(schedule);
+        // The operator keeps the distant server distant.
+        watching
+            .map(thread::ScopedJoinHandle::join)
+            .transpose()
+            .unwrap();
     });
     let history = users.into_history();
-    let summary = check(&schedule, &history).unwrap_or_else(|failure| panic!("{failure}"));
+    let summary = check(schedule, &history).unwrap_or_else(|failure| panic!("{failure}"));
     println!("seed {}: {summary}", schedule.seed);
     assert!(summary.reaches(990), "{summary}");
+    let last_status = history.statuses.last().map(|status| status.at.as_secs());
+    assert!(
+        !has_people || last_status > Some(shape.seconds + 60),
+        "{last_status:?}"
+    );
+}
+
+/// Returns the names of the users with such an account.
+fn names_with(schedule: &Schedule, account: Account) -> Vec<String> {
+    let numbers = (0..schedule.shape.users).filter(|user| schedule.account(*user) == account);
+    numbers.map(users::name).collect()
 }
 
 /// Gives a host a small disk for its state, and a broker the passwords of the users.
-fn prepare(lab: &Lab, host: HostName, shape: Shape) {
+fn prepare(lab: &Lab, host: HostName, schedule: &Schedule) {
     let mut script =
         format!("mount -t tmpfs -o size=1m,mode=700 state {STATE}; chown {SERVICE} {STATE}\n");
     if host.is_broker() {
-        let names = (1..=shape.users).map(|number| farm_user(number.into()));
+        let names = (0..schedule.shape.users).map(users::name);
         let lines: Vec<String> = names
             .map(|name| format!("{name}:{}", password(&name)))
             .collect();
@@ -84,6 +139,12 @@ fn prepare(lab: &Lab, host: HostName, shape: Shape) {
     } else {
         // It polls another database, which takes as much CPU time as the programs under test.
         script += "pkill -x x2gocleansessio || true";
+        for name in names_with(schedule, Account::Denied) {
+            script += &format!("\nsed -i '1i DenyUsers {name}' /etc/ssh/sshd_config");
+        }
     }
     lab.exec(host, "root", &["sh", "-ec", &script]).unwrap();
 }
+
+/// How long the farm is watched after the last fault: a minute, and time to ask each broker.
+const AFTERMATH: Duration = Duration::from_secs(70);

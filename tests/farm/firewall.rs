@@ -1,5 +1,7 @@
 //! Network faults between the hosts of a lab. Each host drops packets that it receives, so senders notice nothing.
 
+use std::net::Ipv4Addr;
+
 use tests::faults::{Conditions, Fault, Packets};
 use tests::lab::{HostName, Lab};
 
@@ -25,11 +27,18 @@ pub(crate) fn change(lab: &Lab, before: &Conditions, now: &Conditions) {
     }
 }
 
+/// Returns the first address of a host, and the one that it can move to.
+pub(crate) fn addresses(host: HostName) -> [Ipv4Addr; 2] {
+    let [a, b, c, d] = Lab::address(host).octets();
+    [d, d + 50].map(|last| Ipv4Addr::new(a, b, c, last))
+}
+
 fn rules(fault: &Fault, host: HostName, members: &[HostName]) -> String {
     let drop_from = |senders: &[HostName], which: &str| {
         let others = senders.iter().filter(|sender| **sender != host);
-        let rules =
-            others.map(|sender| format!("ip saddr {} {which} drop; ", Lab::address(*sender)));
+        let rules = others
+            .flat_map(|sender| addresses(*sender))
+            .map(|address| format!("ip saddr {address} {which} drop; "));
         rules.collect::<Vec<_>>().concat()
     };
     let with = |other: HostName, which| {

@@ -4,22 +4,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::inventory::{self, Inventory, SessionDatabase};
+use agent::inventory::{self, Inventory, Refusal, SessionDatabase, Verdict};
 use agent::keys::KeysState;
 use agent::service::{verdict_to_wire, watch as stream};
 use proto::v1::agent_server::{Agent, AgentServer};
-use proto::{FailedStart, Generation, Load, Problem, PublicKey, SessionProfileId, Username, v1};
-use runtime::{Clock, milliseconds};
-use tests::faults::Schedule;
+use proto::{
+    Code, FailedStart, Generation, Load, Problem, PublicKey, SessionProfileId, Username, v1,
+};
+use runtime::{Board, Clock, milliseconds};
+use tests::faults::{Account, Fault};
 use tests::lab::HostName;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status};
 use tower::util::BoxCloneSyncService;
 
-use crate::database::Databases;
+use crate::farm::user_number;
 use crate::network::{Program, Wires, node};
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -27,14 +28,11 @@ type Answer<T> = Result<Response<T>, Status>;
 struct Service {
     host: HostName,
     inventory: Inventory,
-    databases: Databases,
+    wires: Arc<Wires>,
     browser_host_key: Option<PublicKey>,
-    has_failing_check: bool,
     keys: watch::Sender<KeysState>,
-    problems: watch::Sender<Arc<[Problem]>>,
-    is_slow: bool,
+    board: Board,
     clock: Clock,
-    tasks: TaskTracker,
     end: CancellationToken,
 }
 
@@ -42,11 +40,12 @@ struct Service {
 pub(crate) fn start(
     host: HostName,
     state: &Path,
-    schedule: &Schedule,
     clock: &Clock,
-    wires: &Wires,
+    wires: &Arc<Wires>,
 ) -> (Program, Inventory) {
-    let tasks = &wires.tasks;
+    let Wires {
+        tasks, schedule, ..
+    } = &**wires;
     let generation = Generation(milliseconds(clock.since_epoch()));
     let database = SessionDatabase::new(state.join("unused"), node(host));
     let (inventory, _poller) = Inventory::build(
@@ -64,34 +63,44 @@ pub(crate) fn start(
     });
     let end = CancellationToken::new();
     tasks.spawn(inventory.clone().run(end.clone()));
+    let board = Board::new(&host.to_string(), clock.clone());
+    let reporting = report_problems(host, inventory.clone(), board.clone(), Arc::clone(wires));
+    tasks.spawn(end.clone().run_until_cancelled_owned(reporting));
     let service = Service {
         host,
         inventory: inventory.clone(),
-        databases: wires.databases.clone(),
+        wires: Arc::clone(wires),
         browser_host_key: schedule
             .serves_browsers(host)
             .then(|| PublicKey::parse(HOST_KEY).unwrap()),
-        has_failing_check: schedule
-            .mix
-            .as_ref()
-            .is_some_and(|mix| mix.failing_check == Some(host)),
         keys: watch::Sender::new(KeysState {
             installs: true,
             n_keys: 0,
         }),
-        problems: watch::Sender::default(),
-        is_slow: schedule.has_slow_agents,
+        board,
         clock: clock.clone(),
-        tasks: tasks.clone(),
         end: end.clone(),
     };
     let service = BoxCloneSyncService::new(AgentServer::new(service));
     (Program { service, end }, inventory)
 }
 
+/// Reports the problems of the inventory, and that of the login check for accounts. It polls, because several receivers of
+/// the snapshots would be woken in a random order.
+async fn report_problems(host: HostName, inventory: Inventory, board: Board, wires: Arc<Wires>) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let mut problems = inventory.snapshot().problems();
+        if wires.conditions.borrow().has(&Fault::NoAccounts(host)) {
+            problems.push(Problem::new(Code::DirectoryDown, "sssd does not run"));
+        }
+        board.report("all", problems);
+    }
+}
+
 impl Service {
     async fn be_busy(&self) {
-        if self.is_slow && fastrand::u8(0..10) == 0 {
+        if self.wires.schedule.has_slow_agents && fastrand::u8(0..10) == 0 {
             tokio::time::sleep(Duration::from_millis(fastrand::u64(100..600))).await;
         }
     }
@@ -106,11 +115,12 @@ impl Agent for Service {
             snapshots: self.inventory.snapshots(),
             keys: self.keys.subscribe(),
             browser_host_key: watch::channel(self.browser_host_key.clone()).1,
-            problems: self.problems.subscribe(),
+            problems: self.board.watch(),
             clock: self.clock.clone(),
         };
         let (sender, events) = mpsc::channel(16);
-        self.tasks
+        self.wires
+            .tasks
             .spawn(stream::run(sources, sender, self.end.clone()));
         Ok(Response::new(ReceiverStream::new(events)))
     }
@@ -118,6 +128,28 @@ impl Agent for Service {
     async fn admit(&self, request: Request<v1::AdmitRequest>) -> Answer<v1::AdmitResponse> {
         let request = request.into_inner();
         self.be_busy().await;
+        let schedule = &self.wires.schedule;
+        let account = schedule.account(user_number(&request.user));
+        if account == Account::Unproven {
+            return Err(Status::permission_denied(
+                "no rule lets this user use the account",
+            ));
+        }
+        if self
+            .wires
+            .conditions
+            .borrow()
+            .has(&Fault::NoAccounts(self.host))
+        {
+            return Ok(Response::new(v1::AdmitResponse {
+                state: Some(self.inventory.state().into()),
+                verdict: Some(verdict_to_wire(Verdict::Refused(Refusal::NoAccount))),
+            }));
+        }
+        let has_failing_check = schedule
+            .mix
+            .as_ref()
+            .is_some_and(|mix| mix.failing_check == Some(self.host));
         let decide = if request.only_existing {
             Inventory::confirm
         } else {
@@ -131,7 +163,7 @@ impl Agent for Service {
                 only_new: request.only_new,
                 profile: SessionProfileId::parse(&request.profile).ok(),
                 is_limited: request.limited,
-                would_fail: self.has_failing_check,
+                would_fail: has_failing_check || account == Account::Denied,
             },
         );
         // The poller does this before the agent answers.
@@ -178,9 +210,11 @@ impl Agent for Service {
         if fastrand::u8(0..10) == 0 {
             return Err(Status::internal("x2gosuspend-session failed"));
         }
-        self.databases
+        self.wires
+            .databases
             .suspend(self.host, &request.get_ref().session_id);
-        self.inventory.apply_reading(self.databases.read(self.host));
+        self.inventory
+            .apply_reading(self.wires.databases.read(self.host));
         Ok(Response::new(v1::SuspendResponse::default()))
     }
 

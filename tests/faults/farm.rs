@@ -15,11 +15,11 @@ use futures_util::future::join_all;
 use proto::{Drain, SessionRecord, Username};
 use runtime::{Clock, UnixTime};
 use tempfile::TempDir;
-use tests::faults::{Client, Fault, Habits, History, Login, Profile, Schedule, Step};
+use tests::faults::{Answer, Client, Fault, Habits, History, Login, Manner, Schedule, Step, Visit};
 use tests::lab::{HostName, Lab};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::TaskTracker;
 
 use crate::database::Databases;
@@ -27,8 +27,8 @@ use crate::network::{Program, Wires};
 use crate::replica::{Replica, read_config};
 use crate::turns::Turns;
 
-struct Farm<'a> {
-    schedule: &'a Schedule,
+pub(crate) struct Farm<'a> {
+    pub(crate) schedule: &'a Schedule,
     wires: Arc<Wires>,
     /// The state directories of the agents.
     folder: TempDir,
@@ -38,10 +38,24 @@ struct Farm<'a> {
     replicas: RefCell<BTreeMap<HostName, Replica>>,
     config: Config,
     settings: watch::Sender<Arc<Settings>>,
-    history: RefCell<History>,
+    pub(crate) history: RefCell<History>,
 }
 
+/// Lets all users follow their habits. With people, the farm is watched for a good minute after the last one has left.
 pub(crate) async fn run(schedule: &Schedule) -> History {
+    run_with(schedule, async |farm| {
+        let users = join_all((0..schedule.shape.users).map(|user| farm.act_as(user)));
+        users.await;
+        if schedule.people.is_some() {
+            sleep_until(farm.start + Duration::from_secs(schedule.shape.seconds)).await;
+            sleep(AFTERMATH).await;
+        }
+    })
+    .await
+}
+
+/// Applies the steps of the schedule while `script` plays the users.
+pub(crate) async fn run_with(schedule: &Schedule, script: impl AsyncFnOnce(&Farm<'_>)) -> History {
     let (clock, manual) = Clock::manual(UnixTime::since_unix_epoch(EPOCH));
     let begun = Instant::now();
     let keep_time = async {
@@ -58,7 +72,8 @@ pub(crate) async fn run(schedule: &Schedule) -> History {
     let farm = Farm {
         schedule,
         wires: Arc::new(Wires {
-            hosts: schedule.shape.members(),
+            schedule: schedule.clone(),
+            moves: std::sync::Mutex::default(),
             mesh: schedule.mesh(),
             databases: Databases::default(),
             conditions: watch::Sender::default(),
@@ -81,10 +96,14 @@ pub(crate) async fn run(schedule: &Schedule) -> History {
     farm.wires
         .tasks
         .spawn(async move { wires.turns.run().await });
-    let users = join_all((0..schedule.shape.users).map(|user| farm.act_as(user)));
+    let users = async {
+        sleep_until(farm.start).await;
+        script(&farm).await;
+    };
     tokio::select! {
         biased;
         () = keep_time => {}
+        () = farm.watch(), if schedule.people.is_some() => {}
         _ = async { tokio::join!(biased; farm.apply_steps(), users) } => {}
     }
     // The services and the network refer to each other.
@@ -93,8 +112,24 @@ pub(crate) async fn run(schedule: &Schedule) -> History {
 }
 
 impl Farm<'_> {
-    fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.start.elapsed()
+    }
+
+    /// Records what operators see at each broker. Never returns.
+    async fn watch(&self) {
+        sleep_until(self.start).await;
+        loop {
+            for (host, replica) in self.replicas.borrow().iter() {
+                if replica.ready.is_cancelled() && self.wires.conditions.borrow().works(*host) {
+                    self.history
+                        .borrow_mut()
+                        .statuses
+                        .push(replica.status(self.now()));
+                }
+            }
+            sleep(Duration::from_secs(2)).await;
+        }
     }
 
     async fn apply_steps(&self) {
@@ -118,8 +153,12 @@ impl Farm<'_> {
             sleep(Duration::from_millis(5)).await;
         }
         self.history.borrow_mut().begin(self.now(), fault);
-        if let Fault::PowerCut(host) = fault {
-            self.write_sessions(*host);
+        match fault {
+            Fault::PowerCut(host) => self.write_sessions(*host),
+            Fault::NewAddress(host) => {
+                *self.wires.moves.lock().unwrap().entry(*host).or_default() += 1
+            }
+            _ => {}
         }
     }
 
@@ -148,8 +187,7 @@ impl Farm<'_> {
         }
         let state = &self.folder.path().join(host.to_string());
         fs::create_dir_all(state).unwrap();
-        let (program, inventory) =
-            crate::agent::start(host, state, self.schedule, &self.clock, &self.wires);
+        let (program, inventory) = crate::agent::start(host, state, &self.clock, &self.wires);
         self.inventories.borrow_mut().insert(host, inventory);
         self.read_sessions(host);
         program
@@ -219,29 +257,52 @@ impl Farm<'_> {
         let mut next = Duration::ZERO;
         while next.as_secs() < self.schedule.shape.seconds {
             sleep_until(self.start + next).await;
-            let profile = habits.profile();
-            let client = habits.client(&self.history.borrow());
-            let log_in = |brokers| self.log_in(user, client, profile, brokers);
-            let logins = join_all(habits.clients().into_iter().map(log_in)).await;
-            sleep(habits.start_time()).await;
-            let changed = habits.act_on(&logins, &mut self.history.borrow_mut(), self.now());
-            for idx in changed {
-                let server = self.history.borrow().sessions[idx].server;
-                self.write_sessions(server);
-                self.read_sessions(server);
+            let visit = habits.visit(&self.history.borrow());
+            self.visit(&mut habits, &visit).await;
+            next = habits.next_login(&self.history.borrow(), self.now());
+        }
+    }
+
+    /// Returns the logins of a visit, after its sessions have started, ended or crashed.
+    pub(crate) async fn visit(&self, habits: &mut Habits<'_>, visit: &Visit) -> Vec<Option<Login>> {
+        let user = habits.user();
+        let log_in = |brokers| self.log_in(user, visit, brokers);
+        let mut logins = join_all(visit.requests.iter().cloned().map(log_in)).await;
+        if let Some(pause) = visit.manner.repeats_after() {
+            sleep(pause).await;
+            logins.push(log_in(visit.requests[0].iter().rev().copied().collect()).await);
+        }
+        sleep(visit.start_time).await;
+        let changed = habits.act_on(visit, &logins, &mut self.history.borrow_mut(), self.now());
+        self.apply_sessions(&changed);
+        let doomed = habits.doomed(&changed, &self.history.borrow());
+        if !doomed.is_empty() {
+            sleep(Habits::CRASH).await;
+            for idx in &doomed {
+                self.history.borrow_mut().end_session(*idx, self.now());
             }
-            next = habits.next_login(self.now());
+            self.apply_sessions(&doomed);
+        }
+        logins
+    }
+
+    /// Tells the servers of the sessions with these positions in the history.
+    fn apply_sessions(&self, changed: &[usize]) {
+        for idx in changed {
+            let server = self.history.borrow().sessions[*idx].server;
+            self.write_sessions(server);
+            self.read_sessions(server);
         }
     }
 
     /// Tries the brokers in this order until one answers.
-    async fn log_in(
-        &self,
-        user: u16,
-        client: Client,
-        profile: Profile,
-        brokers: Vec<HostName>,
-    ) -> Option<Login> {
+    async fn log_in(&self, user: u16, visit: &Visit, brokers: Vec<HostName>) -> Option<Login> {
+        let Visit {
+            profile,
+            client,
+            manner,
+            ..
+        } = *visit;
         let name = Username::parse(&format!("user{user}")).unwrap();
         let wanted = match client {
             Client::X2Go | Client::OldX2Go => None,
@@ -267,7 +328,14 @@ impl Farm<'_> {
                         .await,
                 )
             };
-            let answering = Box::pin(answering);
+            let answering = Box::pin(async {
+                match manner {
+                    Manner::WalksAway(after) => timeout(after, answering)
+                        .await
+                        .unwrap_or(Some(Answer::Abandoned)),
+                    _ => answering.await,
+                }
+            });
             if let Some(Some(answer)) = replica.end.run_until_cancelled(answering).await {
                 let login = Login {
                     user,
@@ -286,6 +354,13 @@ impl Farm<'_> {
     }
 }
 
+/// Returns the number in the name of a user.
+pub(crate) fn user_number(name: &str) -> u16 {
+    name.strip_prefix("user").unwrap().parse().unwrap()
+}
+
+/// Longer than the farm may take to heal.
+const AFTERMATH: Duration = Duration::from_secs(70);
 const EPOCH: Duration = Duration::from_secs(1_796_126_400);
 /// The time from the start of the programs to the first login.
 const START: Duration = Duration::from_secs(5);

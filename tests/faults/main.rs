@@ -19,6 +19,7 @@ mod legacy;
 mod network;
 mod recording;
 mod replica;
+mod scenes;
 mod turns;
 
 use std::path::{Path, PathBuf};
@@ -67,20 +68,36 @@ fn for_each_seed<T: Send>(n_seeds: u64, run: impl Fn(u64) -> T + Sync) -> Vec<T>
 #[test]
 fn promises_hold_under_random_faults() {
     // More than is promised, since simulated hosts are never busy. Without relays, it would be 994.
-    check_seeds(Schedule::new, 998);
+    check_seeds(|seed| Schedule::new(seed, SHAPE), 1, 998);
 }
 
 #[test]
 fn promises_hold_with_browsers_and_legacy_agents() {
-    check_seeds(Schedule::mixed, 990);
+    check_seeds(|seed| Schedule::mixed(seed, SHAPE), 1, 990);
 }
 
-/// Checks the invariants, and that `permille` of the possible logins succeed.
-fn check_seeds(plan: fn(u64, Shape) -> Schedule, permille: usize) {
-    let n_seeds = setting("X2GOBROKER_SEEDS", 100);
+#[test]
+fn promises_hold_whatever_people_do() {
+    check_seeds(with_people, 3, 990);
+}
+
+/// Plans a run that is long enough for reservations to end, and for the farm to heal between faults.
+fn with_people(seed: u64) -> Schedule {
+    let shape = Shape {
+        users: 12,
+        seconds: 240,
+        longest_fault: 90,
+        ..SHAPE
+    };
+    Schedule::mixed(seed, shape).with_people()
+}
+
+/// Checks the invariants, and that `permille` of the possible logins succeed. Each run has the `cost` of so many seeds.
+fn check_seeds(plan: fn(u64) -> Schedule, cost: u64, permille: usize) {
+    let n_seeds = setting("X2GOBROKER_SEEDS", 100).div_ceil(cost);
     let begun = now();
     let results = for_each_seed(n_seeds, |seed| {
-        let schedule = plan(seed, SHAPE);
+        let schedule = plan(seed);
         let history = simulate(&schedule);
         if n_seeds == 1 {
             println!("{:?}\n{}", schedule.mix, history.text());
@@ -107,7 +124,10 @@ fn check_seeds(plan: fn(u64, Shape) -> Schedule, permille: usize) {
         "{} seeds failed:\n{shortest}",
         failures.len()
     );
-    assert!(n_seeds < 100 || summary.reaches(permille), "{summary}");
+    assert!(
+        n_seeds * cost < 100 || summary.reaches(permille),
+        "{summary}"
+    );
 }
 
 /// A request that times out leaves a reservation, which another login of the user must not take for the valid one.
@@ -159,12 +179,12 @@ fn seed_determines_the_whole_run() {
     let folder = env::var_os("X2GOBROKER_RECORD").map(PathBuf::from);
     let n_seeds = setting("X2GOBROKER_SEEDS", 100) / if folder.is_some() { 1 } else { 10 };
     let differences = for_each_seed(n_seeds, |seed| {
-        let plan = if seed % 3 == 0 {
-            Schedule::new
-        } else {
-            Schedule::mixed
+        let schedule = match seed % 6 {
+            0 | 3 => Schedule::new(seed, SHAPE),
+            5 => with_people(seed),
+            _ => Schedule::mixed(seed, SHAPE),
         };
-        let record = || runtime().block_on(recording::record(&plan(seed, SHAPE)));
+        let record = || runtime().block_on(recording::record(&schedule));
         let new = record();
         assert!(
             new.contains("session placed") || new.contains("has an agent"),

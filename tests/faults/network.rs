@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use pki::{FarmName, PeerIdentity, Role, Subject};
 use proto::NodeId;
 use runtime::UnixTime;
-use tests::faults::Conditions;
+use tests::faults::{Conditions, Schedule};
 use tests::lab::{HostName, Lab};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -40,7 +40,9 @@ pub(crate) struct Program {
 /// All hosts, and the faults between them.
 #[derive(Debug)]
 pub(crate) struct Wires {
-    pub(crate) hosts: Vec<HostName>,
+    pub(crate) schedule: Schedule,
+    /// How often each host has changed its address in the mesh. Its first one stays for clients.
+    pub(crate) moves: Mutex<BTreeMap<HostName, u8>>,
     /// The hosts that run a broker or our agent.
     pub(crate) mesh: Vec<HostName>,
     pub(crate) databases: Databases,
@@ -63,6 +65,8 @@ struct Route {
     wires: Arc<Wires>,
     /// From the caller to the callee.
     hops: Arc<[HostName]>,
+    /// The addresses of the hops that the connection uses.
+    addresses: Vec<SocketAddr>,
     /// The number of the call.
     number: u64,
 }
@@ -71,14 +75,32 @@ pub(crate) fn node(host: HostName) -> NodeId {
     NodeId::parse(&host.to_string()).unwrap()
 }
 
-pub(crate) fn address(host: HostName) -> SocketAddr {
-    (Lab::address(host), 7464).into()
-}
-
 impl Wires {
+    /// Returns the current address of a member.
+    pub(crate) fn address(&self, host: HostName) -> SocketAddr {
+        let [a, b, _, d] = Lab::address(host).octets();
+        let n_moves = self.moves.lock().unwrap().get(&host).copied();
+        (Ipv4Addr::new(a, b, n_moves.unwrap_or(0), d), 7464).into()
+    }
+
+    /// Returns the host that has or had this address.
     pub(crate) fn host_at(&self, address: IpAddr) -> HostName {
-        let mut hosts = self.hosts.iter().copied();
-        hosts.find(|host| Lab::address(*host) == address).unwrap()
+        let IpAddr::V4(address) = address else {
+            unreachable!("{address}")
+        };
+        let mut hosts = self.schedule.shape.members().into_iter();
+        hosts
+            .find(|host| host.number() == address.octets()[3])
+            .unwrap()
+    }
+
+    /// Returns the time that distance and faults add to a round trip.
+    fn delay(&self, from: HostName, to: HostName) -> Duration {
+        let conditions = self.conditions.borrow();
+        [from, to]
+            .map(|host| self.schedule.distance_of(host) + conditions.delay_of(host))
+            .iter()
+            .sum()
     }
 
     fn program(&self, host: HostName) -> Option<Program> {
@@ -88,18 +110,20 @@ impl Wires {
 
 impl Socket {
     fn transport(&self, hops: &[&Endpoint]) -> Transport {
-        let hops = hops.iter().map(|hop| self.wires.host_at(hop.address.ip()));
-        let route = Route {
-            wires: Arc::clone(&self.wires),
-            hops: [self.host].into_iter().chain(hops).collect(),
-            number: 0,
-        };
+        let (wires, called) = (Arc::clone(&self.wires), hops[0].address);
+        let hops = hops.iter().map(|hop| wires.host_at(hop.address.ip()));
+        let hops: Arc<[HostName]> = [self.host].into_iter().chain(hops).collect();
         Transport::new(tower::service_fn(move |request| {
-            // In a task of its own: a call may still arrive after its caller has given up.
+            // A relay knows the address of the agent itself.
+            let mut addresses: Vec<_> = hops.iter().map(|hop| wires.address(*hop)).collect();
+            addresses[1] = called;
             let route = Route {
-                number: route.wires.turns.next_number(),
-                ..route.clone()
+                wires: Arc::clone(&wires),
+                hops: Arc::clone(&hops),
+                addresses,
+                number: wires.turns.next_number(),
             };
+            // In a task of its own: a call may still arrive after its caller has given up.
             let call = route.wires.tasks.clone().spawn(route.call(request));
             async { call.await.unwrap() }
         }))
@@ -121,14 +145,16 @@ impl Network for Socket {
 
     fn probe(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            sleep(latency()).await;
             let from = self.host;
             let to = self.wires.host_at(address.ip());
+            sleep(latency() + self.wires.delay(from, to)).await;
             let conditions = self.wires.conditions.borrow().clone();
             let is_sshd = address.port() == 22;
             let passes =
                 conditions.connects(from, to) || (is_sshd && conditions.connects_to_sshd(from, to));
-            if !passes || (conditions.is_lossy(from, to) && (is_lost() || is_lost())) {
+            let is_outdated = !is_sshd && address != self.wires.address(to);
+            if !passes || is_outdated || (conditions.is_lossy(from, to) && (is_lost() || is_lost()))
+            {
                 return pending().await;
             }
             if is_sshd || conditions.runs(to) {
@@ -143,7 +169,9 @@ impl Network for Socket {
 impl Route {
     async fn call(self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
         let (caller, others) = self.hops.split_first().unwrap();
-        request.extensions_mut().insert(identity(*caller));
+        request
+            .extensions_mut()
+            .insert(identity(*caller, self.addresses[0]));
         self.carry().await?;
         let programs: Option<Vec<Program>> =
             others.iter().map(|it| self.wires.program(*it)).collect();
@@ -169,13 +197,20 @@ impl Route {
     fn is_open(&self, conditions: &Conditions) -> bool {
         let is_open = |hop: &[HostName]| conditions.connects(hop[0], hop[1]);
         let is_stalled = |host: &HostName| conditions.runs(*host) && !conditions.works(*host);
-        self.hops.windows(2).all(is_open) && !self.hops.iter().any(is_stalled)
+        let addresses = self.hops.iter().map(|hop| self.wires.address(*hop));
+        addresses.eq(self.addresses.iter().copied())
+            && self.hops.windows(2).all(is_open)
+            && !self.hops.iter().any(is_stalled)
     }
 
     /// Takes the time that a message needs. Fails if the connection is given up meanwhile.
     async fn carry(&self) -> Result<(), Status> {
         self.wires.turns.wait(self.number).await;
-        sleep(latency()).await;
+        let delays = self
+            .hops
+            .windows(2)
+            .map(|hop| self.wires.delay(hop[0], hop[1]));
+        sleep(latency() + delays.sum::<Duration>() / 2).await;
         let mut conditions = self.wires.conditions.subscribe();
         if !self.is_open(&conditions.borrow()) {
             let begun = tokio::time::Instant::now();
@@ -260,7 +295,7 @@ fn is_lost() -> bool {
 }
 
 /// Returns what the certificate of a replica would show.
-fn identity(broker: HostName) -> PeerIdentity {
+fn identity(broker: HostName, address: SocketAddr) -> PeerIdentity {
     let never = UnixTime::since_unix_epoch(Duration::ZERO);
     PeerIdentity {
         subject: Subject {
@@ -271,6 +306,6 @@ fn identity(broker: HostName) -> PeerIdentity {
         serial: String::new(),
         not_before: never,
         not_after: never,
-        address: address(broker),
+        address,
     }
 }

@@ -1,19 +1,24 @@
 //! A replica: the product's farm view, comparisons and selection of servers, with a model of gossip.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::autologin::{KeyPair, KeyPairsOwner, MissingKeys};
+use broker::checks::sessions;
 use broker::config::Config;
 use broker::config::load::Origin;
+use broker::farm::failed_starts;
 use broker::farm::history::History;
 use broker::farm::peers::Peers;
 use broker::farm::peers::service::PeerService;
 use broker::farm::view::feed::Feed;
 use broker::farm::view::startup::wait_for_farm;
+use broker::farm::view::{NodeView, State};
 use broker::legacy_agents::{LegacyAgents, Poller};
 use broker::live_config::SettingsWatch;
+use broker::operator_service::problems_in;
 use broker::placement::{CapacityBounds, PlacementKey};
 use broker::requests::{
     self, Applicant, Cause, FarmServices, NewSession, Selected, WantedDesktop, select_server,
@@ -23,18 +28,20 @@ use gossip::{Member, Members};
 use pki::Role;
 use proto::{Advert, Generation, HostNames, Username};
 use runtime::Clock;
-use tests::faults::{Answer, Client, Conditions, Profile, Schedule};
+use tests::faults::{Answer, Client, Conditions, Profile, Schedule, Status};
 use tests::lab::HostName;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tower::util::BoxCloneSyncService;
 
-use crate::network::{Program, Socket, Wires, address, node};
+use crate::network::{Program, Socket, Wires, node};
 
 /// A running replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
+    host: HostName,
+    members: watch::Receiver<Arc<Members>>,
     services: FarmServices,
     settings: SettingsWatch,
     wires: Arc<Wires>,
@@ -66,6 +73,7 @@ impl Replica {
         );
         let peers = Peers::new(node(host), handle.clone(), members.clone());
         let starting = {
+            let members = members.clone();
             let (views, peers, ready) = (handle.views(), peers.clone(), ready.clone());
             async move {
                 let _or_missing = wait_for_farm(members, views, ROUND, true).await;
@@ -79,6 +87,7 @@ impl Replica {
         tasks.spawn(feed.run(end.clone()));
         tasks.spawn(peers.clone().run(ROUND, end.clone()));
         tasks.spawn(end.clone().run_until_cancelled_owned(starting));
+        tasks.spawn(failed_starts::explain(handle.clone(), end.clone()));
         let poller = Poller::new(
             vec![settings.clone()],
             legacy_agents.clone(),
@@ -104,6 +113,8 @@ impl Replica {
         (
             program,
             Self {
+                host,
+                members,
                 services,
                 settings,
                 wires: Arc::clone(wires),
@@ -111,6 +122,32 @@ impl Replica {
                 end,
             },
         )
+    }
+
+    /// Returns what operators see now.
+    pub(crate) fn status(&self, at: Duration) -> Status {
+        let FarmServices { feed, clock, .. } = &self.services;
+        let view = feed.view();
+        let servers = |is_selected: fn(&NodeView) -> bool| {
+            let selected = view.nodes().filter(|server| is_selected(server));
+            selected
+                .map(|server| self.wires.host_at(server.address.ip()))
+                .collect()
+        };
+        let mut problems = problems_in(&view, &node(self.host), &self.members.borrow(), clock);
+        problems.extend(sessions::unwanted(
+            &self.settings.borrow(),
+            &view,
+            clock.since_epoch(),
+        ));
+        Status {
+            at,
+            broker: self.host,
+            not_ready: servers(|server| server.why_avoided().is_some()),
+            suspect: servers(|server| !server.reachability.is_responsive()),
+            relayed: servers(|server| server.reachability.state() == State::Relayed),
+            problems,
+        }
     }
 
     /// Answers `selectsession`.
@@ -167,8 +204,14 @@ pub(crate) fn read_config(schedule: &Schedule) -> Config {
     };
     let max = schedule.max_of_user.unwrap_or(0);
     let offers_all = schedule.mix.as_ref().is_some_and(|mix| mix.offers_all);
+    // These runs are longer than the default, and the checker knows no end of the wait.
+    let patience = if schedule.people.is_some() {
+        "never"
+    } else {
+        "120"
+    };
     let text = format!(
-        "[global]\nmax-sessions-per-user = {max}\noffer-all-sessions = {offers_all}\n\
+        "[global]\nother-server-after = {patience}\nmax-sessions-per-user = {max}\noffer-all-sessions = {offers_all}\n\
          default-agent-query-mode = SSH\n[broker_inifile]\nenable = true\n"
     );
     std::fs::write(&origin.config_file, text).unwrap();
@@ -178,24 +221,29 @@ pub(crate) fn read_config(schedule: &Schedule) -> Config {
 /// Lists all members, as a replica does that remembers them. Those whose heartbeats have lately arrived are live.
 async fn gossip(host: HostName, wires: Arc<Wires>, published: watch::Sender<Arc<Members>>) {
     let mut heard_at = BTreeMap::new();
+    let mut addresses = BTreeMap::from_iter(wires.mesh.iter().map(|it| (*it, wires.address(*it))));
     let mut last = Vec::new();
     loop {
         let conditions = wires.conditions.borrow().clone();
         for heard in conditions.heard_by(host, &wires.mesh, Conditions::connects) {
             heard_at.insert(heard, Instant::now());
+            addresses.insert(heard, wires.address(heard));
         }
         heard_at.retain(|_, at| at.elapsed() < ROUND * 6);
-        let live: Vec<HostName> = heard_at.keys().copied().collect();
-        if live != last {
-            let members = wires.mesh.iter().map(|it| member(*it, live.contains(it)));
-            published.send_replace(Arc::new(members.collect()));
-            last = live;
+        let listed: Vec<_> = wires
+            .mesh
+            .iter()
+            .map(|it| (*it, addresses[it], heard_at.contains_key(it)))
+            .collect();
+        if listed != last {
+            published.send_replace(Arc::new(listed.iter().copied().map(member).collect()));
+            last = listed;
         }
         sleep(ROUND).await;
     }
 }
 
-fn member(host: HostName, live: bool) -> Arc<Member> {
+fn member((host, address, live): (HostName, SocketAddr, bool)) -> Arc<Member> {
     Arc::new(Member {
         node: node(host),
         role: if host.is_server() {
@@ -204,7 +252,7 @@ fn member(host: HostName, live: bool) -> Arc<Member> {
             Role::Broker
         },
         generation: Generation(1),
-        address: address(host),
+        address,
         live,
         certificate_end: None,
         advert: Advert {

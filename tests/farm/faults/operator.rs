@@ -5,6 +5,7 @@ use std::time::Duration;
 use tests::faults::{Conditions, Fault, Schedule, Step};
 use tests::lab::{HostName, SERVICE};
 
+use super::links::Links;
 use super::users::Users;
 use crate::firewall;
 use crate::mesh::{OPERATOR, PROFILES_PATH, STATE, program};
@@ -15,22 +16,28 @@ pub(super) struct Operator<'a> {
     users: &'a Users<'a>,
     /// The faults that have been applied.
     conditions: Conditions,
+    links: Links,
     /// The server that should be drained.
     drained: Option<HostName>,
 }
 
 impl<'a> Operator<'a> {
     pub(super) fn new(site: &'a mut LabSite, users: &'a Users<'a>) -> Self {
+        let mut links = Links::default();
+        for server in site.lab.servers() {
+            links.set_delay(&site.lab, server, users.schedule.distance_of(server));
+        }
         Self {
             site,
             users,
+            links,
             conditions: Conditions::default(),
             drained: None,
         }
     }
 
     /// Applies each step at its time. In the end, repairs everything.
-    pub(super) fn apply(mut self, schedule: &Schedule) {
+    pub(super) fn apply(&mut self, schedule: &Schedule) {
         for (at, step) in &schedule.steps {
             self.users.pause_until(*at);
             match step {
@@ -53,6 +60,12 @@ impl<'a> Operator<'a> {
         next.0.push(fault.clone());
         self.users.record().history.begin(self.users.now(), fault);
         self.change(&next);
+        // Clients know only the first address of a broker.
+        if let Fault::NewAddress(host) = fault
+            && host.is_server()
+        {
+            self.links.move_server(&self.site.lab, *host);
+        }
         self.users.end_lost_sessions();
     }
 
@@ -74,6 +87,19 @@ impl<'a> Operator<'a> {
                 let fill = format!("cat /dev/zero >{STATE}/filler || true");
                 let empty = format!("rm {STATE}/filler");
                 self.site.script(host, if is_full { &fill } else { &empty });
+            }
+            let delay = self.users.schedule.distance_of(host) + now.delay_of(host);
+            self.links.set_delay(&self.site.lab, host, delay);
+            let has_none = now.has(&Fault::NoAccounts(host));
+            if has_none != before.has(&Fault::NoAccounts(host)) {
+                self.site.script(
+                    host,
+                    if has_none {
+                        HIDE_ACCOUNTS
+                    } else {
+                        SHOW_ACCOUNTS
+                    },
+                );
             }
             self.change_program(host, &before, now);
             if host.is_broker() {
@@ -165,3 +191,6 @@ impl<'a> Operator<'a> {
         }
     }
 }
+
+const HIDE_ACCOUNTS: &str = "sed -i 's/^user[0-9]/#&/' /etc/passwd";
+const SHOW_ACCOUNTS: &str = "sed -i 's/^#user/user/' /etc/passwd";

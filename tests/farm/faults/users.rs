@@ -5,14 +5,14 @@ use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tests::faults::{Answer, Client, Habits, History, Login, Profile, Schedule};
-use tests::lab::{CLIENT_HOST, Caller, Entrance, HostName, Lab, farm_user};
+use tests::faults::{Account, Answer, Client, Habits, History, Login, Profile, Schedule, Visit};
+use tests::lab::{CLIENT_HOST, Caller, Entrance, HostName, Lab, farm_user, password};
 use tests::plain::PlainAnswer;
 use tests::session_db::SessionDatabase;
 use tests::wait::now;
 
 pub(super) struct Users<'a> {
-    schedule: &'a Schedule,
+    pub(super) schedule: &'a Schedule,
     caller: Caller,
     servers: BTreeMap<HostName, Entrance>,
     start: Instant,
@@ -80,24 +80,50 @@ impl<'a> Users<'a> {
         let mut next = Duration::ZERO;
         while next.as_secs() < self.schedule.shape.seconds {
             self.pause_until(next);
-            let profile = habits.profile();
-            let logins: Vec<Option<Login>> = thread::scope(|scope| {
-                let start =
-                    |brokers: Vec<_>| scope.spawn(move || self.log_in(user, profile, &brokers));
-                let clients: Vec<_> = habits.clients().into_iter().map(start).collect();
-                clients.into_iter().map(|it| it.join().unwrap()).collect()
-            });
-            self.pause_until(self.now() + habits.start_time());
-            let mut record = self.record();
-            for idx in habits.act_on(&logins, &mut record.history, self.now()) {
-                self.apply(&mut record, idx);
-            }
-            drop(record);
-            next = habits.next_login(self.now());
+            let visit = habits.visit(&self.record().history);
+            self.visit(&mut habits, &visit);
+            next = habits.next_login(&self.record().history, self.now());
         }
     }
 
-    /// Ends the sessions on hosts that have lost their power.
+    /// Returns after the sessions of a visit have started, ended or crashed. A user who walks away ignores the answer.
+    fn visit(&self, habits: &mut Habits<'_>, visit: &Visit) {
+        let user = habits.user();
+        let log_in = |brokers: &[HostName]| self.log_in(user, visit.profile, brokers);
+        let mut logins: Vec<Option<Login>> = thread::scope(|scope| {
+            let clients = visit
+                .requests
+                .iter()
+                .map(|brokers| scope.spawn(|| log_in(brokers)));
+            Vec::from_iter(clients)
+                .into_iter()
+                .map(|it| it.join().unwrap())
+                .collect()
+        });
+        if let Some(pause) = visit.manner.repeats_after() {
+            self.pause_until(self.now() + pause);
+            logins.push(log_in(&Vec::from_iter(
+                visit.requests[0].iter().rev().copied(),
+            )));
+        }
+        self.pause_until(self.now() + visit.start_time);
+        let mut record = self.record();
+        let changed = habits.act_on(visit, &logins, &mut record.history, self.now());
+        for idx in &changed {
+            self.apply(&mut record, *idx);
+        }
+        let doomed = habits.doomed(&changed, &record.history);
+        drop(record);
+        if !doomed.is_empty() {
+            self.pause_until(self.now() + Habits::CRASH);
+            for idx in doomed {
+                self.record().history.end_session(idx, self.now());
+            }
+            self.end_lost_sessions();
+        }
+    }
+
+    /// Ends the sessions that have crashed, or whose hosts have lost their power.
     pub(super) fn end_lost_sessions(&self) {
         let mut record = self.record();
         let has_ended = |idx: &usize| record.history.sessions[*idx].ended != Duration::MAX;
@@ -131,7 +157,16 @@ impl<'a> Users<'a> {
         let mut last = None;
         for &broker in brokers {
             let begun = self.now();
-            let call = self.caller.select(broker, &name(user), profile.id());
+            let name = name(user);
+            let is_unproven = self.schedule.account(user) == Account::Unproven;
+            let fields = [
+                ("task", "selectsession"),
+                ("sid", profile.id()),
+                ("user", &name),
+                ("login", if is_unproven { UNPROVEN_ACCOUNT } else { &name }),
+                ("password", &password(&name)),
+            ];
+            let call = self.caller.post(broker, &fields);
             let answer = call
                 .answer
                 .as_ref()
@@ -172,6 +207,9 @@ impl<'a> Users<'a> {
     }
 }
 
-fn name(user: u16) -> String {
+pub(super) fn name(user: u16) -> String {
     farm_user(u32::from(user) + 1)
 }
+
+/// An account that the brokers' rules give to a user, and the agents' rules do not.
+pub(super) const UNPROVEN_ACCOUNT: &str = "desk";

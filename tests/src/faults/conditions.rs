@@ -1,6 +1,7 @@
 //! The kinds of faults, and what works while they last.
 
 use std::fmt;
+use std::time::Duration;
 
 use crate::lab::HostName;
 
@@ -25,6 +26,14 @@ pub enum Fault {
     KillAuthservice(HostName),
     /// The authservice of a broker is stalled.
     StallAuthservice(HostName),
+    /// The round trip between this host and other members is this much longer.
+    Delay(HostName, Duration),
+    /// The host gets another address in the mesh, and keeps it. Its connections die silently.
+    NewAddress(HostName),
+    /// The name service of a server finds no accounts.
+    NoAccounts(HostName),
+    /// New sessions on a server end within seconds.
+    Crashes(HostName),
 }
 
 /// The packets that a cut drops.
@@ -39,7 +48,7 @@ pub enum Packets {
 }
 
 /// The faults at one moment.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Conditions(pub Vec<Fault>);
 
 impl Conditions {
@@ -76,7 +85,26 @@ impl Conditions {
 
     /// Returns whether a host can call the program of another without any loss.
     pub fn can_call(&self, from: HostName, to: HostName) -> bool {
-        self.works(to) && self.connects(from, to) && !self.is_lossy(from, to)
+        let has_moved = |host| self.has(&Fault::NewAddress(host));
+        self.works(to)
+            && self.connects(from, to)
+            && !self.is_lossy(from, to)
+            && !has_moved(from)
+            && !has_moved(to)
+    }
+
+    /// Returns the time that faults add to the round trip of a host.
+    pub fn delay_of(&self, host: HostName) -> Duration {
+        let delays = self.0.iter().filter_map(|fault| match fault {
+            Fault::Delay(slow, delay) if *slow == host => Some(*delay),
+            _ => None,
+        });
+        delays.sum()
+    }
+
+    /// Returns whether everything works, however slowly.
+    pub fn is_only_slow(&self) -> bool {
+        self.0.iter().all(|fault| matches!(fault, Fault::Delay(..)))
     }
 
     /// Returns the members that a host hears through gossip, which others pass on. `links` says which are usable.
@@ -133,6 +161,10 @@ impl fmt::Display for Fault {
             Self::FullDisk(host) => write!(f, "full disk on {host}"),
             Self::KillAuthservice(host) => write!(f, "kill -9 of the authservice on {host}"),
             Self::StallAuthservice(host) => write!(f, "SIGSTOP of the authservice on {host}"),
+            Self::Delay(host, delay) => write!(f, "{delay:?} of delay at {host}"),
+            Self::NewAddress(host) => write!(f, "new address of {host}"),
+            Self::NoAccounts(host) => write!(f, "no accounts on {host}"),
+            Self::Crashes(host) => write!(f, "desktops crash on {host}"),
         }
     }
 }

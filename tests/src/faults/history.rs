@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use proto::{Problem, RESERVATION_LIFE};
+
 use super::conditions::{Conditions, Fault};
 use super::schedule::Profile;
 use crate::lab::HostName;
@@ -14,6 +16,8 @@ pub struct History {
     pub logins: Vec<Login>,
     /// In the order of their starts.
     pub sessions: Vec<Session>,
+    /// What operators have seen, in the order of time. Only runs with people have these.
+    pub statuses: Vec<Status>,
     /// The faults from each time on.
     conditions: Vec<(Duration, Conditions)>,
     /// Servers with the time from which, and until which, they may be drained.
@@ -76,6 +80,8 @@ pub enum Answer {
     NoServer,
     /// The password could not be checked, or no broker answered.
     Failed,
+    /// The user has closed the client before the answer.
+    Abandoned,
 }
 
 /// A session that has started.
@@ -91,7 +97,52 @@ pub struct Session {
     pub ended: Duration,
 }
 
+/// What `status` and `doctor` show at one broker.
+#[derive(Clone, Debug)]
+pub struct Status {
+    /// When it was taken.
+    pub at: Duration,
+    /// The broker that was asked.
+    pub broker: HostName,
+    /// Servers that would take sessions, but are shown as not ready.
+    pub not_ready: Vec<HostName>,
+    /// Servers that logins avoid, because they have missed one.
+    pub suspect: Vec<HostName>,
+    /// Servers that the broker reaches only through another one.
+    pub relayed: Vec<HostName>,
+    /// The lines of `doctor`.
+    pub problems: Vec<Problem>,
+}
+
 impl History {
+    /// Ends a session, unless it has ended before.
+    pub fn end_session(&mut self, idx: usize, now: Duration) {
+        if let Some(session) = self.sessions.get_mut(idx) {
+            session.ended = session.ended.min(now);
+        }
+    }
+
+    /// Returns when the reservation for a session may have ended, if the session began only afterwards. That is the case after
+    /// a minute, or if its user has asked again after five seconds.
+    pub(super) fn lapse_of(&self, session: &Session) -> Option<Duration> {
+        let own = session.login;
+        let asked_again = self.logins.iter().filter(|other| {
+            other.user == own.user && other.ended >= own.begun + REPEATED && **other != own
+        });
+        let lapse = asked_again
+            .map(|other| other.begun)
+            .fold(own.begun + RESERVATION_LIFE, Duration::min);
+        (session.begun >= own.ended + REPEATED && session.begun > lapse).then_some(lapse)
+    }
+
+    /// Returns when the faults last changed before this time.
+    pub(super) fn last_change(&self, time: Duration) -> Option<Duration> {
+        self.conditions
+            .iter()
+            .map(|(at, _)| *at)
+            .rfind(|at| *at <= time)
+    }
+
     /// Returns the faults now.
     pub fn current(&self) -> Conditions {
         self.at(Duration::MAX).clone()
@@ -160,7 +211,7 @@ impl History {
         holds(self.at(from)) && during(&self.conditions, from, to).all(holds)
     }
 
-    fn at(&self, time: Duration) -> &Conditions {
+    pub(super) fn at(&self, time: Duration) -> &Conditions {
         static CALM: Conditions = Conditions(Vec::new());
         during(&self.conditions, time, time).next().unwrap_or(&CALM)
     }
@@ -222,3 +273,6 @@ fn during<T>(changes: &[(Duration, T)], from: Duration, to: Duration) -> impl It
     let later = changes.iter().skip(first.saturating_sub(1));
     later.take_while(move |(at, _)| *at <= to).map(|(_, it)| it)
 }
+
+/// Agents take an earlier request for a repetition, and a later one for a new attempt.
+const REPEATED: Duration = Duration::from_secs(5);

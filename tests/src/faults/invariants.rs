@@ -4,8 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use super::conditions::{Conditions, Fault};
-use super::history::{Answer, Client, History, Login, Session};
+use super::doctor;
+use super::history::{Answer, Client, History, Login, Session, Status};
 use super::knowledge::{may_look_dead, must_know, must_list, was_admitted};
+use super::people::Account;
 use super::schedule::{Profile, Schedule};
 use crate::lab::HostName;
 
@@ -27,7 +29,7 @@ pub struct Summary {
 /// A broken promise, and the earlier logins that show it.
 type Violation = (&'static str, Vec<Login>);
 
-/// Checks each login. The error names the seed and the broken promise, and has the relevant part of the history.
+/// Checks each login, and what operators have seen. The error names the seed and the broken promise, and has the relevant part of the history.
 #[expect(clippy::print_stdout, reason = "a rare exception is worth reading")]
 pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> {
     let mut summary = Summary::default();
@@ -56,6 +58,7 @@ pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> 
             }
         }
     }
+    doctor::check(schedule, history)?;
     Ok(summary)
 }
 
@@ -69,18 +72,127 @@ struct Case<'a> {
 impl Case<'_> {
     fn check(&self) -> Result<(), Violation> {
         self.check_client()?;
+        self.check_reason()?;
         match self.login.answer {
             Answer::New(server) => {
                 self.check_own_desktop()?;
+                self.check_reload(server)?;
                 self.check_limits(server)
             }
-            Answer::NoServer if self.schedule.has_slow_agents || self.was_overloaded() => Ok(()),
-            Answer::NoServer if self.may_want_too_much() => Ok(()),
+            Answer::Resume(server, _) => self.check_profile_of_desktop(server),
+            Answer::NoServer | Answer::TryAgain
+                if self.schedule.has_slow_agents || self.was_overloaded() =>
+            {
+                Ok(())
+            }
+            Answer::TryAgain
+                if self.always(RECOVERY, Conditions::is_only_slow) && !self.is_unproven() =>
+            {
+                Err(("a user had to wait for a server that works", Vec::new()))
+            }
+            Answer::NoServer if self.may_want_too_much() || self.is_unproven() => Ok(()),
             Answer::NoServer if self.is_calm(RESERVATION) && self.has_room(0) => {
                 Err(("a user was refused although there was room", Vec::new()))
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks that `doctor` shows why there is no server, unless a limit or the user's wish is the reason. It takes up to a
+    /// minute to report a fault. [`Answer::TryAgain`] tells the user the reason.
+    fn check_reason(&self) -> Result<(), Violation> {
+        let Self { history, login, .. } = *self;
+        let is_steady = history
+            .last_change(login.ended)
+            .is_none_or(|at| at + RESERVATION <= login.begun);
+        let is_next = |status: &&Status| status.broker == login.broker && status.at > login.ended;
+        let next =
+            history.statuses.iter().find(is_next).filter(|status| {
+                history.last_change(status.at) == history.last_change(login.ended)
+            });
+        let is_unexplained = login.answer == Answer::NoServer
+            && is_steady
+            && next.is_some_and(|status| status.problems.is_empty())
+            && !self.may_want_too_much()
+            && !self.was_overloaded()
+            && self.has_room_on(0, |_| true);
+        if is_unexplained {
+            return Err((
+                "neither the user nor doctor knows why a login was refused",
+                Vec::new(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that a request that is repeated within seconds gets the same server, where a desktop may be starting.
+    fn check_reload(&self, server: HostName) -> Result<(), Violation> {
+        let Self { history, login, .. } = *self;
+        let is_first = |first: &&Login| {
+            first.user == login.user
+                && first.profile == login.profile
+                && first.ended + Duration::from_millis(250) <= login.begun
+                && login.ended < first.begun + Duration::from_secs(4)
+        };
+        let firsts = history.logins.iter().filter(is_first);
+        let firsts: Vec<Login> = firsts
+            .filter(|first| matches!(first.answer, Answer::New(_)))
+            .copied()
+            .collect();
+        let is_other = !firsts.is_empty()
+            && firsts
+                .iter()
+                .all(|first| first.answer != Answer::New(server));
+        if self.schedule.people.is_some() && is_other && self.is_calm(RECOVERY) {
+            return Err(("a reload led to another server", firsts));
+        }
+        Ok(())
+    }
+
+    /// Checks that a browser gets no desktop of another profile, whose rules may be stricter.
+    fn check_profile_of_desktop(&self, server: HostName) -> Result<(), Violation> {
+        let Self { history, login, .. } = *self;
+        let is_offered = |it: &&Session| {
+            it.login.user == login.user
+                && it.server == server
+                && it.begun <= login.ended
+                && it.ended.saturating_add(NOTICE) >= login.begun
+        };
+        let is_foreign = |it: &Session| {
+            it.login.profile != login.profile
+                && it.begun + NOTICE <= login.begun
+                && was_admitted(history, &it.login)
+                && self.was_saved(it)
+                && !self.may_be_overtaken(it)
+        };
+        let offered: Vec<&Session> = history.sessions.iter().filter(is_offered).collect();
+        let is_checked = login.client.is_browser() && self.is_calm(RECOVERY) && !offered.is_empty();
+        if is_checked && offered.iter().all(|it| is_foreign(it)) {
+            let logins = offered.iter().map(|it| it.login).collect();
+            return Err(("a browser got the desktop of another profile", logins));
+        }
+        Ok(())
+    }
+
+    fn is_unproven(&self) -> bool {
+        self.schedule.account(self.login.user) == Account::Unproven
+    }
+
+    /// Returns whether a session had its slot before the user of this login got one. A session that begins after its
+    /// reservation has ended has none in between.
+    fn had_slot(&self, session: &Session) -> bool {
+        let login = self.login;
+        let own = self
+            .history
+            .logins
+            .iter()
+            .filter(|it| it.user == login.user);
+        let reserving = own.filter(|it| it.ended + RESERVATION >= login.begun);
+        let first_asked = reserving
+            .map(|it| it.begun)
+            .fold(login.begun, Duration::min);
+        let lapse = self.history.lapse_of(session);
+        lapse.is_none_or(|lapse| login.ended < lapse || session.begun + NOTICE <= first_asked)
     }
 
     /// Checks that the client can use the answer.
@@ -153,6 +265,7 @@ impl Case<'_> {
             .sessions
             .iter()
             .filter(|it| it.login.ended <= login.ended && it.ended > login.ended && !is_same(it))
+            .filter(|it| self.had_slot(it))
             // Limits count only sessions that an agent has admitted.
             .filter(|it| !schedule.is_legacy(it.server));
         let within = |max: u32, promise, counts: &dyn Fn(&Session) -> bool| {
@@ -262,7 +375,8 @@ impl Case<'_> {
         let checks_passwords = self.always(Duration::ZERO, |it| {
             !it.has(&Fault::KillAuthservice(broker)) && !it.has(&Fault::StallAuthservice(broker))
         });
-        if self.may_want_too_much() {
+        if self.may_want_too_much() || self.is_unproven() || self.login.answer == Answer::Abandoned
+        {
             return false;
         }
         let mut desktops = self.own_desktops().peekable();
@@ -284,12 +398,18 @@ impl Case<'_> {
                     && it.connects(self.login.broker, *other)
                     && it.connects(*other, server)
             };
-            it.works(server) && self.schedule.shape.brokers().iter().any(reaches)
+            it.works(server)
+                && !it.has(&Fault::NoAccounts(server))
+                && self.schedule.shape.brokers().iter().any(reaches)
         })
     }
 
     /// Returns whether all limits certainly left a place for this login, and `margin` more.
     fn has_room(&self, margin: usize) -> bool {
+        self.has_room_on(margin, |server| self.is_reachable(server))
+    }
+
+    fn has_room_on(&self, margin: usize, is_usable: impl Fn(HostName) -> bool) -> bool {
         let Self {
             schedule,
             history,
@@ -302,7 +422,7 @@ impl Case<'_> {
         let takes_it = |server: HostName| {
             login.profile.has(server)
                 && self.suits_client(server)
-                && self.is_reachable(server)
+                && is_usable(server)
                 && !history.was_drained(server, login.begun.saturating_sub(NOTICE), login.ended)
                 && fits(schedule.max_of_server, margin, &|it| it.1 == server)
         };
@@ -319,17 +439,19 @@ impl Case<'_> {
         let Self { history, login, .. } = *self;
         let others = history.logins.iter();
         let others = others.filter(|it| *it != login && it.begun <= login.ended);
-        let held = others.filter_map(|other| {
-            let (server, session) = match other.answer {
-                Answer::New(server) => (
-                    server,
-                    history.sessions.iter().find(|it| it.login == *other),
-                ),
-                Answer::Resume(_, server) => (server?, None),
-                _ => return None,
+        let held = others.flat_map(|other| {
+            let servers = match other.answer {
+                Answer::New(server) | Answer::Resume(_, Some(server)) => vec![server],
+                Answer::Abandoned => self.schedule.shape.servers(),
+                _ => Vec::new(),
             };
+            let session = history.sessions.iter().find(|it| it.login == *other);
             let until = session.map_or(other.ended + RESERVATION, |it| it.ended);
-            (until.saturating_add(NOTICE) >= login.begun).then_some((*other, server))
+            let is_held = until.saturating_add(NOTICE) >= login.begun;
+            servers
+                .into_iter()
+                .filter(move |_| is_held)
+                .map(|server| (*other, server))
         });
         held.collect()
     }

@@ -15,6 +15,13 @@ pub(super) fn must_know(history: &History, shape: Shape, login: &Login, session:
     let is_passed_on = was_admitted(history, &session.login);
     // The replicas that know it, and since when.
     let mut knowing = BTreeMap::from([(placer, admitted)]);
+    // Without its reservation, only the agent can tell of a session.
+    if history
+        .lapse_of(session)
+        .is_some_and(|lapse| lapse <= login.ended)
+    {
+        knowing.clear();
+    }
     let mut last = session.login.begun;
     let mut now = admitted.min(login.begun);
     loop {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::conditions::{Fault, Packets};
+use super::people::{Account, People};
 use crate::lab::HostName;
 
 /// The size of a run.
@@ -41,6 +42,8 @@ pub struct Schedule {
     pub shares_the_machine: bool,
     /// None if all clients are X2Go Client, and all servers have our agent.
     pub mix: Option<Mix>,
+    /// None if users log in every few seconds, and always use the answer at once.
+    pub people: Option<People>,
     /// Sorted by their times.
     pub steps: Vec<(Duration, Step)>,
 }
@@ -167,6 +170,7 @@ impl Schedule {
             has_slow_agents: false,
             shares_the_machine: false,
             mix: None,
+            people: None,
             steps,
         }
     }
@@ -196,6 +200,80 @@ impl Schedule {
             mix: Some(mix),
             ..plain
         }
+    }
+
+    /// Lets people use this farm, whose servers all get our agent. A third of the runs has no faults. In the others, faults
+    /// are of more kinds and further apart, and all of them end.
+    #[must_use]
+    pub fn with_people(self) -> Self {
+        let rng = &mut Rng::with_seed(self.seed.rotate_left(32) ^ 1);
+        let shape = self.shape;
+        let end = Duration::from_secs(shape.seconds);
+        let mut steps = Vec::new();
+        let mut at = if self.seed.is_multiple_of(3) {
+            end
+        } else {
+            CALM_START
+        };
+        while at < end {
+            let victims =
+                [shape.brokers(), shape.servers()].map(|hosts| rng.choice(hosts).unwrap_or(FIRST));
+            let mut last_end = at;
+            for _ in 0..rng.u8(1..=2) {
+                let fault = if rng.bool() {
+                    random_fault(rng, shape, victims)
+                } else {
+                    quiet_fault(rng, victims)
+                };
+                let longest = match fault {
+                    Fault::NewAddress(_) => 4,
+                    _ => shape.longest_fault,
+                };
+                let begin = at + Duration::from_millis(rng.u64(0..3000));
+                let over = end.min(begin + Duration::from_millis(rng.u64(1000..longest * 1000)));
+                if begin < over {
+                    steps.extend([
+                        (begin, Step::Begin(fault.clone())),
+                        (over, Step::End(fault)),
+                    ]);
+                }
+                last_end = last_end.max(over);
+            }
+            at = last_end + Duration::from_millis(rng.u64(500..shape.longest_fault * 1000));
+        }
+        steps.sort_by_key(|(at, _)| *at);
+        Self {
+            has_slow_agents: false,
+            mix: self.mix.map(|mix| Mix {
+                legacy_servers: Vec::new(),
+                failing_check: None,
+                ..mix
+            }),
+            people: Some(People::new(rng, shape)),
+            steps,
+            ..self
+        }
+    }
+
+    /// Returns the state of a user's account.
+    pub fn account(&self, user: u16) -> Account {
+        let people = self.people.as_ref();
+        let broken = people.and_then(|people| people.accounts.get(usize::from(user)));
+        broken.copied().unwrap_or(Account::Sound)
+    }
+
+    /// Returns whether the program of a profile ends at once.
+    pub fn is_broken(&self, profile: Profile) -> bool {
+        self.people
+            .as_ref()
+            .is_some_and(|people| people.broken_profile == Some(profile))
+    }
+
+    /// Returns the time that the distance of a host adds to its round trip.
+    pub fn distance_of(&self, host: HostName) -> Duration {
+        let far = self.people.as_ref().and_then(|people| people.far_server);
+        far.filter(|(server, _)| *server == host)
+            .map_or(Duration::ZERO, |(_, time)| time)
     }
 
     /// Returns whether a server has the agent of x2gobroker 0.0.4.3.
@@ -246,6 +324,17 @@ fn random_fault(rng: &mut Rng, shape: Shape, [broker, server]: [HostName; 2]) ->
         21 => Fault::FullDisk(host),
         22 => Fault::KillAuthservice(broker),
         _ => Fault::StallAuthservice(broker),
+    }
+}
+
+/// Returns a fault after which all programs still run, and all links work.
+fn quiet_fault(rng: &mut Rng, [broker, server]: [HostName; 2]) -> Fault {
+    let host = if rng.u8(0..3) == 0 { broker } else { server };
+    match rng.u8(0..6) {
+        0 | 1 => Fault::Delay(host, Duration::from_millis(rng.u64(100..500))),
+        2 | 3 => Fault::NewAddress(host),
+        4 => Fault::NoAccounts(server),
+        _ => Fault::Crashes(server),
     }
 }
 
