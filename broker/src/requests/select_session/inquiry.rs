@@ -178,7 +178,7 @@ impl<'a> Inquiry<'a> {
             return Continue(Ok(admission));
         };
         records.retain(|record| suits_client(facts, server.view, record));
-        if records.is_empty() && attempt.only_existing {
+        if records.is_empty() && self.question == Question::Session {
             admission.verdict = Verdict::Refused(Refusal::NoSession);
         } else if records.is_empty() {
             // Only once: `AgentLink::admit` answers `only_new` without sessions, whatever the agent says.

@@ -203,6 +203,16 @@ fn limit_of_a_user_counts_all_servers_whose_hosts_are_alive() {
 
 #[test]
 fn limit_of_a_profile_counts_sessions_reservations_and_logins_under_way() {
+    check(
+        "profile-limit=1 browser",
+        &[
+            ("s1 other-profile; s2 bob", "compete: none => limit"),
+            (
+                "s1 other-profile reserved; s2 bob",
+                "compete: none, admit s1 existing: suspended, admit s1 new existing: slot => new on s1",
+            ),
+        ],
+    );
     check("profile-limit=0", &[("s1", "compete: none => limit")]);
     check(
         "profile-limit=2",
