@@ -251,21 +251,14 @@ impl Case<'_> {
 
     /// Returns how many reservations the limited profile may have.
     fn n_reserved(&self) -> usize {
-        let may_reserve = |login: &&Login| {
+        let is_open = |(login, _): &(Login, HostName)| {
+            let is_used = |it: &Session| it.login == *login && it.begun <= self.status.at;
             login.profile == Profile::Limited
-                && matches!(
-                    login.answer,
-                    Answer::New(_) | Answer::Resume(_, Some(_)) | Answer::Abandoned
-                )
-                && !self
-                    .history
-                    .sessions
-                    .iter()
-                    .any(|it| it.login == **login && it.begun <= self.status.at)
+                && (login.begun..=login.ended + RESERVATION_LIFE + LAG).contains(&self.status.at)
+                && !self.history.sessions.iter().any(is_used)
         };
-        self.logins_since(self.before(RESERVATION_LIFE + LAG))
-            .filter(may_reserve)
-            .count()
+        let reservations = self.history.reservations(&self.schedule.shape.servers());
+        reservations.into_iter().filter(is_open).count()
     }
 
     fn logins_since(&self, since: Duration) -> impl Iterator<Item = &Login> {

@@ -135,6 +135,34 @@ impl History {
         (session.begun >= own.ended + REPEATED && session.begun > lapse).then_some(lapse)
     }
 
+    /// Returns each login with each of these servers on which it may have made or renewed a reservation.
+    pub(super) fn reservations(&self, servers: &[HostName]) -> Vec<(Login, HostName)> {
+        let mut all: Vec<(Login, HostName)> = Vec::new();
+        for login in &self.logins {
+            let has_unused = |server: HostName| {
+                all.iter().any(|(earlier, reserved)| {
+                    let is_used = |it: &Session| it.login == *earlier && it.begun < login.begun;
+                    (earlier.user, *reserved) == (login.user, server)
+                        && earlier.ended + RESERVATION_LIFE >= login.begun
+                        && !self.sessions.iter().any(is_used)
+                })
+            };
+            let reserved = match login.answer {
+                Answer::New(server) | Answer::Resume(_, Some(server)) => vec![server],
+                // The user may choose a new session instead.
+                Answer::Resume(server, None)
+                    if login.client == Client::X2Go && has_unused(server) =>
+                {
+                    vec![server]
+                }
+                Answer::Abandoned => servers.to_vec(),
+                _ => Vec::new(),
+            };
+            all.extend(reserved.into_iter().map(|server| (*login, server)));
+        }
+        all
+    }
+
     /// Returns when the faults last changed before this time.
     pub(super) fn last_change(&self, time: Duration) -> Option<Duration> {
         self.conditions

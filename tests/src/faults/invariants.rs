@@ -33,8 +33,10 @@ type Violation = (&'static str, Vec<Login>);
 #[expect(clippy::print_stdout, reason = "a rare exception is worth reading")]
 pub fn check(schedule: &Schedule, history: &History) -> Result<Summary, String> {
     let mut summary = Summary::default();
+    let reservations = &history.reservations(&schedule.shape.servers());
     for login in &history.logins {
         let case = Case {
+            reservations,
             schedule,
             history,
             login,
@@ -67,6 +69,8 @@ struct Case<'a> {
     schedule: &'a Schedule,
     history: &'a History,
     login: &'a Login,
+    /// See [`History::reservations`].
+    reservations: &'a [(Login, HostName)],
 }
 
 impl Case<'_> {
@@ -414,6 +418,7 @@ impl Case<'_> {
             schedule,
             history,
             login,
+            ..
         } = *self;
         let taken = self.places();
         let fits = |max: u32, margin, counts: &dyn Fn(&(Login, HostName)) -> bool| {
@@ -437,23 +442,14 @@ impl Case<'_> {
     /// Returns the places that other logins may have held at some time during this one.
     fn places(&self) -> Vec<(Login, HostName)> {
         let Self { history, login, .. } = *self;
-        let others = history.logins.iter();
-        let others = others.filter(|it| *it != login && it.begun <= login.ended);
-        let held = others.flat_map(|other| {
-            let servers = match other.answer {
-                Answer::New(server) | Answer::Resume(_, Some(server)) => vec![server],
-                Answer::Abandoned => self.schedule.shape.servers(),
-                _ => Vec::new(),
-            };
+        let is_held = |(other, _): &(Login, HostName)| {
             let session = history.sessions.iter().find(|it| it.login == *other);
             let until = session.map_or(other.ended + RESERVATION, |it| it.ended);
-            let is_held = until.saturating_add(NOTICE) >= login.begun;
-            servers
-                .into_iter()
-                .filter(move |_| is_held)
-                .map(|server| (*other, server))
-        });
-        held.collect()
+            other != login
+                && other.begun <= login.ended
+                && until.saturating_add(NOTICE) >= login.begun
+        };
+        self.reservations.iter().copied().filter(is_held).collect()
     }
 
     fn report(&self, (promise, mut logins): Violation) -> String {
