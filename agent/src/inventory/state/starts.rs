@@ -1,6 +1,7 @@
 //! What became of the users whom this server admitted: whether they got a session, and whether it lasted.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::time::{Duration, Instant};
 
 use proto::{
@@ -133,8 +134,9 @@ impl Starts {
         self.failed
             .retain(|failure| age(failure.begun) < life(failure.sign));
         self.stopped.retain(|_, at| age(*at) < EXCUSED);
-        let has_lasted = |_: &SessionId, start: &mut Start| age(start.begun) >= START_SETTLED;
-        let lasted: Vec<_> = self.young.extract_if(.., has_lasted).collect();
+        let all = mem::take(&mut self.young).into_iter();
+        let (young, lasted) = all.partition(|(_, start)| age(start.begun) < START_SETTLED);
+        self.young = young;
         for (_, start) in lasted {
             self.failed
                 .retain(|failure| failure.start.user != start.user);

@@ -243,7 +243,7 @@ impl Feed {
             }
             FarmEvent::UserRefused(node, user, fault) => {
                 self.state.change(&node, now, |server| {
-                    server.refused_users.add(user, fault, now)
+                    server.refused_users.add(user, fault, now);
                 });
             }
             FarmEvent::UserServed(node, user) => {
