@@ -156,7 +156,7 @@ impl Farm<'_> {
         match fault {
             Fault::PowerCut(host) => self.write_sessions(*host),
             Fault::NewAddress(host) => {
-                *self.wires.moves.lock().unwrap().entry(*host).or_default() += 1
+                *self.wires.moves.lock().unwrap().entry(*host).or_default() += 1;
             }
             _ => {}
         }

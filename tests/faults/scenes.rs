@@ -342,7 +342,8 @@ fn delay(millis: u64) -> Fault {
 
 fn play(schedule: &Schedule, script: impl AsyncFnOnce(&Farm<'_>)) -> History {
     let history = runtime().block_on(run_with(schedule, script));
-    check(schedule, &history).unwrap_or_else(|why| panic!("{why}"));
+    let violation = check(schedule, &history).err().unwrap_or_default();
+    assert!(violation.is_empty(), "{violation}");
     history
 }
 

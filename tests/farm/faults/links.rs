@@ -84,7 +84,8 @@ const DELAY: &str = r#"
         }
         while (@queue and $queue[0][0] <= time) {
             my $packet = (shift @queue)->[1];
-            send($raw, $packet, 0, pack_sockaddr_in(0, substr($packet, 16, 4)));
+            my $to = unpack('x16 a4', $packet);
+            send($raw, $packet, 0, pack_sockaddr_in(0, $to));
         }
     }
 "#;
