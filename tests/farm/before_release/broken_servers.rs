@@ -128,10 +128,20 @@ fn log_in(site: &LabSite, user: &str, key: &str) -> (String, bool) {
         return (name.to_owned(), false);
     };
     assert!(started.contains(user), "{started}");
-    // Without a client, the desktop would start only after a minute. If it crashes, the session ends at once.
     let has_desktop = !site
         .script(server, "grep sleep /usr/bin/mate-session || :")
         .is_empty();
+    // Without a client, the desktop would start only after a minute. With one, its crash ends the session at once.
+    if !has_desktop {
+        let id = started.trim();
+        wait_until(|| {
+            let sessions = operate_farm(&site.lab, &["--json", "sessions"]);
+            Progress::when(sessions.contains(id), || sessions)
+        });
+        site.lab
+            .exec(server, user, &["x2goterminate-session", id])
+            .unwrap();
+    }
     wait_until(|| {
         let listed = site.lab.sessions(server, user).unwrap();
         let runs = listed.iter().any(|session| session.state == "R");
