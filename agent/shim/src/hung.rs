@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::Read as _;
+use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -22,18 +23,38 @@ pub(crate) fn kill_session(_: &Dropped, id: &SessionId) -> Result<(), Refusal> {
             // Not a process.
             continue;
         };
-        let mut command_line = Vec::new();
-        // A process that has just ended has none.
-        if let Ok(file) = File::open(process.path().join("cmdline")) {
-            let _ended = file.take(MAX_BYTES).read_to_end(&mut command_line);
-        }
-        let mut arguments = command_line.split(|byte| *byte == 0);
-        if arguments.any(|argument| argument == session.as_bytes()) {
+        let command_line = read_start(&process.path().join("cmdline"));
+        let mut arguments = command_line.split('\0');
+        if arguments.any(|argument| argument == session) {
+            let display = arguments.find_map(|argument| argument.strip_prefix(':')?.parse().ok());
+            if let Some(display) = display {
+                free_display(&process.path(), number, display);
+            }
             // Fails for processes of other users.
             let _ = kill(Pid::from_raw(number), Signal::SIGKILL);
         }
     }
     Ok(())
+}
+
+/// Removes the lock and the socket of a process's display. After a kill they would stay, and the next user's x2goagent
+/// could not remove them. The process may have a `/tmp` of its own, which only its user can reach.
+fn free_display(process: &Path, number: i32, display: u32) {
+    let tmp = process.join("root/tmp");
+    let lock = tmp.join(format!(".X{display}-lock"));
+    if read_start(&lock).trim().parse() == Ok(number) {
+        let _ = fs::remove_file(tmp.join(format!(".X11-unix/X{display}")));
+        let _ = fs::remove_file(lock);
+    }
+}
+
+/// Returns an empty text if the file can't be read, as that of a process that has just ended.
+fn read_start(path: &Path) -> String {
+    let mut bytes = Vec::new();
+    if let Ok(file) = File::open(path) {
+        let _ended = file.take(MAX_BYTES).read_to_end(&mut bytes);
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Far longer than the command line of x2goagent. Users can make theirs some megabytes long.
