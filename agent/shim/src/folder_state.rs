@@ -1,5 +1,7 @@
 //! Whether a login could create its files in a folder.
 
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 
 use nix::errno::Errno;
@@ -14,7 +16,7 @@ pub enum FolderState {
     Missing,
     /// This process may not look at it, for example without a Kerberos ticket.
     Hidden,
-    /// Its file system has no room.
+    /// Its file system has no room, or none for this user.
     Full,
     /// Its file system can't be changed.
     ReadOnly,
@@ -43,6 +45,26 @@ impl FolderState {
             Self::Full
         } else {
             Self::Usable
+        }
+    }
+
+    /// Like [`Self::of`], but also finds a user who is over quota. Only an attempt to write shows that on all file
+    /// systems, so this creates a file, and removes it at once.
+    pub fn of_home(home: &Path) -> Self {
+        let write = || {
+            let path = home.join(format!(".x2gobroker-probe-{}", std::process::id()));
+            let mut file = File::create_new(&path)?;
+            fs::remove_file(path)?;
+            file.write_all(&[0; PROBE_BYTES])?;
+            // NFS reports the error only now.
+            file.sync_data()
+        };
+        match Self::of(home) {
+            Self::Usable => match write().map_err(|error| error.kind()) {
+                Err(ErrorKind::QuotaExceeded | ErrorKind::StorageFull) => Self::Full,
+                Ok(()) | Err(_) => Self::Usable,
+            },
+            other => other,
         }
     }
 
@@ -75,3 +97,5 @@ impl FolderState {
 /// x2goserver writes some kilobytes in a dozen files to start a session.
 const MIN_BYTES: u64 = 256 * 1024;
 const MIN_FILES: u64 = 16;
+/// More than file systems store in an inode.
+const PROBE_BYTES: usize = 4096;

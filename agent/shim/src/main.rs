@@ -175,7 +175,7 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
         }
         Task::CheckAccount => run(Program::ShowAge, &["--list", "--", &target.account().name]),
         Task::CheckHome | Task::CreateHome => {
-            print(&[OK, FolderState::of(&target.account().home).line()])
+            print(&[OK, FolderState::of_home(&target.account().home).line()])
         }
         // As x2gobroker 0.0.4.3 does.
         Task::Unknown => Ok(()),
