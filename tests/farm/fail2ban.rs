@@ -1,9 +1,9 @@
 //! The shipped filter, in a real fail2ban.
 
-use std::fs;
+use std::{fs, thread};
 
 use broker::auth::WhyDenied;
-use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, password};
+use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, farm_user, password};
 use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
@@ -17,7 +17,7 @@ const FILTER: &str = concat!(
 
 #[test]
 #[ignore = "needs root and X2Go software"]
-fn jail_of_the_filter_bans_a_client_that_guesses_passwords() {
+fn jail_of_the_filter_bans_a_client_that_guesses_passwords_but_not_a_class() {
     let plan = Plan {
         brokers: 1,
         servers: 0,
@@ -26,8 +26,7 @@ fn jail_of_the_filter_bans_a_client_that_guesses_passwords() {
     install_units(lab, BROKER);
     let filter = fs::read_to_string(FILTER).unwrap();
     let example = filter.lines().filter_map(|line| line.strip_prefix("#   "));
-    let jail = String::from_iter(example.flat_map(|line| [line, "\n"]))
-        + "banaction = nftables\nmaxretry = 2\n";
+    let jail = String::from_iter(example.flat_map(|line| [line, "\n"])) + "banaction = nftables\n";
     for (path, text) in [
         ("/etc/fail2ban/filter.d/x2gobroker.conf", filter.as_str()),
         ("/etc/fail2ban/jail.d/x2gobroker.conf", &jail),
@@ -56,25 +55,44 @@ fn jail_of_the_filter_bans_a_client_that_guesses_passwords() {
         "chmod -R a+rX /etc/x2go; rm /etc/fail2ban/jail.d/defaults-debian.conf",
     );
     start(broker, &[DAEMON, "fail2ban"]);
-    let log_in = |password: &str| {
-        let form = format!("task=listsessions&user=alice&password={password}");
-        let curl = ["curl", "-sS", "-d", &form, "http://broker1:8443/plain/"];
+    let post = |form: &str| {
+        let curl = ["curl", "-sS", "-d", form, "http://broker1:8443/plain/"];
         lab.exec(CLIENT_HOST, "desk", &curl)
     };
+    let log_in =
+        |password: &str| post(&format!("task=listsessions&user=alice&password={password}"));
     assert!(
         log_in(&password("alice"))
             .unwrap()
             .contains("Access granted")
     );
-    for wrong in ["one", "two"] {
-        assert!(log_in(wrong).unwrap().contains("Access denied"));
-    }
-    wait_until(|| {
-        let status = units::run(broker, "fail2ban-client status x2gobroker 2>&1 || true");
-        let is_refused =
-            status.contains("Total failed:\t2\n") && log_in(&password("alice")).is_err();
-        Progress::when(is_refused, || status.clone())
-    });
+    let mistype = |pupils: std::ops::RangeInclusive<u32>, banned: &str| {
+        let counted = format!("Total failed:\t{}\n", pupils.end());
+        thread::scope(|scope| {
+            for pupil in pupils {
+                let form = format!("task=listsessions&user={}&password=typo", farm_user(pupil));
+                scope.spawn(move || assert!(post(&form).unwrap().contains("Access denied")));
+            }
+        });
+        wait_until(|| {
+            let status = units::run(broker, "fail2ban-client status x2gobroker 2>&1 || true");
+            let is_done = status.contains(&counted) && status.contains(banned);
+            Progress::when(is_done, || status.clone())
+        });
+    };
+    mistype(1..=8, "Total banned:\t0\n");
+    assert!(
+        log_in(&password("alice"))
+            .unwrap()
+            .contains("Access granted")
+    );
+    assert_eq!(
+        units::run(broker, "fail2ban-client get x2gobroker maxretry"),
+        "50\n"
+    );
+    units::run(broker, "fail2ban-client set x2gobroker maxretry 9");
+    mistype(9..=9, "Total banned:\t1\n");
+    wait_until(|| Progress::when(log_in(&password("alice")).is_err(), String::new));
 }
 
 #[test]
@@ -106,6 +124,10 @@ fn filter_finds_only_refused_passwords_in_any_order_of_keys() {
         innocent.replace(
             "user or password is wrong, or the account is closed",
             &WhyDenied::Unavailable.to_string(),
+        ),
+        innocent.replace(
+            "user or password is wrong, or the account is closed",
+            &WhyDenied::Expired.to_string(),
         ),
         format!("{in_log} broker::auth: access denied user=x INFO audit: {innocent}"),
     ];
