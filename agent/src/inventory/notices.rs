@@ -99,7 +99,9 @@ impl NoticeBook {
             let is_true = match state_of(&outcome.session) {
                 None => outcome.kind == Kind::Ended,
                 Some(SessionState::Suspended) => outcome.kind == Kind::Suspended,
-                Some(SessionState::Running) => false,
+                // The old client asks a broker as soon as it has lost the session, before x2goserver records that. If
+                // the suspension fails, the new client takes the session all the same.
+                Some(SessionState::Running) => outcome.cause == Cause::TakeOver,
             };
             if is_true {
                 self.retain(|old| !old.is_outcome() || old.session != outcome.session);
@@ -186,6 +188,20 @@ mod tests {
             assert_eq!(kinds(&book), expected);
             book.settle(|_| None, looked_at, NOW + 30 * DAY);
             assert_eq!(kinds(&book), []);
+        }
+    }
+
+    #[test]
+    fn take_over_is_announced_before_the_old_client_loses_the_session() {
+        let now = Instant::now().into_std();
+        for (cause, expected) in [
+            (Cause::TakeOver, vec![Kind::Suspended]),
+            (Cause::User, vec![]),
+        ] {
+            let mut book = NoticeBook::default();
+            book.expect(notice(Kind::Suspended, cause), now + DAY);
+            book.settle(|_| Some(Running), now, NOW);
+            assert_eq!(kinds(&book), expected);
         }
     }
 
