@@ -7,6 +7,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -38,6 +39,7 @@ use crate::notices::desktops::Desktops;
 use crate::notices::file::NoticeFile;
 use crate::notices::program::NoticeProgram;
 use crate::operations::{ACT_LIMIT, Operations};
+use crate::queue::Queue;
 use crate::service::farm_sessions::FarmSessions;
 use crate::service::tunnel::Tunnels;
 use crate::service::xpra::{XpraStarter, report_sessions};
@@ -183,6 +185,7 @@ impl App {
             node: node.clone(),
             inventory: inventory.clone(),
             steps,
+            queue: Queue::new(available_parallelism().map_or(1, usize::from)).into(),
             operations,
             desktops,
             limited_profiles: config.suspended_limits.profiles(),

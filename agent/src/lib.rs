@@ -31,6 +31,7 @@ pub mod inventory;
 pub mod keys;
 pub mod notices;
 pub mod operations;
+mod queue;
 pub mod screen;
 pub mod service;
 pub mod shim_client;

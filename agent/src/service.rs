@@ -12,10 +12,11 @@ mod operate;
 mod status;
 mod steps;
 pub mod tunnel;
+mod turn;
 pub mod watch;
 pub mod xpra;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use gossip::Members;
 use pki::Subject;
@@ -33,6 +34,7 @@ use crate::inventory::{self, Inventory, Refusal, Verdict};
 use crate::keys::Keys;
 use crate::notices::desktops::Desktops;
 use crate::operations::Operations;
+use crate::queue::Queue;
 use crate::steps::{Steps, lacks_account};
 use runtime::{Board, Clock};
 use status::ServiceError;
@@ -45,6 +47,8 @@ pub struct AgentService {
     pub(crate) node: NodeId,
     pub(crate) inventory: Inventory,
     pub(crate) steps: Steps,
+    /// The logins of browsers.
+    pub(crate) queue: Mutex<Queue>,
     pub(crate) operations: Operations,
     pub(crate) desktops: Desktops,
     /// The profiles that `suspended_session_limits` names. Only brokers know whether they exist.
@@ -224,6 +228,13 @@ impl v1::agent_server::Agent for AgentService {
         request: Request<v1::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         Ok(Response::new(self.try_watch(&request)?))
+    }
+
+    async fn take_turn(
+        &self,
+        request: Request<v1::TakeTurnRequest>,
+    ) -> Result<Response<v1::TakeTurnResponse>, Status> {
+        Ok(Response::new(self.try_take_turn(request).await?))
     }
 
     async fn set_drain(

@@ -103,6 +103,13 @@ impl Steps {
         of_user.or_else(|| self.first_failure(of_target.ok()??))
     }
 
+    /// Returns the step because of which sshd certainly refuses a user.
+    pub(crate) async fn refusal_of_sshd(&self, user: &Username) -> Option<StepResult> {
+        let failure = self.at_admission(user, Target::default()).await?;
+        let is_certain = failure.has_code(&Code::SshdRefuses) || failure.is_of(Step::Account);
+        is_certain.then_some(failure)
+    }
+
     /// Runs all steps for one user, in their order.
     pub(crate) async fn of_login(&self, user: &Username, target: Target) -> Vec<StepResult> {
         if !self.0.are_needed {

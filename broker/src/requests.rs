@@ -187,10 +187,13 @@ impl Broker {
             }
             Task::Other => Answer::Granted,
         };
-        let Granted { who, authid, .. } = login.granted;
+        let Granted {
+            who, authid, proof, ..
+        } = login.granted;
         Ok(Reply {
             who,
             authid,
+            proof,
             answer,
         })
     }

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::screen::{PROGRAM, SILENCE_LIMIT, STARTED, ScreenRequest};
-use proto::{PublicKey, SessionId, Username};
+use proto::screen::{PROGRAM, Report, SILENCE_LIMIT, ScreenRequest};
+use proto::{PublicKey, Username};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use russh::client::{Config, Handle, Handler, Msg};
 use russh::keys::ssh_key::private::Ed25519Keypair;
 use russh::keys::{PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
-use russh::{Channel, ChannelMsg, cipher};
+use russh::{Channel, ChannelMsg, Sig, cipher};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -36,11 +36,11 @@ pub(crate) struct Sshd {
     pub(crate) host_key: PublicKey,
 }
 
-/// A login to a server, in which the program runs. Dropping it ends both.
+/// A login to a server, in which the program runs. Dropping it ends both, but the desktop waits for another login.
 pub(crate) struct Screen {
     channel: Channel<Msg>,
     _connection: Handle<KnownHost>,
-    /// Output that followed the first line.
+    /// Output that followed the last report.
     unread: Bytes,
     /// The end of standard error.
     errors: Vec<u8>,
@@ -56,6 +56,8 @@ pub(crate) enum ScreenError {
     HostKey,
     #[error("sshd refused the login; its log says why")]
     Refused,
+    #[error("the session does not respond")]
+    Hangs,
     /// With the last words of the program, or of the user's shell.
     #[error("x2gobroker-screen failed: {0}")]
     Program(String),
@@ -106,32 +108,46 @@ impl Screen {
         login.map_err(russh::Error::from)?
     }
 
-    /// Returns the ID of the session once it is on the screen.
-    pub(crate) async fn show(&mut self, request: ScreenRequest) -> Result<SessionId, ScreenError> {
-        let failed = |why: &str| ScreenError::Program(why.to_owned());
-        let frame = request
-            .into_frame()
-            .ok_or_else(|| failed("the command is too long"))?;
+    pub(crate) async fn request(&self, request: ScreenRequest) -> Result<(), ScreenError> {
+        let frame = request.into_frame();
+        let frame = frame.ok_or_else(|| ScreenError::program("the command is too long"))?;
         // If the program has ended already, its output tells why.
         let _has_ended = self.send(&frame).await;
-        let first_line = async {
+        Ok(())
+    }
+
+    /// Returns the next report of the program, before VNC begins.
+    pub(crate) async fn next_report(&mut self) -> Result<Report, ScreenError> {
+        let reading = async {
             let mut output = Vec::new();
             while let Some(bytes) = self.receive().await {
                 output.extend(bytes);
-                if let Some((session, rest)) = split_first_line(&output) {
+                if let Some((report, rest)) = split_report(&output) {
                     self.unread = Bytes::copy_from_slice(rest);
-                    return Ok(session);
+                    return Ok(report);
                 }
                 if output.len() > MAX_GREETING_BYTES {
-                    return Err(failed("your shell prints too much at a login"));
+                    return Err(ScreenError::program(
+                        "your shell prints too much at a login",
+                    ));
                 }
             }
             Err(self
                 .failure()
-                .unwrap_or_else(|| failed("your account can't run programs there")))
+                .unwrap_or_else(|| ScreenError::program(NO_PROGRAMS)))
         };
-        let shown = timeout(START_LIMIT, first_line).await;
-        shown.unwrap_or_else(|_elapsed| Err(failed("the start takes too long")))
+        let report = timeout(START_LIMIT, reading).await;
+        report.unwrap_or_else(|_elapsed| Err(ScreenError::program("the start takes too long")))
+    }
+
+    /// Has the session suspended now, instead of waiting for another login.
+    pub(crate) async fn suspend(mut self) {
+        let ending = async {
+            // If sshd passes no signals on, the session is suspended some seconds later.
+            let _has_ended = self.channel.signal(Sig::TERM).await;
+            while self.receive().await.is_some() {}
+        };
+        let _too_late = timeout(SIGNAL_LIMIT, ending).await;
     }
 
     /// Returns the next output; None after the end. Nothing is lost if the call is cancelled.
@@ -159,20 +175,33 @@ impl Screen {
         Ok(sent.map_err(russh::Error::from)??)
     }
 
-    /// Returns why the output has ended; None if the session was suspended or has ended.
+    /// Returns why the output has ended; None if the session was suspended, has ended, or is in another browser.
     pub(crate) fn failure(&self) -> Option<ScreenError> {
         let errors = String::from_utf8_lossy(&self.errors);
-        let last = errors
-            .lines()
-            .last()
-            .unwrap_or("your account can't run programs there");
+        let last = errors.lines().last().unwrap_or(NO_PROGRAMS);
         match self.exit_code {
             Some(0) => None,
-            Some(_) => Some(ScreenError::Program(proto::reason_line(
+            Some(_) if self.has_reported(&Report::Hangs) => Some(ScreenError::Hangs),
+            Some(_) => Some(ScreenError::program(
                 last.trim_start_matches("x2gobroker-screen: "),
-            ))),
+            )),
             None => Some(russh::Error::Disconnect.into()),
         }
+    }
+
+    /// Returns whether the program has ended with this report.
+    pub(crate) fn has_reported(&self, report: &Report) -> bool {
+        let errors = String::from_utf8_lossy(&self.errors);
+        errors
+            .lines()
+            .filter_map(Report::parse)
+            .any(|found| found == *report)
+    }
+}
+
+impl ScreenError {
+    pub(crate) fn program(why: &str) -> Self {
+        Self::Program(proto::reason_line(why))
     }
 }
 
@@ -229,23 +258,27 @@ fn config() -> Arc<Config> {
     Arc::new(config)
 }
 
-/// Returns the session in the program's first line, and the output after it.
-fn split_first_line(output: &[u8]) -> Option<(SessionId, &[u8])> {
-    let mut windows = output.windows(STARTED.len());
-    let start = windows.position(|text| text == STARTED.as_bytes())?;
-    let mut parts = output
-        .get(start + STARTED.len()..)?
-        .splitn(2, |byte| *byte == b'\n');
-    let (session, rest) = (parts.next()?, parts.next()?);
-    Some((SessionId::parse(str::from_utf8(session).ok()?).ok()?, rest))
+/// Returns the first report in a complete line, and the output after it.
+fn split_report(mut output: &[u8]) -> Option<(Report, &[u8])> {
+    loop {
+        let mut parts = output.splitn(2, |byte| *byte == b'\n');
+        let line = String::from_utf8_lossy(parts.next()?);
+        output = parts.next()?;
+        if let Some(report) = Report::parse(&line) {
+            return Some((report, output));
+        }
+    }
 }
 
+const NO_PROGRAMS: &str = "your account can't run programs there";
+/// The program ends within milliseconds.
+const SIGNAL_LIMIT: Duration = Duration::from_secs(2);
 /// A server of the mesh accepts a connection within milliseconds.
 const DIRECT_LIMIT: Duration = Duration::from_secs(2);
 /// Includes PAM, which may mount a home folder.
 const LOGIN_LIMIT: Duration = Duration::from_secs(30);
 /// Longer than the limits of the program, which can tell which step is slow.
-const START_LIMIT: Duration = Duration::from_secs(130);
+const START_LIMIT: Duration = Duration::from_secs(200);
 /// Two records of TLS hold it with its frame. Buffers whose size is a multiple of a page are slow to copy on AMD processors.
 const MAX_PACKET_BYTES: u32 = 32_000;
 /// If a browser is slow, the server waits.
@@ -256,14 +289,17 @@ const MAX_ERROR_BYTES: usize = 1024;
 
 #[cfg(test)]
 mod tests {
-    use super::split_first_line;
+    use super::split_report;
 
     #[test]
-    fn first_line_is_found_after_the_output_of_a_shell() {
-        let output = b"Welcome!x2gobroker-screen shows ann-50-1_stDMATE_dp24\nRFB 003.008\n";
-        let (session, rest) = split_first_line(output).unwrap();
-        assert_eq!(session.as_str(), "ann-50-1_stDMATE_dp24");
+    fn report_is_found_after_the_output_of_a_shell() {
+        let output = b"Hello\n\xff!x2gobroker-screen shows ann-50-1_stDMATE_dp24\nRFB 003.008\n";
+        let (report, rest) = split_report(output).unwrap();
+        assert_eq!(
+            report.to_string(),
+            "x2gobroker-screen shows ann-50-1_stDMATE_dp24"
+        );
         assert_eq!(rest, b"RFB 003.008\n");
-        assert!(split_first_line(&output[..40]).is_none());
+        assert!(split_report(&output[..40]).is_none());
     }
 }

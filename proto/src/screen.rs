@@ -1,9 +1,11 @@
 //! The protocol between a replica and `x2gobroker-screen`, which sshd runs for the user of a browser.
 //!
-//! The replica sends a [`ScreenRequest`] after its length in two bytes, and then the browser's side of VNC (RFC 6143).
+//! The broker sends a [`ScreenRequest`] after its length in two bytes. The program writes a [`Report`] per line. After
+//! [`Report::Shows`], both sides continue with VNC (RFC 6143).
 //!
-//! The program writes one line, [`STARTED`] and the session ID, and then the server's side of VNC. It exits with 0
-//! when the session is suspended or has ended. Otherwise, its standard error has the reason.
+//! The program exits with 0 when the session is suspended or has ended, or after [`Report::Replaced`]. Otherwise, its
+//! standard error has the reason. If its input ends, the session keeps running for [`LINGER`]. SIGTERM suspends the
+//! session at once.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,12 +14,14 @@ use std::time::Duration;
 use prost::Message as _;
 
 use crate::v1::screen_request::Session as WireSession;
-use crate::{SessionRecord, WireError, v1};
+use crate::{SessionId, SessionRecord, WireError, v1};
 
 /// The path of the program on X2Go servers.
 pub const PROGRAM: &str = "/usr/lib/x2gobroker/x2gobroker-screen";
-/// Marks the end of whatever the user's shell prints at a login.
-pub const STARTED: &str = "x2gobroker-screen shows ";
+/// The broker's answer to [`Report::InUse`].
+pub const GO_ON: u8 = b'\n';
+/// How long a desktop waits for the next connection. Enough for a reload, and for a page to reach another broker.
+pub const LINGER: Duration = Duration::from_secs(10);
 /// How often a replica asks the browser for a VNC message, as a sign of life.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
 /// After this time without a sign of life, a browser or replica counts as gone. Wireless networks pause for seconds.
@@ -32,6 +36,24 @@ pub struct ScreenRequest {
     pub clipboard: Clipboard,
     /// The address of the browser, for the session database.
     pub client: IpAddr,
+    /// The user's sessions on this server that the selection has counted. None if the broker understands only
+    /// [`Report::Shows`].
+    pub known: Option<Vec<SessionId>>,
+}
+
+/// A line of the program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Report {
+    /// The screen is ready, but another client has the session. The program waits for [`GO_ON`].
+    InUse,
+    /// The user has sessions that the selection has not counted, so none is started.
+    Found(Vec<SessionId>),
+    /// The session does not respond. On standard error, since it can follow VNC.
+    Hangs,
+    /// VNC begins.
+    Shows(SessionId),
+    /// A newer connection has the desktop. On standard error, since it follows VNC.
+    Replaced,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +97,9 @@ impl ScreenRequest {
             allows_paste: self.clipboard.allows_paste,
             allows_copy: self.clipboard.allows_copy,
             client: self.client.to_string(),
+            known: self.known.map(|ids| v1::KnownSessions {
+                ids: ids.iter().map(ToString::to_string).collect(),
+            }),
         };
         let length = u16::try_from(wire.encoded_len()).ok()?;
         Some([&length.to_be_bytes(), wire.encode_to_vec().as_slice()].concat())
@@ -95,7 +120,45 @@ impl ScreenRequest {
                 allows_copy: wire.allows_copy,
             },
             client: wire.client.parse().or(Err(wrong("client")))?,
+            known: wire
+                .known
+                .map(|known| known.ids.iter().map(|id| SessionId::parse(id)).collect())
+                .transpose()
+                .or(Err(wrong("known")))?,
         })
+    }
+}
+
+impl Report {
+    /// Parses a line without its line break. The user's shell may have printed the start of it.
+    pub fn parse(line: &str) -> Option<Self> {
+        let (_of_shell, report) = line.rsplit_once(REPORT_PREFIX)?;
+        let (verb, rest) = report.split_once(' ').unwrap_or((report, ""));
+        let id = |text| SessionId::parse(text).ok();
+        match verb {
+            "in-use" => Some(Self::InUse),
+            "found" => Some(Self::Found(rest.split(' ').map(id).collect::<Option<_>>()?)),
+            "hangs" => Some(Self::Hangs),
+            "shows" => Some(Self::Shows(id(rest)?)),
+            "replaced" => Some(Self::Replaced),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(REPORT_PREFIX)?;
+        match self {
+            Self::InUse => f.write_str("in-use"),
+            Self::Found(ids) => {
+                f.write_str("found")?;
+                ids.iter().try_for_each(|id| write!(f, " {id}"))
+            }
+            Self::Hangs => f.write_str("hangs"),
+            Self::Shows(id) => write!(f, "shows {id}"),
+            Self::Replaced => f.write_str("replaced"),
+        }
     }
 }
 
@@ -103,6 +166,11 @@ impl Size {
     pub fn nearest(width: u32, height: u32) -> Self {
         let [width, height] = [width, height].map(|side| side.clamp(MIN_SIDE, MAX_SIDE));
         Self { width, height }
+    }
+
+    /// Returns the width and the height.
+    pub fn sides(self) -> [u16; 2] {
+        [self.width, self.height].map(|side| side.try_into().unwrap_or(u16::MAX))
     }
 }
 
@@ -163,6 +231,7 @@ impl Clipboard {
     }
 }
 
+const REPORT_PREFIX: &str = "x2gobroker-screen ";
 const MIN_SIDE: u32 = 200;
 /// More than a monitor with 8K.
 const MAX_SIDE: u32 = 8192;
@@ -171,17 +240,44 @@ const MAX_KEYBOARD_BYTES: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use super::{Clipboard, Keyboard, ScreenRequest, ScreenSession, Size};
+    use super::{Clipboard, Keyboard, Report, ScreenRequest, ScreenSession, Size};
+    use crate::SessionId;
+
+    #[test]
+    fn reports_are_found_after_the_output_of_a_shell() {
+        let id = SessionId::parse("ann-50-1_stDMATE_dp24").unwrap();
+        let shows = Report::Shows(id.clone());
+        // Brokers of version 0.2.0 look for this text.
+        assert_eq!(shows.to_string(), format!("x2gobroker-screen shows {id}"));
+        let found = Report::Found(vec![id.clone(), id]);
+        for report in [shows, found, Report::InUse, Report::Hangs, Report::Replaced] {
+            assert_eq!(Report::parse(&format!("Welcome!{report}")), Some(report));
+        }
+        for other in [
+            "Welcome!",
+            "x2gobroker-screen shows",
+            "x2gobroker-screen sings",
+        ] {
+            assert_eq!(Report::parse(other), None, "{other}");
+        }
+    }
 
     #[test]
     fn request_round_trips() {
-        for mode in ["both", "client", "server", "none"] {
+        let id = SessionId::parse("ann-50-1_stDMATE_dp24").unwrap();
+        for (mode, known) in [
+            ("both", None),
+            ("client", Some(vec![])),
+            ("server", Some(vec![id])),
+            ("none", None),
+        ] {
             let request = ScreenRequest {
                 session: ScreenSession::Start("MATE".to_owned()),
                 size: Size::nearest(0, 100_000),
                 keyboard: Keyboard::parse("ch(fr)").unwrap(),
                 clipboard: Clipboard::parse(mode).unwrap(),
                 client: "fd77::20".parse().unwrap(),
+                known,
             };
             let frame = request.clone().into_frame().unwrap();
             assert_eq!(usize::from(frame[1]), frame.len() - 2);

@@ -4,6 +4,7 @@ mod active_directory;
 mod ansible;
 mod broken_servers;
 mod browser_figures;
+mod class;
 mod clocks;
 mod desktops;
 mod enterprise_linux;

@@ -1,12 +1,16 @@
 //! Desktops in Chromium. With X2GOBROKER_PICTURES=FOLDER, the tests save pictures there.
 
+pub(crate) mod class;
 mod refusals;
+mod reloads;
+pub(crate) mod tab;
+pub(crate) mod take_overs;
+mod troubles;
 pub(crate) mod user;
 
-use std::time::Duration;
-
+use tests::config::Setting;
 use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa, password};
-use tests::wait::{Progress, wait_for, wait_until};
+use tests::wait::{Progress, wait_until};
 
 use crate::autologin::take_keys_only;
 use crate::site::{LabSite, Setup};
@@ -48,7 +52,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     assert_follows(&site, &size);
     assert_screen_is_private(&site);
 
-    // The suspension is recorded at once, not at the next round of x2goserver's cleaner.
+    // The owner records the suspension itself, instead of waiting for x2goserver's cleaner.
     site.script(SERVER, "pkill -STOP x2gocleansessio");
     user.does("close_tab()");
     assert_eq!(only_session(&site, "S"), session);
@@ -79,11 +83,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\nß\n");
     assert_eq!(only_session(&site, "R"), session);
     let told = ["name=Office (continued elsewhere)"];
-    // The remark lasts half as long.
-    wait_for(Duration::from_secs(60), || {
-        Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics())
-    })
-    .unwrap();
+    wait_until(|| Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics()));
 }
 
 #[test]
@@ -140,6 +140,7 @@ fn desktop_comes_back_after_faults_and_closes_with_the_login() {
     let session = only_session(&site, "R");
 
     kill_replica_of_desktop(&site, &user);
+    user.does("js('window.old = true; location.reload()'), wait(lambda: js('return !window.old'), 'the reload'), desktop()");
     user.does("click_desktop(50, 50), press('b', 'Return')");
     wait_until_typed(&site, "a\nb\n");
 
@@ -166,23 +167,32 @@ fn up(brokers: u8, profiles: &str) -> LabSite {
 
 /// Like [`up`]. `prepare` changes the hosts before the programs start.
 pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> LabSite {
+    up_with_settings(brokers, profiles, &[], prepare)
+}
+
+fn up_with_settings(
+    brokers: u8,
+    profiles: &str,
+    settings: &[Setting<'_>],
+    prepare: impl Fn(&Lab),
+) -> LabSite {
     let ca = WebCa::new("Own web CA").unwrap();
+    let for_browsers = [
+        ("http", "https-bind", "0.0.0.0:8443"),
+        ("http", "browser-desktops", "yes"),
+        ("global", "default-session-autologin", "true"),
+    ];
     let setup = Setup {
         brokers,
         servers: 1,
-        settings: &[
-            ("http", "https-bind", "0.0.0.0:8443"),
-            ("http", "browser-desktops", "yes"),
-            ("limits", "max-connections-per-client", "600"),
-            ("global", "default-session-autologin", "true"),
-        ],
+        settings: &[&for_browsers, settings].concat(),
         web: Some(&ca),
         profiles,
         ..Setup::default()
     };
     let lab = setup.hosts();
-    take_keys_only(&lab, SERVER);
     prepare(&lab);
+    take_keys_only(&lab, SERVER);
     let site = LabSite::start(lab, setup);
     site.lab
         .write(SERVER, "root", "/usr/local/bin/desk", DESK)
@@ -264,7 +274,7 @@ fn assert_screen_is_private(site: &LabSite) {
 }
 
 fn wait_until_nothing_is_left(site: &LabSite) {
-    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre)'; ls -d /tmp/x2gobroker-screen-* /tmp/.X?????-lock 2>&-";
+    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre)'; ls -d /tmp/x2gobroker-screen.*/[os]* /tmp/.X?????-lock 2>&-";
     wait_until(|| {
         let left = site.script(SERVER, &format!("set +e; {find}; true"));
         Progress::when(left.is_empty(), || left)
@@ -273,9 +283,16 @@ fn wait_until_nothing_is_left(site: &LabSite) {
 
 /// A terminal that writes its input to a file, and uses the clipboard for selections.
 const DESK: &str = r#"#!/bin/sh
+[ ! -e ~/broken ] || exit
 echo $DISPLAY >~/display
 LANG=C.UTF-8 exec xterm -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'
 "#;
+
+/// Replaces the lab's x2gocleansessions by the usual one, which removes a start after ten seconds.
+pub(crate) const IMPATIENT_CLEANER: &str = "
+pkill -x x2gocleansessio
+while pgrep -x x2gocleansessio; do sleep 0.1; done
+x2gocleansessions </dev/null >/dev/null 2>&1";
 
 pub(crate) const PROFILES: &str = "\
 [DEFAULT]

@@ -247,6 +247,10 @@ impl Agent for Service {
         Err(Status::unimplemented("logins do not call this"))
     }
 
+    async fn take_turn(&self, _: Request<v1::TakeTurnRequest>) -> Answer<v1::TakeTurnResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
     async fn check_login(
         &self,
         _: Request<v1::CheckLoginRequest>,

@@ -122,6 +122,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "access/authorise",
             "access/login_proof",
             "steps",
+            "queue",
             "operations",
             "notices",
             "expiry",

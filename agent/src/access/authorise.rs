@@ -8,6 +8,7 @@ use pki::{PeerIdentity, Role, Subject};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rpc {
     Admit,
+    TakeTurn,
     Watch,
     SetDrain,
     Suspend,
@@ -50,6 +51,7 @@ pub fn authorise(extensions: &tonic::Extensions, rpc: Rpc) -> Result<Subject, De
 fn is_allowed(role: Role, rpc: Rpc) -> bool {
     let allowed: &[Role] = match rpc {
         Rpc::Admit
+        | Rpc::TakeTurn
         | Rpc::ListSessions
         | Rpc::ListXpraSessions
         | Rpc::MissingPrograms
@@ -98,6 +100,7 @@ mod tests {
         const BOTH: &[Role] = &[Role::Broker, Role::Operator];
         let rows = [
             (Rpc::Admit, BROKER),
+            (Rpc::TakeTurn, BROKER),
             (Rpc::Watch, BOTH),
             (Rpc::SetDrain, BOTH),
             (Rpc::Suspend, BOTH),

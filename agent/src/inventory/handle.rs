@@ -143,6 +143,22 @@ impl Inventory {
         verdict
     }
 
+    /// Keeps the reservation of a user whose login is known to be under way, and may be `starting` a session.
+    pub fn extend_reservation(&self, user: &Username, starting: Option<SessionProfileId>) {
+        let (mut state, now) = self.lock();
+        let profile_in = |state: &State| {
+            state
+                .reservations
+                .get(user)
+                .map(|kept| kept.profile.clone())
+        };
+        let before = profile_in(&state);
+        state.extend_reservation(user, starting, now.instant);
+        if profile_in(&state) != before {
+            self.publish(&state, now);
+        }
+    }
+
     /// Waits briefly until a new reservation of the user is saved, if it counts for a limit.
     pub async fn wait_until_saved(&self, user: &Username) {
         if self.lock().0.has_unsaved {

@@ -70,7 +70,9 @@ pub(super) struct Reservation {
     /// Since when the user should start a session. None if they may not want one.
     awaited_since: Option<Instant>,
     /// The profile of the session. xpra sessions have none.
-    profile: Option<SessionProfileId>,
+    pub(super) profile: Option<SessionProfileId>,
+    /// The profile of a start that is known to be under way. It overrides the profile of later requests.
+    starting: Option<SessionProfileId>,
     /// If it counts for a limit, `until` in seconds since 1970. The next agent process must know such a reservation.
     saved_until: Option<u64>,
 }

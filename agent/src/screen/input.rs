@@ -2,6 +2,8 @@
 
 use std::io::{self, Read, Write};
 
+use proto::screen::Size;
+
 /// What the browser does.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -12,10 +14,11 @@ pub(super) enum Action {
     Other,
 }
 
-/// Copies until `from` ends, and reports each message.
+/// Copies until `from` ends, and reports each message. Asks for `new_size` once the browser has named its encodings.
 pub(super) fn forward(
     mut from: impl Read,
     mut to: impl Write,
+    mut new_size: Option<Size>,
     mut report: impl FnMut(Action),
 ) -> io::Result<()> {
     let mut buffer = [0; 4096];
@@ -45,6 +48,9 @@ pub(super) fn forward(
             report(pressed_key(&head).map_or(Action::Other, Action::Key));
             to.write_all(&head)?;
             io::copy(&mut body, &mut to)?;
+            if let Some(size) = new_size.take_if(|_| head.first() == Some(&SET_ENCODINGS)) {
+                to.write_all(&set_desktop_size(size))?;
+            }
         }
     }
     // After a message of a later noVNC, the boundaries are unknown. The keys of the layout still arrive.
@@ -53,6 +59,13 @@ pub(super) fn forward(
         to.write_all(buffer.get(..n_read).unwrap_or_default())?;
     }
     Ok(())
+}
+
+/// Returns the message for a screen of this size, with one monitor.
+fn set_desktop_size(size: Size) -> Vec<u8> {
+    let sides = size.sides().map(u16::to_be_bytes).concat();
+    let monitor = [&[0; 8], sides.as_slice(), &[0; 4]].concat();
+    [&[SET_DESKTOP_SIZE, 0], sides.as_slice(), &[1, 0], &monitor].concat()
 }
 
 /// Returns the length of the fixed part of a message; None if its type is unknown.
@@ -116,7 +129,9 @@ mod tests {
     fn forwarded(messages: &[u8]) -> (Vec<u8>, Vec<Action>) {
         let (mut sent, mut keys) = (Vec::new(), Vec::new());
         let input = [HANDSHAKE, messages].concat();
-        let _ended = forward(input.as_slice(), &mut sent, |action| keys.push(action));
+        let _ended = forward(input.as_slice(), &mut sent, None, |action| {
+            keys.push(action)
+        });
         keys.retain(|action| *action != Action::Other);
         (sent.split_off(HANDSHAKE.len()), keys)
     }

@@ -12,8 +12,8 @@ use x11rb::protocol::xproto::{ConnectionExt as _, Keycode, Keysym};
 use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, run};
-use super::session::Session;
-use super::vnc_server::{Display, VncServer};
+use super::session::connect_x;
+use super::vnc_server::Display;
 
 /// The keymaps of both displays. The session's map is the original, since desktops change it.
 pub(super) struct Keymap {
@@ -35,12 +35,12 @@ struct Key {
 }
 
 impl Keymap {
-    pub(super) fn new(session: &Session, vnc: &VncServer) -> Result<Self> {
+    pub(super) fn new(session_display: &str, screen: &Display) -> Result<Self> {
         Ok(Self {
-            session: session.connect_x()?,
-            session_display: session.display(),
-            screen: vnc.connect_x()?,
-            screen_display: vnc.display.clone(),
+            session: connect_x(session_display)?,
+            session_display: session_display.to_owned(),
+            screen: screen.connect_x()?,
+            screen_display: screen.clone(),
             keys: Vec::new(),
             spare: VecDeque::new(),
             runtime: Handle::current(),

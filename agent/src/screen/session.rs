@@ -1,18 +1,26 @@
 //! The X2Go session, started and resumed with the commands that X2Go Client uses.
 
 use std::fs;
+use std::future::pending;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use proto::screen::{ScreenRequest, ScreenSession};
-use proto::{Secret, SessionId};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, getuid};
+use proto::screen::{Keyboard, ScreenRequest};
+use proto::{Secret, SessionId, SessionRecord};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep, timeout};
 use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, run};
-use super::vnc_server::{VncServer, last_words, set_layout};
+use super::vnc_server::{VncServer, last_words, set_layout, socket_of};
 
-/// A session whose x2goagent waits for nxproxy, or is connected to it.
+/// A session of the user on this server.
 pub(super) struct Session {
     pub(super) id: SessionId,
     display: u32,
@@ -22,23 +30,33 @@ pub(super) struct Session {
     sound_port: u32,
 }
 
+/// What x2goagent says about its client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// It has none, or is closing the connection.
+    Suspended,
+    /// It has one or waits for one, or does not say.
+    InUse,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the session does not respond")]
+pub(super) struct Hangs;
+
 impl Session {
-    /// Starts x2goagent, or lets a suspended one listen again.
-    pub(super) async fn prepare(request: &ScreenRequest) -> Result<Self> {
-        match &request.session {
-            ScreenSession::Start(program) => Self::start(request, program).await,
-            ScreenSession::Resume(record) => Ok(Self {
-                graphics_port: resume(request, &record.id).await?,
-                id: record.id.clone(),
-                display: record.display,
-                cookie: record.cookie.clone(),
-                agent_pid: record.session_agent_pid,
-                sound_port: record.sound_port,
-            }),
+    pub(super) fn of(record: &SessionRecord) -> Self {
+        Self {
+            id: record.id.clone(),
+            display: record.display,
+            cookie: record.cookie.clone(),
+            agent_pid: record.session_agent_pid,
+            graphics_port: record.graphics_port,
+            sound_port: record.sound_port,
         }
     }
 
-    async fn start(request: &ScreenRequest, program: &str) -> Result<Self> {
+    /// Starts x2goagent, which then waits for nxproxy.
+    pub(super) async fn start(request: &ScreenRequest, program: &str) -> Result<Self> {
         let mut start = of_client("x2gostartagent", request);
         start.arg(request.size.to_string()).args(LINK);
         start.arg("unix-kde-depth_24").args(KEYBOARD);
@@ -74,13 +92,6 @@ impl Session {
         format!(":{}", self.display)
     }
 
-    pub(super) fn connect_x(&self) -> Result<RustConnection> {
-        let connected = x11rb::connect(Some(&self.display()));
-        Ok(connected
-            .context("the session's display can't be opened")?
-            .0)
-    }
-
     pub(super) fn start_proxy(&self, vnc: &VncServer) -> Result<Child> {
         let Self {
             display,
@@ -100,28 +111,69 @@ impl Session {
         proxy.spawn().context("nxproxy can't be started")
     }
 
-    /// Sets the keyboard layout, and starts the programs of a new session. Both need a connected x2goagent.
-    pub(super) async fn begin(&self, request: &ScreenRequest) -> Result<()> {
-        if let ScreenSession::Start(program) = &request.session {
-            let mut start = of_client("setsid", request);
-            start.args(["--fork", "x2goruncommand"]);
-            start.args([self.display, self.agent_pid].map(|it| it.to_string()));
-            start.args([self.id.to_string(), self.sound_port.to_string()]);
-            start.args([&program.replace(' ', "X2GO_SPACE_CHAR"), "nosnd", "D"]);
-            let started = start.env("DISPLAY", self.display()).status().await;
-            started.context("x2goruncommand can't be started")?;
-        }
-        let mut setxkbmap = command("setxkbmap");
-        setxkbmap.env("DISPLAY", self.display());
-        set_layout(setxkbmap, &request.keyboard).await
+    /// Returns false if x2goserver has no record of this session.
+    pub(super) async fn is_listed(&self) -> bool {
+        let listed = run(command("x2golistsessions"), &[]).await;
+        listed.map_or(true, |lines| lines.contains(&format!("|{}|", self.id)))
     }
 
-    /// Ends nxproxy, which suspends the session, and records that. x2goserver would need up to two seconds to notice,
-    /// and a browser that reconnects must wait for the record.
+    /// Ends a session that x2goserver does not know, and frees its display.
+    pub(super) async fn discard(self) {
+        if let Ok(pid) = i32::try_from(self.agent_pid) {
+            let _has_ended = kill(Pid::from_raw(pid), Signal::SIGTERM);
+        }
+        let until = Instant::now() + ANSWER_LIMIT;
+        while own_sessions().contains(&self.id) && Instant::now() < until {
+            sleep(END_PAUSE).await;
+        }
+        let link = folder_of(&self.id);
+        let _or_left = fs::canonicalize(&link).and_then(fs::remove_dir_all);
+        let _or_no_link = fs::remove_file(link);
+    }
+
+    /// Starts the programs of a new session, which need a connected x2goagent.
+    pub(super) async fn run_program(&self, request: &ScreenRequest, program: &str) -> Result<()> {
+        let mut start = of_client("setsid", request);
+        start.args(["--fork", "x2goruncommand"]);
+        start.args([self.display, self.agent_pid].map(|number| number.to_string()));
+        start.args([self.id.to_string(), self.sound_port.to_string()]);
+        start.args([&program.replace(' ', "X2GO_SPACE_CHAR"), "nosnd", "D"]);
+        let started = start.env("DISPLAY", self.display()).status().await;
+        started.map(drop).context("x2goruncommand can't be started")
+    }
+
+    pub(super) async fn set_layout(&self, keyboard: &Keyboard) -> Result<()> {
+        let setxkbmap = || {
+            let mut setxkbmap = command("setxkbmap");
+            setxkbmap.env("DISPLAY", self.display());
+            setxkbmap
+        };
+        set_layout(setxkbmap, keyboard).await
+    }
+
+    /// Lets x2goagent listen again. A running session is suspended first.
+    pub(super) async fn resume(&mut self, request: &ScreenRequest) -> Result<()> {
+        allow_other_displays(&self.id);
+        let mut resume = of_client("x2goresume-session", request);
+        resume.args([self.id.to_string(), request.size.to_string()]);
+        resume.args(LINK).args(KEYBOARD);
+        resume.arg(request.clipboard.mode());
+        // This command ignores X2GO_CLIENT.
+        resume.env("SSH_CLIENT", format!("{} 0 0", request.client));
+        let output = run(resume, &[]).await?;
+        forget_sshd(&self.id);
+        let mut ports = output
+            .lines()
+            .filter_map(|line| line.strip_prefix("gr_port="));
+        let port = ports.next().and_then(|port| port.parse().ok());
+        self.graphics_port = port.context("x2goresume-session has not resumed the session")?;
+        Ok(())
+    }
+
+    /// Records that the end of nxproxy has suspended the session. x2goserver would need up to two seconds to notice.
     ///
     /// x2gosuspend-session won't do: a broker may run it at the same time, and a second signal resumes the session.
-    pub(super) async fn suspend(&self, mut proxy: Child) -> Result<()> {
-        proxy.kill().await?;
+    pub(super) async fn record_suspension(&self) -> Result<()> {
         let mut find = command("x2gopath");
         find.arg("libexec");
         let folder = run(find, &[]).await?;
@@ -130,32 +182,69 @@ impl Session {
         run(record, &[]).await.map(drop)
     }
 
-    /// Disconnects nxproxy, and lets x2goagent wait for a new one.
-    pub(super) async fn suspend_and_resume(&mut self, request: &ScreenRequest) -> Result<()> {
-        self.graphics_port = resume(request, &self.id).await?;
-        Ok(())
+    /// Greets the display, and returns only if it does not answer.
+    pub(super) fn wait_until_hung(&self) -> impl Future<Output = Hangs> + use<> {
+        let id = self.id.clone();
+        let socket = socket_of(self.display);
+        async move {
+            let mut greeting = std::pin::pin!(async {
+                let mut display = UnixStream::connect(socket).await?;
+                // X11.0 without a cookie. A refusal is an answer, too.
+                display.write_all(b"l\0\x0b\0\0\0\0\0\0\0\0\0").await?;
+                display.read_u8().await
+            });
+            let mut answer = timeout(ANSWER_LIMIT, &mut greeting).await;
+            if answer.is_err() && read_state(&id) == "SUSPENDING" {
+                answer = timeout(SUSPENDING_LIMIT, greeting).await;
+            }
+            if answer.is_ok() {
+                pending::<()>().await;
+            }
+            Hangs
+        }
     }
+}
+
+impl State {
+    pub(super) fn of(id: &SessionId) -> Self {
+        match read_state(id).as_str() {
+            "SUSPENDED" | "SUSPENDING" => Self::Suspended,
+            _ => Self::InUse,
+        }
+    }
+}
+
+fn read_state(id: &SessionId) -> String {
+    let state = fs::read_to_string(folder_of(id).join("state"));
+    state.unwrap_or_default().trim().to_owned()
+}
+
+/// Returns the sessions for which the user has an x2goagent, except those that show the desktop to others.
+pub(super) fn own_sessions() -> Vec<SessionId> {
+    let session_of = |process: fs::DirEntry| {
+        if process.metadata().ok()?.uid() != getuid().as_raw() {
+            return None;
+        }
+        let command_line = fs::read_to_string(process.path().join("cmdline")).ok()?;
+        let (_, rest) = command_line.split_once("\0-name\0X2GO-")?;
+        let id = rest.split('\0').next().filter(|id| !id.contains("XSHAD"))?;
+        SessionId::parse(id).ok()
+    };
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    processes.filter_map(session_of).collect()
+}
+
+/// Opens the display of a session.
+pub(super) fn connect_x(display: &str) -> Result<RustConnection> {
+    let connected = x11rb::connect(Some(display));
+    Ok(connected
+        .context("the session's display can't be opened")?
+        .0)
 }
 
 /// Returns why nxproxy has ended.
 pub(super) fn proxy_error(vnc: &VncServer) -> String {
     last_words(&vnc.folder().join(PROXY_LOG))
-}
-
-/// Returns the port on which x2goagent listens. A running session is suspended first.
-async fn resume(request: &ScreenRequest, id: &SessionId) -> Result<u32> {
-    allow_other_displays(id);
-    let mut resume = of_client("x2goresume-session", request);
-    resume.args([id.to_string(), request.size.to_string()]);
-    resume
-        .args(LINK)
-        .args(KEYBOARD)
-        .arg(request.clipboard.mode());
-    let output = run(resume, &[]).await?;
-    forget_sshd(id);
-    let mut ports = output.lines().filter_map(|it| it.strip_prefix("gr_port="));
-    let port = ports.next().and_then(|port| port.parse().ok());
-    port.context("x2goresume-session has not resumed the session")
 }
 
 /// By default, x2goagent refuses to resume on a display that lists other colour depths, as X servers of different
@@ -180,7 +269,7 @@ fn forget_sshd(id: &SessionId) {
     let _not_in_all_versions = fs::remove_file(folder_of(id).join("sshd.pid"));
 }
 
-fn folder_of(id: &SessionId) -> PathBuf {
+pub(super) fn folder_of(id: &SessionId) -> PathBuf {
     let home = std::env::home_dir().unwrap_or_default();
     home.join(format!(".x2go/C-{id}"))
 }
@@ -203,6 +292,11 @@ const LINK: [&str; 2] = ["lan", "nopack"];
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
 const PROXY_LOG: &str = "nxproxy.log";
+const END_PAUSE: Duration = Duration::from_millis(100);
+/// x2goagent answers within milliseconds, and within seconds if its memory was swapped out.
+const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+/// The further time for an x2goagent that waits for a client that has vanished.
+const SUSPENDING_LIMIT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

@@ -1,8 +1,7 @@
 //! The private VNC server on whose display nxproxy draws. It has no TCP port, and only its user can reach it.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io::Read as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -12,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use proto::screen::{Keyboard, ScreenRequest};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
@@ -22,31 +22,30 @@ use super::commands::{command, run, vnc_server};
 
 /// A running server. Dropping it ends the server, and removes its files.
 pub(super) struct VncServer {
-    /// The only VNC connection.
-    pub(super) socket: UnixStream,
     pub(super) display: Display,
+    /// A VNC connection that stays idle. Without any, the server ends.
+    _presence: UnixStream,
     _process: Terminated,
     folder: TempDir,
 }
 
 /// The X display of the server.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Display {
     number: u32,
     cookie: [u8; 16],
     authority: PathBuf,
+    vnc_socket: PathBuf,
 }
 
 /// A process that gets SIGTERM when it is dropped, so that it removes its socket and lock file.
 struct Terminated(Child);
 
 impl VncServer {
-    pub(super) async fn start(request: &ScreenRequest) -> Result<Self> {
-        let folder = private_folder().context("no folder for the screen can be created")?;
+    pub(super) async fn start(request: &ScreenRequest, folder: TempDir) -> Result<Self> {
         let display = Display::create(folder.path()).await?;
-        let path = folder.path().join("vnc");
         let log = folder.path().join("vnc.log");
-        let mut server = server_command(request, &display, &path);
+        let mut server = server_command(request, &display);
         server.stderr(fs::File::create(&log)?);
         let mut process = Terminated(server.spawn().context("TigerVNC can't be started")?);
         let mut ready = process.0.stdout.take().context("TigerVNC has no output")?;
@@ -58,23 +57,14 @@ impl VncServer {
         .await;
         let is_ready = matches!(line, Ok(Ok(())));
         ensure!(is_ready, "TigerVNC does not start: {}", last_words(&log));
-        let socket = UnixStream::connect(path).context("TigerVNC can't be reached")?;
-        set_layout(display.command("setxkbmap"), &request.keyboard).await?;
+        let presence = display.connect_vnc()?;
+        set_layout(|| display.command("setxkbmap"), &request.keyboard).await?;
         Ok(Self {
-            socket,
             display,
+            _presence: presence,
             _process: process,
             folder,
         })
-    }
-
-    pub(super) fn connect_x(&self) -> Result<RustConnection> {
-        let Display { number, cookie, .. } = &self.display;
-        let socket = UnixStream::connect(format!("/tmp/.X11-unix/X{number}"))?;
-        let (stream, _address) = DefaultStream::from_unix_stream(socket)?;
-        let (method, cookie) = (b"MIT-MAGIC-COOKIE-1".to_vec(), cookie.to_vec());
-        RustConnection::connect_to_stream_with_auth_info(stream, 0, method, cookie)
-            .context("the display of TigerVNC can't be opened")
     }
 
     /// Returns a folder that only the user can read, and that is removed with the server.
@@ -91,6 +81,7 @@ impl Display {
             number: numbers.find(is_free).context("no X display is free")?,
             cookie: [0; 16],
             authority: folder.join("xauth"),
+            vnc_socket: folder.join("vnc"),
         };
         fs::File::open("/dev/urandom")?.read_exact(&mut display.cookie)?;
         fs::write(&display.authority, "")?;
@@ -104,6 +95,18 @@ impl Display {
 
     pub(super) fn name(&self) -> String {
         format!(":{}", self.number)
+    }
+
+    pub(super) fn connect_x(&self) -> Result<RustConnection> {
+        let socket = UnixStream::connect(socket_of(self.number))?;
+        let (stream, _address) = DefaultStream::from_unix_stream(socket)?;
+        let method = b"MIT-MAGIC-COOKIE-1".to_vec();
+        RustConnection::connect_to_stream_with_auth_info(stream, 0, method, self.cookie.to_vec())
+            .context("the display of TigerVNC can't be opened")
+    }
+
+    pub(super) fn connect_vnc(&self) -> Result<UnixStream> {
+        UnixStream::connect(&self.vnc_socket).context("TigerVNC can't be reached")
     }
 
     /// Creates a command that runs on this display.
@@ -123,14 +126,25 @@ impl Drop for Terminated {
     }
 }
 
-/// Runs setxkbmap. The options of another client's keyboard are removed.
-pub(super) async fn set_layout(mut setxkbmap: Command, keyboard: &Keyboard) -> Result<()> {
-    let layout = keyboard.as_str();
-    setxkbmap.args(["-rules", "evdev", "-model", "pc105", "-layout", layout]);
-    setxkbmap.args(["-variant", "", "-option", ""]);
-    let set = run(setxkbmap, &[]).await;
-    set.map(drop)
-        .with_context(|| format!("the keyboard layout {layout} can't be set"))
+/// Returns the socket of an X display.
+pub(super) fn socket_of(display: u32) -> String {
+    format!("/tmp/.X11-unix/X{display}")
+}
+
+/// Runs setxkbmap. The options of another client's keyboard are removed. A layout that this server lacks is replaced by
+/// the default, with which all characters arrive, too.
+pub(super) async fn set_layout(setxkbmap: impl Fn() -> Command, keyboard: &Keyboard) -> Result<()> {
+    let set = async |layout: &Keyboard| {
+        let mut setxkbmap = setxkbmap();
+        setxkbmap.args(["-rules", "evdev", "-model", "pc105"]);
+        setxkbmap.args(["-layout", layout.as_str(), "-variant", "", "-option", ""]);
+        run(setxkbmap, &[]).await.map(drop)
+    };
+    if set(keyboard).await.is_ok() {
+        return Ok(());
+    }
+    let fallback = set(&Keyboard::default()).await;
+    fallback.context("no keyboard layout can be set")
 }
 
 /// Returns the last line of a log that has any words.
@@ -143,19 +157,7 @@ pub(super) fn last_words(log: &Path) -> String {
     last.unwrap_or("no reason given").to_owned()
 }
 
-fn private_folder() -> std::io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix("x2gobroker-screen-");
-    builder.permissions(Permissions::from_mode(0o700));
-    // logind empties this folder after the last logout, also if this program was killed.
-    let of_login = std::env::var_os("XDG_RUNTIME_DIR").map(|folder| builder.tempdir_in(folder));
-    match of_login {
-        Some(Ok(folder)) => Ok(folder),
-        Some(Err(_)) | None => builder.tempdir_in("/tmp"),
-    }
-}
-
-fn server_command(request: &ScreenRequest, display: &Display, socket: &Path) -> Command {
+fn server_command(request: &ScreenRequest, display: &Display) -> Command {
     let clipboard = request.clipboard;
     let mut server = command(vnc_server());
     server.kill_on_drop(false).stdout(Stdio::piped());
@@ -169,7 +171,9 @@ fn server_command(request: &ScreenRequest, display: &Display, socket: &Path) -> 
     server.args(["-rfbport", "-1", "-SecurityTypes", "None"]);
     server
         .args(["-rfbunixmode", "0600", "-rfbunixpath"])
-        .arg(socket);
+        .arg(&display.vnc_socket);
+    // Connections that end during the handshake, as at a reload, would make the server refuse further ones.
+    server.arg("-BlacklistThreshold=1000000");
     // Pasted text takes another way, see `super::clipboard`.
     server.arg("-AcceptCutText=0");
     server.arg(format!("-SendCutText={}", u8::from(clipboard.allows_copy)));

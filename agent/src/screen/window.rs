@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use proto::screen::Size;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use x11rb::connection::Connection as _;
@@ -57,6 +58,15 @@ pub(super) fn keep_fitted(x: RustConnection) -> Result<watch::Receiver<Fit>> {
         }
     });
     Ok(fits)
+}
+
+/// Returns the size of a screen when this connection was opened.
+pub(super) fn size_of(x: &RustConnection) -> Result<Size> {
+    let screen = x.setup().roots.first().context("no screen")?;
+    Ok(Size::nearest(
+        screen.width_in_pixels.into(),
+        screen.height_in_pixels.into(),
+    ))
 }
 
 /// Returns when the window has the wrong size, and the user has stopped resizing.

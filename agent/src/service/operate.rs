@@ -209,7 +209,7 @@ impl AgentService {
     }
 
     /// Returns the user of a request, if the request is for this server, and the user has logged in.
-    async fn checked_user(
+    pub(super) async fn checked_user(
         &self,
         caller: &Subject,
         node: &str,

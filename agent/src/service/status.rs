@@ -6,6 +6,7 @@ use tonic::{Code, Status};
 use crate::access::authorise::Denied;
 use crate::access::login_proof::ProofError;
 use crate::operations::OperationError;
+use crate::queue::QueueFull;
 use crate::shim_client::ShimError;
 
 /// Why a request failed.
@@ -33,6 +34,8 @@ pub(super) enum ServiceError {
     Operation(#[from] OperationError),
     #[error("too many Watch streams are open")]
     TooManyWatches,
+    #[error(transparent)]
+    Queue(#[from] QueueFull),
     #[error("the agent is stopping")]
     Stopping,
     #[error("the agent can't save the drain, see its log")]
@@ -54,7 +57,7 @@ impl From<ServiceError> for Status {
             | ServiceError::Message => Code::InvalidArgument,
             ServiceError::WrongNode { .. } => Code::FailedPrecondition,
             ServiceError::Operation(error) => operation_code(error),
-            ServiceError::TooManyWatches => Code::ResourceExhausted,
+            ServiceError::TooManyWatches | ServiceError::Queue(_) => Code::ResourceExhausted,
             ServiceError::Stopping => Code::Unavailable,
             ServiceError::DrainNotSaved => Code::Internal,
         };

@@ -196,7 +196,7 @@ const GATEWAY: &[KeyDoc] = &[
 #[rustfmt::skip]
 const LIMITS: &[KeyDoc] = &[
     key("max-connections", "number", "4096", "Maximum number of open client connections."),
-    key("max-connections-per-client", "number", "256", "Maximum number of open connections from one IPv4 address or IPv6 /64 network. The broker exempts trusted-proxies. If this key is not set, x2gobroker-gateway allows 1024."),
+    key("max-connections-per-client", "number", "256", "Maximum number of open connections from one IPv4 address or IPv6 /64 network. The broker exempts trusted-proxies and desktops in browsers. If this key is not set, x2gobroker-gateway allows 1024."),
     key("request-timeout", "seconds", "10", "Time allowed for the body of a request to /plain/ or /json/."),
     key("idle-timeout", "seconds", "75", "Time after which the broker closes an idle HTTP connection."),
     key("free-login-failures", "number", "5", "Number of failed logins for one user from one address that cause no delay. See LOGIN THROTTLING."),

@@ -6,8 +6,10 @@
 //! so this page reaches only the sessions of the user.
 
 mod desktop;
+mod end;
 mod login;
 mod offers;
+mod opening;
 mod orders;
 mod own_sessions;
 mod pages;

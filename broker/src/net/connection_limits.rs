@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use runtime::locked;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -58,7 +59,7 @@ pub struct ConnectionPermit(Arc<Connection>);
 #[derive(Debug)]
 struct Counted {
     /// The networks in which it counts, the smallest first.
-    networks: Vec<Network>,
+    networks: Mutex<Vec<Network>>,
     /// Cancelled when a new connection replaces this one.
     replaced: CancellationToken,
 }
@@ -120,7 +121,7 @@ impl ConnectionLimits {
             *open.counts.entry(*network).or_default() += 1;
         }
         let counted = Arc::new(Counted {
-            networks,
+            networks: Mutex::new(networks),
             replaced: CancellationToken::new(),
         });
         let had_request = false;
@@ -166,7 +167,8 @@ impl Open {
                     number,
                 }..,
             );
-            let found = waiting.find(|(_, connection)| connection.networks.contains(network));
+            let found =
+                waiting.find(|(_, connection)| locked(&connection.networks).contains(network));
             found.map(|(rank, _)| *rank)
         };
         let Some(first) = first_from(false) else {
@@ -195,15 +197,19 @@ impl Open {
             return false;
         };
         closed.replaced.cancel();
-        for network in &closed.networks {
-            if let Some(count) = self.counts.get_mut(network) {
-                *count -= 1;
-                if *count == 0 {
-                    self.counts.remove(network);
-                }
-            }
+        for network in locked(&closed.networks).drain(..) {
+            self.subtract(&network);
         }
         true
+    }
+
+    fn subtract(&mut self, network: &Network) {
+        if let Some(count) = self.counts.get_mut(network) {
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(network);
+            }
+        }
     }
 }
 
@@ -211,6 +217,15 @@ impl ConnectionPermit {
     /// Waits until this connection must be closed, because a new one replaces it.
     pub async fn replaced(&self) {
         self.0.counted.replaced.cancelled().await;
+    }
+
+    /// From now on, this connection counts only for the total limit.
+    pub(crate) fn exempt_from_client_limit(&self) {
+        let mut open = self.0.limits.lock();
+        let mut networks = locked(&self.0.counted.networks);
+        for network in networks.extract_if(.., |network| *network != ALL) {
+            open.subtract(&network);
+        }
     }
 
     /// Returns whether a request is processed.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::v1::LoginProof;
 use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Username};
 use tracing::{info, warn};
 
@@ -43,8 +44,8 @@ pub struct PageLogin {
     pub servers: OpenServers,
 }
 
-/// The place of a desktop for a browser. Its server accepts the replica's key.
-#[derive(Debug)]
+/// The place of a desktop for a browser.
+#[derive(Clone, Debug)]
 pub struct Desktop {
     pub account: Username,
     pub node: NodeId,
@@ -52,6 +53,9 @@ pub struct Desktop {
     /// None for a new session.
     pub resume: Option<SessionRecord>,
     pub options: BrowserOptions,
+    /// Whether the server has installed the broker's key.
+    pub has_key: bool,
+    pub proof: Option<LoginProof>,
 }
 
 /// Why a browser gets no desktop. The texts are for users.
@@ -71,8 +75,6 @@ pub enum NoDesktop {
     NoServer,
     #[error("This desktop has ended, or only X2Go Client can resume it.")]
     NoSuchSession,
-    #[error("{0} could not prepare your login; if this happens again, tell your administrator.")]
-    NoKey(NodeId),
 }
 
 impl From<WhyDenied> for NoDesktop {
@@ -207,7 +209,8 @@ impl PageGate {
         })
     }
 
-    /// Selects a desktop with `selectsession`, as for other clients, and installs `key` for its account.
+    /// Selects a desktop with `selectsession`, as for other clients, and installs `key` for its account. A running
+    /// session stays with its client.
     pub async fn select_desktop(
         &self,
         credentials: Credentials,
@@ -240,15 +243,14 @@ impl PageGate {
         else {
             return Err(NoDesktop::NoServer);
         };
-        if selected.key != GivenKey::OfClient {
-            return Err(NoDesktop::NoKey(node));
-        }
         Ok(Desktop {
             account: account.clone(),
             node,
             server: selected.server,
             resume: selected.resume.into_iter().next(),
             options: *options,
+            has_key: selected.key == GivenKey::OfClient,
+            proof: reply.proof,
         })
     }
 

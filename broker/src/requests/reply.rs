@@ -1,5 +1,6 @@
 //! Replies to requests, independent of the front end.
 
+use proto::v1::LoginProof;
 use proto::{NodeId, Secret};
 
 use super::list_sessions::Listed;
@@ -13,6 +14,8 @@ pub struct Reply<'a> {
     pub who: Authenticated,
     /// The AUTHID for the client's next request.
     pub authid: Option<Secret>,
+    /// Shows agents that the user has logged in.
+    pub proof: Option<LoginProof>,
     pub answer: Answer<'a>,
 }
 

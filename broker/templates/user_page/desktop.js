@@ -40,6 +40,7 @@ function show(text, action) {
   $("again").onclick = action?.run ?? null;
   $("busy").hidden = Boolean(action);
   $("ways").hidden = !action;
+  $("end").hidden = true;
   $("status").hidden = false;
   if (action && document.fullscreenElement) document.exitFullscreen();
 }
@@ -105,6 +106,7 @@ function connect(attempt = 0) {
     if (news.is === "end") {
       const action = news.needs_login ? LOG_IN : rfb && !news.may_pass ? OPEN_HERE : undefined;
       end(news.text, news.may_pass, action);
+      if (news.stuck) offerEnd(news.stuck);
     }
     if (news.is === "shown") {
       // A reconnection must not start a new session.
@@ -132,11 +134,24 @@ function reopen() {
   connect();
 }
 
+// Offers to end a session that can't be shown, and then to start a new one.
+function offerEnd({ server, session }) {
+  $("end").hidden = false;
+  $("end").onclick = async () => {
+    show("Ending your session…");
+    const body = new URLSearchParams({ action: "end", server, session });
+    const answer = await fetch("order", { method: "POST", body }).catch(() => null);
+    // The session may have ended by itself.
+    if (answer?.ok || answer?.status === 404) return reopen();
+    show("The session could not be ended. Try again, or ask your administrator.", TRY_AGAIN);
+  };
+}
+
 addEventListener("resize", () => rfb && (rfb.resizeSession = $("screen").clientWidth >= MIN_WIDTH));
 // A page in the browser's history must not keep the desktop running.
 addEventListener("pagehide", () => {
   disconnect();
-  show("Your desktop is suspended.", OPEN_HERE);
+  show("You have left your desktop.", OPEN_HERE);
 });
 
 $("full").onclick = async () => {

@@ -56,6 +56,26 @@ fn desktop_is_back_within_five_seconds_after_its_replica_was_killed() {
 }
 
 #[test]
+#[ignore = "measures time"]
+fn desktop_is_back_within_a_second_after_a_reload() {
+    let site = up_with(1, PROFILES, |_| {});
+    let user = User::with_chromium(&site.lab);
+    user.does(&format!(
+        "resize(1024, 768), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    user.does("click('Office'), desktop()");
+    let reload = |_| {
+        user.does("js('window.old = true; location.reload()')");
+        user.does("wait(lambda: js('return !window.old'), 'the reload')");
+        let since_reload = user.does("desktop(), round(js('return performance.now()'))");
+        Duration::from_millis(since_reload.parse().unwrap())
+    };
+    let times: Vec<Duration> = (0..9).map(reload).collect();
+    println!("FIGURE the desktop was back after {times:.2?}");
+    assert!(median(times) <= Duration::from_secs(1));
+}
+
+#[test]
 #[ignore = "builds the daemon for a release, and measures time"]
 fn relay_is_cheaper_than_websockify() {
     let site = up(1);

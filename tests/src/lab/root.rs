@@ -165,8 +165,5 @@ const KEEPER: &str = r#"
     rm -rf -- "$1"
 "#;
 
-/// Settings of all hosts. Tests start many sessions at once.
-const SSHD_SETTINGS: &str = "\
-HostKey /etc/ssh/ssh_host_ed25519_key
-MaxStartups 200:30:400
-";
+/// The hosts have no other keys.
+const SSHD_SETTINGS: &str = "HostKey /etc/ssh/ssh_host_ed25519_key\n";

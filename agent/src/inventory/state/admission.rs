@@ -53,6 +53,7 @@ impl State {
                     until: now.instant + RESERVATION_LIFE,
                     awaited_since: None,
                     profile: None,
+                    starting: None,
                     saved_until: None,
                 };
                 let reservation = self.reservations.entry(request.user.clone()).or_insert(new);
@@ -67,6 +68,7 @@ impl State {
                     until: now.instant + CHOICE_LIFE,
                     awaited_since: None,
                     profile: request.profile.clone(),
+                    starting: None,
                     saved_until: None,
                 };
                 self.offered.insert(request.user.clone(), new);
@@ -90,7 +92,7 @@ impl State {
         {
             let before = reservation.clone();
             reservation.until = now.instant + RESERVATION_LIFE;
-            reservation.profile.clone_from(&request.profile);
+            reservation.profile = reservation.starting.clone().or(request.profile.clone());
             let is_limited = request.is_limited || self.max_sessions.is_some();
             let until = (now.since_epoch + RESERVATION_LIFE).as_secs();
             reservation.saved_until = is_limited.then_some(until);
@@ -122,6 +124,22 @@ impl State {
         }
     }
 
+    /// Lets a reservation, and the attempt that it stands for, begin again now. `starting` is the profile of a session
+    /// that a broker is starting for the user.
+    pub(in crate::inventory) fn extend_reservation(
+        &mut self,
+        user: &Username,
+        starting: Option<SessionProfileId>,
+        now: Instant,
+    ) {
+        if let Some(reservation) = self.reservations.get_mut(user) {
+            reservation.until = now + RESERVATION_LIFE;
+            reservation.awaited_since = reservation.awaited_since.and(Some(now));
+            reservation.profile = starting.clone().or(reservation.profile.take());
+            reservation.starting = starting;
+        }
+    }
+
     /// Adds a reservation of an earlier agent process. `until` is in seconds since 1970.
     pub(super) fn restore_reservation(
         &mut self,
@@ -135,6 +153,7 @@ impl State {
             until: now.instant + time,
             awaited_since: None,
             profile: Some(profile.clone()),
+            starting: None,
             saved_until: Some(until),
         };
         // One that has expired still tells the profile of a session that has started meanwhile.

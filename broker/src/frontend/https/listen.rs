@@ -106,7 +106,11 @@ impl HttpServer {
             // A proxy sends requests of many clients, so it has no limit of its own.
             let counted = peer.address().filter(|peer| !self.proxies.contains(*peer));
             let Some(permit) = self.connections.admit(counted) else {
-                return debug!(%peer, "connection closed: too many from this network");
+                static LINES: LogLimit<()> = LogLimit::new(Duration::from_secs(60));
+                if LINES.record(()).is_some() {
+                    warn!(client = %peer, "connections are refused: this network has reached max-connections-per-client");
+                }
+                return;
             };
             if let Stream::Left(tcp) = &stream
                 && let Err(error) = pki::keep_alive(tcp, self.idle_timeout.max(MIN_READ_LIMIT))

@@ -16,6 +16,7 @@ fn request(body: &str) -> Request {
 
 fn reply(answer: Answer<'_>) -> Reply<'_> {
     Reply {
+        proof: None,
         who: Authenticated::for_test(""),
         authid: None,
         answer,

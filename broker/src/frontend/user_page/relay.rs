@@ -1,7 +1,6 @@
 //! The WebSocket of a desktop. Binary messages carry VNC; text messages tell the page what happens.
 
 use std::io;
-use std::pin::Pin;
 use std::time::Duration;
 
 use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
@@ -38,7 +37,16 @@ pub(super) enum News<'a> {
         text: &'a str,
         may_pass: bool,
         needs_login: bool,
+        /// A session that the page offers to end.
+        stuck: Option<Stuck<'a>>,
     },
+}
+
+/// The fields of the form that ends a session.
+#[derive(Serialize)]
+pub(super) struct Stuck<'a> {
+    pub(super) server: &'a str,
+    pub(super) session: &'a str,
 }
 
 /// The browser has closed the connection, or is silent.
@@ -57,11 +65,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         }
     }
 
-    /// Shows `text` until `work` is done. It is boxed, so that an open desktop does not keep the memory of its start.
+    /// Shows `text` until `work` is done.
     pub(super) async fn wait_for<T>(
         &mut self,
         text: &str,
-        mut work: Pin<Box<impl Future<Output = T>>>,
+        mut work: impl Future<Output = T> + Unpin,
     ) -> Result<T, Gone> {
         self.tell(News::Progress { text }).await?;
         loop {

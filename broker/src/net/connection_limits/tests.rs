@@ -30,6 +30,21 @@ fn one_client_can_not_use_all_connections() {
 }
 
 #[test]
+fn desktops_leave_room_for_their_neighbours_but_count_in_total() {
+    let limits = ConnectionLimits::new(10, 2);
+    let open_desktop = |_| {
+        let permit = connect(&limits, "10.0.0.1");
+        let processing = permit.process();
+        permit.exempt_from_client_limit();
+        processing
+    };
+    let desktops: Vec<_> = (0..5).map(open_desktop).collect();
+    assert_eq!(limits.lock().n_processing(), 5);
+    drop(desktops);
+    assert!(limits.lock().counts.is_empty());
+}
+
+#[test]
 fn ipv6_networks_are_limited_by_their_size() {
     let limits = ConnectionLimits::new(100, 2);
     let mut processing = Vec::new();

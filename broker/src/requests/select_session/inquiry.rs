@@ -388,13 +388,14 @@ fn take_over_legacy<'a>(
     Continue(())
 }
 
-/// Returns the session to suspend: the best one, if it runs. None if the user is to choose.
+/// Returns the session to suspend: the best one, if it runs. None if the user is to choose, and for a browser, which
+/// takes a session over only when its screen is ready.
 fn session_to_suspend(
     facts: &Facts<'_>,
     progress: &Progress<'_>,
     records: &[SessionRecord],
 ) -> Option<SessionId> {
-    let best = records.first()?;
+    let best = records.first().filter(|_| !facts.applicant.is_browser())?;
     if best.state != SessionState::Running || best.user != *facts.applicant.user {
         return None;
     }

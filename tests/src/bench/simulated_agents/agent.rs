@@ -321,6 +321,13 @@ impl Agent for SimulatedAgent {
         Ok(Response::new(v1::PingResponse {}))
     }
 
+    async fn take_turn(
+        &self,
+        _request: Request<v1::TakeTurnRequest>,
+    ) -> Result<Response<v1::TakeTurnResponse>, Status> {
+        Ok(Response::new(v1::TakeTurnResponse::default()))
+    }
+
     async fn check_login(
         &self,
         _request: Request<v1::CheckLoginRequest>,

@@ -1,0 +1,250 @@
+//! The queue in which logins of browsers wait for sshd and x2goserver.
+//!
+//! sshd drops connections while ten others are not authenticated (`MaxStartups`), and x2gocleansessions removes a
+//! session whose start takes more than ten seconds. The queue is on the server, because any broker can send a login.
+
+use std::time::{Duration, Instant};
+
+use proto::{SessionProfileId, Username};
+
+/// The logins that wait or have their turn, in the order of their arrival.
+#[derive(Debug)]
+pub(crate) struct Queue {
+    tickets: Vec<Ticket>,
+    max_starts: usize,
+}
+
+/// What a login has yet to use.
+#[derive(Clone, Debug)]
+pub(crate) struct Needs {
+    pub(crate) sshd: bool,
+    pub(crate) x2goserver: bool,
+    /// The profile of a new session.
+    pub(crate) profile: Option<SessionProfileId>,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("too many logins are waiting")]
+pub(crate) struct QueueFull;
+
+#[derive(Debug)]
+struct Ticket {
+    number: u64,
+    user: Username,
+    needs: Needs,
+    last_call: Instant,
+    /// None while it waits.
+    turn_since: Option<Instant>,
+}
+
+impl Queue {
+    /// A start keeps one core busy, and the desktop that follows it another one.
+    pub(crate) fn new(n_cores: usize) -> Self {
+        Self {
+            tickets: Vec::new(),
+            max_starts: (n_cores / 2).max(1),
+        }
+    }
+
+    pub(crate) fn contains(&self, user: &Username, number: u64) -> bool {
+        self.tickets.iter().any(|ticket| ticket.is(user, number))
+    }
+
+    /// Returns the profile of the session that the user's turn starts.
+    pub(crate) fn starting(&self, user: &Username) -> Option<SessionProfileId> {
+        let has_turn = |ticket: &&Ticket| ticket.user == *user && ticket.turn_since.is_some();
+        let mut turns = self.tickets.iter().filter(has_turn);
+        turns.find_map(|ticket| ticket.needs.profile.clone())
+    }
+
+    /// Adds, renews or removes a ticket. Returns its position among those that wait for the same; 0 if it has its turn.
+    pub(crate) fn call(
+        &mut self,
+        user: &Username,
+        number: u64,
+        needs: Needs,
+        now: Instant,
+    ) -> Result<usize, QueueFull> {
+        let is_caller = |ticket: &Ticket| ticket.is(user, number);
+        let is_done = !needs.sshd && !needs.x2goserver;
+        self.tickets.retain(|ticket| {
+            let is_current = now.saturating_duration_since(ticket.last_call) < TICKET_LIFE;
+            if is_caller(ticket) {
+                !is_done
+            } else {
+                is_current
+            }
+        });
+        if is_done {
+            return Ok(0);
+        }
+        let x2goserver = needs.x2goserver;
+        let is_full = self.tickets.len() >= MAX_TICKETS;
+        match self.tickets.iter_mut().find(|ticket| is_caller(ticket)) {
+            Some(ticket) => {
+                ticket.needs = needs;
+                ticket.last_call = now;
+            }
+            None if is_full => return Err(QueueFull),
+            None => self.tickets.push(Ticket {
+                number,
+                user: user.clone(),
+                needs,
+                last_call: now,
+                turn_since: None,
+            }),
+        }
+        self.give_turns(now);
+        let mut waiting = self
+            .tickets
+            .iter()
+            .filter(|ticket| ticket.turn_since.is_none() && ticket.needs.x2goserver == x2goserver);
+        let n_ahead = waiting.position(is_caller);
+        Ok(n_ahead.map_or(0, |n_ahead| n_ahead + 1))
+    }
+
+    /// A login that only needs sshd passes those that wait for x2goserver, so a reload does not wait for a class. Each
+    /// user has one turn at a time.
+    fn give_turns(&mut self, now: Instant) {
+        let (mut n_logins, mut n_starts) = (0, 0);
+        let mut served = Vec::new();
+        let (running, waiting): (Vec<_>, Vec<_>) = self
+            .tickets
+            .iter_mut()
+            .partition(|ticket| ticket.turn_since.is_some());
+        for ticket in running.into_iter().chain(waiting) {
+            let Needs {
+                sshd, x2goserver, ..
+            } = ticket.needs;
+            let is_blocked = (sshd && n_logins >= MAX_LOGINS)
+                || (x2goserver && n_starts >= self.max_starts)
+                || served.contains(&ticket.user);
+            if ticket.turn_since.is_none() && is_blocked {
+                continue;
+            }
+            let since = *ticket.turn_since.get_or_insert(now);
+            // sshd counts a connection for as long as it lasts. The broker limits that time.
+            n_logins += usize::from(sshd);
+            let is_recent = now.saturating_duration_since(since) < START_LIMIT;
+            n_starts += usize::from(x2goserver && is_recent);
+            if sshd || is_recent {
+                served.push(ticket.user.clone());
+            }
+        }
+    }
+}
+
+impl Ticket {
+    fn is(&self, user: &Username, number: u64) -> bool {
+        self.number == number && self.user == *user
+    }
+}
+
+/// Half of sshd's default. The other half is left to X2Go Client and to administrators.
+const MAX_LOGINS: usize = 5;
+/// A start that takes longer waits for something else than a processor, such as a command in the user's `.bashrc`.
+const START_LIMIT: Duration = Duration::from_secs(30);
+/// Brokers call each second. One that is silent for this long has died.
+const TICKET_LIFE: Duration = Duration::from_secs(10);
+/// More logins than a server can start before brokers give up.
+const MAX_TICKETS: usize = 2000;
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use proto::Username;
+
+    use super::{MAX_LOGINS, MAX_TICKETS, Needs, Queue, QueueFull, START_LIMIT, TICKET_LIFE};
+
+    const START: Needs = Needs {
+        sshd: true,
+        x2goserver: true,
+        profile: None,
+    };
+    const LOGGED_IN: Needs = Needs {
+        sshd: false,
+        x2goserver: true,
+        profile: None,
+    };
+    const RELOAD: Needs = Needs {
+        sshd: true,
+        x2goserver: false,
+        profile: None,
+    };
+    const DONE: Needs = Needs {
+        sshd: false,
+        x2goserver: false,
+        profile: None,
+    };
+
+    fn user(number: usize) -> Username {
+        Username::parse(&format!("user{number}")).unwrap()
+    }
+
+    fn now() -> Instant {
+        tokio::time::Instant::now().into_std()
+    }
+
+    #[test]
+    fn starts_take_turns_in_their_order_and_a_reload_passes_them() {
+        let (mut queue, now) = (Queue::new(4), now());
+        let mut call = |number, needs| queue.call(&user(number), 1, needs, now).unwrap();
+        assert_eq!([1, 2, 3, 4].map(|number| call(number, START)), [0, 0, 1, 2]);
+        assert_eq!(call(5, RELOAD), 0);
+        assert_eq!([call(1, LOGGED_IN), call(3, START)], [0, 1]);
+        call(1, DONE);
+        assert_eq!([call(4, START), call(3, START)], [1, 0]);
+    }
+
+    #[test]
+    fn sshd_gets_few_logins_at_once_however_many_cores_there_are() {
+        let (mut queue, now) = (Queue::new(64), now());
+        let mut call = |number, needs| queue.call(&user(number), 1, needs, now).unwrap();
+        let n_turns = (0..30).filter(|number| call(*number, START) == 0).count();
+        assert_eq!(n_turns, MAX_LOGINS);
+        call(0, LOGGED_IN);
+        assert_eq!(
+            [call(MAX_LOGINS, START), call(MAX_LOGINS + 1, START)],
+            [0, 1]
+        );
+    }
+
+    #[test]
+    fn user_with_many_tabs_gets_one_turn_at_a_time() {
+        let (mut queue, now) = (Queue::new(64), now());
+        let tabs = [1, 2, 3].map(|tab| queue.call(&user(1), tab, RELOAD, now).unwrap());
+        assert_eq!(tabs, [0, 1, 2]);
+        assert_eq!(queue.call(&user(2), 1, RELOAD, now), Ok(0));
+        // Tickets of another user stay as they are.
+        queue.call(&user(2), 1, DONE, now).unwrap();
+        assert!(queue.contains(&user(1), 1));
+    }
+
+    #[test]
+    fn dead_broker_and_slow_start_hold_up_others_for_a_limited_time() {
+        let second = Duration::from_secs(1);
+        for (is_broker_alive, limit) in [(false, TICKET_LIFE), (true, START_LIMIT)] {
+            let (mut queue, begun) = (Queue::new(1), now());
+            queue.call(&user(1), 1, LOGGED_IN, begun).unwrap();
+            let gets_turn = |waited: &Duration| {
+                if is_broker_alive {
+                    assert_eq!(queue.call(&user(1), 1, LOGGED_IN, begun + *waited), Ok(0));
+                }
+                queue.call(&user(2), 1, START, begun + *waited) == Ok(0)
+            };
+            assert_eq!((0..60).map(|n| second * n).find(gets_turn), Some(limit));
+        }
+    }
+
+    #[test]
+    fn full_queue_takes_no_new_ticket() {
+        let (mut queue, now) = (Queue::new(1), now());
+        let mut call = |number| queue.call(&user(number), 1, START, now);
+        assert_eq!(
+            (0..MAX_TICKETS).map(&mut call).last(),
+            Some(Ok(MAX_TICKETS - 1))
+        );
+        assert_eq!([call(MAX_TICKETS), call(1)], [Err(QueueFull), Ok(1)]);
+    }
+}

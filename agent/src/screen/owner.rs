@@ -1,0 +1,266 @@
+//! The process that has a desktop on a VNC server. Connections attach to it, and the newest one wins.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsFd as _;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use proto::screen::{LINGER, ScreenRequest, ScreenSession};
+use tokio::net::UnixStream;
+use tokio::process::Child;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::link::{Link, Order, Place, Status};
+use super::rendezvous::{Entrance, Rendezvous};
+use super::session::{self, Hangs, Session, State};
+use super::vnc_server::VncServer;
+use super::window::{self, Fit};
+
+/// A session on a screen.
+struct Desktop {
+    /// The request of the newest connection.
+    request: ScreenRequest,
+    session: Session,
+    proxy: Child,
+    fit: watch::Receiver<Fit>,
+    vnc: VncServer,
+}
+
+/// Who watches the desktop.
+enum Viewer {
+    Attached(Link),
+    /// The desktop is suspended at this time, unless a connection comes.
+    Awaited(Instant),
+}
+
+/// Standard input is the socket of the first connection, and standard output the user's lock.
+pub(super) async fn run(stop: CancellationToken) -> Result<()> {
+    let first = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let lock = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let mut first = Link::new(UnixStream::from_std(first)?);
+    let rendezvous = Rendezvous::open()?;
+    let opening = async {
+        let desktop = Desktop::open(&rendezvous, &mut first).await?;
+        let entrance = rendezvous.listen(&desktop.session.id)?;
+        lock.unlock()?;
+        anyhow::Ok((desktop, entrance))
+    };
+    let (mut desktop, entrance) = match Box::pin(opening).await {
+        Ok(opened) => opened,
+        Err(error) => {
+            first.send(&status_of(&error)).await;
+            return Ok(());
+        }
+    };
+    first.send(&Status::Ready(desktop.place())).await;
+    let mut viewer = Viewer::Attached(first);
+    let served = Box::pin(desktop.serve(&entrance, &mut viewer));
+    let last = match stop.run_until_cancelled(served).await {
+        Some(Err(error)) => status_of(&error),
+        Some(Ok(last)) => last,
+        None => Status::Ended,
+    };
+    viewer.tell(&last).await;
+    // If this fails, x2goserver notices the suspension by itself. Until the end, new connections wait at the entrance.
+    let _failed = desktop.leave().await;
+    Ok(())
+}
+
+impl Desktop {
+    /// A start is not abandoned if the connection is lost, since that would leave x2goagent waiting.
+    async fn open(rendezvous: &Rendezvous, first: &mut Link) -> Result<Self> {
+        let request = read_request(first).await?;
+        // First, so that no session is started or taken from its client without a screen to show it on.
+        let vnc = VncServer::start(&request, rendezvous.new_folder()?).await?;
+        let mut fit = window::keep_fitted(vnc.display.connect_x()?)?;
+        let (session, proxy) = match &request.session {
+            ScreenSession::Start(program) => start(program, &request, &vnc, &mut fit).await?,
+            ScreenSession::Resume(record) => {
+                if request.known.is_some() && State::of(&record.id) != State::Suspended {
+                    first.send(&Status::InUse).await;
+                    let Some(Order::GoOn) = first.receive().await? else {
+                        bail!("the browser has left");
+                    };
+                }
+                let mut session = Session::of(record);
+                let proxy = resume(&mut session, &request, &vnc, &mut fit).await?;
+                (session, proxy)
+            }
+        };
+        session.set_layout(&request.keyboard).await?;
+        Ok(Self {
+            request,
+            session,
+            proxy,
+            fit,
+            vnc,
+        })
+    }
+
+    /// Serves connections until the desktop is to be left. Returns what the last one is told.
+    async fn serve(&mut self, entrance: &Entrance, viewer: &mut Viewer) -> Result<Status> {
+        loop {
+            tokio::select! {
+                biased;
+                _ = self.proxy.wait() => return Ok(Status::Ended),
+                accepted = entrance.listener.accept() => {
+                    if let Some(last) = self.welcome(Link::new(accepted?.0), viewer).await {
+                        return Ok(last);
+                    }
+                }
+                () = viewer.wait_until_gone() => return Ok(Status::Ended),
+                () = window::has_wrong_size(&mut self.fit) => {
+                    self.proxy.kill().await?;
+                    self.proxy = resume(&mut self.session, &self.request, &self.vnc, &mut self.fit).await?;
+                }
+            }
+        }
+    }
+
+    /// Gives the desktop to a new connection. Returns a last status for the old one if the new one needs another owner.
+    async fn welcome(&mut self, mut new: Link, viewer: &mut Viewer) -> Option<Status> {
+        let request = read_request(&mut new).await.ok()?;
+        if State::of(&self.session.id) == State::Suspended {
+            return Some(Status::Ended);
+        }
+        // The VNC server and x2goagent enforce the rule that they were started with.
+        if request.clipboard != self.request.clipboard {
+            return Some(Status::Replaced);
+        }
+        let prepared = tokio::select! {
+            prepared = self.session.set_layout(&request.keyboard) => prepared,
+            hangs = self.session.wait_until_hung() => Err(hangs.into()),
+        };
+        if let Err(error) = prepared {
+            new.send(&status_of(&error)).await;
+            return None;
+        }
+        viewer.tell(&Status::Replaced).await;
+        new.send(&Status::Ready(self.place())).await;
+        *viewer = Viewer::Attached(new);
+        self.request = request;
+        None
+    }
+
+    fn place(&self) -> Place {
+        Place {
+            session: self.session.id.to_string(),
+            session_display: self.session.display(),
+            screen: self.vnc.display.clone(),
+        }
+    }
+
+    /// Suspends the session, unless something else has ended nxproxy: another client may have the session by now.
+    async fn leave(&mut self) -> Result<()> {
+        if self.proxy.try_wait()?.is_none() {
+            self.proxy.kill().await?;
+            self.session.record_suspension().await?;
+        }
+        Ok(())
+    }
+}
+
+impl Viewer {
+    async fn tell(&mut self, status: &Status) {
+        if let Self::Attached(link) = self {
+            link.send(status).await;
+        }
+    }
+
+    /// Returns when the connection orders a suspension, or was lost and has no successor. Can be cancelled.
+    async fn wait_until_gone(&mut self) {
+        loop {
+            match self {
+                Self::Attached(link) => match link.receive().await {
+                    Ok(Some(Order::Suspend)) => return,
+                    Ok(Some(Order::Show(_) | Order::GoOn)) => {}
+                    Ok(None) | Err(_) => *self = Self::Awaited(Instant::now() + LINGER),
+                },
+                Self::Awaited(until) => return sleep_until(*until).await,
+            }
+        }
+    }
+}
+
+async fn read_request(link: &mut Link) -> Result<ScreenRequest> {
+    match timeout(REQUEST_LIMIT, link.receive()).await?? {
+        Some(Order::Show(bytes)) => Ok(ScreenRequest::from_bytes(&bytes)?),
+        Some(Order::GoOn | Order::Suspend) | None => bail!("no request has arrived"),
+    }
+}
+
+/// x2gocleansessions removes the record of a slow start, but not its processes. Such a desktop would count for no limit,
+/// and could never be resumed. So it is ended before its programs start.
+async fn start(
+    program: &str,
+    request: &ScreenRequest,
+    vnc: &VncServer,
+    fit: &mut watch::Receiver<Fit>,
+) -> Result<(Session, Child)> {
+    for _ in 0..MAX_STARTS {
+        let begun = Instant::now();
+        let session = Session::start(request, program).await?;
+        let is_safe = begun.elapsed() < SAFE_START;
+        let proxy = attach(&session, vnc, fit).await?;
+        if is_safe || session.is_listed().await {
+            session.run_program(request, program).await?;
+            return Ok((session, proxy));
+        }
+        session.discard().await;
+    }
+    bail!("the server is so busy that x2goserver gives up each start; try again later")
+}
+
+async fn resume(
+    session: &mut Session,
+    request: &ScreenRequest,
+    vnc: &VncServer,
+    fit: &mut watch::Receiver<Fit>,
+) -> Result<Child> {
+    let hung = session.wait_until_hung();
+    let resumed = async {
+        session.resume(request).await?;
+        attach(session, vnc, fit).await
+    };
+    tokio::select! {
+        proxy = resumed => proxy,
+        hangs = hung => Err(hangs.into()),
+    }
+}
+
+/// Starts nxproxy, and returns it when the window of the session is on the screen.
+async fn attach(
+    session: &Session,
+    vnc: &VncServer,
+    fit: &mut watch::Receiver<Fit>,
+) -> Result<Child> {
+    let attached = async {
+        fit.wait_for(|fit| *fit == Fit::NoWindow).await?;
+        let mut proxy = session.start_proxy(vnc)?;
+        tokio::select! {
+            shown = fit.wait_for(|fit| *fit != Fit::NoWindow) => drop(shown?),
+            _ = proxy.wait() => bail!("nxproxy can't show the session: {}", session::proxy_error(vnc)),
+        }
+        Ok(proxy)
+    };
+    let attached = timeout(WINDOW_LIMIT, attached).await;
+    attached.context("the session opens no window")?
+}
+
+fn status_of(error: &anyhow::Error) -> Status {
+    if error.is::<Hangs>() {
+        return Status::Hangs;
+    }
+    Status::Failed(format!("{error:#}"))
+}
+
+/// x2gocleansessions allows ten seconds, and counts whole ones.
+const SAFE_START: Duration = Duration::from_secs(8);
+const MAX_STARTS: usize = 3;
+/// A connection sends its request at once.
+const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+/// x2goagent waits as long for nxproxy.
+const WINDOW_LIMIT: Duration = Duration::from_secs(60);

@@ -1,0 +1,68 @@
+//! The hook that x2goserver runs after it has started or resumed a session, for all kinds of client.
+//!
+//! A suspended x2goagent sleeps between its looks at its sockets. If the signal to resume arrives during that sleep,
+//! x2goagent notices it only with the next X request. x2goserver does not wait for that, and X2Go Client connects once.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::Result;
+use proto::SessionId;
+use tokio::net::UnixStream;
+use tokio::time::{Instant, sleep};
+
+use super::session::folder_of;
+use super::vnc_server::socket_of;
+use crate::host::sockets::tcp_ports;
+
+/// Connects to the session's display until x2goagent listens for a client. If it never does, the client reports that.
+pub(super) async fn wake(session: &SessionId) -> Result<()> {
+    let options = fs::read_to_string(folder_of(session).join("options")).unwrap_or_default();
+    // Other X servers than x2goagent have other options.
+    let Some((display, port)) = display_and_port(&options) else {
+        return Ok(());
+    };
+    let until = Instant::now() + LIMIT;
+    while Instant::now() < until {
+        let _is_starting = UnixStream::connect(socket_of(display)).await;
+        // If the kernel does not tell, one connection has to do.
+        if tcp_ports().map_or(true, |ports| ports.contains(&port)) {
+            break;
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Parses the options of x2goagent, see nxagent(1).
+fn display_and_port(options: &str) -> Option<(u32, u16)> {
+    let (list, display) = options.trim_end().rsplit_once(':')?;
+    let port = list
+        .split(',')
+        .find_map(|option| option.strip_prefix("listen="))?;
+    Some((display.parse().ok()?, port.parse().ok()?))
+}
+
+/// x2goagent needs a tenth of a second, unless its memory was swapped out.
+const LIMIT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use super::display_and_port;
+
+    #[test]
+    fn options_name_the_display_and_the_port() {
+        for (options, expected) in [
+            (
+                "nx/nx,link=lan,listen=51214,clipboard=both:50\n",
+                Some((50, 51214)),
+            ),
+            ("nx/nx,listen=51214:50", Some((50, 51214))),
+            ("nx/nx,link=lan:50", None),
+            ("", None),
+        ] {
+            assert_eq!(display_and_port(options), expected, "{options}");
+        }
+    }
+}

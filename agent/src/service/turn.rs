@@ -1,0 +1,55 @@
+//! Handler of the RPC with which the logins of browsers take turns.
+
+use proto::{SessionProfileId, v1};
+use runtime::locked;
+use tokio::time::Instant;
+use tonic::Request;
+
+use super::AgentService;
+use super::status::ServiceError;
+use crate::access::authorise::{Rpc, authorise};
+use crate::queue::Needs;
+
+impl AgentService {
+    pub(super) async fn try_take_turn(
+        &self,
+        request: Request<v1::TakeTurnRequest>,
+    ) -> Result<v1::TakeTurnResponse, ServiceError> {
+        let caller = authorise(request.extensions(), Rpc::TakeTurn)?;
+        let request = request.into_inner();
+        let proof = request.proof.as_ref();
+        let user = self
+            .checked_user(&caller, &request.node, &request.user, proof)
+            .await?;
+        let needs = Needs {
+            sshd: request.needs_sshd,
+            x2goserver: request.needs_x2goserver,
+            profile: SessionProfileId::parse(&request.profile).ok(),
+        };
+        let is_new = !locked(&self.queue).contains(&user, request.ticket);
+        // sshd would hold the failure against the broker's address, and so against all users of browsers.
+        if is_new
+            && needs.sshd
+            && let Some(refusal) = self.steps.refusal_of_sshd(&user).await
+        {
+            tracing::info!(%user, why = refusal.text, "a browser's login is not tried");
+            return Ok(v1::TakeTurnResponse {
+                position: 0,
+                refusal: Some(refusal.into()),
+            });
+        }
+        if !needs.sshd && !needs.x2goserver {
+            // A new session takes its profile from the reservation, before the user's next turn changes that.
+            self.inventory.refresh_user(&user).await;
+        }
+        let now = Instant::now().into_std();
+        let mut queue = locked(&self.queue);
+        let position = queue.call(&user, request.ticket, needs, now)?;
+        self.inventory
+            .extend_reservation(&user, queue.starting(&user));
+        Ok(v1::TakeTurnResponse {
+            position: position.try_into().unwrap_or(u32::MAX),
+            refusal: None,
+        })
+    }
+}

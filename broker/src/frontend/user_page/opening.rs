@@ -1,0 +1,312 @@
+//! The way from a browser's request to the picture of its desktop: selection, the server's queue, the login, and the
+//! start of the screen.
+
+use std::net::IpAddr;
+use std::pin::pin;
+use std::time::Duration;
+
+use proto::notice::Cause;
+use proto::screen::{GO_ON, Keyboard, Report, ScreenRequest, ScreenSession, Size};
+use proto::{SessionId, SessionState};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::{info, warn};
+
+use super::end::{End, Symptom};
+use super::relay::Browser;
+use super::state::UserPage;
+use crate::auth::Credentials;
+use crate::farm::agents::{Position, Purpose, Turn};
+use crate::farm::view::FarmView;
+use crate::requests::{Desktop, NoDesktop, WantedDesktop};
+use crate::screen::{LoginKey, Screen, ScreenError, Sshd};
+
+/// What a browser asks for.
+pub(super) struct Visit {
+    /// None without a cookie.
+    pub(super) credentials: Option<Credentials>,
+    pub(super) client: IpAddr,
+    pub(super) profile: String,
+    pub(super) wanted: WantedDesktop,
+    pub(super) size: Size,
+    pub(super) keyboard: Keyboard,
+}
+
+/// The result of a selection.
+pub(super) struct Choice {
+    pub(super) desktop: Desktop,
+    /// Taken by the login.
+    key: Option<LoginKey>,
+    /// The user's sessions on the server that the selection has counted.
+    known: Vec<SessionId>,
+    made_at: Instant,
+}
+
+/// The opening of one desktop.
+pub(super) struct Opening<'a, S> {
+    pub(super) page: &'a UserPage,
+    pub(super) browser: &'a mut Browser<S>,
+    pub(super) visit: &'a Visit,
+}
+
+/// What a screen has made of a request.
+enum Outcome {
+    Shown(SessionId),
+    /// The user has these sessions, which the selection did not know.
+    Outdated(Vec<SessionId>),
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
+    pub(super) async fn select(&mut self) -> Result<Choice, End> {
+        let Visit {
+            credentials,
+            client,
+            profile,
+            wanted,
+            ..
+        } = self.visit;
+        let credentials = credentials.clone().ok_or(NoDesktop::LoggedOut)?;
+        let key = LoginKey::generate().ok_or(NoDesktop::Unchecked)?;
+        let view = self.page.feed.view();
+        let gate = &self.page.gate;
+        let selection =
+            gate.select_desktop(credentials, *client, (profile, wanted), key.public.clone());
+        let text = "Looking for your desktop…";
+        let desktop = self.browser.wait_for(text, Box::pin(selection)).await??;
+        Ok(Choice {
+            known: sessions_of(&view, &desktop),
+            desktop,
+            key: Some(key),
+            made_at: Instant::now(),
+        })
+    }
+
+    /// Returns the session once it is on the screen. `choice` changes if it is outdated by then.
+    pub(super) async fn open(
+        &mut self,
+        choice: &mut Choice,
+        screen: &mut Option<Screen>,
+    ) -> Result<SessionId, End> {
+        // Processes that only look like sessions are found each time.
+        let mut found = Vec::new();
+        for _ in 0..MAX_ROUNDS {
+            let Some((turn, position)) = self.wait_for_turn(choice).await? else {
+                continue;
+            };
+            let screen = screen.insert(self.log_in(choice).await?);
+            turn.note_login();
+            let desktop = &choice.desktop;
+            // A server without a queue does not report that a session is in use.
+            if position == Position::NoQueue {
+                let taking = pin!(take_over(self.page, desktop));
+                self.browser.wait_for(RESUMING, taking).await?;
+            }
+            let known = [choice.known.as_slice(), &found].concat();
+            match self.show(desktop, screen, known).await? {
+                Outcome::Shown(session) => return Ok(session),
+                Outcome::Outdated(sessions) => {
+                    drop(turn);
+                    let mut views = self.page.feed.views();
+                    let is_known = |view: &FarmView| {
+                        let in_view = sessions_of(view, desktop);
+                        sessions.iter().all(|session| in_view.contains(session))
+                    };
+                    let _or_no_session =
+                        timeout(REPORT_LIMIT, views.wait_for(|view| is_known(view)))
+                            .await
+                            .map(drop);
+                    found.extend(sessions);
+                }
+            }
+            *choice = self.select().await?;
+        }
+        Err(End::on_server(&choice.desktop, Symptom::NoTurn, None))
+    }
+
+    /// Returns None if the choice has moved to another server, whose queue comes first.
+    async fn wait_for_turn(
+        &mut self,
+        choice: &mut Choice,
+    ) -> Result<Option<(Turn, Position)>, End> {
+        let desktop = &choice.desktop;
+        let node = desktop.node.clone();
+        let fail = |symptom, cause| End::on_server(desktop, symptom, cause);
+        if !desktop.has_key {
+            return Err(fail(Symptom::NoKey, None));
+        }
+        let view = self.page.feed.view();
+        let agent = view
+            .link(&node)
+            .ok_or_else(|| NoDesktop::Waiting(node.clone()))?;
+        let mut turn = agent.take_turn(
+            &desktop.account,
+            desktop.proof.as_ref(),
+            purpose_of(&view, desktop, &self.visit.profile),
+        );
+        drop(view);
+        let mut views = self.page.feed.views();
+        // Another tab of the user was ahead in the queue.
+        let is_outdated = |view: &FarmView| {
+            let mut sessions = sessions_of(view, desktop).into_iter();
+            desktop.resume.is_none() && sessions.any(|session| !choice.known.contains(&session))
+        };
+        let until = Instant::now() + QUEUE_LIMIT;
+        let mut text = format!("Logging in to {}…", node.short());
+        let position = loop {
+            let news = pin!(async {
+                tokio::select! {
+                    position = timeout_at(until, turn.next_position()) => Some(position.unwrap_or(Position::Lost)),
+                    Ok(_) = views.wait_for(|view| is_outdated(view)) => None,
+                }
+            });
+            match self.browser.wait_for(&text, news).await? {
+                Some(Position::Waiting(place)) => {
+                    text = format!(
+                        "Waiting for {}, which is opening other desktops. You are number {place} in line…",
+                        node.short()
+                    );
+                }
+                Some(Position::Refused(step)) => return Err(fail(Symptom::NotTried, Some(step))),
+                Some(Position::Lost) => return Err(fail(Symptom::NoTurn, None)),
+                position @ (Some(Position::Served | Position::NoQueue) | None) => break position,
+            }
+        };
+        // After a wait, the key may have expired, and a drain may have begun.
+        if position.is_none() || choice.made_at.elapsed() > CHOICE_LIFE {
+            *choice = self.select().await?;
+        }
+        let is_valid = choice.desktop.node == node && choice.desktop.has_key;
+        Ok(position
+            .filter(|_| is_valid)
+            .map(|position| (turn, position)))
+    }
+
+    async fn log_in(&mut self, choice: &mut Choice) -> Result<Screen, End> {
+        let key = choice.key.take().ok_or(NoDesktop::Unchecked)?;
+        let desktop = &choice.desktop;
+        let sshd = sshd_of(&self.page.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
+        let login = Screen::log_in(&sshd, &desktop.account, key);
+        let text = format!("Logging in to {}…", desktop.node.short());
+        let screen = self.browser.wait_for(&text, Box::pin(login)).await?;
+        screen.map_err(|error| End::on_server(desktop, error.into(), None))
+    }
+
+    async fn show(
+        &mut self,
+        desktop: &Desktop,
+        screen: &mut Screen,
+        known: Vec<SessionId>,
+    ) -> Result<Outcome, End> {
+        let fail = |error: ScreenError| End::on_server(desktop, error.into(), None);
+        let (text, session) = match &desktop.resume {
+            Some(record) => (RESUMING, ScreenSession::Resume(record.clone().into())),
+            None => (
+                STARTING,
+                ScreenSession::Start(desktop.options.command.clone()),
+            ),
+        };
+        let request = screen.request(ScreenRequest {
+            session,
+            size: self.visit.size,
+            keyboard: self.visit.keyboard.clone(),
+            clipboard: desktop.options.clipboard,
+            client: self.visit.client,
+            known: Some(known),
+        });
+        request.await.map_err(fail)?;
+        let mut report = self.next_report(text, screen).await?.map_err(fail)?;
+        if report == Report::InUse {
+            let taking = pin!(take_over(self.page, desktop));
+            self.browser.wait_for(text, taking).await?;
+            screen.send(&[GO_ON]).await.map_err(fail)?;
+            report = self.next_report(text, screen).await?.map_err(fail)?;
+        }
+        match report {
+            Report::Shows(session) => Ok(Outcome::Shown(session)),
+            Report::Found(sessions) => Ok(Outcome::Outdated(sessions)),
+            Report::InUse | Report::Hangs | Report::Replaced => {
+                Err(fail(ScreenError::program("its answer makes no sense")))
+            }
+        }
+    }
+
+    /// Also waits if the browser leaves: the start goes on, so it needs its turn and its reservation.
+    async fn next_report(
+        &mut self,
+        text: &str,
+        screen: &mut Screen,
+    ) -> Result<Result<Report, ScreenError>, End> {
+        let mut report = pin!(screen.next_report());
+        let waited = self.browser.wait_for(text, &mut report).await;
+        if waited.is_err() {
+            let _for_nobody = report.await;
+        }
+        Ok(waited?)
+    }
+}
+
+/// Has the agent suspend the session, so that its client is told why. If that fails, x2goresume-session suspends it.
+async fn take_over(page: &UserPage, desktop: &Desktop) {
+    let Desktop {
+        account: user,
+        node,
+        ..
+    } = desktop;
+    let agent = page.feed.view().link(node).cloned();
+    let (Some(agent), Some(record)) = (agent, &desktop.resume) else {
+        return;
+    };
+    let session = &record.id;
+    match agent
+        .suspend(user, session, desktop.proof.as_ref(), Cause::TakeOver)
+        .await
+    {
+        Ok(()) => info!(%user, %session, %node, "a running session is taken over"),
+        Err(error) => {
+            let error = runtime::chain_text(&error);
+            warn!(%user, %session, %node, error, "a running session could not be suspended");
+        }
+    }
+}
+
+fn sessions_of(view: &FarmView, desktop: &Desktop) -> Vec<SessionId> {
+    let server = view.node(&desktop.node);
+    let sessions = server.map(|server| server.occupancy.get(&desktop.account).sessions);
+    sessions
+        .unwrap_or_default()
+        .iter()
+        .map(|session| session.id.clone())
+        .collect()
+}
+
+fn purpose_of<'a>(view: &FarmView, desktop: &Desktop, profile: &'a str) -> Purpose<'a> {
+    let Some(record) = &desktop.resume else {
+        return Purpose::Start(profile);
+    };
+    let server = view.node(&desktop.node);
+    let sessions = server.map(|server| server.occupancy.get(&desktop.account).sessions);
+    let mut sessions = sessions.unwrap_or_default().iter();
+    if sessions.any(|session| session.id == record.id && session.state == SessionState::Running) {
+        return Purpose::Attach;
+    }
+    Purpose::Resume
+}
+
+fn sshd_of(view: &FarmView, desktop: &Desktop) -> Option<Sshd> {
+    Some(Sshd {
+        address: view.link(&desktop.node)?.address().ip(),
+        for_clients: desktop.server.clone(),
+        host_key: view.node(&desktop.node)?.browser_host_key.clone()?,
+    })
+}
+
+const STARTING: &str = "Starting your desktop…";
+const RESUMING: &str = "Resuming your desktop…";
+/// A login starts again if another tab has started a session meanwhile, or its server has been drained.
+const MAX_ROUNDS: usize = 5;
+/// A small server starts some hundred desktops in this time.
+const QUEUE_LIMIT: Duration = Duration::from_secs(15 * 60);
+/// A small part of the life of a key.
+const CHOICE_LIFE: Duration = Duration::from_secs(2);
+/// An agent reports a new session within a second or two.
+const REPORT_LIMIT: Duration = Duration::from_secs(6);

@@ -1,0 +1,61 @@
+//! Many browsers at once.
+
+use std::time::Duration;
+
+use tests::lab::farm_user;
+use tests::wait::now;
+
+use super::tab::Tab;
+use super::{PROFILES, SERVER, up_with};
+use crate::requests::give_passwords;
+use crate::site::BROKER;
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn more_pupils_than_sshd_takes_at_once_get_their_desktops() {
+    // Beside other tests, even a single start can take longer than x2gocleansessions allows.
+    class_gets_its_desktops(12, "");
+}
+
+/// All click at once, on a server with sshd's defaults and a slow directory. `setup` is a further script for it.
+pub(crate) fn class_gets_its_desktops(n_pupils: u32, setup: &str) {
+    let site = up_with(2, PROFILES, |lab| {
+        for script in [SLOW_DIRECTORY, setup] {
+            lab.exec(SERVER, "root", &["sh", "-ec", script]).unwrap();
+        }
+    });
+    give_passwords(&site, n_pupils);
+    let brokers = site.lab.brokers().into_iter().cycle();
+    let begun = now();
+    let open =
+        |(number, broker)| Tab::open(&site.lab, broker, &farm_user(number), "profile=office");
+    let tabs: Vec<Tab> = (1..=n_pupils).zip(brokers).map(open).collect();
+    for tab in &tabs {
+        tab.wait("picture", QUEUE_LIMIT).unwrap();
+    }
+    println!("FIGURE {n_pupils} desktops after {:.0?}", begun.elapsed());
+    assert!(
+        tabs.iter()
+            .any(|tab| tab.has_seen("You are number 5 in line"))
+    );
+    assert!(!tabs.iter().any(|tab| tab.has_seen("closed")));
+    for number in 1..=n_pupils {
+        let sessions = site.lab.sessions(SERVER, &farm_user(number)).unwrap();
+        let n_running = sessions
+            .iter()
+            .filter(|session| session.state == "R")
+            .count();
+        assert_eq!(n_running, 1, "{sessions:?}");
+    }
+    // No reservation has expired in the queue.
+    let given_up = site
+        .agent(SERVER)
+        .log_lines(&["got no session that lasted"]);
+    assert_eq!(given_up, [""; 0]);
+    assert_eq!(site.logged(BROKER, &["a browser got no desktop"]), [""; 0]);
+}
+
+const SLOW_DIRECTORY: &str =
+    "sed -i '1i account required pam_exec.so /bin/sleep 1' /etc/pam.d/sshd";
+/// That of brokers.
+const QUEUE_LIMIT: Duration = Duration::from_secs(15 * 60);

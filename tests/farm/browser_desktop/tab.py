@@ -1,0 +1,115 @@
+"""What the page of a desktop does on the wire, without the cost of a browser.
+
+Arguments: the broker, the user, and the query of the desktop, or "logout". Prints each text message of the broker, "picture"
+with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login."""
+
+import http.client
+import json
+import os
+import socket
+import struct
+import sys
+
+broker, user, query = sys.argv[1:]
+cookie_file = f"/tmp/cookie-of-{user}"
+
+
+def post(path, form="", cookie=""):
+    page = http.client.HTTPConnection(broker, 8080)
+    page.request("POST", f"/sessions/{path}", form, {"Sec-Fetch-Site": "same-origin", "Cookie": cookie})
+    return page.getresponse()
+
+
+def log_in():
+    if not os.path.exists(cookie_file):
+        cookie = post("login", f"user={user}&password=pw-{user}").getheader("Set-Cookie").split(";")[0]
+        with open(f"{cookie_file}.{os.getpid()}", "w") as new:
+            new.write(cookie)
+        os.rename(new.name, cookie_file)
+    with open(cookie_file) as file:
+        return file.read()
+
+
+class Tab:
+    def __init__(self, cookie):
+        self.socket = socket.create_connection((broker, 8080))
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.socket.sendall(
+            f"GET /sessions/socket?{query}&width=800&height=600&keyboard=us HTTP/1.1\r\nHost: {broker}:8080\r\n"
+            f"Origin: http://{broker}:8080\r\nCookie: {cookie}\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
+            "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n".encode())
+        self.stream = self.socket.makefile("rb")
+        while self.stream.readline().strip():
+            pass
+        self.vnc = b""
+        self.is_connected = False
+
+    def send(self, data):
+        self.socket.sendall(bytes([0x82, 0x80 | len(data), 0, 0, 0, 0]) + data)
+
+    def receive(self, n_bytes):
+        """Returns bytes of VNC."""
+        while len(self.vnc) < n_bytes:
+            head = self.stream.read(2)
+            if len(head) < 2:
+                raise EOFError
+            length = head[1] if head[1] < 126 else int.from_bytes(self.stream.read(2 if head[1] == 126 else 8), "big")
+            data = self.stream.read(length)
+            if head[0] & 0xF == 1:
+                self.read_news(data.decode())
+            else:
+                self.vnc += data
+        data, self.vnc = self.vnc[:n_bytes], self.vnc[n_bytes:]
+        return data
+
+    def read_news(self, text):
+        kind = json.loads(text)["is"]
+        if kind != "heartbeat":
+            print(text, flush=True)
+        elif self.is_connected:
+            self.ask_for(0, incremental=1)
+        if kind == "end":
+            raise EOFError
+
+    def ask_for(self, side, incremental):
+        self.send(struct.pack(">BBHHHH", 3, incremental, 0, 0, side, side))
+
+    def watch(self):
+        """Speaks RFC 6143, and looks at a corner of the screen."""
+        self.send(self.receive(12))
+        self.receive(self.receive(1)[0])
+        self.send(b"\1")
+        self.receive(4)
+        self.send(b"\1")
+        *size, name_length = struct.unpack(">HH16xI", self.receive(24))
+        self.receive(name_length)
+        raw, cursor, new_size = 0, -239, -308
+        self.send(struct.pack(">BxHiii", 2, 3, raw, cursor, new_size))
+        self.is_connected = True
+        self.ask_for(60, incremental=0)
+        reported = None
+        while True:
+            assert self.receive(2)[0] == 0, "only updates are expected"
+            for _ in range(int.from_bytes(self.receive(2), "big")):
+                width, height, encoding = struct.unpack(">4xHHi", self.receive(12))
+                if encoding == new_size:
+                    self.receive(16 * self.receive(4)[0])
+                    size = [width, height]
+                elif encoding == cursor:
+                    self.receive(width * height * 4 + (width + 7) // 8 * height)
+                elif any(self.receive(width * height * 4)[1::4]) and reported != size:
+                    reported = size
+                    print(f"picture {size[0]}x{size[1]}", flush=True)
+            self.ask_for(60, incremental=1)
+
+
+try:
+    if query == "logout":
+        post("logout", cookie=log_in())
+        os.remove(cookie_file)
+    else:
+        Tab(log_in()).watch()
+except (EOFError, ConnectionError):
+    pass
+finally:
+    print("closed", flush=True)
