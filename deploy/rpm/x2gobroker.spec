@@ -31,6 +31,7 @@ if [ $1 -eq 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl stop %* || :
 fi
 }
+%global wake_hook 000_x2gobroker-wake
 %global broker_config /etc/x2go/x2gobroker.conf
 # Tells the script after the installation that the earlier configuration meant RSA keys.
 %global rsa_marker /etc/x2go/.x2gobroker-keeps-rsa
@@ -145,9 +146,19 @@ fi
 %create_accounts x2gobroker-agent.conf
 
 %post agent
+# x2goserver looks for hooks in a directory that depends on its build.
+for event in post-start post-resume; do
+    hooks=$(x2gopath libexec)/extensions/$event.d
+    if [ ! -e "$hooks/%{wake_hook}" ]; then
+        mkdir -p "$hooks" && ln -s /usr/lib/x2go/extensions/$event.d/%{wake_hook} "$hooks" || :
+    fi
+done
 %restart_units x2gobroker-agentd.service
 
 %preun agent
+if [ $1 -eq 0 ]; then
+    find "$(x2gopath libexec)/extensions" -type l -name %{wake_hook} -delete || :
+fi
 %remove_units x2gobroker-agentd.service x2gobroker-task.socket x2gobroker-xpra.socket
 
 %postun agent

@@ -89,6 +89,10 @@ pub(crate) fn install_shim(lab: &Lab, server: HostName) {
             "suspend-session",
             include_str!("../../deploy/x2goserver/suspend-session"),
         ),
+        (
+            "000_x2gobroker-wake",
+            include_str!("../../deploy/x2goserver/000_x2gobroker-wake"),
+        ),
     ] {
         lab.write(server, "root", &format!("/run/{name}"), script)
             .unwrap();
@@ -109,6 +113,9 @@ const INSTALL: &str = r#"
     install -D -o root -g "$2" -m 4750 "$1/x2gobroker-agent" /usr/lib/x2go/x2gobroker-agent
     install -D -m 755 -t /usr/lib/x2gobroker /run/show-message /run/suspend-session
     ln -sf "$1/x2gobroker-screen" /usr/lib/x2gobroker
+    for event in post-start post-resume; do
+        install -D -m 755 -t /usr/lib/x2go/extensions/$event.d /run/000_x2gobroker-wake
+    done
     install -d -o "$2" -m 755 /run/x2gobroker-agent
     ln -sf "$1/x2golistsessions" /usr/local/bin/
 "#;

@@ -179,6 +179,6 @@ const ADD_USERS: &str = "
 
 /// Ansible needs Python there.
 const READY_SYSTEM: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,python3,libencode-locale-perl,libnotify-bin
+    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-extensions,python3,libencode-locale-perl,libnotify-bin
     packages=$packages,x11-utils,nftables,postgresql,libdbd-pg-perl
     mmdebstrap --quiet --variant=important --aptopt='Acquire::Retries "0"' --include=$packages "$1" "$2""#;

@@ -126,7 +126,7 @@ const NEW_SYSTEM: &str = r#"
     cp /etc/resolv.conf "$2/etc"
     echo 'Acquire::Retries "0";' >"$2/etc/apt/apt.conf.d/lab"
     chroot "$2" apt-get update
-    servers='x2goserver openssh-client libencode-locale-perl libnotify-bin x11-utils xterm zutty'
+    servers='x2goserver x2goserver-extensions openssh-client libencode-locale-perl libnotify-bin x11-utils xterm zutty'
     chroot "$2" apt-get install --yes --download-only $servers
     chroot "$2" apt-get install --yes --download-only $servers DESKTOP
 "#;

@@ -101,11 +101,10 @@ fn each_file_is_in_one_package() {
     let rows = rows();
     for file in &files {
         let n_rows = rows.iter().filter(|row| row.covers(file)).count();
-        // Hosts without a farm have a copy of this program that is not setuid.
-        let expected = if file == "programs/x2gobroker-agent" {
-            2
-        } else {
-            1
+        let expected = match file.as_str() {
+            // Hosts without a farm have a copy that is not setuid. The hook is for two events.
+            "programs/x2gobroker-agent" | "x2goserver/000_x2gobroker-wake" => 2,
+            _ => 1,
         };
         assert_eq!(n_rows, expected, "{file}");
     }
