@@ -50,11 +50,17 @@ fn local_agents_find_sessions_on_other_servers() {
     // Golden case local-select-busy: another user gets the server with fewer sessions.
     let other = site.caller.select(BROKER, "bob", "farm");
     assert_eq!(other.server().unwrap(), "s1");
-    check_offer(&site, &session.id);
+    // The legacy agent leaves the suspension to x2gocleansessions. If that is slow, the next list cancels it.
+    let is_suspended = |_| {
+        check_offer(&site, &session.id);
+        site.lab.x2golistsessions(SECOND, "alice").unwrap()[0].state == "S"
+    };
+    assert!(
+        (0..3).any(is_suspended),
+        "it is only marked in the database"
+    );
     check_status(&site, "S");
     check_offer(&site, &session.id);
-    let listed = site.lab.x2golistsessions(SECOND, "alice").unwrap();
-    assert_eq!(listed[0].state, "S", "not only marked in the database");
     drop(desktop);
 
     // Our agent program runs x2gosuspend-session(8), which only suspends sessions of its own host.

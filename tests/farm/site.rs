@@ -318,12 +318,32 @@ pub(crate) fn start_session<'a>(
         user,
         profile,
     };
-    let mut desktop = Desktop::log_in(lab, login).unwrap();
-    desktop.wait_until_seen("XTerm").unwrap();
-    let session = desktop.wait_until_running(user).unwrap();
-    (desktop, session)
+    let mut attempts = 1..MAX_CONNECTIONS;
+    loop {
+        let mut desktop = Desktop::log_in(lab, login).unwrap();
+        let seen = desktop.wait_until_seen("XTerm");
+        if desktop.was_not_connected()
+            && is_on_legacy_server(lab, user)
+            && attempts.next().is_some()
+        {
+            continue;
+        }
+        seen.unwrap();
+        let session = desktop.wait_until_running(user).unwrap();
+        return (desktop, session);
+    }
 }
 
+/// Without the hook of our package, x2goserver can answer the client before the session listens.
+fn is_on_legacy_server(lab: &Lab, user: &str) -> bool {
+    let has_session = |server: &HostName| !lab.sessions(*server, user).unwrap().is_empty();
+    let hook = "/usr/lib/x2go/extensions/post-resume.d/000_x2gobroker-wake";
+    let mut servers = lab.servers().into_iter().filter(has_session);
+    servers.any(|server| !lab.outside_path(server, hook).unwrap().exists())
+}
+
+/// For a session on a legacy server.
+const MAX_CONNECTIONS: u32 = 3;
 /// The environment of the authservice and the agents.
 const LOG: [&str; 2] = ["RUST_LOG=info", "NO_COLOR=1"];
 const CONFIG: &str = "/etc/x2go/broker/x2gobroker.conf";

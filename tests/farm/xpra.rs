@@ -54,7 +54,7 @@ fn users_reach_only_their_own_xpra_sessions_on_another_host() {
 
     let start = |user: &str| {
         let url = format!("ssl://{user}@broker1:14500/");
-        screen.xpra(user, &["start", &url, &CAROL.window("sleep 600")])
+        screen.xpra(user, &["start", &url, &CAROL.idle_window()])
     };
     lab.servers().into_iter().for_each(|host| {
         let path = "/home/carol/.xpra/xpra.conf";

@@ -48,7 +48,7 @@ fn clients_of_xpra_6_start_and_use_sessions_and_connect_again_after_a_drain() {
     screen.wait_for_pixels(SESSION);
     screen.type_in(SESSION);
     screen.upload(SESSION);
-    let window = STARTED.window("sleep 600");
+    let window = STARTED.idle_window();
     let _starting = xpra("carol", &["start", "--encodings=rgb", &window]);
     screen.wait_for_pixels(STARTED);
 

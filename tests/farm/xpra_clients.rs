@@ -6,7 +6,7 @@ use tests::lab::{CLIENT_HOST, HostName, SERVICE, password};
 use tests::wait::now;
 
 use crate::site::{BROKER, LabSite, Setup};
-use crate::xpra_lab::{QUIET, Screen, Session, UPLOAD_KEY, ask_gateway, ready, start_gateway};
+use crate::xpra_lab::{Screen, Session, UPLOAD_KEY, ask_gateway, ready, start_gateway};
 
 pub(crate) const SESSION: Session<'_> = Session {
     host: HostName::server(1),
@@ -38,14 +38,10 @@ fn browsers_and_clients_use_a_session_until_its_host_is_lost() {
     let attach = |protocol: &str| {
         let password = password("alice");
         let url = format!("{protocol}://alice:{password}@broker1:14500/50");
-        let argv = [
-            "xpra",
-            "attach",
-            &url,
-            "--ssl-server-verify-mode=none",
-            UPLOAD_KEY,
-        ];
-        screen.start_program(protocol, &[&argv[..], &QUIET].concat())
+        screen.client(
+            protocol,
+            &["attach", &url, "--ssl-server-verify-mode=none", UPLOAD_KEY],
+        )
     };
     let mut refused = attach("tcp");
     let browser = screen.browse("alice");

@@ -36,7 +36,7 @@ impl Session<'_> {
             ..
         } = self;
         let keys = format!(
-            "while read -r line; do echo \"$line\" >>{}; done",
+            "{REDRAW} & while read -r line; do echo \"$line\" >>{}; done",
             self.keys()
         );
         let script = format!("/home/{user}/read-{display}");
@@ -55,6 +55,11 @@ impl Session<'_> {
     pub(crate) fn window(&self, command: &str) -> String {
         let Self { colour, place, .. } = self;
         format!("--start=xterm -geometry 40x10{place} -bg #{colour} -e {command}")
+    }
+
+    /// Like [`Self::window`], for a terminal that takes no input.
+    pub(crate) fn idle_window(&self) -> String {
+        self.window(REDRAW)
     }
 
     fn keys(&self) -> String {
@@ -93,8 +98,20 @@ impl<'a> Screen<'a> {
             .unwrap();
         let file = format!("--password-file={file}");
         let options = [&file, "--ssl-server-verify-mode=none"];
-        let argv = [&["xpra"], operands, &options[..], &QUIET].concat();
-        self.start_program(&format!("client-of-{user}"), &argv)
+        self.client(
+            &format!("client-of-{user}"),
+            &[operands, &options[..]].concat(),
+        )
+    }
+
+    /// Starts an xpra client with these arguments.
+    pub(crate) fn client(&self, name: &str, arguments: &[&str]) -> Process {
+        let uses_tls = arguments
+            .iter()
+            .any(|argument| argument.starts_with("ssl://"));
+        let wrapper = ["sh", "-c", CONNECT_AGAIN, "connect"];
+        let wrapper = if uses_tls { wrapper.as_slice() } else { &[] };
+        self.start_program(name, &[wrapper, &["xpra"], arguments, &QUIET].concat())
     }
 
     /// Opens the page of the gateway on `broker1` in Chromium, and logs in.
@@ -110,13 +127,9 @@ impl<'a> Screen<'a> {
         self.start_program("browser", &[&BROWSER[..], &[&page]].concat())
     }
 
-    /// Waits until the screen shows the terminal of this session. On a busy machine, xpra sometimes shows only a
-    /// part of it, and a longer wait does not help.
+    /// Waits until the screen shows the terminal of this session.
     pub(crate) fn wait_for_pixels(&self, session: Session<'_>) {
-        wait_for(Duration::from_secs(90), || {
-            Progress::retry(self.find(session))
-        })
-        .unwrap();
+        wait_until(|| Progress::retry(self.find(session)));
     }
 
     /// Types in the terminal of this session, until the text arrives there.
@@ -205,6 +218,21 @@ pub(crate) fn ask_gateway(lab: &Lab, host: HostName, user: &str, request: &[&str
     lab.exec(host, user, &argv).unwrap()
 }
 
+/// xpra's client reads and writes one OpenSSL connection in two threads without a lock, and so loses a new connection now
+/// and then. It is started again only if it has got no answer at all.
+const CONNECT_AGAIN: &str = r#"
+for _ in 1 2 3; do
+    before=$(wc -l </proc/$$/fd/1)
+    setpriv --pdeathsig KILL "$@" && exit
+    status=$?
+    log=$(tail -n +$((before + 1)) /proc/$$/fd/1)
+    echo "$log" | grep -qE 'failed to receive anything|connection timed out|timeout: did not receive|\[SSL' || break
+    ! echo "$log" | grep -qE 'Attached to|server failure|server requested disconnect' || break
+    echo "the connection is tried again"
+done
+exit $status"#;
+/// On a busy machine, xpra can miss the first drawing of a new window.
+const REDRAW: &str = "sh -c 'while sleep 1; do clear; done'";
 /// The command line of the gateway.
 const GATEWAY: [&str; 3] = [
     "/opt/under-test/x2gobroker-gateway",

@@ -39,7 +39,7 @@ fn sessions_that_agents_start_are_logins_unless_their_unit_has_limits() {
     // Fails until the replica knows the new agent.
     let start_session = |display: u32| {
         let url = format!("ssl://carol@broker1:14500/{display}");
-        let window = CAROL.window("sleep 600");
+        let window = CAROL.idle_window();
         wait_until(|| {
             let mut client = screen.xpra("carol", &["start", &url, &window]);
             Progress::retry(

@@ -59,7 +59,7 @@ fn users_reach_and_start_only_their_own_xpra_sessions_on_a_host_without_a_farm()
         "{journal}"
     );
 
-    let window = CAROL.window("sleep 600");
+    let window = CAROL.idle_window();
     let mut denied = xpra("bob", "start", "", &[&window]);
     let _carol = xpra("carol", "start", "", &[&window]);
     denied

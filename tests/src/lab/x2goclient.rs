@@ -142,12 +142,17 @@ impl<'a> Desktop<'a> {
             if let Err(error) = self.press_resume_when_asked() {
                 return Progress::Failed(format!("{error:#}"));
             }
-            if !self.client.log_lines(&[NOT_CONNECTED]).is_empty() {
+            if self.was_not_connected() {
                 return Progress::Failed("nxproxy could not connect to the session".to_owned());
             }
             Progress::retry(self.xdotool(&search))
         });
         seen.with_context(|| self.diagnostics())
+    }
+
+    /// Returns whether the session has refused the client's connection.
+    pub fn was_not_connected(&self) -> bool {
+        !self.client.log_lines(&[NOT_CONNECTED]).is_empty()
     }
 
     /// Returns the client's open windows and the end of its log, for error messages.
