@@ -1,11 +1,12 @@
 //! Whether a login could create its files in a folder.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
 use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
+use nix::unistd::close;
 
 /// The state of a folder and its file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +58,7 @@ impl FolderState {
             fs::remove_file(path)?;
             file.write_all(&[0; PROBE_BYTES])?;
             // NFS reports the error only now.
-            file.sync_data()
+            io::Result::Ok(close(file)?)
         };
         match Self::of(home) {
             Self::Usable => match write().map_err(|error| error.kind()) {
