@@ -33,7 +33,7 @@ pub use postgres::{ConnectError, PostgresAccess, PostgresDatabase, PostgresError
 pub(crate) use processes::has_process;
 pub use reading::{Owner, Reading, Skip};
 pub use sqlite::{DatabaseError, Locker, SessionDatabase};
-pub use state::admission::{Refusal, Request, Verdict};
+pub use state::admission::{LoginStage, Refusal, Request, Verdict};
 pub use state::{ActiveSession, Blame, Culprit, Snapshot};
 
 impl Inventory {

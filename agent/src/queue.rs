@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use proto::{SessionProfileId, Username};
 
+use crate::inventory::LoginStage;
+
 /// The logins that wait or have their turn, in the order of their arrival.
 #[derive(Debug)]
 pub(crate) struct Queue {
@@ -50,11 +52,17 @@ impl Queue {
         self.tickets.iter().any(|ticket| ticket.is(user, number))
     }
 
-    /// Returns the profile of the session that the user's turn starts.
-    pub(crate) fn starting(&self, user: &Username) -> Option<SessionProfileId> {
-        let has_turn = |ticket: &&Ticket| ticket.user == *user && ticket.turn_since.is_some();
-        let mut turns = self.tickets.iter().filter(has_turn);
-        turns.find_map(|ticket| ticket.needs.profile.clone())
+    pub(crate) fn stage_of(&self, user: &Username) -> LoginStage {
+        let own = || self.tickets.iter().filter(|ticket| ticket.user == *user);
+        match own().find(|ticket| ticket.turn_since.is_some()) {
+            Some(turn) => turn
+                .needs
+                .profile
+                .clone()
+                .map_or(LoginStage::Other, LoginStage::Starting),
+            None if own().next().is_some() => LoginStage::Waiting,
+            None => LoginStage::Other,
+        }
     }
 
     /// Adds, renews or removes a ticket. Returns its position among those that wait for the same; 0 if it has its turn.
@@ -104,7 +112,7 @@ impl Queue {
     }
 
     /// A login that only needs sshd passes those that wait for x2goserver, so a reload does not wait for a class. Each
-    /// user has one turn at a time.
+    /// user has one turn at a time, and the user's other tickets then go to the end.
     fn give_turns(&mut self, now: Instant) {
         let (mut n_logins, mut n_starts) = (0, 0);
         let mut served = Vec::new();
@@ -112,6 +120,7 @@ impl Queue {
             .tickets
             .iter_mut()
             .partition(|ticket| ticket.turn_since.is_some());
+        let n_running = running.len();
         for ticket in running.into_iter().chain(waiting) {
             let Needs {
                 sshd, x2goserver, ..
@@ -125,11 +134,14 @@ impl Queue {
             let since = *ticket.turn_since.get_or_insert(now);
             // sshd counts a connection for as long as it lasts. The broker limits that time.
             n_logins += usize::from(sshd);
-            let is_recent = now.saturating_duration_since(since) < START_LIMIT;
-            n_starts += usize::from(x2goserver && is_recent);
-            if sshd || is_recent {
-                served.push(ticket.user.clone());
-            }
+            n_starts +=
+                usize::from(x2goserver && now.saturating_duration_since(since) < START_LIMIT);
+            served.push(ticket.user.clone());
+        }
+        let newly_served = served.split_off(n_running);
+        if !newly_served.is_empty() {
+            self.tickets
+                .sort_by_key(|ticket| newly_served.contains(&ticket.user));
         }
     }
 }
@@ -219,6 +231,18 @@ mod tests {
         // Tickets of another user stay as they are.
         queue.call(&user(2), 1, DONE, now).unwrap();
         assert!(queue.contains(&user(1), 1));
+    }
+
+    #[test]
+    fn many_tabs_of_one_user_do_not_hold_up_the_next_user() {
+        let (mut queue, now) = (Queue::new(1), now());
+        let mut call = |number, tab, needs| queue.call(&user(number), tab, needs, now).unwrap();
+        assert_eq!([1, 2, 3].map(|tab| call(1, tab, START)), [0, 1, 2]);
+        assert_eq!(call(2, 1, START), 3);
+        call(1, 1, DONE);
+        assert_eq!(call(1, 2, START), 0);
+        call(1, 2, DONE);
+        assert_eq!([call(1, 3, START), call(2, 1, START)], [1, 0]);
     }
 
     #[test]

@@ -8,6 +8,7 @@
 mod clipboard;
 mod commands;
 mod connection;
+mod hook;
 mod input;
 mod keymap;
 mod link;
@@ -15,7 +16,6 @@ mod owner;
 mod rendezvous;
 mod session;
 mod vnc_server;
-mod wake;
 mod window;
 
 use std::process::ExitCode;
@@ -29,13 +29,17 @@ pub(crate) use commands::missing_program;
 /// be run manually.
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-screen", version = runtime::version())]
+#[group(multiple = false)]
 struct Options {
     /// Run as the owner of a desktop. The program starts itself with this option.
-    #[arg(long, conflicts_with = "wake")]
+    #[arg(long)]
     own: bool,
     /// Wait until a session that is being started or resumed accepts a client. A hook of x2goserver uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     wake: Option<SessionId>,
+    /// Wait until x2gocleansessions has finished with a suspended session. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    await_cleaner: Option<SessionId>,
 }
 
 pub fn main() -> ExitCode {
@@ -43,7 +47,11 @@ pub fn main() -> ExitCode {
         Options {
             wake: Some(session),
             ..
-        } => runtime::process::block_on(wake::wake(&session)),
+        } => runtime::process::block_on(hook::wake(&session)),
+        Options {
+            await_cleaner: Some(session),
+            ..
+        } => runtime::process::block_on(hook::await_cleaner(&session)),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };

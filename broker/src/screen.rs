@@ -141,13 +141,18 @@ impl Screen {
     }
 
     /// Has the session suspended now, instead of waiting for another login.
-    pub(crate) async fn suspend(mut self) {
+    pub(crate) async fn suspend(&mut self) {
         let ending = async {
             // If sshd passes no signals on, the session is suspended some seconds later.
             let _has_ended = self.channel.signal(Sig::TERM).await;
-            while self.receive().await.is_some() {}
+            self.wait_for_end().await;
         };
         let _too_late = timeout(SIGNAL_LIMIT, ending).await;
+    }
+
+    /// Discards the output.
+    pub(crate) async fn wait_for_end(&mut self) {
+        while self.receive().await.is_some() {}
     }
 
     /// Returns the next output; None after the end. Nothing is lost if the call is cancelled.

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::logins::Host;
 use super::reading::{Owner, Reading};
-use super::state::admission::{Request, Verdict};
+use super::state::admission::{LoginStage, Request, Verdict};
 use super::state::{ActiveSession, Now, Snapshot, State};
 use super::{drain, profiles};
 
@@ -143,8 +143,8 @@ impl Inventory {
         verdict
     }
 
-    /// Keeps the reservation of a user whose login is known to be under way, and may be `starting` a session.
-    pub fn extend_reservation(&self, user: &Username, starting: Option<SessionProfileId>) {
+    /// Keeps the reservation of a user whose login is known to be under way.
+    pub fn extend_reservation(&self, user: &Username, stage: LoginStage) {
         let (mut state, now) = self.lock();
         let profile_in = |state: &State| {
             state
@@ -153,7 +153,7 @@ impl Inventory {
                 .map(|kept| kept.profile.clone())
         };
         let before = profile_in(&state);
-        state.extend_reservation(user, starting, now.instant);
+        state.extend_reservation(user, stage, now.instant);
         if profile_in(&state) != before {
             self.publish(&state, now);
         }

@@ -7,7 +7,7 @@ use std::thread;
 
 use anyhow::{Context as _, Result, bail};
 use proto::SessionId;
-use proto::screen::{Report, SILENCE_LIMIT, ScreenRequest, ScreenSession};
+use proto::screen::{PROGRAM, Report, SILENCE_LIMIT, ScreenRequest, ScreenSession};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -47,7 +47,7 @@ async fn show(owner: &mut Option<Link>) -> Result<()> {
         let owner = owner.insert(find_owner(&rendezvous, &request, lock).await?);
         owner.send(&Order::Show(bytes.clone())).await;
         if let Some(place) = wait_until_ready(owner).await? {
-            return serve(owner, &place, &request).await;
+            return serve(owner, place, request).await;
         }
     }
     bail!("the process that shows the desktop keeps ending")
@@ -81,10 +81,7 @@ async fn find_owner(rendezvous: &Rendezvous, request: &ScreenRequest, lock: File
     }
     let (own_end, other_end) = UnixStream::pair()?;
     let mut start = command("setsid");
-    start
-        .arg("--fork")
-        .arg(std::env::current_exe()?)
-        .arg("--own");
+    start.arg("--fork").arg(PROGRAM).arg("--own");
     start
         .stdin(OwnedFd::from(other_end.into_std()?))
         .stdout(lock);
@@ -109,8 +106,13 @@ async fn wait_until_ready(owner: &mut Link) -> Result<Option<Place>> {
     }
 }
 
-async fn serve(owner: &mut Link, place: &Place, request: &ScreenRequest) -> Result<()> {
-    let mut browser = relay(place, request)?;
+async fn serve(owner: &mut Link, place: Place, request: ScreenRequest) -> Result<()> {
+    let started = timeout(
+        SILENCE_LIMIT,
+        spawn_blocking(move || relay(&place, &request)),
+    )
+    .await;
+    let mut browser = started.context("the session's display does not answer")???;
     loop {
         tokio::select! {
             biased;
@@ -144,7 +146,7 @@ fn report(report: &Report) -> Result<()> {
 }
 
 /// Announces the session, and starts the threads that copy VNC. The result changes with each message of the browser,
-/// and closes with the connection.
+/// and closes with the connection. Blocks.
 fn relay(place: &Place, request: &ScreenRequest) -> Result<watch::Receiver<()>> {
     let mut keymap = Keymap::new(&place.session_display, &place.screen)?;
     let clipboard = Clipboard::start(connect_x(&place.session_display)?)?;

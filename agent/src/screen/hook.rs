@@ -1,21 +1,46 @@
-//! The hook that x2goserver runs after it has started or resumed a session, for all kinds of client.
-//!
-//! A suspended x2goagent sleeps between its looks at its sockets. If the signal to resume arrives during that sleep,
-//! x2goagent notices it only with the next X request. x2goserver does not wait for that, and X2Go Client connects once.
+//! The hook that x2goserver runs when it starts or resumes a session, for all kinds of client.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::Result;
+use nix::unistd::getuid;
 use proto::SessionId;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
-use super::session::folder_of;
+use super::session::{folder_of, processes};
 use super::vnc_server::socket_of;
 use crate::host::sockets::tcp_ports;
 
+/// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
+/// the new client's folders, and kill that client's sshd.
+pub(super) async fn await_cleaner(session: &SessionId) -> Result<()> {
+    let is_cleaning = |(uid, command_line): (u32, String)| {
+        [0, getuid().as_raw()].contains(&uid)
+            && command_line.contains(session.as_str())
+            && CLEANING
+                .iter()
+                .any(|command| command_line.contains(command))
+    };
+    let until = Instant::now() + LIMIT;
+    // The second look covers the moment between two commands.
+    let mut n_quiet_looks = 0;
+    while n_quiet_looks < 2 && Instant::now() < until {
+        sleep(PAUSE).await;
+        n_quiet_looks = if processes().any(is_cleaning) {
+            0
+        } else {
+            n_quiet_looks + 1
+        };
+    }
+    Ok(())
+}
+
 /// Connects to the session's display until x2goagent listens for a client. If it never does, the client reports that.
+///
+/// A suspended x2goagent sleeps between its looks at its sockets. If the signal to resume arrives during that sleep,
+/// x2goagent notices it only with the next X request. x2goserver does not wait for that, and X2Go Client connects once.
 pub(super) async fn wake(session: &SessionId) -> Result<()> {
     let options = fs::read_to_string(folder_of(session).join("options")).unwrap_or_default();
     // Other X servers than x2goagent have other options.
@@ -43,7 +68,9 @@ fn display_and_port(options: &str) -> Option<(u32, u16)> {
     Some((display.parse().ok()?, port.parse().ok()?))
 }
 
-/// x2goagent needs a tenth of a second, unless its memory was swapped out.
+/// The commands that x2gocleansessions runs for a session that it finds suspended.
+const CLEANING: [&str; 3] = ["x2gochangestatus", "x2goumount-session", "x2gormforward"];
+/// These commands need a second. x2goagent needs a tenth of that, unless its memory was swapped out.
 const LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 

@@ -1,7 +1,6 @@
 //! The folder in which the connections of a user find the owners of the user's desktops.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
-use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -87,9 +86,8 @@ impl Rendezvous {
 
     /// A session ID can be longer than the path of a socket.
     fn socket_of(&self, session: &SessionId) -> PathBuf {
-        let mut hash = DefaultHasher::new();
-        hash.write(session.as_str().as_bytes());
-        self.folder.join(format!("owner-{:016x}", hash.finish()))
+        let digest = u64::from_be_bytes(runtime::sha256(session.as_str().as_bytes()));
+        self.folder.join(format!("owner-{digest:016x}"))
     }
 }
 

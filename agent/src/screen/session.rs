@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::future::pending;
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -221,17 +222,31 @@ fn read_state(id: &SessionId) -> String {
 
 /// Returns the sessions for which the user has an x2goagent, except those that show the desktop to others.
 pub(super) fn own_sessions() -> Vec<SessionId> {
-    let session_of = |process: fs::DirEntry| {
-        if process.metadata().ok()?.uid() != getuid().as_raw() {
-            return None;
-        }
-        let command_line = fs::read_to_string(process.path().join("cmdline")).ok()?;
+    let session_of = |(_, command_line): (u32, String)| {
         let (_, rest) = command_line.split_once("\0-name\0X2GO-")?;
         let id = rest.split('\0').next().filter(|id| !id.contains("XSHAD"))?;
         SessionId::parse(id).ok()
     };
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    processes.filter_map(session_of).collect()
+    let own = processes().filter(|(uid, _)| *uid == getuid().as_raw());
+    own.filter_map(session_of).collect()
+}
+
+/// Returns the user ID and the start of the command line of each process.
+pub(super) fn processes() -> impl Iterator<Item = (u32, String)> {
+    let read = |process: fs::DirEntry| {
+        let mut bytes = Vec::new();
+        let file = fs::File::open(process.path().join("cmdline")).ok()?;
+        file.take(MAX_COMMAND_BYTES).read_to_end(&mut bytes).ok()?;
+        Some((
+            process.metadata().ok()?.uid(),
+            String::from_utf8_lossy(&bytes).into_owned(),
+        ))
+    };
+    fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(read)
 }
 
 /// Opens the display of a session.
@@ -292,6 +307,8 @@ const LINK: [&str; 2] = ["lan", "nopack"];
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
 const PROXY_LOG: &str = "nxproxy.log";
+/// Far longer than the command line of x2goagent.
+const MAX_COMMAND_BYTES: u64 = 4096;
 const END_PAUSE: Duration = Duration::from_millis(100);
 /// x2goagent answers within milliseconds, and within seconds if its memory was swapped out.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);

@@ -46,7 +46,7 @@ impl AgentService {
         let mut queue = locked(&self.queue);
         let position = queue.call(&user, request.ticket, needs, now)?;
         self.inventory
-            .extend_reservation(&user, queue.starting(&user));
+            .extend_reservation(&user, queue.stage_of(&user));
         Ok(v1::TakeTurnResponse {
             position: position.try_into().unwrap_or(u32::MAX),
             refusal: None,

@@ -102,8 +102,10 @@ fn each_file_is_in_one_package() {
     for file in &files {
         let n_rows = rows.iter().filter(|row| row.covers(file)).count();
         let expected = match file.as_str() {
-            // Hosts without a farm have a copy that is not setuid. The hook is for two events.
-            "programs/x2gobroker-agent" | "x2goserver/000_x2gobroker-wake" => 2,
+            // Hosts without a farm have a copy that is not setuid.
+            "programs/x2gobroker-agent" => 2,
+            // One for each event.
+            "x2goserver/000_x2gobroker-wake" => 3,
             _ => 1,
         };
         assert_eq!(n_rows, expected, "{file}");

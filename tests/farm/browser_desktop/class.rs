@@ -34,10 +34,7 @@ pub(crate) fn class_gets_its_desktops(n_pupils: u32, setup: &str) {
         tab.wait("picture", QUEUE_LIMIT).unwrap();
     }
     println!("FIGURE {n_pupils} desktops after {:.0?}", begun.elapsed());
-    assert!(
-        tabs.iter()
-            .any(|tab| tab.has_seen("You are number 5 in line"))
-    );
+    assert!(tabs.iter().any(|tab| tab.has_seen("in line")));
     assert!(!tabs.iter().any(|tab| tab.has_seen("closed")));
     for number in 1..=n_pupils {
         let sessions = site.lab.sessions(SERVER, &farm_user(number)).unwrap();

@@ -45,6 +45,7 @@ fn reloads_and_further_tabs_lead_to_the_same_desktop() {
     wait_until_nothing_is_left(&site);
     assert_eq!(only_session(&site, "S"), session);
 
+    site.script(SERVER, SLOW_CLEANING);
     let gate = Gate::before(&site, "resume");
     let first = open(BROKER, OFFICE);
     gate.wait_until_reached();
@@ -54,6 +55,7 @@ fn reloads_and_further_tabs_lead_to_the_same_desktop() {
     gate.open();
     reloaded.wait_for("picture");
     assert_eq!(gate.n_passed(), 1);
+    assert_eq!(site.script(SERVER, "cat /tmp/cleaned"), "SUSPENDED");
 
     // The desktop is suspended on an order, not because it has waited in vain.
     site.script(SERVER, "pkill -STOP -f 'x2gobroker-screen --ow[n]'");
@@ -91,18 +93,27 @@ fn start_that_x2gocleansessions_removes_is_repeated() {
     assert_eq!(traces, format!("1\nC-{session}\n"));
 }
 
+/// Lets a command like that of x2gocleansessions run while a resume begins, and note the state at its end.
+const SLOW_CLEANING: &str = r#"
+hook=/usr/lib/x2go/extensions/pre-resume.d/000_slow_cleaning
+cat >$hook <<'END'
+#!/bin/sh
+sh -c 'sleep 2; cat ~/.x2go/C-$1/state >/tmp/cleaned' x2gormforward "$1" </dev/null >/dev/null 2>&1 &
+END
+chmod 755 $hook"#;
+
 /// A hook that holds up x2goserver's commands.
 struct Gate<'a>(&'a LabSite);
 
 impl<'a> Gate<'a> {
     /// `event` is `start` or `resume`.
     fn before(site: &'a LabSite, event: &str) -> Self {
-        let hook = format!("/usr/lib/x2go/extensions/pre-{event}.d/001_gate");
+        let hook = format!("/usr/lib/x2go/extensions/pre-{event}.d/000_gate");
         let script = "#!/bin/sh\necho >>/tmp/passed\nwhile [ -e /tmp/gate ]; do sleep 0.1; done\n";
         site.script(
             SERVER,
             &format!(
-                "rm -f /usr/lib/x2go/extensions/*/001_gate /tmp/passed; touch /tmp/gate
+                "rm -f /usr/lib/x2go/extensions/*/000_gate /tmp/passed; touch /tmp/gate
                 printf '{script}' >{hook}; chmod 755 {hook}"
             ),
         );

@@ -26,6 +26,17 @@ pub struct Request {
     pub would_fail: bool,
 }
 
+/// How far the login of a user's browser has got.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoginStage {
+    /// It waits for its turn.
+    Waiting,
+    /// It starts a session with this profile.
+    Starting(SessionProfileId),
+    /// It resumes a session, or is over.
+    Other,
+}
+
 /// Result of an admission request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -124,20 +135,28 @@ impl State {
         }
     }
 
-    /// Lets a reservation, and the attempt that it stands for, begin again now. `starting` is the profile of a session
-    /// that a broker is starting for the user.
+    /// Keeps the reservation of a user whose browser is in the queue, or has just left it.
     pub(in crate::inventory) fn extend_reservation(
         &mut self,
         user: &Username,
-        starting: Option<SessionProfileId>,
+        stage: LoginStage,
         now: Instant,
     ) {
-        if let Some(reservation) = self.reservations.get_mut(user) {
-            reservation.until = now + RESERVATION_LIFE;
-            reservation.awaited_since = reservation.awaited_since.and(Some(now));
-            reservation.profile = starting.clone().or(reservation.profile.take());
-            reservation.starting = starting;
+        let Some(reservation) = self.reservations.get_mut(user) else {
+            return;
+        };
+        reservation.starting = None;
+        match stage {
+            // A user who gives up now has not tried this server.
+            LoginStage::Waiting => reservation.awaited_since = None,
+            LoginStage::Starting(profile) => {
+                reservation.awaited_since = Some(now);
+                reservation.profile = Some(profile.clone());
+                reservation.starting = Some(profile);
+            }
+            LoginStage::Other => return,
         }
+        reservation.until = now + RESERVATION_LIFE;
     }
 
     /// Adds a reservation of an earlier agent process. `until` is in seconds since 1970.

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use proto::notice::{Cause, Kind};
-use proto::screen::{Keyboard, Report, Size};
+use proto::screen::{Keyboard, LINGER, Report, Size};
 use proto::{NodeId, SessionId};
 use runtime::LogLimit;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -90,7 +90,7 @@ impl UserPage {
             Err(end) = self.show(opening, &mut choice, &mut screen) => end,
             () = self.gate.withdrawn(&credentials.authid) => NoDesktop::LoggedOut.into(),
         };
-        if let (Some(screen), End::NoDesktop(NoDesktop::LoggedOut)) = (screen, &end) {
+        if let (Some(mut screen), End::NoDesktop(NoDesktop::LoggedOut)) = (screen, &end) {
             screen.suspend().await;
         }
         Box::pin(end.find_cause(&self.feed.view(), &choice.desktop)).await;
@@ -116,8 +116,16 @@ impl UserPage {
         let shown = News::Shown {
             session: session.as_str(),
         };
-        opening.browser.tell(shown).await?;
-        opening.browser.relay(screen).await?;
+        let relayed = async {
+            opening.browser.tell(shown).await?;
+            opening.browser.relay(screen).await
+        };
+        if relayed.await.is_err() {
+            // The desktop would wait on its own, but then a logout could not reach it.
+            let _or_not_replaced = timeout(LINGER, screen.wait_for_end()).await;
+            screen.suspend().await;
+            return Err(End::BrowserGone);
+        }
         if screen.has_reported(&Report::Replaced) {
             return Err(End::Session(TAKEN_OVER.to_owned()));
         }
@@ -133,7 +141,7 @@ impl UserPage {
                     End::on_server(desktop, Symptom::EndedAtOnce, None)
                 }
                 (Some(Fate::Ended), _) => End::Session("Your session has ended.".to_owned()),
-                (None, Some(error)) => End::on_server(desktop, error.into(), None),
+                (None, Some(error)) => End::on_server(desktop, Symptom::Interrupted(error), None),
                 (None, None) => {
                     End::Session("Your desktop was suspended, or has ended.".to_owned())
                 }

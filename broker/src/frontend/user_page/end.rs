@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::v1::LoginTarget;
-use proto::{Code, NodeId, SessionId, Step, StepResult};
+use proto::{NodeId, SessionId, Step, StepResult};
 
 use super::relay::{Gone, News, Stuck};
 use crate::farm::view::FarmView;
@@ -47,6 +47,9 @@ pub(super) enum Symptom {
     NotTried,
     #[error(transparent)]
     Screen(#[from] ScreenError),
+    /// After the desktop was shown.
+    #[error(transparent)]
+    Interrupted(ScreenError),
     #[error("the desktop has ended right after its start")]
     EndedAtOnce,
 }
@@ -111,15 +114,14 @@ impl End {
             | Self::TooMany
             | Self::NoDesktop(NoDesktop::Unchecked | NoDesktop::Waiting(_)) => true,
             Self::NoDesktop(_) | Self::Session(_) => false,
-            Self::Server(failure) => matches!(
-                (&failure.symptom, &failure.cause),
-                (
-                    Symptom::NoKey
-                        | Symptom::NoTurn
-                        | Symptom::Screen(ScreenError::Connection(_) | ScreenError::Program(_)),
-                    None
-                )
-            ),
+            Self::Server(failure) if failure.cause.is_some() => false,
+            Self::Server(failure) => match &failure.symptom {
+                Symptom::NoKey | Symptom::NoTurn => true,
+                Symptom::Screen(error) | Symptom::Interrupted(error) => {
+                    matches!(error, ScreenError::Connection(_) | ScreenError::Program(_))
+                }
+                Symptom::NotTried | Symptom::EndedAtOnce => false,
+            },
         }
     }
 }
@@ -134,63 +136,63 @@ impl Failure {
         }
     }
 
+    /// Returns the session if ending it can help.
     fn stuck(&self) -> Option<Stuck<'_>> {
-        let is_stuck =
-            matches!(self.symptom, Symptom::Screen(ScreenError::Hangs)) || self.has_full_home();
+        let is_stuck = match &self.symptom {
+            Symptom::Screen(ScreenError::Hangs) | Symptom::Interrupted(ScreenError::Hangs) => true,
+            _ => self.is_about_home(),
+        };
         Some(Stuck {
             server: self.node.as_str(),
             session: self.session.as_ref().filter(|_| is_stuck)?.as_str(),
         })
     }
 
-    fn has_full_home(&self) -> bool {
-        let cause = self.cause.as_ref();
-        cause.is_some_and(|cause| {
-            cause.has_code(&Code::HomeUnusable) && cause.text.ends_with("is full")
-        })
+    fn is_about_home(&self) -> bool {
+        self.cause
+            .as_ref()
+            .is_some_and(|cause| cause.is_of(Step::Home))
     }
 
     fn sentence(&self) -> String {
         let server = self.node.short();
-        if self.has_full_home() {
-            let advice = match self.session {
-                Some(_) => format!(" Ending your session may free some space. {LOSS}"),
-                None => String::new(),
-            };
-            return format!(
-                "Your home folder on {server} is full, or you are over your quota. Delete some files, for example \
-                 over SSH with your password, or ask your administrator.{advice}"
-            );
-        }
         let why = self
             .cause
             .as_ref()
             .map(|cause| format!(" ({})", cause.text));
         let why = why.unwrap_or_default();
+        if self.is_about_home() {
+            let offer = self
+                .stuck()
+                .map(|_| format!(" Ending your session may free some space. {LOSS}"));
+            return format!(
+                "{server} can't write to your home folder{why}. If it is full or over quota, delete some files, for \
+                 example over SSH with your password; otherwise ask your administrator.{}",
+                offer.unwrap_or_default()
+            );
+        }
         match &self.symptom {
             Symptom::NoKey => format!(
-                "{server} could not prepare your login{why}; if this happens again, tell your administrator."
+                "{server} could not prepare your login; if this happens again, tell your administrator."
             ),
             Symptom::NoTurn => format!("{server} is too busy to open your desktop, or does not answer."),
             Symptom::NotTried | Symptom::Screen(ScreenError::Refused) => {
                 format!("{server} does not let your account log in{why}; ask your administrator.")
             }
-            Symptom::Screen(ScreenError::Connection(_)) => format!("The connection to {server} failed."),
-            Symptom::Screen(ScreenError::HostKey) => {
-                format!("{server} could not prove its identity; tell your administrator.")
-            }
-            Symptom::Screen(ScreenError::Hangs) => format!(
-                "Your desktop on {server} does not respond. Try again in a minute, or end the session. {LOSS}"
-            ),
-            Symptom::Screen(ScreenError::Program(_)) | Symptom::EndedAtOnce if self.cause.is_some() => {
+            _ if self.cause.is_some() => {
                 format!("{server} can't show your desktop{why}; tell your administrator.")
-            }
-            Symptom::Screen(ScreenError::Program(error)) => {
-                format!("{server} can't show your desktop: {error}.")
             }
             Symptom::EndedAtOnce => "Your desktop has ended right after its start. If you have changed a start \
                 file, such as ~/.profile or ~/.xsessionrc-x2go, undo that; otherwise tell your administrator."
                 .to_owned(),
+            Symptom::Screen(error) | Symptom::Interrupted(error) => match error {
+                ScreenError::HostKey => format!("{server} could not prove its identity; tell your administrator."),
+                ScreenError::Hangs => format!(
+                    "Your desktop on {server} does not respond. Try again in a minute, or end the session. {LOSS}"
+                ),
+                ScreenError::Program(error) => format!("{server} can't show your desktop: {error}."),
+                ScreenError::Connection(_) | ScreenError::Refused => format!("The connection to {server} failed."),
+            },
         }
     }
 }
@@ -203,11 +205,7 @@ impl Symptom {
             Self::Screen(ScreenError::Program(_)) | Self::EndedAtOnce => {
                 &[Step::Home, Step::Room, Step::Desktop]
             }
-            Self::NoTurn
-            | Self::NotTried
-            | Self::Screen(
-                ScreenError::Connection(_) | ScreenError::HostKey | ScreenError::Hangs,
-            ) => &[],
+            Self::NoTurn | Self::NotTried | Self::Screen(_) | Self::Interrupted(_) => &[],
         }
     }
 }

@@ -105,7 +105,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             match self.show(desktop, screen, known).await? {
                 Outcome::Shown(session) => return Ok(session),
                 Outcome::Outdated(sessions) => {
-                    drop(turn);
                     let mut views = self.page.feed.views();
                     let is_known = |view: &FarmView| {
                         let in_view = sessions_of(view, desktop);
@@ -119,11 +118,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
                 }
             }
             *choice = self.select().await?;
+            // Until now, it has kept the reservation.
+            drop(turn);
         }
         Err(End::on_server(&choice.desktop, Symptom::NoTurn, None))
     }
 
-    /// Returns None if the choice has moved to another server, whose queue comes first.
+    /// Returns None if the choice has changed, and needs another turn.
     async fn wait_for_turn(
         &mut self,
         choice: &mut Choice,
@@ -138,11 +139,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         let agent = view
             .link(&node)
             .ok_or_else(|| NoDesktop::Waiting(node.clone()))?;
-        let mut turn = agent.take_turn(
-            &desktop.account,
-            desktop.proof.as_ref(),
-            purpose_of(&view, desktop, &self.visit.profile),
-        );
+        let purpose = purpose_of(&view, desktop, &self.visit.profile);
+        let mut turn = agent.take_turn(&desktop.account, desktop.proof.as_ref(), purpose);
         drop(view);
         let mut views = self.page.feed.views();
         // Another tab of the user was ahead in the queue.
@@ -175,7 +173,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         if position.is_none() || choice.made_at.elapsed() > CHOICE_LIFE {
             *choice = self.select().await?;
         }
-        let is_valid = choice.desktop.node == node && choice.desktop.has_key;
+        let desktop = &choice.desktop;
+        let needed = purpose_of(&self.page.feed.view(), desktop, &self.visit.profile);
+        let is_valid =
+            desktop.node == node && desktop.has_key && [purpose, Purpose::Attach].contains(&needed);
         Ok(position
             .filter(|_| is_valid)
             .map(|position| (turn, position)))

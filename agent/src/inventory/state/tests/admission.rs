@@ -159,7 +159,7 @@ fn view_of_a_desktop_uses_no_reservation() {
 
 fn for_profile(name: &str, profile: &str) -> Request {
     Request {
-        profile: proto::SessionProfileId::parse(profile).ok(),
+        profile: SessionProfileId::parse(profile).ok(),
         is_limited: true,
         ..request(name)
     }
