@@ -194,15 +194,19 @@ fn up_with_settings(
     prepare(&lab);
     take_keys_only(&lab, SERVER);
     let site = LabSite::start(lab, setup);
-    site.lab
-        .write(SERVER, "root", "/usr/local/bin/desk", DESK)
-        .unwrap();
-    site.script(SERVER, "chmod 755 /usr/local/bin/desk");
+    install_desk(&site.lab, SERVER);
     for broker in site.lab.brokers() {
         let line = format!("{} brokers", Lab::address(broker));
         site.script(CLIENT_HOST, &format!("echo {line} >>/etc/hosts"));
     }
     site
+}
+
+/// Installs the program of [`PROFILES`].
+pub(crate) fn install_desk(lab: &Lab, server: HostName) {
+    let path = "/usr/local/bin/desk";
+    lab.write(server, "root", path, DESK).unwrap();
+    lab.exec(server, "root", &["chmod", "755", path]).unwrap();
 }
 
 /// Kills the replica that shows the only desktop so far. Returns when the user sees it again.

@@ -1,8 +1,9 @@
 //! Random faults against the real programs, while users log in with passwords.
 //!
 //! Sessions are rows in a session database, each with a process of its user: thirty real desktops would need a larger
-//! machine. `X2GOBROKER_SEED` and `X2GOBROKER_SECONDS` select another run.
+//! machine. Three further people have real ones. `X2GOBROKER_SEED` and `X2GOBROKER_SECONDS` select another run.
 
+mod browser_users;
 mod links;
 mod operator;
 mod users;
@@ -12,10 +13,11 @@ use std::thread;
 use std::time::Duration;
 
 use tests::faults::{Account, Schedule, Shape, check, setting};
-use tests::lab::{HostName, Lab, SERVICE, password};
+use tests::lab::{HostName, Lab, SERVICE, WebCa, password};
 
 use crate::mesh::STATE;
 use crate::site::{BROKER, LabSite, Setup};
+use browser_users::BrowserUsers;
 use operator::Operator;
 use users::{UNPROVEN_ACCOUNT, Users};
 
@@ -64,11 +66,21 @@ fn run(schedule: &Schedule) {
     );
     // The checker knows no end of the wait, and faults may follow each other closely.
     settings.extend(has_people.then_some(("global", "other-server-after", "never")));
+    let ca = WebCa::new("web").unwrap();
+    let mut profiles = shape.profiles(schedule.first_limit, |server| server.to_string());
+    if has_people {
+        settings.extend(BrowserUsers::SETTINGS);
+        profiles += &browser_users::profile(shape);
+    }
     let setup = Setup {
         brokers: shape.brokers,
-        servers: shape.servers,
+        servers: shape.servers + u8::from(has_people),
+        web: has_people.then_some(&ca),
         settings: &settings,
         agent: &|config, server| {
+            if server == browser_users::server_of(shape) {
+                return config;
+            }
             config
                 .set("max_sessions", schedule.max_of_server)
                 .set("skip_steps", ["cleaner"])
@@ -77,7 +89,7 @@ fn run(schedule: &Schedule) {
                     format!("{}/{server}-sessions", Lab::SHARED),
                 )
         },
-        profiles: &shape.profiles(schedule.first_limit, |server| server.to_string()),
+        profiles: &profiles,
         finds_addresses: has_people,
         log: "info",
         ..Setup::default()
@@ -87,6 +99,7 @@ fn run(schedule: &Schedule) {
         prepare(&lab, host, schedule);
     }
     let mut users = Users::new(&lab, schedule);
+    let in_browsers = has_people.then(|| BrowserUsers::new(&lab, shape));
     let operators_host = lab.entrance(BROKER).unwrap();
     let mut site = LabSite::start(lab, setup);
     users.begin();
@@ -96,6 +109,11 @@ fn run(schedule: &Schedule) {
         let mut operator = Operator::new(&mut site, users);
         for user in 0..shape.users {
             scope.spawn(move || users.act_as(user));
+        }
+        if let Some(in_browsers) = &in_browsers {
+            for (number, name) in (0..).zip(BrowserUsers::NAMES) {
+                scope.spawn(move || in_browsers.act_as(users, number, name));
+            }
         }
         let end = Duration::from_secs(shape.seconds) + AFTERMATH;
         let watching = has_people.then(|| {

@@ -35,7 +35,7 @@ pub(crate) fn class_gets_its_desktops(n_pupils: u32, setup: &str) {
     }
     println!("FIGURE {n_pupils} desktops after {:.0?}", begun.elapsed());
     assert!(tabs.iter().any(|tab| tab.has_seen("in line")));
-    assert!(!tabs.iter().any(|tab| tab.has_seen("closed")));
+    assert!(!tabs.iter().any(Tab::is_closed));
     for number in 1..=n_pupils {
         let sessions = site.lab.sessions(SERVER, &farm_user(number)).unwrap();
         let n_running = sessions

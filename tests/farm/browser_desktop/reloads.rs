@@ -3,7 +3,7 @@
 use tests::lab::HostName;
 use tests::wait::{Progress, wait_until};
 
-use super::tab::Tab;
+use super::tab::{Tab, Tabs};
 use super::{PROFILES, SERVER, only_session, up, up_with_settings, wait_until_nothing_is_left};
 use crate::site::{BROKER, LabSite};
 
@@ -59,7 +59,7 @@ fn reloads_and_further_tabs_lead_to_the_same_desktop() {
 
     // The desktop is suspended on an order, not because it has waited in vain.
     site.script(SERVER, "pkill -STOP -f 'x2gobroker-screen --ow[n]'");
-    Tab::log_out(&site.lab, OTHER_BROKER, "alice");
+    Tabs::new(&site.lab).log_out(OTHER_BROKER, "alice");
     reloaded.wait_for("You are no longer logged in.");
     let unread = site.script(SERVER, "ss -Hxp | awk '/x2gobroker-scre/ && $3 == 10'");
     assert_ne!(

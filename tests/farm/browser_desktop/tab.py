@@ -6,23 +6,27 @@ with the size when the screen shows something, and "closed" at the end. The tabs
 import http.client
 import json
 import os
+import signal
 import socket
 import struct
 import sys
 
+SILENCE_LIMIT = 60
 broker, user, query = sys.argv[1:]
 cookie_file = f"/tmp/cookie-of-{user}"
 
 
 def post(path, form="", cookie=""):
-    page = http.client.HTTPConnection(broker, 8080)
+    page = http.client.HTTPConnection(broker, 8080, timeout=SILENCE_LIMIT)
     page.request("POST", f"/sessions/{path}", form, {"Sec-Fetch-Site": "same-origin", "Cookie": cookie})
     return page.getresponse()
 
 
 def log_in():
     if not os.path.exists(cookie_file):
-        cookie = post("login", f"user={user}&password=pw-{user}").getheader("Set-Cookie").split(";")[0]
+        cookie = post("login", f"user={user}&password=pw-{user}").getheader("Set-Cookie", "").split(";")[0]
+        if not cookie:
+            raise PermissionError("the login is refused")
         with open(f"{cookie_file}.{os.getpid()}", "w") as new:
             new.write(cookie)
         os.rename(new.name, cookie_file)
@@ -32,7 +36,7 @@ def log_in():
 
 class Tab:
     def __init__(self, cookie):
-        self.socket = socket.create_connection((broker, 8080))
+        self.socket = socket.create_connection((broker, 8080), timeout=SILENCE_LIMIT)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.sendall(
             f"GET /sessions/socket?{query}&width=800&height=600&keyboard=us HTTP/1.1\r\nHost: {broker}:8080\r\n"
@@ -105,11 +109,13 @@ class Tab:
 
 try:
     if query == "logout":
-        post("logout", cookie=log_in())
+        cookie = log_in()
         os.remove(cookie_file)
+        post("logout", cookie=cookie)
     else:
         Tab(log_in()).watch()
-except (EOFError, ConnectionError):
-    pass
-finally:
-    print("closed", flush=True)
+except (EOFError, OSError) as error:
+    print(f"closed: {error!r}", flush=True)
+else:
+    print("closed: done", flush=True)
+signal.pause()

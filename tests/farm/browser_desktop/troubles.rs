@@ -78,7 +78,7 @@ fn users_learn_what_is_wrong_with_their_accounts() {
         )),
         "{told}"
     );
-    assert!(!first.has_seen("closed"));
+    assert!(!first.is_closed());
     site.script(SERVER, "rm /home/alice/film");
     open("alice").wait_for("picture");
 

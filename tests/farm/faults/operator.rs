@@ -5,6 +5,7 @@ use std::time::Duration;
 use tests::faults::{Conditions, Fault, Schedule, Step};
 use tests::lab::{HostName, SERVICE};
 
+use super::browser_users::with_server;
 use super::links::Links;
 use super::users::Users;
 use crate::firewall;
@@ -79,7 +80,12 @@ impl<'a> Operator<'a> {
 
     fn change(&mut self, now: &Conditions) {
         let before = std::mem::replace(&mut self.conditions, now.clone());
-        firewall::change(&self.site.lab, &before, now);
+        let shape = self.users.schedule.shape;
+        firewall::change(
+            &self.site.lab,
+            &with_server(shape, &before),
+            &with_server(shape, now),
+        );
         let lab = &self.site.lab;
         for host in [lab.brokers(), lab.servers()].concat() {
             let is_full = now.has(&Fault::FullDisk(host));

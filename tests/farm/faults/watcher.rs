@@ -8,6 +8,7 @@ use tests::faults::Status;
 use tests::lab::{Entrance, HostName, SERVICE};
 use tests::process::run;
 
+use super::browser_users::server_of;
 use super::users::Users;
 use crate::mesh::{OPERATOR, program};
 
@@ -58,7 +59,12 @@ pub(super) fn watch(users: &Users<'_>, host: Entrance, goes_on: impl Fn() -> boo
             users.record().history.statuses.push(Status {
                 at: begun,
                 broker,
-                not_ready: shape.servers().into_iter().filter(is_blamed).collect(),
+                not_ready: shape
+                    .servers()
+                    .into_iter()
+                    .chain([server_of(shape)])
+                    .filter(is_blamed)
+                    .collect(),
                 // Operators don't see these. A relayed link is among the problems.
                 suspect: Vec::new(),
                 relayed: Vec::new(),

@@ -230,7 +230,7 @@ impl History {
     }
 
     /// Returns whether something was true in this whole span.
-    pub(super) fn always(
+    pub fn always(
         &self,
         from: Duration,
         to: Duration,

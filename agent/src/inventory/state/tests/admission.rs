@@ -1,6 +1,9 @@
-use proto::{AtDeadline, Deadline, Drain, Load, SessionId, SessionRecord, SessionState};
+use proto::{
+    AtDeadline, Deadline, Drain, Load, SessionId, SessionProfileId, SessionRecord, SessionState,
+};
 
 use super::{Fixture, NOW, Refusal, Request, State, Verdict, record, request, running, suspended};
+use crate::inventory::LoginStage;
 
 #[test]
 fn verdict_depends_on_readiness_and_existing_sessions() {
@@ -245,4 +248,42 @@ fn resuming_does_not_move_a_reservation_to_another_profile() {
         fixture.snapshot().profiles,
         [(beside.profile.unwrap(), 1)].into()
     );
+}
+
+#[test]
+fn reservation_outlasts_the_queue_and_leaving_it_is_no_failed_start() {
+    let mut fixture = Fixture::ready();
+    let ann = super::user("ann");
+    fixture.admit("ann");
+    for _ in 0..10 {
+        let now = fixture.now().instant;
+        fixture
+            .state
+            .extend_reservation(&ann, LoginStage::Waiting, now);
+        fixture.pass(30);
+    }
+    assert!(fixture.snapshot().reserved.contains(&ann));
+    fixture.pass(31);
+    assert!(fixture.snapshot().reserved.is_empty());
+    assert_eq!(fixture.snapshot().state.counts.unused_places, 0);
+}
+
+#[test]
+fn session_gets_the_profile_of_its_start_whatever_another_tab_asks_for() {
+    let [office, other] = ["office", "other"].map(|id| SessionProfileId::parse(id).unwrap());
+    let mut fixture = Fixture::ready();
+    let ann = super::user("ann");
+    fixture.admit("ann");
+    let now = fixture.now();
+    fixture
+        .state
+        .extend_reservation(&ann, LoginStage::Starting(office.clone()), now.instant);
+    let of_other_tab = Request {
+        profile: Some(other),
+        ..request("ann")
+    };
+    fixture.state.admit(&of_other_tab, now);
+    fixture.read(&[running("ann")]);
+    let session = fixture.snapshot().sessions.into_values().next().unwrap();
+    assert_eq!(session.profile, Some(office));
 }

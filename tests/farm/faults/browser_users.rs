@@ -1,0 +1,196 @@
+//! People with real desktops, beside those of the schedule: sshd, x2goserver and x2gobroker-screen on a further server.
+//!
+//! They meet the faults of the brokers and of the network. The schedule's checker does not know them, so they check
+//! their own results.
+
+use std::time::Duration;
+
+use tests::config::Setting;
+use tests::faults::{Conditions, Fault, Habits, Manner, Shape, Visit};
+use tests::lab::{Entrance, HostName, Lab};
+use tests::process::run;
+use tests::wait::{LIMIT, Progress, wait_until};
+
+use super::users::Users;
+use crate::autologin::take_keys_only;
+use crate::browser_desktop::install_desk;
+use crate::browser_desktop::tab::{Tab, Tabs};
+
+pub(super) struct BrowserUsers {
+    tabs: Tabs,
+    server: Entrance,
+}
+
+/// Returns the server with the real desktops.
+pub(super) fn server_of(shape: Shape) -> HostName {
+    HostName::server(shape.servers + 1)
+}
+
+pub(super) fn profile(shape: Shape) -> String {
+    let server = server_of(shape);
+    format!("[office]\nhost={server}\ncommand=/usr/local/bin/desk\nrootless=false\n")
+}
+
+/// Lets that server be cut off together with the schedule's last one, so that it bridges no partition.
+pub(super) fn with_server(shape: Shape, conditions: &Conditions) -> Conditions {
+    let mut conditions = conditions.clone();
+    for fault in &mut conditions.0 {
+        if let Fault::Cut(one, other, _) = fault {
+            for side in [one, other] {
+                if side.contains(&HostName::server(shape.servers)) {
+                    side.push(server_of(shape));
+                }
+            }
+        }
+    }
+    conditions
+}
+
+impl BrowserUsers {
+    pub(super) const NAMES: [&str; 3] = ["alice", "bob", BROKEN];
+    pub(super) const SETTINGS: [Setting<'static>; 2] = [
+        ("http", "https-bind", "0.0.0.0:8443"),
+        ("http", "browser-desktops", "yes"),
+    ];
+
+    pub(super) fn new(lab: &Lab, shape: Shape) -> Self {
+        let server = server_of(shape);
+        take_keys_only(lab, server);
+        install_desk(lab, server);
+        lab.exec(server, BROKEN, &["touch", "broken"]).unwrap();
+        Self {
+            tabs: Tabs::new(lab),
+            server: lab.entrance(server).unwrap(),
+        }
+    }
+
+    /// Returns after the end of the schedule.
+    pub(super) fn act_as(&self, users: &Users<'_>, number: u16, name: &str) {
+        let schedule = users.schedule;
+        let mut habits = Habits::new(schedule, schedule.shape.users + number);
+        let mut rng = fastrand::Rng::with_seed(schedule.seed ^ u64::from(number));
+        let mut open_tabs = Vec::new();
+        let mut n_visits = 0;
+        while users.now().as_secs() < schedule.shape.seconds {
+            let visit = habits.visit(&users.record().history);
+            open_tabs = self.visit(users, name, &visit, open_tabs);
+            let n_desktops = self.n_processes(name, "x2goagent");
+            assert!(n_desktops <= 1, "{name} has {n_desktops} desktops");
+            n_visits += 1;
+            users.pause_until(users.now() + Duration::from_millis(rng.u64(0..8000)));
+            match rng.u8(0..8) {
+                0 => self.tabs.log_out(visit.requests[0][0], name),
+                1 => self.end_desktop(name),
+                2..=4 => open_tabs.clear(),
+                _ => {}
+            }
+            // Often longer than a desktop waits for a reload.
+            users.pause_until(users.now() + Duration::from_millis(rng.u64(0..30_000)));
+        }
+        drop(open_tabs);
+        wait_until(|| {
+            let n_left = self.n_processes(name, "Xtigervnc|nxproxy|x2gobroker-scre");
+            Progress::when(n_left == 0, || {
+                format!("{n_left} processes of {name} are left")
+            })
+        });
+        println!("{name} has come {n_visits} times");
+    }
+
+    /// Returns the tabs that stay open.
+    fn visit(&self, users: &Users<'_>, name: &str, visit: &Visit, earlier: Vec<Tab>) -> Vec<Tab> {
+        let begun = users.now();
+        let open = |broker: &HostName| self.tabs.open(*broker, name, "profile=office");
+        let first = visit.requests.iter().map(|brokers| open(&brokers[0]));
+        let mut tabs = Vec::from_iter(first);
+        match visit.manner {
+            Manner::Straight => {}
+            Manner::WalksAway(after) => {
+                users.pause_until(begun + after);
+                return Vec::new();
+            }
+            Manner::Reloads(after) | Manner::OpensTwoTabs(after) => {
+                users.pause_until(begun + after);
+                if let Manner::Reloads(_) = visit.manner {
+                    tabs.clear();
+                }
+                tabs.extend(visit.requests[0].last().map(open));
+            }
+        }
+        let expected = if name == BROKEN {
+            BROKEN_TEXT
+        } else {
+            "picture"
+        };
+        // Each tab has to come to a result.
+        let results = Vec::from_iter(tabs.iter().map(|tab| tab.wait(expected, LIMIT).is_ok()));
+        let report = || String::from_iter(tabs.iter().map(Tab::diagnostics));
+        for (tab, is_served) in tabs.iter().zip(&results) {
+            assert!(
+                *is_served || tab.is_closed(),
+                "{name} still waits: {}",
+                report()
+            );
+        }
+        let history = &users.record().history;
+        let since = begun.saturating_sub(RECOVERY);
+        if history.always(since, users.now(), |conditions| {
+            conditions.0.iter().all(spares_us)
+        }) {
+            // Of two tabs, the one that has started a broken desktop may have been replaced by the other.
+            let is_excused = name == BROKEN && (tabs.len() > 1 || visit.manner != Manner::Straight);
+            assert!(
+                results.contains(&true) || is_excused,
+                "{name} is not served: {}",
+                report()
+            );
+            let has_reason = |tab: &Tab| !tab.is_closed() || tab.has_seen(r#""is":"end""#);
+            assert!(
+                tabs.iter().all(has_reason),
+                "{name} is told nothing: {}",
+                report()
+            );
+        }
+        drop(earlier);
+        tabs
+    }
+
+    /// As a logout in the desktop does.
+    fn end_desktop(&self, name: &str) {
+        wait_until(|| {
+            let end = ["pkill", "-u", name, "-x", "xterm"];
+            let _or_none = run(&mut self.server.command("root", &end).unwrap());
+            Progress::when(
+                self.n_processes(name, "x2goagent|x2goruncommand") == 0,
+                String::new,
+            )
+        });
+    }
+
+    fn n_processes(&self, name: &str, pattern: &str) -> usize {
+        let list = ["pgrep", "-u", name, "-x", pattern];
+        let found = run(&mut self.server.command("root", &list).unwrap());
+        found.unwrap_or_default().lines().count()
+    }
+}
+
+/// Returns whether a fault concerns only the schedule's servers.
+fn spares_us(fault: &Fault) -> bool {
+    match fault {
+        Fault::Cut(..) | Fault::KillAuthservice(_) | Fault::StallAuthservice(_) => false,
+        Fault::Delay(..) | Fault::NoAccounts(_) | Fault::Crashes(_) => true,
+        Fault::Loss(host)
+        | Fault::Kill(host)
+        | Fault::Stop(host)
+        | Fault::Stall(host)
+        | Fault::PowerCut(host)
+        | Fault::FullDisk(host)
+        | Fault::NewAddress(host) => host.is_server(),
+    }
+}
+
+/// This user's desktop ends at once.
+const BROKEN: &str = "carol";
+const BROKEN_TEXT: &str = "Your desktop has ended right after its start.";
+/// After this time, no effect of a fault may be left.
+const RECOVERY: Duration = Duration::from_secs(30);
