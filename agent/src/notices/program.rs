@@ -1,11 +1,10 @@
 //! Passes each notice to `notice_program`, which can send mail.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use nix::unistd::geteuid;
 use proto::notice::{Cause, Notice};
 use proto::{Code, NodeId, Problem};
@@ -78,19 +77,11 @@ impl NoticeProgram {
 
     async fn call(&self, path: &Path, notice: &Notice, text: &str) -> anyhow::Result<()> {
         // It runs with the account that may use the setuid program.
-        let (named, real) = (std::path::absolute(path)?, path.canonicalize()?);
-        for part in named.ancestors().chain(real.ancestors()) {
-            let found = part.metadata()?;
-            let has_trusted_owner = [0, geteuid().as_raw()].contains(&found.uid());
-            let is_sticky_folder = found.is_dir() && found.mode() & 0o1000 != 0;
-            ensure!(
-                has_trusted_owner && (found.mode() & 0o022 == 0 || is_sticky_folder),
-                "users other than root can change {}",
-                part.display()
-            );
+        if let Some(part) = runtime::untrusted_part(path, &[0, geteuid().as_raw()])? {
+            bail!("users other than root can change {}", part.display());
         }
         let profile = notice.profile.as_ref();
-        let mut command = isolated(&real);
+        let mut command = isolated(path.canonicalize()?);
         command.envs([
             ("X2GO_USER", notice.user.as_str()),
             ("X2GO_SERVER", self.node.as_str()),

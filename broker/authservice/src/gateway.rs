@@ -4,7 +4,6 @@
 //! reads a configuration that only root can change.
 
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -62,15 +61,10 @@ fn check_caller(caller: u32) -> io::Result<()> {
 
 /// Whoever can replace the file, or one of its directories, could set up a gateway.
 fn check_owner(file: &Path) -> io::Result<()> {
-    let real = file.canonicalize()?;
-    for path in file.ancestors().chain(real.ancestors()) {
-        let found = path.metadata()?;
-        let others_can_write = found.mode() & 0o022 != 0 && found.mode() & STICKY == 0;
-        if found.uid() != 0 || others_can_write {
-            return refuse(&format!("others than root can change {}", path.display()));
-        }
+    match runtime::untrusted_part(file, &[0])? {
+        Some(part) => refuse(&format!("others than root can change {}", part.display())),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 fn check_shell(user: &str) -> io::Result<()> {
@@ -86,9 +80,6 @@ fn refuse(why: &str) -> io::Result<()> {
 
 /// Beside this program. Also the name of its account.
 const PROGRAM: &str = "x2gobroker-gateway";
-
-/// In such a directory, only the owner of a file can replace it.
-const STICKY: u32 = 0o1000;
 
 /// The name service may be slow.
 const RUN_LIMIT: Duration = Duration::from_secs(10);

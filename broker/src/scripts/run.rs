@@ -1,7 +1,6 @@
 //! Runs one script.
 
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -14,9 +13,9 @@ pub enum ScriptError {
     /// For example, the file does not exist.
     #[error("{path} can't be read")]
     Read { path: PathBuf, source: io::Error },
-    /// Users other than root can modify the script.
-    #[error("{path} is not safe to run; it must belong to root and be writable by root only")]
-    Writable { path: PathBuf },
+    /// Users other than root can modify or replace the script.
+    #[error("{path} is not safe to run; {part} must belong to root and be writable by root only")]
+    Writable { path: PathBuf, part: PathBuf },
     /// The script could not be run to its end.
     #[error(transparent)]
     Program(#[from] ProgramError),
@@ -61,17 +60,14 @@ pub(super) async fn run(
 
 /// Checks that only root can modify the script, since its answer decides about logins. Blocks.
 pub fn check(path: &Path) -> Result<(), ScriptError> {
-    let metadata = std::fs::metadata(path).map_err(|source| ScriptError::Read {
+    let untrusted = runtime::untrusted_part(path, &[0]).map_err(|source| ScriptError::Read {
         path: path.to_owned(),
         source,
     })?;
-    if metadata.uid() != ROOT || metadata.mode() & WRITABLE_BY_OTHERS != 0 {
-        return Err(ScriptError::Writable {
+    untrusted.map_or(Ok(()), |part| {
+        Err(ScriptError::Writable {
             path: path.to_owned(),
-        });
-    }
-    Ok(())
+            part,
+        })
+    })
 }
-
-const ROOT: u32 = 0;
-const WRITABLE_BY_OTHERS: u32 = 0o022;

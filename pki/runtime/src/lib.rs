@@ -38,7 +38,7 @@ pub use lock::locked;
 pub use log_limit::LogLimit;
 pub use lookup_schedule::{Lookup, LookupPauses, LookupSchedule};
 pub use name_service::{NameService, Outage};
-pub use owner::{OwnerGroups, become_owner};
+pub use owner::{OwnerGroups, become_owner, untrusted_part};
 pub use random::{NoRandomness, hex, random_bytes, unhex};
 pub use rustls_pki_types::UnixTime;
 pub use shell::runs_commands;
