@@ -164,7 +164,7 @@ impl Broker {
             }
             // A change can't be undone, so it comes after all scripts that may reject the request.
             Task::SetPassword => {
-                self.check_page_access(backend, &login.granted.who).await?;
+                self.check_any_profile(backend, &login.granted.who).await?;
                 let why_kept = authenticator
                     .set_password(
                         &backend.auth,

@@ -122,6 +122,8 @@ fn every_way_in_passes_every_gate() {
     apply(NEW_AND_INVALID, false);
     let found = each_way(|way| way.log_in(lab, BROKER, RIGHT).is_some());
     assert_eq!(found, [OUT, OUT, OUT, OUT, OUT, IN, OUT], "invalid profile");
+    let change = "curl -s -d 'task=setpass&user=alice&password=pw-alice&newpass=An0ther-one' broker1:8080/plain/";
+    assert!(!site.script(BROKER, change).contains("Access granted"));
 
     apply(PROFILE, true);
     configure_gateway(lab, BROKER, SERVICE, GATEWAY);

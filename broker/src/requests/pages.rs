@@ -87,13 +87,13 @@ impl From<WhyDenied> for NoDesktop {
 }
 
 impl Broker {
-    /// Fails at the page for users if its login would: the ACLs leave the user no profile at this address.
-    pub(super) async fn check_page_access(
+    /// Fails if the ACLs leave the user no profile at this address.
+    pub(super) async fn check_any_profile(
         &self,
         backend: &Backend,
         who: &Authenticated,
     ) -> Result<(), WhyDenied> {
-        let Some(user) = who.user().filter(|_| self.authenticator.is_at_user_page()) else {
+        let Some(user) = who.user() else {
             return Ok(());
         };
         let settings = self.settings();
