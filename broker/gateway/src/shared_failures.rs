@@ -87,8 +87,11 @@ impl FailureCounts for SharedFailures {
     }
 
     /// The replica that gets the report also sends it back to this gateway, so the result is counted here only
-    /// if no replica gets it.
+    /// if no replica gets it. Brokers take only failures.
     async fn report(&self, news: LoginNews) {
+        if let LoginNews::LetIn(_) = news {
+            return self.learn(news);
+        }
         let replicas: Vec<Channel> = self.followed().values().cloned().collect();
         for replica in replicas.into_iter().take(MAX_REPORTS) {
             let mut client = ReplicaClient::new(replica);

@@ -7,7 +7,7 @@
 //!
 //! A second call streams failed and successful logins, as digests, so that all replicas count
 //! wrong passwords. Logins from before the call are not sent. Xpra gateways follow this stream, too,
-//! and report the logins at their own port to one of the replicas.
+//! and report the failures at their own port to one of the replicas.
 //!
 //! The first stream also carries the users whose logins an operator has ended.
 //!
@@ -89,7 +89,8 @@ impl Replica for UsedAuthIdServer {
         request: Request<v1::LoginNews>,
     ) -> Result<Response<ReportLoginsResponse>, Status> {
         authorise(&request, &[Role::Gateway])?;
-        if let Some(news) = login_in(request.into_inner()) {
+        // A success would lift a delay. Gateways face the network, and have users of their own.
+        if let Some(news @ LoginNews::Failed(_)) = login_in(request.into_inner()) {
             self.shared.report_login(news);
         }
         Ok(Response::new(ReportLoginsResponse {}))

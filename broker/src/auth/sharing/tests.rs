@@ -234,6 +234,11 @@ async fn wrong_passwords_at_a_gateway_count_at_all_members() {
         let heard = followed.message().await.unwrap().unwrap();
         assert!(heard.failed.is_some());
     }
+    let success = LoginNews::LetIn(failures.keys(&alice, desk.into()).user_at);
+    gateway
+        .report_logins(v1::LoginNews::from(success))
+        .await
+        .unwrap();
     assert!(is_delayed());
 }
 
