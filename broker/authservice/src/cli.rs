@@ -176,16 +176,19 @@ async fn serve(options: &Options, stop: CancellationToken) -> Result<()> {
     let gateway = Gateway {
         config_file: options.gateway_config.clone(),
     };
-    service::run(
+    let serving = service::run(
         socket,
         conversations,
         proofs,
         gateway,
         max_conversations,
         stop,
-    )
-    .await;
-    Ok(())
+    );
+    tokio::select! {
+        () = serving => Ok(()),
+        // Without it, the certificate would expire unnoticed. systemd starts this service again.
+        Some(Err(panic)) = reloading.join_next() => Err(panic).context("the reloading of the certificate has failed"),
+    }
 }
 
 /// Loads the certificate in `identity`, so that logins can be proven from now on.
