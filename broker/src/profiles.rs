@@ -15,6 +15,7 @@ mod keys;
 pub(crate) mod labelled;
 mod literal;
 mod name_lists;
+mod open_access;
 mod options;
 mod profile;
 mod qt;

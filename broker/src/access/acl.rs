@@ -11,6 +11,7 @@
 //! example after a failed lookup, it matches in a deny list, but not in an allow list.
 
 mod asker;
+mod audience;
 mod client;
 mod idle;
 mod matching;

@@ -89,6 +89,9 @@ pub fn broker() -> ExitCode {
             let _log = Log::start("error");
             let origin = origin(&sources, options.bind.as_deref(), options.debug);
             let problems = origin.and_then(|origin| {
+                if !json {
+                    print(&check::audiences(&origin, &default_files))?;
+                }
                 if files_only {
                     check::problems_in_files(&origin, &default_files)
                 } else {

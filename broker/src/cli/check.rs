@@ -58,6 +58,24 @@ fn in_files(origin: &Origin, default_files: &Path, runtime: &Handle) -> Vec<Prob
     problems
 }
 
+/// Returns a line for each profile that says who gets it.
+pub(super) fn audiences(origin: &Origin, default_files: &Path) -> String {
+    let (brokers, _problems) = origin.inspect(default_files);
+    let profiles = brokers.iter().flat_map(|(_, profiles)| profiles.iter());
+    let mut lines = Vec::new();
+    let mut n_entries = 0;
+    for profile in profiles {
+        n_entries += 1 + profile.acl.n_entries();
+        if n_entries > MAX_DESCRIBED {
+            lines.push("further profiles are not shown\n".to_owned());
+            break;
+        }
+        let line = format!("profile {}: {}", profile.id, profile.acl.audience());
+        lines.push(runtime::printable(&line) + "\n");
+    }
+    lines.concat()
+}
+
 /// Formats problems as a JSON list, with one object per line. Names and meanings of the fields must
 /// never change.
 pub(super) fn json(problems: &[Problem]) -> String {
@@ -113,6 +131,8 @@ fn text_of(problem: &Problem) -> String {
     }
 }
 
+/// Entries of lists, which profiles can inherit. Describing them takes about a second.
+const MAX_DESCRIBED: usize = 1_000_000;
 /// Where the packages of x2gobroker 0.0.4.3 install the settings of their init scripts.
 pub const DEFAULT_FILES: &str = "/etc/default";
 

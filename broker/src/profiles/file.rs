@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::idle_rules::IdleRules;
 use super::invalid::{InvalidProfile, readable_rules};
 use super::name_lists::NamesOfKey;
+use super::open_access::{report_empty_lists, swallowed_rules};
 use super::options::Inherited;
 use super::profile::SessionProfile;
 use super::qt::PlainValues;
@@ -67,6 +68,7 @@ impl SessionProfiles {
         }
         let text = text.replace("\r\n", "\n");
         let lines: Vec<&str> = text.split(['\n', '\r']).collect();
+        problems.extend(swallowed_rules(file, &ini, &lines));
         let mut found = HashSet::new();
         let mut profiles = Vec::new();
         let mut name_lists = Vec::new();
@@ -97,6 +99,7 @@ impl SessionProfiles {
             match read {
                 Ok(profile) => {
                     n_bytes += profile.n_bytes();
+                    report_empty_lists(&mut reader, &profile.acl);
                     idle_rules.report(&mut reader, &profile.acl);
                     profiles.push(profile);
                 }

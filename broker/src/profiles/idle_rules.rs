@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use proto::Code;
 
 use super::name_lists::shortened;
+use super::open_access::overridden_list;
 use super::reference::BROKER_KEYS;
 use super::section_reader::SectionReader;
 use crate::access::acl::{Acl, List as _, Order, Subject};
@@ -25,11 +26,15 @@ enum Written {
     Inherited,
 }
 
-/// The first idle entries by subject, by whether they are denials, and by whether these are overridden.
-type Findings = BTreeMap<(Subject, bool, bool), String>;
+#[derive(Default)]
+struct Findings {
+    /// The first idle entries by subject, by whether they are denials, and by whether these are overridden.
+    idle: BTreeMap<(Subject, bool, bool), String>,
+    forgotten_ip_version: Option<&'static str>,
+}
 
 impl IdleRules {
-    /// A denial that is overridden gets a warning, and a rule that is not needed a note.
+    /// A restriction that is overridden gets a warning, and a rule that is not needed a note.
     pub(super) fn report(&mut self, reader: &mut SectionReader<'_>, acl: &Acl) {
         let keys = BROKER_KEYS
             .iter()
@@ -42,12 +47,21 @@ impl IdleRules {
             // Inherited lists are analysed again with each different rule of a profile.
             self.n_entries += acl.n_entries();
             if self.n_entries > MAX_ENTRIES {
-                Findings::new()
+                Findings::default()
             } else {
                 findings(acl)
             }
         });
-        for (&(subject, is_denial, is_overridden), shown) in findings.iter() {
+        if let Some(version) = findings.forgotten_ip_version
+            && let Some(key) = reader.entry("acl-clients-deny")
+        {
+            let text = format!(
+                "this denies only one IP version, and all {version} clients are admitted; list the allowed \
+                 networks in acl-clients-allow instead of ALL"
+            );
+            reader.warning(key, text);
+        }
+        for (&(subject, is_denial, is_overridden), shown) in &findings.idle {
             let list = if is_denial { "deny" } else { "allow" };
             let Some(key) = reader.entry(&format!("acl-{}-{list}", word(subject))) else {
                 continue;
@@ -59,6 +73,8 @@ impl IdleRules {
                     key,
                     format!("denying {shown} has no effect in [{id}], because {remedy}"),
                 );
+            } else if let Some(text) = overridden_list(reader, acl, key) {
+                reader.warning(key, text);
             } else if reader.section.get(&key.key).is_some() {
                 // An inherited rule can be meant for other profiles.
                 let text = format!("{shown} can be left out: this changes nothing for any user");
@@ -73,7 +89,7 @@ fn findings(acl: &Acl) -> Findings {
     let n_clients = acl.clients.iter().map(|it| it.allow.len() + it.deny.len());
     // A closed profile has a warning of its own.
     if acl.is_closed() || n_clients.sum::<usize>() > MAX_CLIENTS {
-        return Findings::new();
+        return Findings::default();
     }
     let mut by_key = BTreeMap::<_, Vec<String>>::new();
     for entry in acl.idle_entries() {
@@ -86,10 +102,13 @@ fn findings(acl: &Acl) -> Findings {
             _ => {}
         }
     }
-    by_key
+    let idle = by_key
         .into_iter()
-        .map(|(key, shown)| (key, shown.join(", ")))
-        .collect()
+        .map(|(key, shown)| (key, shown.join(", ")));
+    Findings {
+        idle: idle.collect(),
+        forgotten_ip_version: acl.forgotten_ip_version(),
+    }
 }
 
 /// Returns why a denial is overridden, and what to write.

@@ -304,7 +304,7 @@ fn listed(
 }
 
 /// Returns an address from each part into which these entries divide all addresses.
-fn sample_addresses<'a>(
+pub(super) fn sample_addresses<'a>(
     patterns: impl Iterator<Item = &'a ClientPattern>,
 ) -> impl Iterator<Item = IpAddr> {
     let mut found = BTreeSet::from([Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]);
@@ -320,7 +320,7 @@ fn sample_addresses<'a>(
     found.into_iter()
 }
 
-fn text_of(pattern: &ClientPattern) -> String {
+pub(super) fn text_of(pattern: &ClientPattern) -> String {
     match pattern {
         ClientPattern::Any => ALL.to_owned(),
         ClientPattern::Range { first, last } if first == last => first.to_string(),
