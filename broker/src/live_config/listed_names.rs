@@ -49,6 +49,9 @@ struct Names {
     /// Whom uncertain names meant before, by ID. They may be deleted and their IDs used again, or their part of
     /// the name service is down. So they count in deny lists only.
     former: HashMap<Name, HashMap<u32, Identity>>,
+    /// The last members of groups that have vanished, without an error or with one. They count in deny lists, by name:
+    /// a directory that is down no longer lists the groups of local accounts either.
+    last_members: HashMap<Name, Vec<String>>,
     /// Whether a lookup had another result than before.
     have_changed: bool,
     schedule: LookupSchedule,
@@ -146,6 +149,8 @@ impl Names {
         self.answered_at
             .retain(|name, _| self.wanted.contains(name));
         self.former.retain(|name, _| self.wanted.contains(name));
+        self.last_members
+            .retain(|name, _| self.wanted.contains(name));
         self.uncertain.retain(|name| self.wanted.contains(name));
     }
 
@@ -244,6 +249,16 @@ impl Names {
         } else {
             self.uncertain.insert(name.clone());
         }
+        match (&answer.meaning, self.found.get(&name)) {
+            (Meaning::Known(_), _) => {
+                self.have_changed |= self.last_members.remove(&name).is_some()
+            }
+            (Meaning::Unknown(_), Some(Meaning::Known(group))) => {
+                self.last_members
+                    .insert(name.clone(), group.members.clone());
+            }
+            (Meaning::Unknown(_), _) => {}
+        }
         if self.found.get(&name) == Some(&answer.meaning) {
             return;
         }
@@ -274,6 +289,9 @@ impl Names {
                 Kind::Group => listed.groups.add_possible(entry, identities.values()),
             }
         }
+        for ((_, entry), members) in &self.last_members {
+            listed.groups.add_former_members(entry, members);
+        }
         listed
     }
 }
@@ -287,6 +305,7 @@ impl Default for Names {
             refreshed_at: Instant::now(),
             uncertain: HashSet::new(),
             former: HashMap::new(),
+            last_members: HashMap::new(),
             have_changed: false,
             schedule: LookupSchedule::new(PAUSES, Instant::now()),
             permits: Arc::new(Semaphore::new(MAX_AT_ONCE)),

@@ -72,9 +72,15 @@ impl Directory {
     async fn entries_for_groups_of(&self, user: &BrokerUser, backend: &Backend) -> Matching {
         let ignore_primary = backend.accounts.ignore_primary_groups;
         match (&backend.names, self.groups.of(user).await) {
-            (Some(names), Ok(groups)) if groups.has_account => names
-                .groups
-                .of_account(groups.counting(ignore_primary), &[]),
+            (Some(names), Ok(groups)) if groups.has_account => {
+                let account = self.accounts.of_user(user.as_str()).await.ok().flatten();
+                let own = account
+                    .as_ref()
+                    .map_or(user.as_str(), |account| &account.name);
+                names
+                    .groups
+                    .of_account(groups.counting(ignore_primary), &[user.as_str(), own])
+            }
             (Some(names), Ok(_)) => names.groups.without_account(user.as_str()),
             (None, _) | (_, Err(_)) => Matching::of_unknown_groups(),
         }

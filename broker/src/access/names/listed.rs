@@ -96,6 +96,14 @@ impl Listed {
         }
     }
 
+    /// Adds the names of the users who were in a group that has vanished.
+    pub fn add_former_members(&mut self, entry: &Entry, members: &[String]) {
+        for member in members {
+            let with_this_name = self.by_name.entry(member.clone()).or_default();
+            with_this_name.possible.push(Arc::clone(entry));
+        }
+    }
+
     /// Adds entries for a user, or for a group and its members.
     fn add_for(&mut self, identity: &Identity, entries: &Matching) {
         self.by_id.entry(identity.id).or_default().extend(entries);
@@ -105,8 +113,8 @@ impl Listed {
         }
     }
 
-    /// Returns the entries for a user with an account. In user lists, `ids` is the user's own ID, and `names`
-    /// are the spellings of the name. In group lists, `ids` are the user's groups, and `names` is empty.
+    /// Returns the entries for a user with an account. In user lists, `ids` is the user's own ID, and in group
+    /// lists the user's groups. `names` are the spellings of the user's name.
     pub fn of_account(&self, ids: &[u32], names: &[&str]) -> Matching {
         let mut all = self.with_open(ids.iter().filter_map(|id| self.by_id.get(id)));
         for name in names {

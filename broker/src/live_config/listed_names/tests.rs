@@ -97,3 +97,29 @@ async fn meaning_that_is_not_confirmed_ends_in_allow_lists() {
         assert_eq!((entries.certain.len(), entries.possible.len()), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn members_of_a_vanished_group_stay_in_deny_lists_until_it_is_back() {
+    let name = (Kind::Group, "staff".into());
+    let mut names = Names::default();
+    names.wanted.insert(name.clone());
+    let with = |member: &str| Answer {
+        meaning: Meaning::Known(Identity {
+            id: 3000,
+            members: vec![member.to_owned()],
+        }),
+        is_certain: true,
+    };
+    // While the directory is down, bob's local account has none of its groups.
+    let of_bob = |names: &Names| {
+        let entries = names.listed().groups.of_account(&[], &["Bob"]);
+        (entries.certain.len(), entries.possible.len())
+    };
+    names.record(name.clone(), Ok(with("bob")));
+    for _ in 0..3 {
+        names.record(name.clone(), Ok(answer(None)));
+    }
+    assert_eq!(of_bob(&names), (0, 1));
+    names.record(name, Ok(with("ann")));
+    assert_eq!(of_bob(&names), (0, 0));
+}
