@@ -39,8 +39,10 @@ use proto::v1::ProofBasis;
 use proto::{AccountCheck, BrokerUser};
 use runtime::Clock;
 use std::net::IpAddr;
+use tokio::time::timeout;
 use tracing::{debug, info};
 
+use crate::access::ended_logins::Scope;
 use crate::config::{AuthConfig, Mechanism};
 use crate::telemetry::audit::Audit;
 use attempt::Attempt;
@@ -48,6 +50,7 @@ use audit::{CheckedBy, Report};
 pub use change::WhyKept;
 use decision::Step;
 use failures::Failures;
+use guard::FailureCounts as _;
 use issue::{AuthIds, Issued};
 pub(crate) use password::LONGEST_PASSWORD;
 use password::Passwords;
@@ -74,6 +77,8 @@ struct Parts {
     audit: Audit,
 }
 
+/// How soon a desktop notices that its AUTHID has been used.
+const USED_POLL: Duration = Duration::from_secs(2);
 /// How the audience of a page for users begins.
 const USER_PAGE: &str = "user page ";
 
@@ -122,7 +127,7 @@ impl Authenticator {
         self.audience.starts_with(USER_PAGE)
     }
 
-    /// Fails if a login from the time `first` no longer holds: an operator has ended it, or the account is closed.
+    /// Fails if a login from the time `first` no longer holds: it has been ended, or the account is closed.
     pub(crate) async fn check_login(
         &self,
         config: &AuthConfig,
@@ -130,17 +135,51 @@ impl Authenticator {
         client: IpAddr,
         first: u64,
     ) -> Result<(), WhyDenied> {
-        let authids = &self.parts.authids;
-        authids
-            .check_login(&config.mechanism, user, client, first)
-            .await
+        let Parts {
+            authids, shared, ..
+        } = &*self.parts;
+        if shared
+            .ended
+            .has_ended(&shared.ended.login_of_user(user, first).await)
+        {
+            return Err(WhyDenied::Ended);
+        }
+        authids.check_account(&config.mechanism, user, client).await
     }
 
-    /// Returns when the user has logged out with this AUTHID, or an operator has ended the login.
+    /// Ends the login of an AUTHID, and returns its user. A valid signature is enough, since this only takes rights away.
+    pub(crate) fn log_out(&self, config: &AuthConfig, authid: &Secret) -> Option<BrokerUser> {
+        let Parts {
+            authids, shared, ..
+        } = &*self.parts;
+        let facts = authids.facts_of(authid, &self.audience, &config.mechanism)?;
+        let now = shared.now();
+        shared
+            .ended
+            .learn(Scope::of_login(&facts), now.max(facts.first));
+        // For brokers of version 0.2.0, and for the time after later logouts have displaced the entry.
+        let _or_used_before = shared.use_up(&facts, now);
+        facts.user
+    }
+
+    /// Returns when the login of an AUTHID has been ended. Its expiry does not count.
     pub(crate) async fn withdrawn(&self, config: &AuthConfig, authid: &Secret) {
-        let authids = &self.parts.authids;
-        let withdrawn = authids.withdrawn(authid, &self.audience, &config.mechanism);
-        withdrawn.await;
+        let Parts {
+            authids, shared, ..
+        } = &*self.parts;
+        let Some(facts) = authids.facts_of(authid, &self.audience, &config.mechanism) else {
+            return;
+        };
+        let login = shared.ended.login_of(&facts).await;
+        // A broker of version 0.2.0 reports a logout only as a used AUTHID.
+        while !shared.used_authids().contains(&facts) {
+            if timeout(USED_POLL, shared.ended.wait_for_end(&login))
+                .await
+                .is_ok()
+            {
+                return;
+            }
+        }
     }
 
     /// Checks the credentials of a request from `source`: an address, or a process of this host
@@ -281,9 +320,9 @@ impl Authenticator {
         })
     }
 
-    /// Changes the password of a client that has logged in with [`PasswordUse::Replaced`], and renews
-    /// its AUTHID. Returns why the password was not changed, if it was not. The old password must be
-    /// correct even if an AUTHID was enough for the login. Wrong ones count as failed logins.
+    /// Changes the password of a client that has logged in with [`PasswordUse::Replaced`], and ends the user's logins.
+    /// The client gets the AUTHID of a new one. Returns why the password was not changed, if it was not. The old
+    /// password must be correct even if an AUTHID was enough for the login. Wrong ones count as failed logins.
     pub async fn set_password(
         &self,
         config: &AuthConfig,
@@ -291,45 +330,69 @@ impl Authenticator {
         new: &Secret,
         granted: &mut Granted,
     ) -> Result<Option<WhyKept>, WhyDenied> {
+        let Parts {
+            authids,
+            shared,
+            checks,
+            ..
+        } = &*self.parts;
         let client = granted.who.client();
-        let kept = match change::changing_user(config, credentials, &granted.who) {
-            Err(why) => Some(why),
-            Ok(user) => {
-                let change = {
-                    let passwords = Arc::clone(&self.parts.passwords);
-                    let user = user.clone();
-                    let old = credentials.password.clone();
-                    let new = new.clone();
-                    async move { passwords.change(&user, &old, &new, client).await }
-                };
-                let report =
-                    Report::new(&self.parts.audit, &self.site, config, credentials, client);
-                let checks = &self.parts.checks;
-                checks
-                    .run(report, config.failures, user, client, change)
-                    .await?
-            }
-        };
-        if let Some(why) = kept {
+        let keep = |why: WhyKept| {
             let user = granted.who.user().map(tracing::field::display);
             info!(user, %client, %why, "a password was not changed");
-        } else if granted.authid.is_none() {
-            // The login did not use up its AUTHID, because the change could have failed.
-            let attempt = Attempt {
-                audience: &self.audience,
-                config,
-                credentials,
-                user: granted.who.user(),
-                client,
-                peer: None,
-                terms: Terms::USUAL,
-            };
-            // Another request may have used the AUTHID meanwhile. The password is changed all the
-            // same, so the client gets no new AUTHID but no error either.
-            let renewed = self.parts.authids.renew(attempt).await;
-            granted.authid = renewed.unwrap_or_default().authid;
+            Ok(Some(why))
+        };
+        let user = match change::changing_user(config, credentials, &granted.who) {
+            Ok(user) => user,
+            Err(why) => return keep(why),
+        };
+        let attempt = Attempt {
+            audience: &self.audience,
+            config,
+            credentials,
+            user: Some(user),
+            client,
+            peer: None,
+            terms: Terms::USUAL,
+        };
+        // The login did not use up its AUTHID, because the change can fail.
+        let has_login = granted.authid.is_some() || !credentials.authid.expose().is_empty();
+        let draft = authids.first_draft(attempt).filter(|_| has_login);
+        // Logins count in whole seconds, and the new one has to survive.
+        let until = draft
+            .as_ref()
+            .map_or_else(|| shared.now(), |draft| draft.proof().login.first);
+        let until = (until / 1000 * 1000).saturating_sub(1);
+        let change = {
+            let (passwords, ended) = (Arc::clone(&self.parts.passwords), shared.ended.clone());
+            let (user, old, new) = (user.clone(), credentials.password.clone(), new.clone());
+            let request = draft
+                .as_ref()
+                .map(|draft| issue::request(draft, ProofBasis::Password));
+            // In the task of the change, which also runs to its end if the client leaves.
+            async move {
+                let changed = passwords.change(&user, &old, &new, client, request).await?;
+                if changed.is_ok() {
+                    ended.end(&user, until).await;
+                }
+                Ok(changed)
+            }
+        };
+        let report = Report::new(&self.parts.audit, &self.site, config, credentials, client);
+        let proof = match checks
+            .run(report, config.failures, user, client, change)
+            .await?
+        {
+            Ok(proof) => proof,
+            Err(why) => return keep(why),
+        };
+        if let Some(facts) =
+            authids.facts_of(&credentials.authid, &self.audience, &config.mechanism)
+        {
+            let _or_used_before = shared.use_up(&facts, shared.now());
         }
-        Ok(kept)
+        granted.authid = draft.and_then(|draft| authids.issue(&draft, proof).authid);
+        Ok(None)
     }
 
     /// Waits until the running password checks and changes have ended, so that their results

@@ -23,6 +23,8 @@ use crate::BrokerUser;
 pub struct LoginFacts {
     /// The user who logged in; none if no credentials are required.
     pub user: Option<BrokerUser>,
+    /// The name of the user's account at the time of the login, if the authservice has found one.
+    pub account: Option<String>,
     /// The address of the client.
     pub client: IpAddr,
     /// When the user authenticated, for example with a password. Proofs that replace an earlier one have the
@@ -87,6 +89,7 @@ impl LoginProof {
     pub fn to_claims(&self) -> Vec<u8> {
         let LoginFacts {
             user,
+            account,
             client,
             first,
             issued,
@@ -108,6 +111,9 @@ impl LoginProof {
         if let Some(user) = user {
             claims = claims.subject(user.as_str().to_owned());
         }
+        if let Some(account) = account {
+            claims = claims.text_claim(ACCOUNT.to_owned(), Value::Text(account.clone()));
+        }
         claims.build().to_vec().unwrap_or_default()
     }
 
@@ -128,6 +134,9 @@ impl LoginProof {
         Some(Self {
             login: LoginFacts {
                 user,
+                account: claim(&claims, ACCOUNT)
+                    .and_then(Value::as_text)
+                    .map(str::to_owned),
                 client,
                 first: milliseconds(&Timestamp::WholeSeconds(first))?,
                 issued: milliseconds(claims.issued_at.as_ref()?)?,
@@ -163,6 +172,7 @@ pub const MAX_SKEW: u64 = 120_000;
 
 /// The time of the authentication, as in OpenID Connect.
 const FIRST: &str = "auth_time";
+const ACCOUNT: &str = "acct";
 /// The address of the client.
 const CLIENT: &str = "ip";
 /// The digest of the secret.
@@ -182,6 +192,7 @@ mod tests {
         LoginProof {
             login: LoginFacts {
                 user: user.map(|user| BrokerUser::parse(user).unwrap()),
+                account: user.map(|_| "alice".to_owned()),
                 client: client.parse().unwrap(),
                 first: 1_795_332_600_000,
                 issued: 1_795_332_605_000,
@@ -207,7 +218,7 @@ mod tests {
                 Ok::<_, ()>(vec![5; 64])
             });
             let token = token.unwrap();
-            assert!(token.len() < 200, "{} bytes", token.len());
+            assert!(token.len() < 210, "{} bytes", token.len());
             let read = LoginProof::read(&token, |message, signature| {
                 message == signed && signature == [5; 64]
             });

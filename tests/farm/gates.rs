@@ -176,6 +176,14 @@ fn credentials_serve_one_purpose_until_an_operator_ends_them() {
     ));
     assert!(works(&site, Way::UserPage, B2, &cookie));
 
+    // From another address, where the cookie opens nothing.
+    let left = log_in(&site, Way::UserPage);
+    let post = "curl -s -X POST -H 'Sec-Fetch-Site: same-origin' broker1:8080/sessions/logout";
+    site.script(B2, &format!("{post} -b '{}'", left.0));
+    assert!(!works(&site, Way::UserPage, BROKER, &left));
+    wait_until(|| Progress::when(!works(&site, Way::UserPage, B2, &left), String::new));
+    assert!(works(&site, Way::UserPage, BROKER, &cookie));
+
     let operator = log_in(&site, Way::OperatorPage);
     let [unused, spare] = [(); 2].map(|()| log_in(&site, Way::Plain));
     assert!(works(&site, Way::Plain, B2, &spare));

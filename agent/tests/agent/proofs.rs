@@ -33,6 +33,7 @@ pub(crate) fn proof_for(
     let first = now - age * 1000;
     let proof = LoginProof {
         login: LoginFacts {
+            account: None,
             user: BrokerUser::parse(user).ok(),
             client: "10.77.0.20".parse().unwrap(),
             first,

@@ -60,10 +60,12 @@ impl Proofs {
     pub(crate) fn issue(
         &self,
         user: &str,
+        account: Option<String>,
         request: &ProofRequest,
     ) -> Result<v1::LoginProof, Refusal> {
         let user = BrokerUser::parse(user).map_err(|_invalid| Refusal::User)?;
-        let requested = LoginProof::from_claims(&request.claims).ok_or(Refusal::Malformed)?;
+        let mut requested = LoginProof::from_claims(&request.claims).ok_or(Refusal::Malformed)?;
+        requested.login.account = account;
         let now = self.now();
         let login_time = now;
         self.sign(&self.granted(requested, Some(user), login_time, now))
@@ -83,6 +85,7 @@ impl Proofs {
         }
         let mut requested = LoginProof::from_claims(&request.claims).ok_or(Refusal::Malformed)?;
         requested.audience = previous.audience;
+        requested.login.account = previous.login.account;
         let login_time = previous.login.first;
         self.sign(&self.granted(requested, previous.login.user, login_time, now))
     }
@@ -166,6 +169,7 @@ mod tests {
         let claims = LoginProof {
             login: LoginFacts {
                 user: Some(proto::BrokerUser::parse("root").unwrap()),
+                account: Some("root".to_owned()),
                 client: "10.77.0.20".parse().unwrap(),
                 first: 5_000_000,
                 issued: 5_000_000,
@@ -192,12 +196,13 @@ mod tests {
         let one = farm.proofs(Role::Auth, "b1").unwrap();
         let two = farm.proofs(Role::Auth, "b2").unwrap();
         let begin = one.now();
-        let first = one.issue("alice", &request(None)).unwrap();
+        let first = one.issue("alice", None, &request(None)).unwrap();
         farm.hand.advance(Duration::from_secs(1800));
         let renewed = two.renew(&request(Some(first.clone())));
         for (proof, issued) in [(&first, begin), (&renewed.unwrap(), begin + 1_800_000)] {
             let login = login(proof);
             assert_eq!(login.user.unwrap().as_str(), "alice");
+            assert_eq!(login.account, None);
             let times = (login.first, login.issued, login.expires);
             assert_eq!(times, (begin, issued, begin + 3_600_000));
         }
@@ -223,7 +228,7 @@ mod tests {
             clock: farm.clock,
             max_lifetime: Duration::MAX,
         };
-        let forged = replica.issue("alice", &request(None));
+        let forged = replica.issue("alice", None, &request(None));
         let refused = ours.renew(&request(forged.ok()));
         let expected = VerifyStatementError::Role(Role::Broker);
         assert!(

@@ -5,6 +5,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use nix::unistd::User;
 use proto::v1::{self, ProofBasis, ProofRequest};
 use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamVerdict};
 use runtime::socket::{receive, send};
@@ -156,7 +157,8 @@ impl Service {
         }
         let proof = match (verdict, question.proof) {
             (PamVerdict::Granted | PamVerdict::Changed, Some(request)) => {
-                self.prove(|proofs| proofs.issue(&question.user, &request))
+                let account = account_of(&question.user).await;
+                self.prove(|proofs| proofs.issue(&question.user, account, &request))
             }
             _ => None,
         };
@@ -290,7 +292,10 @@ impl Service {
                 let user = tokio::task::spawn_blocking(|| peer::user_at(socket))
                     .await
                     .unwrap_or_else(|panic| Err(io::Error::other(panic)));
-                self.prove(|proofs| proofs.issue(&user.map_err(Refusal::Peer)?, request))
+                self.prove(|proofs| {
+                    let user = user.map_err(Refusal::Peer)?;
+                    proofs.issue(&user, Some(user.clone()), request)
+                })
             }
             // Refuses a request without an earlier proof, also one that lacks its socket.
             _ => self.prove(|proofs| proofs.renew(request)),
@@ -317,6 +322,18 @@ impl Service {
             })
             .ok()
     }
+}
+
+/// Returns the name of the account that PAM has just accepted. It can differ from what the user has typed.
+async fn account_of(user: &str) -> Option<String> {
+    let user = user.to_owned();
+    let lookup = tokio::task::spawn_blocking(move || User::from_name(&user));
+    let account = tokio::time::timeout(LOOKUP_LIMIT, lookup)
+        .await
+        .ok()?
+        .ok()?
+        .ok()??;
+    Some(account.name)
 }
 
 /// Returns how long after its start a request is refused if PAM has `taken` this time. PAM answers
@@ -350,6 +367,9 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Requests are refused after this time, or a later whole second. pam_unix waits for one to three
 /// seconds after a wrong password, and only existing accounts have a hash to check.
 const FIRST_REFUSAL: Duration = Duration::from_millis(3500);
+
+/// PAM has just looked up the same account.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Timeout for reads and writes on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -68,6 +68,7 @@ impl Farm {
         let now = runtime::milliseconds(self.clock.since_epoch());
         let claims = LoginProof {
             login: LoginFacts {
+                account: None,
                 user: None,
                 client,
                 first: now,

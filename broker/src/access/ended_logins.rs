@@ -1,13 +1,15 @@
-//! The users whose logins an operator has ended.
+//! The logins that have been ended: by a logout, a new password or an operator.
 //!
-//! Replicas keep no list of logins, so they remember the time up to which those of a user are invalid. They tell each
+//! Replicas keep no list of logins, so they remember the time up to which those in a scope are invalid. They tell each
 //! other, and store the list for their next start.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::mem::discriminant;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use proto::BrokerUser;
+use proto::{BrokerUser, LoginFacts};
 use runtime::files::{self, FileError, PRIVATE};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -16,8 +18,24 @@ use tracing::warn;
 use super::accounts::Accounts;
 use super::names::normal_form;
 
-/// Milliseconds since 1970, by the names of the users in normal form.
-pub type EndTimes = BTreeMap<String, u64>;
+/// Milliseconds since 1970.
+pub type EndTimes = BTreeMap<Scope, u64>;
+
+/// The logins that an entry is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// All logins with this name or account, in normal form.
+    User(String),
+    /// The login whose nonces begin with these bytes.
+    Login(u64),
+}
+
+/// A login, as far as its end depends on it.
+#[derive(Clone, Debug)]
+pub struct Login {
+    scopes: Vec<Scope>,
+    first: u64,
+}
 
 /// Handle of the list. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -35,49 +53,124 @@ impl Default for EndedLogins {
     }
 }
 
+impl Scope {
+    pub fn of_user(name: &str) -> Self {
+        Self::User(normal_form(name))
+    }
+
+    pub fn of_login(facts: &LoginFacts) -> Self {
+        let [chain @ .., _, _, _, _] = facts.nonce;
+        Self::Login(u64::from_be_bytes(chain))
+    }
+
+    fn parse(text: &str) -> Self {
+        let login = text
+            .strip_prefix(':')
+            .and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        login.map_or_else(|| Self::of_user(text), Self::Login)
+    }
+
+    /// Each kind has its own limit, so that no number of logouts displaces what an operator has ordered.
+    fn max_entries(&self) -> usize {
+        match self {
+            Self::User(_) => MAX_USERS,
+            Self::Login(_) => MAX_LOGINS,
+        }
+    }
+}
+
+/// No account has a colon in its name.
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::User(name) => f.write_str(name),
+            Self::Login(chain) => write!(f, ":{chain:x}"),
+        }
+    }
+}
+
 impl EndedLogins {
-    /// Ends the logins of a user up to `now`, in each spelling of the name. Returns whether this host has the account.
-    pub async fn end(&self, user: &BrokerUser, now: u64) -> bool {
-        self.learn(user.as_str(), now);
+    /// Ends the logins of a user up to `until`, in each spelling of the name. Returns whether this host has the account.
+    pub async fn end(&self, user: &BrokerUser, until: u64) -> bool {
+        self.learn(Scope::of_user(user.as_str()), until);
         let Ok(Some(account)) = self.accounts.of_user(user.as_str()).await else {
             return false;
         };
-        self.learn(&account.name, now);
+        self.learn(Scope::of_user(&account.name), until);
         true
     }
 
-    /// Adds an entry, unless the user has a later one.
-    pub fn learn(&self, user: &str, until: u64) {
-        let user = normal_form(user);
+    /// Adds an entry, unless the scope has a later one.
+    pub fn learn(&self, scope: Scope, until: u64) {
         self.times.send_if_modified(|times| {
-            if times.get(&user).is_some_and(|known| *known >= until) {
-                return false;
+            match times.get(&scope) {
+                Some(known) if *known >= until => return false,
+                None if times.len() >= scope.max_entries() => {
+                    let of_kind = || {
+                        times
+                            .iter()
+                            .filter(|(other, _)| discriminant(*other) == discriminant(&scope))
+                    };
+                    let oldest = of_kind().min_by_key(|(_, until)| **until);
+                    if let Some((dropped, time)) =
+                        oldest.filter(|_| of_kind().count() >= scope.max_entries())
+                    {
+                        if *time >= until {
+                            return false;
+                        }
+                        let dropped = dropped.clone();
+                        Arc::make_mut(times).remove(&dropped);
+                    }
+                }
+                Some(_) | None => {}
             }
-            let oldest = times.iter().min_by_key(|(_, until)| **until);
-            let dropped = oldest.filter(|_| times.len() >= MAX_USERS && !times.contains_key(&user));
-            if dropped.is_some_and(|(_, oldest)| *oldest >= until) {
-                return false;
-            }
-            let dropped = dropped.map(|(user, _)| user.clone());
-            let times = Arc::make_mut(times);
-            times.retain(|user, _| Some(user) != dropped.as_ref());
-            times.insert(user, until);
+            Arc::make_mut(times).insert(scope, until);
             true
         });
     }
 
-    /// Returns whether a login from the time `first` has been ended, or may have been.
-    pub async fn has_ended(&self, user: &BrokerUser, first: u64) -> bool {
-        let times = Arc::clone(&self.times.borrow());
-        let has_entry = |name: &str| times.get(&normal_form(name)).is_some_and(|it| *it >= first);
-        if times.values().all(|until| *until < first) {
-            return false;
-        }
-        has_entry(user.as_str())
-            || match self.accounts.of_user(user.as_str()).await {
-                Ok(account) => account.is_some_and(|account| has_entry(&account.name)),
-                Err(_unknown) => true,
+    /// Returns the login of an AUTHID. Only one that names no account needs a lookup, and counts by its name if that fails.
+    pub async fn login_of(&self, facts: &LoginFacts) -> Login {
+        let mut login = match (&facts.user, &facts.account) {
+            (Some(user), None) => self.login_of_user(user, facts.first).await,
+            (user, account) => {
+                let names = user
+                    .iter()
+                    .map(BrokerUser::as_str)
+                    .chain(account.as_deref());
+                Login {
+                    scopes: names.map(Scope::of_user).collect(),
+                    first: facts.first,
+                }
             }
+        };
+        login.scopes.push(Scope::of_login(facts));
+        login
+    }
+
+    /// Like [`Self::login_of`], for a login without an AUTHID.
+    pub async fn login_of_user(&self, user: &BrokerUser, first: u64) -> Login {
+        let account = self.accounts.of_user(user.as_str()).await.ok().flatten();
+        let names = account
+            .iter()
+            .map(|account| account.name.as_str())
+            .chain([user.as_str()]);
+        Login {
+            scopes: names.map(Scope::of_user).collect(),
+            first,
+        }
+    }
+
+    pub fn has_ended(&self, login: &Login) -> bool {
+        login.is_in(&self.times.borrow())
+    }
+
+    pub async fn wait_for_end(&self, login: &Login) {
+        let _never_closed = self
+            .watch()
+            .wait_for(|times| login.is_in(times))
+            .await
+            .map(drop);
     }
 
     pub fn watch(&self) -> watch::Receiver<Arc<EndTimes>> {
@@ -95,7 +188,7 @@ impl EndedLogins {
                 .split_once(' ')
                 .map(|(until, user)| (until.parse(), user))
             {
-                Some((Ok(until), user)) => self.learn(user, until),
+                Some((Ok(until), user)) => self.learn(Scope::parse(user), until),
                 _ => {
                     warn!(path = %path.display(), line, "a line about ended logins is not understood");
                 }
@@ -126,5 +219,78 @@ impl EndedLogins {
     }
 }
 
-/// Beyond this, the oldest entry is dropped. Far more than operators end while an AUTHID is valid.
+impl Login {
+    fn is_in(&self, times: &EndTimes) -> bool {
+        let mut ends = self.scopes.iter().filter_map(|scope| times.get(scope));
+        ends.any(|until| *until >= self.first)
+    }
+}
+
+/// Beyond this, the oldest entry is dropped. More than operators and new passwords end while an AUTHID is valid.
 const MAX_USERS: usize = 10_000;
+/// Each change sends the whole list. The AUTHID of an older logout is still known as used.
+const MAX_LOGINS: usize = 2000;
+
+#[cfg(test)]
+mod tests {
+    use proto::{BrokerUser, LoginFacts};
+    use tokio_util::sync::CancellationToken;
+
+    use super::{EndedLogins, MAX_LOGINS, Scope};
+
+    fn facts(typed: &str, account: &str, chain: u8, first: u64) -> LoginFacts {
+        LoginFacts {
+            user: Some(BrokerUser::parse(typed).unwrap()),
+            account: Some(account.to_owned()),
+            client: [10, 0, 0, 1].into(),
+            first,
+            issued: first,
+            expires: first,
+            nonce: [chain; 12],
+        }
+    }
+
+    #[tokio::test]
+    async fn each_end_hits_only_its_scope_and_survives_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, stop) = (folder.path().join("ended-logins"), CancellationToken::new());
+        let before = EndedLogins::default();
+        let storing = before.keep_in(file.clone(), stop.clone()).unwrap();
+        // The name service knows none of these users.
+        before.end(&BrokerUser::parse("Bob").unwrap(), 20).await;
+        before.learn(Scope::of_login(&facts("ann", "ann", 1, 10)), 20);
+        stop.cancel();
+        storing.await;
+        let after = EndedLogins::default();
+        drop(after.keep_in(file, stop).unwrap());
+        for (facts, expected) in [
+            (facts("bob", "bob", 2, 10), true),
+            (facts("CORP\\b.smith", "bob", 2, 10), true),
+            (facts("bob", "bob", 2, 21), false),
+            (facts("ann", "ann", 1, 10), true),
+            (facts("ann", "ann", 2, 10), false),
+        ] {
+            for ended in [&before, &after] {
+                assert_eq!(
+                    ended.has_ended(&ended.login_of(&facts).await),
+                    expected,
+                    "{facts:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn logouts_displace_only_each_other() {
+        let ended = EndedLogins::default();
+        ended.learn(Scope::of_user("bob"), 1);
+        for number in (2..).take(MAX_LOGINS + 1) {
+            ended.learn(Scope::Login(number), number);
+        }
+        let times = ended.watch().borrow().clone();
+        assert_eq!(times.len(), MAX_LOGINS + 1);
+        assert!(
+            times.contains_key(&Scope::of_user("bob")) && !times.contains_key(&Scope::Login(2))
+        );
+    }
+}

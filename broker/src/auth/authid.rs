@@ -66,6 +66,7 @@ pub fn begin(
     let client = client.to_canonical();
     let owner = chain::owner(user, client);
     Ok(Facts {
+        account: None,
         user: user.cloned(),
         client,
         first: whole_seconds(now),

@@ -1,13 +1,11 @@
 //! Issues AUTHIDs, and verifies those that clients send back.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use pki::{IdentityWatch, Role, Signers};
 use proto::v1::ProofBasis;
 use proto::{LoginProof, Secret, v1};
 use runtime::Clock;
-use tokio::time::timeout;
 use tracing::{debug, error, warn};
 
 use super::account::AccountChecks;
@@ -75,10 +73,13 @@ impl AuthIds {
         })?;
         let now = self.shared.now();
         decision::check_authid(&config.authid, &facts, attempt.user, client, now)?;
+        // Boxed to keep this future small.
+        let login = Box::pin(self.shared.ended.login_of(&facts)).await;
+        if self.shared.ended.has_ended(&login) {
+            return Err(WhyDenied::Ended);
+        }
         if let Some(user) = attempt.user {
-            let holds = self.check_login(&config.mechanism, user, client, facts.first);
-            // Boxed to keep this future small.
-            Box::pin(holds).await?;
+            Box::pin(self.check_account(&config.mechanism, user, client)).await?;
         }
         let keep_authid = |proof| Issued {
             authid: Some(sent.clone()),
@@ -112,17 +113,13 @@ impl AuthIds {
         Ok(Issued { authid, proof })
     }
 
-    /// Fails if a login from the time `first` no longer holds: an operator has ended it, or the account is closed.
-    pub(super) async fn check_login(
+    /// Fails if the account is closed.
+    pub(super) async fn check_account(
         &self,
         mechanism: &Mechanism,
         user: &BrokerUser,
         client: IpAddr,
-        first: u64,
     ) -> Result<(), WhyDenied> {
-        if self.shared.ended.has_ended(user, first).await {
-            return Err(WhyDenied::Ended);
-        }
         match mechanism {
             Mechanism::Pam => {
                 self.accounts
@@ -134,23 +131,15 @@ impl AuthIds {
         }
     }
 
-    /// Returns when an AUTHID has been used, or an operator has ended its login. Its expiry does not count.
-    pub(super) async fn withdrawn(&self, authid: &Secret, audience: &str, mechanism: &Mechanism) {
-        let Ok((facts, _proof)) =
-            authid::verify(authid.expose(), audience, mechanism, &self.signers)
-        else {
-            return;
-        };
-        let Some(user) = &facts.user else { return };
-        let mut ends = self.shared.ended.watch();
-        // Only after a change, since it can need a lookup of the account.
-        ends.mark_changed();
-        while !self.shared.used_authids().contains(&facts) {
-            let has_changed = timeout(USED_POLL, ends.changed()).await.is_ok();
-            if has_changed && self.shared.ended.has_ended(user, facts.first).await {
-                return;
-            }
-        }
+    /// Returns the facts of an AUTHID of this farm, however old it is and wherever it comes from.
+    pub(super) fn facts_of(
+        &self,
+        authid: &Secret,
+        audience: &str,
+        mechanism: &Mechanism,
+    ) -> Option<Facts> {
+        let verified = authid::verify(authid.expose(), audience, mechanism, &self.signers);
+        verified.ok().map(|(facts, _proof)| facts)
     }
 
     /// Issues the next AUTHID. The authservice signs it if it signed the last one, whose proof is `previous`.
@@ -253,6 +242,3 @@ fn log_failure(error: &MakeError) {
     let error = runtime::chain_text(error);
     error!(error, "no AUTHID could be issued");
 }
-
-/// How soon a logout closes the desktops in browsers.
-const USED_POLL: Duration = Duration::from_secs(2);

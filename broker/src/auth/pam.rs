@@ -173,8 +173,10 @@ impl Pam {
         old: &Secret,
         new: &Secret,
         client: &str,
+        proof: Option<v1::ProofRequest>,
     ) -> Result<PamAnswer, PamError> {
         let question = PamQuestion {
+            proof,
             new_password: Some(bytes(new)),
             ..question_about(user, old, client)
         };

@@ -81,23 +81,25 @@ impl Passwords {
         }
     }
 
-    /// Changes the password of a user; `old` must be correct. Returns why it was not changed, if it
-    /// was not.
+    /// Changes the password of a user; `old` must be correct. Returns the proof of a new login if one is
+    /// requested, or why the password was not changed.
     pub(super) async fn change(
         &self,
         user: &BrokerUser,
         old: &Secret,
         new: &Secret,
         client: IpAddr,
-    ) -> Result<Option<WhyKept>, WhyDenied> {
+        proof: Option<v1::ProofRequest>,
+    ) -> Result<Result<Option<v1::LoginProof>, WhyKept>, WhyDenied> {
         let from = client.to_canonical().to_string();
-        let answer = self.pam.change(user, old, new, &from).await;
-        match unless_refused(user, answer)?.verdict {
+        let answer = self.pam.change(user, old, new, &from, proof).await;
+        let answer = unless_refused(user, answer)?;
+        match answer.verdict {
             PamVerdict::Changed => {
                 info!(%user, %client, "password changed");
-                Ok(None)
+                Ok(Ok(answer.proof))
             }
-            PamVerdict::NewPasswordRefused => Ok(Some(WhyKept::Rejected)),
+            PamVerdict::NewPasswordRefused => Ok(Err(WhyKept::Rejected)),
             other => Err(unexpected(user, other)),
         }
     }

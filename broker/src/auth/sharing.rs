@@ -9,7 +9,7 @@
 //! wrong passwords. Logins from before the call are not sent. Xpra gateways follow this stream, too,
 //! and report the failures at their own port to one of the replicas.
 //!
-//! The first stream also carries the users whose logins an operator has ended.
+//! The first stream also carries the logins that have been ended.
 //!
 //! In the gRPC messages, used AUTHIDs are called spent.
 

@@ -204,6 +204,7 @@ mod tests {
     fn authid(n: u8, issued: u64, life: u64) -> Facts {
         Facts {
             user: None,
+            account: None,
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
             first: issued,
             issued,

@@ -254,7 +254,27 @@ impl PageGate {
         })
     }
 
-    /// Returns when the user has logged out with this AUTHID, or an operator has ended the login.
+    /// Ends the login of a cookie. No script, ACL or service can prevent that.
+    pub fn log_out(&self, credentials: &Credentials, client: IpAddr) {
+        let Ok(backend) = self.backend(&self.settings()) else {
+            return;
+        };
+        if let Some(user) = self
+            .broker
+            .authenticator
+            .log_out(&backend.auth, &credentials.authid)
+        {
+            info!(%user, %client, "user logged out of the page of sessions");
+            let record = self.record(client).with(Field::User, user.as_str());
+            self.audit(
+                record
+                    .with(Field::Task, "logout")
+                    .with(Field::Answer, "granted"),
+            );
+        }
+    }
+
+    /// Returns when the login of this AUTHID has been ended.
     pub async fn withdrawn(&self, authid: &Secret) {
         if let Ok(auth) = self.backend(&self.settings()).map(|backend| backend.auth) {
             self.broker.authenticator.withdrawn(&auth, authid).await;

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use proto::Secret;
 use tokio::net::UnixListener;
@@ -21,7 +22,7 @@ struct Fixture {
     replica: Authenticator,
     config: AuthConfig,
     password: Arc<Mutex<Vec<u8>>>,
-    _farm: Farm,
+    farm: Farm,
     _service: JoinSet<()>,
 }
 
@@ -37,7 +38,7 @@ impl Fixture {
             replica: farm.replica("broker1"),
             config,
             password,
-            _farm: farm,
+            farm,
             _service: service,
         }
     }
@@ -155,4 +156,59 @@ async fn password_is_kept_where_changes_are_off_or_unsupported() {
     let (kept, _) = fixture.change(&right, "second").await.unwrap();
     assert_eq!(kept, Some(WhyKept::Off));
     assert_eq!(fixture.password(), "first");
+}
+
+#[tokio::test]
+async fn new_password_ends_the_other_logins_of_its_user_only() {
+    let fixture = Fixture::new();
+    let (replica, config, rules) = (&fixture.replica, &fixture.config, LoginRules::default());
+    let log_in = async |user, password, authid: &str| {
+        let sent = credentials(user, password, authid);
+        let granted = replica
+            .authenticate(config, &rules, &sent, DESK, Terms::USUAL)
+            .await;
+        granted.map(|granted| granted.authid.unwrap())
+    };
+    let elsewhere = log_in("alice", "first", "").await.unwrap();
+    let here = log_in("alice", "first", "").await.unwrap();
+    let of_bob = log_in("bob", "first", "").await.unwrap();
+    fixture.farm.hand.advance(Duration::from_secs(5));
+    let sent = credentials("alice", "first", here.expose());
+    let next = fixture.change(&sent, "second").await.unwrap().1.unwrap();
+    let refused = log_in("alice", "", elsewhere.expose()).await.err();
+    assert_eq!(refused, Some(WhyDenied::Ended));
+    log_in("alice", "", next.expose()).await.unwrap();
+    log_in("bob", "", of_bob.expose()).await.unwrap();
+}
+
+#[tokio::test]
+async fn logout_closes_the_desktops_of_one_login_even_after_its_expiry() {
+    let fixture = Fixture::new();
+    let (page, config, rules) = (
+        fixture.replica.at_user_page(),
+        &fixture.config,
+        LoginRules::default(),
+    );
+    let log_in = async || {
+        let sent = credentials("alice", "first", "");
+        let granted = page
+            .authenticate(config, &rules, &sent, DESK, Terms::USUAL)
+            .await;
+        granted.unwrap().authid.unwrap()
+    };
+    let (at_home, at_work) = (log_in().await, log_in().await);
+    fixture.farm.hand.advance(2 * config.authid.timeout);
+    assert!(page.log_out(config, &at_home).is_some());
+    let ended = &page.shared().ended;
+    for (cookie, expected) in [(&at_home, true), (&at_work, false)] {
+        let facts = page
+            .parts
+            .authids
+            .facts_of(cookie, &page.audience, &config.mechanism);
+        assert_eq!(
+            ended.has_ended(&ended.login_of(&facts.unwrap()).await),
+            expected
+        );
+    }
+    page.withdrawn(config, &at_home).await;
 }

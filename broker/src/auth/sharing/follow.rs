@@ -9,7 +9,7 @@ use gossip::Members;
 use pki::{ChannelLimits, Expect, IdentityWatch, Role};
 use proto::v1::replica_client::ReplicaClient;
 use proto::v1::{FollowLoginsRequest, FollowSpentRequest};
-use proto::{BrokerUser, MAX_SKEW, NodeId};
+use proto::{MAX_SKEW, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 use tracing::debug;
 
-use super::messages::{authids_in, login_in};
+use super::messages::{authids_in, login_in, scope_in};
 use crate::auth::failures::LoginNews;
 use crate::auth::guard::FailureCounts as _;
 use crate::auth::shared_state::SharedState;
@@ -143,9 +143,10 @@ async fn read_used_authids(channel: &Channel, shared: &SharedState) -> Result<()
     while let Some(message) = stream.message().await? {
         let now = shared.now();
         for ended in &message.ended {
-            if ended.until <= now.saturating_add(MAX_SKEW) && BrokerUser::parse(&ended.user).is_ok()
+            if ended.until <= now.saturating_add(MAX_SKEW)
+                && let Some(scope) = scope_in(ended)
             {
-                shared.ended.learn(&ended.user, ended.until);
+                shared.ended.learn(scope, ended.until);
             }
         }
         let mut used_authids = shared.used_authids();

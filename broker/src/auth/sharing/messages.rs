@@ -1,8 +1,9 @@
 //! Messages between replicas about used AUTHIDs and logins.
 
+use proto::BrokerUser;
 use proto::v1::{self, SpentAuthId, SpentAuthIds};
 
-use crate::access::ended_logins::EndTimes;
+use crate::access::ended_logins::{EndTimes, Scope};
 use crate::auth::failures::{Keys, LoginNews};
 use crate::auth::used_authids::Used;
 
@@ -50,13 +51,28 @@ pub(super) fn message_of(part: &[Used]) -> SpentAuthIds {
 }
 
 pub(super) fn message_of_ended(times: &EndTimes) -> SpentAuthIds {
-    let ended = times.iter().map(|(user, until)| v1::EndedLogins {
-        user: user.clone(),
-        until: *until,
+    let ended = times.iter().map(|(scope, until)| {
+        let (user, login) = match scope {
+            Scope::User(user) => (user.clone(), 0),
+            Scope::Login(login) => (String::new(), *login),
+        };
+        v1::EndedLogins {
+            user,
+            login,
+            until: *until,
+        }
     });
     SpentAuthIds {
         spent: Vec::new(),
         ended: ended.collect(),
+    }
+}
+
+/// Returns None if the entry is malformed.
+pub(super) fn scope_in(ended: &v1::EndedLogins) -> Option<Scope> {
+    match ended.user.as_str() {
+        "" => Some(Scope::Login(ended.login)),
+        user => BrokerUser::parse(user).ok().map(|_| Scope::of_user(user)),
     }
 }
 

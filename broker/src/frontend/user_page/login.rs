@@ -53,13 +53,15 @@ pub(super) async fn log_in(
     ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
 }
 
-/// Uses up the AUTHID, so that a copy of the cookie is not valid either.
+/// Ends the login, so that a copy of the cookie is not valid either.
 pub(super) async fn log_out(
     State(page): PageState,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     headers: HeaderMap,
 ) -> Response {
-    let _logged_out = page.check_cookie(&headers, client, Terms::USUAL).await;
+    if let Some(credentials) = credentials_in(&headers) {
+        page.gate.log_out(&credentials, client);
+    }
     let expired = format!("{COOKIE}=; Max-Age=0");
     ([(header::SET_COOKIE, expired)], Redirect::to("./")).into_response()
 }
@@ -67,17 +69,12 @@ pub(super) async fn log_out(
 impl UserPage {
     /// Returns the user whose cookie a browser sends; None if it is missing or no longer valid.
     pub(super) async fn user(&self, headers: &HeaderMap, client: IpAddr) -> Option<User> {
-        self.check_cookie(headers, client, Terms::OF_COOKIE).await
-    }
-
-    async fn check_cookie(
-        &self,
-        headers: &HeaderMap,
-        client: IpAddr,
-        terms: Terms,
-    ) -> Option<User> {
         let credentials = credentials_in(headers)?;
-        let login = self.gate.pass(credentials, client, terms).await.ok()?;
+        let login = self
+            .gate
+            .pass(credentials, client, Terms::OF_COOKIE)
+            .await
+            .ok()?;
         Some(User {
             account: login.granted.who.account()?.clone(),
             proof: login.granted.proof,
