@@ -22,7 +22,7 @@ fn numbers_keep_their_meaning() {
 }
 
 /// For a new release, copy the file `numbers` that the build script writes. Never change an old one.
-const RELEASED: [(&str, &str); 2] = [
+const RELEASED: [(&str, &str); 3] = [
     (
         "6c24205c",
         include_str!("../../tests/data/released/6c24205c/proto-numbers"),
@@ -30,5 +30,9 @@ const RELEASED: [(&str, &str); 2] = [
     (
         "94f91527",
         include_str!("../../tests/data/released/94f91527/proto-numbers"),
+    ),
+    (
+        "5f1e0168",
+        include_str!("../../tests/data/released/5f1e0168/proto-numbers"),
     ),
 ];

@@ -97,6 +97,8 @@ mod tests {
             ("6c24205c/agent-state", 1_798_099_624_903),
             ("94f91527/agent-state", 1_798_265_943_499),
             ("94f91527/broker-state", 1_798_265_920_611),
+            ("5f1e0168/agent-state", 1_798_525_492_696),
+            ("5f1e0168/broker-state", 1_798_525_175_305),
         ] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::copy(format!("{released}/{state}/{FILE}"), dir.path().join(FILE)).unwrap();

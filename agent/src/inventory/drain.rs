@@ -137,6 +137,13 @@ mod tests {
             assert_eq!(drain.reason, "new disks, ä");
             assert_eq!(drain.deadline, Some(Deadline { at, action }));
         }
+        let drain = load(&Path::new(released).join("5f1e0168/agent-state/drain")).unwrap();
+        let (at, action) = (1_800_253_523, AtDeadline::Terminate);
+        assert_eq!(drain.deadline, Some(Deadline { at, action }));
+        assert_eq!(
+            (&*drain.reason, &*drain.message),
+            ("new disks", "Bitte speichern")
+        );
     }
 
     #[test]

@@ -198,6 +198,7 @@ mod tests {
             ("a9e8612/agent-state-with-drain", "carol"),
             ("6c24205c/agent-state", "bob"),
             ("94f91527/agent-state", "alice"),
+            ("5f1e0168/agent-state", "u01"),
         ] {
             let (journal, keys) = Journal::open(&Path::new(released).join(state));
             let found: Vec<&str> = keys.iter().map(|key| key.edit.user.as_str()).collect();

@@ -90,3 +90,29 @@ fn read(path: &Path) -> Option<StoredNotices> {
 
 /// A message changes a notice for each session, which must not cause as many writes.
 const INTERVAL: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use proto::notice::{Cause, Notice};
+
+    use super::read;
+
+    #[test]
+    fn released_file_is_read() {
+        let file = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../tests/data/released/5f1e0168/agent-state/notices"
+        );
+        let stored = read(file.as_ref()).unwrap();
+        let [notice] = &stored.notices[..] else {
+            panic!("{stored:?}")
+        };
+        let notice = Notice::from_wire(notice).unwrap();
+        assert_eq!((notice.user.as_str(), notice.cause), ("u01", Cause::Drain));
+        assert_eq!(
+            (notice.time, &*notice.message),
+            (1_800_253_523, "Bitte speichern")
+        );
+        assert_eq!(stored.passed_on, notice.id);
+    }
+}

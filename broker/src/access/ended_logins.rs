@@ -280,6 +280,24 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn released_list_is_read() {
+        let file = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../tests/data/released/5f1e0168/broker-state/ended-logins"
+        );
+        let ended = EndedLogins::default();
+        drop(
+            ended
+                .keep_in(file.into(), CancellationToken::new())
+                .unwrap(),
+        );
+        for (first, expected) in [(1_798_525_522_072, true), (1_798_525_522_073, false)] {
+            let login = ended.login_of(&facts("u02", "u02", 1, first)).await;
+            assert_eq!(ended.has_ended(&login), expected);
+        }
+    }
+
     #[test]
     fn logouts_displace_only_each_other() {
         let ended = EndedLogins::default();

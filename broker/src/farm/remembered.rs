@@ -271,6 +271,9 @@ mod tests {
             (&*s1.names, &*s1.labels, s1.seen),
             ("s1 10.86.0.101", "gpu=yes rack=b", 20_813)
         );
+        let text = include_str!("../../../tests/data/released/5f1e0168/broker-state/servers");
+        let found = Vec::from_iter(parse(text).into_keys());
+        assert_eq!(found, ["s1", "s2", "s3"].map(node));
     }
 
     #[test]

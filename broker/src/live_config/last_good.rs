@@ -178,16 +178,18 @@ mod tests {
     use super::{LastGood, SessionProfiles};
     use crate::config::load::Origin;
 
-    const RELEASED: &str = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../tests/data/released/94f91527"
-    );
+    const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
 
     #[test]
     fn released_copies_give_the_profiles_that_were_in_use() {
         let (config, _) = Origin::for_test().parse("", "").unwrap();
-        for (site, expected) in [("", "cad farm kiosk"), ("sales", "shop")] {
-            let copies = LastGood::of_broker(&Path::new(RELEASED).join("broker-state"), site);
+        for (version, site, expected) in [
+            ("94f91527", "", "cad farm kiosk"),
+            ("94f91527", "sales", "shop"),
+            ("5f1e0168", "", "auto cad farm one"),
+        ] {
+            let state = Path::new(RELEASED).join(version).join("broker-state");
+            let copies = LastGood::of_broker(&state, site);
             let profiles = copies.profiles(&config.inifile);
             let mut ids = Vec::from_iter(profiles.iter().map(|profile| profile.id.as_str()));
             ids.sort_unstable();
@@ -198,7 +200,8 @@ mod tests {
     #[test]
     fn released_profiles_with_every_key_are_accepted() {
         let text =
-            std::fs::read_to_string(format!("{RELEASED}/configuration/full.profiles")).unwrap();
+            std::fs::read_to_string(format!("{RELEASED}/94f91527/configuration/full.profiles"))
+                .unwrap();
         let (_, mut problems) = SessionProfiles::parse("released", &text).unwrap();
         problems
             .retain(|problem| problem.is_error() || problem.code == proto::Code::SettingUnknown);

@@ -34,10 +34,10 @@ fn released(version: &str) -> (TempDir, Clock, ManualClock) {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/released");
     let here = tempfile::tempdir().unwrap();
     copy(&data.join(version), &here.path().join("data"));
-    let seconds = if version == "94f91527" {
-        1_798_266_000
-    } else {
-        1_798_100_000
+    let seconds = match version {
+        "5f1e0168" => 1_798_525_560,
+        "94f91527" => 1_798_266_000,
+        _ => 1_798_100_000,
     };
     let stored = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let (clock, manual_clock) = Clock::manual(stored);
@@ -59,6 +59,11 @@ fn released_ca_has_all_its_members() {
             "94f91527",
             "agent/s1 agent/s3 broker/broker1 operator/ca gateway/broker1 auth/broker1",
         ),
+        (
+            "5f1e0168",
+            "agent/s1 agent/s2 agent/s3 agent/s8 broker/broker1 broker/broker2 broker/broker3 operator/ca \
+             auth/broker1 auth/broker2 auth/broker3",
+        ),
     ] {
         let (here, clock, _) = released(version);
         let ca = here.path().join("data/ca");
@@ -71,17 +76,23 @@ fn released_ca_has_all_its_members() {
             names.join(" ")
         };
         assert_eq!(names(), expected, "{version}");
-        let s9 = IssueRequest::new(Role::Agent, NodeName::parse("s9").unwrap());
-        issue(&ca, &s9, &here.path().join("s9"), &clock).unwrap();
-        load_identity(&here.path().join("s9"), &clock).unwrap();
-        revoke(&ca, &s9.node, false, &clock).unwrap();
+        let s7 = IssueRequest::new(Role::Agent, NodeName::parse("s7").unwrap());
+        issue(&ca, &s7, &here.path().join("s7"), &clock).unwrap();
+        load_identity(&here.path().join("s7"), &clock).unwrap();
+        revoke(&ca, &s7.node, false, &clock).unwrap();
         assert_eq!(names(), expected, "{version}");
     }
 }
 
 #[test]
 fn released_tokens_admit_their_hosts() {
-    let (here, clock, _) = released("94f91527");
+    let expected = ["agent/broker2", "agent/other", "broker/broker2"];
+    assert_eq!(admitted_by_tokens("94f91527", "office"), expected);
+    assert_eq!(admitted_by_tokens("5f1e0168", "chaos"), expected[..2]);
+}
+
+fn admitted_by_tokens(version: &str, farm: &str) -> Vec<String> {
+    let (here, clock, _) = released(version);
     let data = here.path().join("data");
     let commands = fs::read_to_string(data.join("join-commands.txt")).unwrap();
     let authority = Authority::open(&data.join("ca"), clock.now()).unwrap();
@@ -93,7 +104,7 @@ fn released_tokens_admit_their_hosts() {
             .unwrap();
         for node in ["broker2", "other"] {
             let member = Subject {
-                farm: FarmName::parse("office").unwrap(),
+                farm: FarmName::parse(farm).unwrap(),
                 role: token.role,
                 node: NodeName::parse(node).unwrap(),
             };
@@ -102,7 +113,7 @@ fn released_tokens_admit_their_hosts() {
             }
         }
     }
-    assert_eq!(admitted, ["agent/broker2", "agent/other", "broker/broker2"]);
+    admitted
 }
 
 #[test]
@@ -144,6 +155,10 @@ fn released_certificates_work_until_they_expire() {
         ("94f91527", "identity-broker", 14),
         ("94f91527", "identity-gateway", 14),
         ("94f91527", "identity-operator", 90),
+        ("5f1e0168", "identity-agent", 14),
+        ("5f1e0168", "identity-auth", 14),
+        ("5f1e0168", "identity-broker", 14),
+        ("5f1e0168", "ca/issued/agent-s8", 90),
     ] {
         let (here, clock, manual_clock) = released(version);
         let dir = here.path().join("data").join(member);

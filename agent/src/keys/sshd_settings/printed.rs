@@ -189,16 +189,14 @@ mod tests {
 
     #[test]
     fn released_file_for_sshd_adds_the_requested_key_file() {
-        let released = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../tests/data/released/94f91527"
-        );
-        let requested = requested_files(format!("{released}/agent-state").as_ref());
-        assert_eq!(requested, [KeyFile::default()]);
-        let own =
-            std::fs::read_to_string(format!("{released}/written-on-server/01-x2gobroker.conf"))
-                .unwrap();
-        assert_eq!(Vec::from_iter(added_files(&own)), [requested[0].as_str()]);
+        let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
+        for version in ["94f91527", "5f1e0168"] {
+            let requested = requested_files(format!("{data}/{version}/agent-state").as_ref());
+            assert_eq!(requested, [KeyFile::default()]);
+            let own = format!("{data}/{version}/written-on-server/01-x2gobroker.conf");
+            let own = std::fs::read_to_string(own).unwrap();
+            assert_eq!(Vec::from_iter(added_files(&own)), [requested[0].as_str()]);
+        }
     }
 
     #[test]

@@ -41,10 +41,15 @@ fn verified(text: &str, signers: &Signers) -> Result<Facts, ReadError> {
 }
 
 #[test]
-fn released_authid_is_valid() {
-    let released = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../tests/data/released/94f91527"
+fn released_authids_are_valid() {
+    assert_valid("94f91527", 1_798_266_000, "bob", "10.86.0.1");
+    assert_valid("5f1e0168", 1_798_525_560, "u03", "10.87.0.1");
+}
+
+fn assert_valid(version: &str, now: u64, user: &str, client: &str) {
+    let released = format!(
+        "{}/../tests/data/released/{version}",
+        env!("CARGO_MANIFEST_DIR")
     );
     let read = |name: &str| std::fs::read_to_string(format!("{released}/{name}")).unwrap();
     // Git does not keep the permissions of keys.
@@ -53,16 +58,14 @@ fn released_authid_is_valid() {
         let text = read(&format!("identity-broker/{name}"));
         write_file(&folder.path().join(name), text, PRIVATE).unwrap();
     }
-    let (clock, _manual) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(
-        1_798_266_000,
-    )));
+    let (clock, _manual) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(now)));
     let (_publisher, identity) =
         IdentityPublisher::new(pki::load_identity(folder.path(), &clock).unwrap());
     let signers = Signers::new(identity, clock, &[Role::Auth]);
     let authid = read("authid.txt");
     let facts = verified(authid.trim().trim_start_matches("AUTHID:"), &signers).unwrap();
-    assert_eq!(facts.user, BrokerUser::parse("bob").ok());
-    assert_eq!(facts.client.to_string(), "10.86.0.1");
+    assert_eq!(facts.user, BrokerUser::parse(user).ok());
+    assert_eq!(facts.client.to_string(), client);
     assert_eq!(facts.expires - facts.first, 36_000_000);
 }
 
