@@ -173,5 +173,9 @@ const PREPARE_SERVER: &str = r#"
     echo '/tmp /tmp-inst/ user root' >>/etc/security/namespace.conf
     echo 'session required pam_namespace.so' >>/etc/pam.d/sshd
     install -m 666 /dev/null /var/tmp/mail
-    printf '%s\n' '#!/bin/sh' 'echo "$X2GO_USER $X2GO_NOTICE $X2GO_CAUSE $(cat)" >>/var/tmp/mail' >/usr/local/bin/mail-notice
+    install -m 666 /dev/null /var/tmp/tried
+    # The mail server rejects the first try of each kind of notice.
+    printf '%s\n' '#!/bin/sh' \
+        'grep -qx $X2GO_NOTICE /var/tmp/tried || { echo $X2GO_NOTICE >>/var/tmp/tried; exit 75; }' \
+        'echo "$X2GO_USER $X2GO_NOTICE $X2GO_CAUSE $(cat)" >>/var/tmp/mail' >/usr/local/bin/mail-notice
     chmod 755 /usr/local/bin/mail-notice"#;
