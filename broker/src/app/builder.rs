@@ -119,6 +119,11 @@ impl Builder<'_> {
             .ended
             .keep_in(file, parts.stop_token())?;
         parts.add("ended logins", storing);
+        let file = config.mesh.state_directory.join("used-authids");
+        let storing = authenticator
+            .shared()
+            .keep_used_in(file, parts.stop_token())?;
+        parts.add("file of used AUTHIDs", storing);
         parts.add("used AUTHIDs", follower.run(parts.stop_token()));
         Ok(authenticator)
     }

@@ -1,12 +1,15 @@
 //! What all replicas know about logins: which AUTHIDs were used, and which passwords were wrong.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use proto::BrokerUser;
 use runtime::Clock;
+use runtime::files::FileError;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::authid::Facts;
 use super::failures::{Failures, LoginNews};
@@ -45,6 +48,27 @@ impl SharedState {
         self.used_authids
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads the used AUTHIDs in a file, and returns the task that stores them there at `stop`.
+    pub fn keep_used_in(
+        self: &Arc<Self>,
+        path: PathBuf,
+        stop: CancellationToken,
+    ) -> Result<impl Future<Output = ()> + use<>, FileError> {
+        self.used_authids().load(&path, self.now())?;
+        let this = Arc::clone(self);
+        Ok(async move {
+            stop.cancelled().await;
+            let stored = tokio::task::spawn_blocking(move || this.used_authids().store(&path));
+            if let Ok(Err(error)) = stored.await {
+                let error = runtime::chain_text(&error);
+                tracing::warn!(
+                    error,
+                    "after the restart, only other brokers know which AUTHIDs were used"
+                );
+            }
+        })
     }
 
     /// Marks an AUTHID as used, and tells the other replicas. Fails if it was used before.

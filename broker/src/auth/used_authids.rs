@@ -1,5 +1,7 @@
 //! Remembers which AUTHIDs were used.
 
+mod file;
+
 use std::collections::{BTreeMap, HashMap};
 
 use proto::MAX_SKEW;
@@ -222,6 +224,20 @@ mod tests {
         assert_eq!(store.mark_used(&a, 12), Err(WhyDenied::AuthIdUsed));
         assert!(store.contains(&a) && !store.contains(&b));
         assert!(store.mark_used(&b, 12).is_ok());
+    }
+
+    #[test]
+    fn used_authids_survive_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("used-authids");
+        let (mut before, mut after) = (UsedAuthIds::default(), UsedAuthIds::default());
+        before.load(&file, 11).unwrap();
+        for n in [0, 1, 255] {
+            before.mark_used(&authid(n, 10, 1000), 11).unwrap();
+        }
+        before.store(&file).unwrap();
+        after.load(&file, 12).unwrap();
+        assert_eq!(after.all(), before.all());
     }
 
     #[test]
