@@ -130,7 +130,7 @@ mod tests {
         let (mut sent, mut keys) = (Vec::new(), Vec::new());
         let input = [HANDSHAKE, messages].concat();
         let _ended = forward(input.as_slice(), &mut sent, None, |action| {
-            keys.push(action)
+            keys.push(action);
         });
         keys.retain(|action| *action != Action::Other);
         (sent.split_off(HANDSHAKE.len()), keys)

@@ -104,6 +104,7 @@ impl BrokerSet {
             feed: self.services.feed.clone(),
             clock: self.services.clock.clone(),
             desktops: self.desktops.clone(),
+            turns: tokio_util::task::TaskTracker::new(),
         });
         self.sites.push(Site {
             location: config.http.location.clone(),

@@ -251,7 +251,7 @@ impl Names {
         }
         match (&answer.meaning, self.found.get(&name)) {
             (Meaning::Known(_), _) => {
-                self.have_changed |= self.last_members.remove(&name).is_some()
+                self.have_changed |= self.last_members.remove(&name).is_some();
             }
             (Meaning::Unknown(_), Some(Meaning::Known(group))) => {
                 self.last_members

@@ -16,7 +16,7 @@ impl UsedAuthIds {
             match parse(line) {
                 Some(used) => self.learn(used, now),
                 None => {
-                    tracing::warn!(path = %path.display(), line, "a line about a used AUTHID is not understood")
+                    tracing::warn!(path = %path.display(), line, "a line about a used AUTHID is not understood");
                 }
             }
         }

@@ -6,6 +6,7 @@ use proto::v1::{LoginProof, TakeTurnRequest};
 use proto::{StepResult, Username};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use tokio_util::task::TaskTracker;
 use tonic::Code;
 
 use super::link::{AgentLink, AskError};
@@ -42,6 +43,7 @@ pub(crate) enum Position {
 impl AgentLink {
     pub(crate) fn take_turn(
         &self,
+        tasks: &TaskTracker,
         user: &Username,
         proof: Option<&LoginProof>,
         purpose: Purpose<'_>,
@@ -59,7 +61,7 @@ impl AgentLink {
             },
         });
         let (positions, position) = watch::channel(None);
-        tokio::spawn(self.clone().renew(requests, positions));
+        tasks.spawn(self.clone().renew(requests, positions));
         Turn { request, position }
     }
 

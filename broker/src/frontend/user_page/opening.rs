@@ -140,7 +140,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             .link(&node)
             .ok_or_else(|| NoDesktop::Waiting(node.clone()))?;
         let purpose = purpose_of(&view, desktop, &self.visit.profile);
-        let mut turn = agent.take_turn(&desktop.account, desktop.proof.as_ref(), purpose);
+        let mut turn = agent.take_turn(
+            &self.page.turns,
+            &desktop.account,
+            desktop.proof.as_ref(),
+            purpose,
+        );
         drop(view);
         let mut views = self.page.feed.views();
         // Another tab of the user was ahead in the queue.

@@ -6,6 +6,7 @@ use axum::extract::State;
 use axum::response::Response;
 use proto::{SessionProfileId, Username};
 use runtime::Clock;
+use tokio_util::task::TaskTracker;
 
 use super::offers::Offers;
 use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
@@ -23,6 +24,8 @@ pub struct UserPage {
     pub clock: Clock,
     /// Shared by all brokers in a daemon.
     pub desktops: DesktopLimits,
+    /// The tasks that keep places in the queues of servers.
+    pub turns: TaskTracker,
 }
 
 /// Limits the desktops in browsers, in total and for each user.
