@@ -88,6 +88,10 @@ impl BrowserUsers {
             users.pause_until(users.now() + Duration::from_millis(rng.u64(0..30_000)));
         }
         drop(open_tabs);
+        if name != BROKEN {
+            users.pause_until(Duration::from_secs(schedule.shape.seconds) + RECOVERY);
+            self.second_tab_resumes_nothing(name);
+        }
         wait_until(|| {
             let n_left = self.n_processes(name, "Xtigervnc|nxproxy|x2gobroker-scre");
             Progress::when(n_left == 0, || {
@@ -155,6 +159,17 @@ impl BrowserUsers {
         tabs
     }
 
+    /// A schedule may leave no time without faults, so this follows it.
+    fn second_tab_resumes_nothing(&self, name: &str) {
+        let shown = [(); 2].map(|()| {
+            let tab = self.tabs.open(HostName::broker(1), name, "profile=office");
+            let is_shown = tab.wait("picture", LIMIT).is_ok();
+            assert!(is_shown, "{name} is not served: {}", tab.diagnostics());
+            (self.processes(name, "nxproxy"), tab)
+        });
+        assert_eq!(shown[0].0, shown[1].0, "the desktop of {name} was resumed");
+    }
+
     /// As a logout in the desktop does.
     fn end_desktop(&self, name: &str) {
         wait_until(|| {
@@ -168,9 +183,13 @@ impl BrowserUsers {
     }
 
     fn n_processes(&self, name: &str, pattern: &str) -> usize {
+        self.processes(name, pattern).lines().count()
+    }
+
+    fn processes(&self, name: &str, pattern: &str) -> String {
         let list = ["pgrep", "-u", name, "-x", pattern];
         let found = run(&mut self.server.command("root", &list).unwrap());
-        found.unwrap_or_default().lines().count()
+        found.unwrap_or_default()
     }
 }
 
