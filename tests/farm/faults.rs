@@ -126,7 +126,14 @@ fn run(schedule: &Schedule) {
             .transpose()
             .unwrap();
     });
-    let history = users.into_history();
+    let mut history = users.into_history();
+    if let Some(in_browsers) = &in_browsers {
+        for status in &mut history.statuses {
+            status
+                .problems
+                .retain(|problem| !in_browsers.explain(shape, problem));
+        }
+    }
     let summary = check(schedule, &history).unwrap_or_else(|failure| panic!("{failure}"));
     println!("seed {}: {summary}", schedule.seed);
     assert!(summary.reaches(990), "{summary}");

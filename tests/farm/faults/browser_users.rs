@@ -3,8 +3,11 @@
 //! They meet the faults of the brokers and of the network. The schedule's checker does not know them, so they check
 //! their own results.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::time::Duration;
 
+use proto::{Code, Problem, START_SETTLED};
 use tests::config::Setting;
 use tests::faults::{Conditions, Fault, Habits, Manner, Shape, Visit};
 use tests::lab::{Entrance, HostName, Lab};
@@ -19,6 +22,8 @@ use crate::browser_desktop::tab::{Tab, Tabs};
 pub(super) struct BrowserUsers {
     tabs: Tabs,
     server: Entrance,
+    /// Those who were admitted, but got no desktop that lasted.
+    have_failed: Mutex<BTreeSet<String>>,
 }
 
 /// Returns the server with the real desktops.
@@ -61,6 +66,7 @@ impl BrowserUsers {
         Self {
             tabs: Tabs::new(lab),
             server: lab.entrance(server).unwrap(),
+            have_failed: Mutex::new([BROKEN.to_owned()].into()),
         }
     }
 
@@ -77,6 +83,9 @@ impl BrowserUsers {
             let n_desktops = self.n_processes(name, "x2goagent");
             assert!(n_desktops <= 1, "{name} has {n_desktops} desktops");
             n_visits += 1;
+            if n_desktops == 0 {
+                self.note_failure(name);
+            }
             users.pause_until(users.now() + Duration::from_millis(rng.u64(0..8000)));
             match rng.u8(0..8) {
                 0 => self.tabs.log_out(visit.requests[0][0], name),
@@ -99,6 +108,23 @@ impl BrowserUsers {
             })
         });
         println!("{name} has come {n_visits} times");
+    }
+
+    /// Returns whether a problem is a true report of these users' failed starts.
+    pub(super) fn explain(&self, shape: Shape, problem: &Problem) -> bool {
+        let have_failed = self.have_failed.lock().unwrap();
+        let text = problem.to_string();
+        let mut named = Self::NAMES.into_iter().filter(|name| text.contains(name));
+        let is_ours = match problem.code {
+            Code::SessionsDoNotStart => problem.host == server_of(shape).to_string(),
+            Code::ProfileFails => problem.section.as_deref() == Some("office"),
+            _ => false,
+        };
+        is_ours && have_failed.len() > 1 && named.all(|name| have_failed.contains(name))
+    }
+
+    fn note_failure(&self, name: &str) {
+        self.have_failed.lock().unwrap().insert(name.to_owned());
     }
 
     /// Returns the tabs that stay open.
@@ -172,6 +198,12 @@ impl BrowserUsers {
 
     /// As a logout in the desktop does.
     fn end_desktop(&self, name: &str) {
+        // The agent learns of a desktop some time after its start.
+        let age = (START_SETTLED * 2).as_secs().to_string();
+        let has_lasted = ["pgrep", "--older", &age, "-u", name, "-x", "x2goagent"];
+        if run(&mut self.server.command("root", &has_lasted).unwrap()).is_err() {
+            self.note_failure(name);
+        }
         wait_until(|| {
             let end = ["pkill", "-u", name, "-x", "xterm"];
             let _or_none = run(&mut self.server.command("root", &end).unwrap());
