@@ -20,13 +20,13 @@ def main(url, folder=None):
     browser.log_in("alice")
     browser.wait_for("2 ready")
     browser.picture("farm")
-    print("logged in", flush=True)
 
     browser.driver.get(f"{url}user?name=bob")
     browser.click("Check whether a login would work")
     browser.wait_for("No step stops bob on 2 of 2 servers")
     browser.wait_for("PAM's account step accepts the user")
     browser.picture("check")
+    print("logged in", flush=True)
     browser.click("X2Go farm")
 
     browser.click("s1")
