@@ -131,8 +131,8 @@ fn text_of(problem: &Problem) -> String {
     }
 }
 
-/// Entries of lists, which profiles can inherit. Describing them takes about a second.
-const MAX_DESCRIBED: usize = 1_000_000;
+/// Entries of lists, which profiles can inherit. Nobody reads more.
+const MAX_DESCRIBED: usize = 100_000;
 /// Where the packages of x2gobroker 0.0.4.3 install the settings of their init scripts.
 pub const DEFAULT_FILES: &str = "/etc/default";
 

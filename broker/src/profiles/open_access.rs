@@ -9,20 +9,18 @@ use crate::ini::{Entry, Ini, Problem};
 /// Reports the allow lists that are empty, although their profile is open. Lists that are not empty are analysed in
 /// [`super::idle_rules`].
 pub(super) fn report_empty_lists(reader: &mut SectionReader<'_>, acl: &Acl) {
-    let of_people = [USERS, GROUPS]
-        .into_iter()
-        .filter(|_| acl.admits_strangers());
-    let of_clients =
-        Some("acl-clients-allow").filter(|_| acl.clients.is_none() && !acl.is_closed());
-    for key in of_people.chain(of_clients) {
+    for key in [USERS, GROUPS, "acl-clients-allow"] {
         let entry = reader.ini.get(&reader.section.name, key);
         let Some(entry) = entry.filter(|entry| ["", "[]"].contains(&entry.value.as_str())) else {
             continue;
         };
+        // Only now, because thousands of profiles may inherit a long list.
         let whom = match key {
             USERS | GROUPS if is_open_on_purpose(reader, acl, entry) => continue,
-            USERS | GROUPS => "all users",
-            _ => "all clients",
+            USERS | GROUPS if acl.admits_strangers() => "all users",
+            USERS | GROUPS => continue,
+            _ if acl.clients.is_none() && !acl.is_closed() => "all clients",
+            _ => continue,
         };
         let text = format!(
             "an empty list restricts nothing, so {whom} are admitted; write not-set if that is intended, or \
