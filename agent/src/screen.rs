@@ -1,7 +1,7 @@
 //! `x2gobroker-screen`: shows an X2Go session to a browser. A broker starts it through sshd, as the user.
 //!
-//! It takes the part of X2Go Client on the server itself, in two processes. The [`owner`] of a desktop starts or
-//! resumes the session, and runs nxproxy on the display of a private VNC server. A [`connection`] carries VNC between
+//! It takes the part of X2Go Client on the server itself, in two processes. The `owner` of a desktop starts or
+//! resumes the session, and runs nxproxy on the display of a private VNC server. A `connection` carries VNC between
 //! that server and one browser, see [`proto::screen`]. The owner outlives its connections by some seconds, so that a
 //! reload starts and resumes nothing.
 
