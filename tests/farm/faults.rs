@@ -27,14 +27,8 @@ fn promises_hold_under_random_faults() {
     run(&plan(6));
 }
 
-#[test]
-#[ignore = "needs root and X2Go software"]
-fn promises_hold_whatever_people_do() {
-    run(&plan(4).with_people());
-}
-
 /// Plans a run whose faults last for at most such a part of it.
-fn plan(part: u64) -> Schedule {
+pub(crate) fn plan(part: u64) -> Schedule {
     let seconds = setting("X2GOBROKER_SECONDS", 120);
     let shape = Shape {
         brokers: 3,
@@ -49,7 +43,7 @@ fn plan(part: u64) -> Schedule {
     }
 }
 
-fn run(schedule: &Schedule) {
+pub(crate) fn run(schedule: &Schedule) {
     let shape = schedule.shape;
     let has_people = schedule.people.is_some();
     let max_of_user = schedule.max_of_user.map(|max| max.to_string());

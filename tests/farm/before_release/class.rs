@@ -1,8 +1,9 @@
-//! The tests of a class and of take-overs, at full size.
+//! The tests of a class, of take-overs and of people under faults, at full size.
 
 use crate::browser_desktop::IMPATIENT_CLEANER;
 use crate::browser_desktop::class::class_gets_its_desktops;
 use crate::browser_desktop::take_overs::take_over_in_turns;
+use crate::faults::{plan, run};
 
 #[test]
 #[ignore = "takes minutes"]
@@ -14,4 +15,10 @@ fn thirty_browsers_at_once_get_thirty_desktops() {
 #[ignore = "takes minutes"]
 fn fifty_take_overs_by_each_kind_of_client_succeed() {
     take_over_in_turns(50);
+}
+
+#[test]
+#[ignore = "needs both cores, or its agents miss their deadlines"]
+fn promises_hold_whatever_people_do() {
+    run(&plan(4).with_people());
 }
