@@ -16,6 +16,7 @@ mod turn;
 pub mod watch;
 pub mod xpra;
 
+use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex};
 
 use gossip::Members;
@@ -96,6 +97,7 @@ impl AgentService {
             only_new,
             only_existing,
             target,
+            call,
         } = request.into_inner();
         let node = NodeId::parse(&node)?;
         let user = Username::parse(&user)?;
@@ -115,6 +117,7 @@ impl AgentService {
                 profile: profile.clone(),
                 is_limited: limited,
                 would_fail: stopped_by.is_some(),
+                call: NonZeroU64::new(call),
             };
             if stopped_by.as_ref().is_some_and(lacks_account) {
                 Verdict::Refused(Refusal::NoAccount)
@@ -142,6 +145,17 @@ impl AgentService {
             state: Some(state.into()),
             verdict: Some(verdict_to_wire(verdict)),
         })
+    }
+
+    /// Needs no proof: only the caller of `Admit` knows the ID.
+    fn try_withdraw(&self, request: &Request<v1::WithdrawRequest>) -> Result<(), ServiceError> {
+        let caller = authorise(request.extensions(), Rpc::Withdraw)?;
+        let user = Username::parse(&request.get_ref().user)?;
+        if let Some(call) = NonZeroU64::new(request.get_ref().call) {
+            tracing::info!(%user, by = %caller.node, "admission withdrawn: the broker got no answer in time");
+            self.inventory.withdraw(&user, call);
+        }
+        Ok(())
     }
 
     /// Checks that the user has logged in, if the caller is a broker.
@@ -221,6 +235,14 @@ impl v1::agent_server::Agent for AgentService {
         request: Request<v1::AdmitRequest>,
     ) -> Result<Response<v1::AdmitResponse>, Status> {
         Ok(Response::new(self.try_admit(request).await?))
+    }
+
+    async fn withdraw(
+        &self,
+        request: Request<v1::WithdrawRequest>,
+    ) -> Result<Response<v1::WithdrawResponse>, Status> {
+        self.try_withdraw(&request)?;
+        Ok(Response::new(v1::WithdrawResponse {}))
     }
 
     async fn watch(

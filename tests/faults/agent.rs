@@ -1,5 +1,6 @@
 //! An agent: the product's inventory and watch streams, behind the calls that a login makes.
 
+use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -164,6 +165,7 @@ impl Agent for Service {
                 profile: SessionProfileId::parse(&request.profile).ok(),
                 is_limited: request.limited,
                 would_fail: has_failing_check || account == Account::Denied,
+                call: NonZeroU64::new(request.call),
             },
         );
         // The poller does this before the agent answers.
@@ -173,6 +175,17 @@ impl Agent for Service {
             state: Some(self.inventory.state().into()),
             verdict: Some(verdict_to_wire(verdict)),
         }))
+    }
+
+    async fn withdraw(
+        &self,
+        request: Request<v1::WithdrawRequest>,
+    ) -> Answer<v1::WithdrawResponse> {
+        let v1::WithdrawRequest { user, call } = request.into_inner();
+        let user = Username::parse(&user).unwrap();
+        self.inventory
+            .withdraw(&user, NonZeroU64::new(call).unwrap());
+        Ok(Response::new(v1::WithdrawResponse {}))
     }
 
     async fn list_sessions(

@@ -8,6 +8,7 @@ use pki::{PeerIdentity, Role, Subject};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rpc {
     Admit,
+    Withdraw,
     TakeTurn,
     Watch,
     SetDrain,
@@ -51,6 +52,7 @@ pub fn authorise(extensions: &tonic::Extensions, rpc: Rpc) -> Result<Subject, De
 fn is_allowed(role: Role, rpc: Rpc) -> bool {
     let allowed: &[Role] = match rpc {
         Rpc::Admit
+        | Rpc::Withdraw
         | Rpc::TakeTurn
         | Rpc::ListSessions
         | Rpc::ListXpraSessions
@@ -100,6 +102,7 @@ mod tests {
         const BOTH: &[Role] = &[Role::Broker, Role::Operator];
         let rows = [
             (Rpc::Admit, BROKER),
+            (Rpc::Withdraw, BROKER),
             (Rpc::TakeTurn, BROKER),
             (Rpc::Watch, BOTH),
             (Rpc::SetDrain, BOTH),

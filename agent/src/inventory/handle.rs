@@ -1,6 +1,7 @@
 //! The handle of the inventory, which all parts of the agent share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -141,6 +142,11 @@ impl Inventory {
             self.publish(&state, now);
         }
         verdict
+    }
+
+    /// Undoes an admission whose answer has not reached the broker.
+    pub fn withdraw(&self, user: &Username, call: NonZeroU64) {
+        self.change(|state, now| state.withdraw(user, call, now.instant));
     }
 
     /// Keeps the reservation of a user whose login is known to be under way.

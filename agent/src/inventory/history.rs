@@ -19,6 +19,9 @@ pub(super) struct History {
     sessions: BTreeMap<SessionId, Seen>,
 }
 
+/// When one user last asked for each profile.
+pub(super) type Asked = Vec<(SessionProfileId, Duration)>;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Seen {
     /// Those that the user had asked for when the session appeared.
@@ -53,6 +56,19 @@ impl History {
                 .insert(key, uptime.max(after_other.unwrap_or_default()));
         }
         is_new
+    }
+
+    pub(super) fn asked(&self, user: &Username) -> Asked {
+        let asked = self.asked_by(user);
+        asked.map(|(profile, at)| (profile.clone(), at)).collect()
+    }
+
+    /// Returns to an earlier result of [`Self::asked`].
+    pub(super) fn reset_asked(&mut self, user: &Username, asked: Asked) {
+        self.asked.retain(|(other, _), _| other != user);
+        for (profile, at) in asked {
+            self.asked.insert((user.clone(), profile), at);
+        }
     }
 
     /// Applies all rows of the database. Returns whether there is something new to save.

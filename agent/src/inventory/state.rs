@@ -2,9 +2,11 @@
 
 pub(super) mod admission;
 mod blame;
+mod calls;
 mod entry;
 mod problems;
 mod starts;
+mod withdrawal;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +19,13 @@ use proto::{
     SessionProfileId, SessionRecord, SessionState, StartReport, Username, Version,
 };
 
-use super::history::History;
+use super::history::{Asked, History};
 use super::notices::NoticeBook;
 use super::profiles::Profiles;
 use super::reading::{self, Reading};
 use blame::Sign;
 pub use blame::{Blame, Culprit};
+use calls::Calls;
 use entry::SessionEntry;
 use starts::{Start, Starts};
 
@@ -38,6 +41,7 @@ pub(super) struct State {
     /// Users who can resume a session, and may start another one instead. That one does not count, since most
     /// users resume.
     offered: BTreeMap<Username, Reservation>,
+    calls: Calls<Claims>,
     /// What became of the users who were admitted.
     pub(super) starts: Starts,
     /// The profiles of the sessions that have used a reservation, also one of an earlier agent process.
@@ -75,6 +79,14 @@ pub(super) struct Reservation {
     starting: Option<SessionProfileId>,
     /// If it counts for a limit, `until` in seconds since 1970. The next agent process must know such a reservation.
     saved_until: Option<u64>,
+}
+
+/// What admissions have given to one user.
+#[derive(Debug)]
+struct Claims {
+    reservation: Option<Reservation>,
+    offered: Option<Reservation>,
+    asked: Asked,
 }
 
 /// The current time.
@@ -240,6 +252,7 @@ impl State {
 
     /// Removes the reservation for a new session, and notes the profile that it was for.
     fn use_reservation(&mut self, new: &SessionRecord) {
+        self.calls.settle(&new.user);
         let offered = self.offered.remove(&new.user);
         let reservation = self.reservations.remove(&new.user).or(offered);
         if let Some(profile) = reservation.and_then(|reservation| reservation.profile) {
@@ -274,6 +287,7 @@ impl State {
 
     /// Removes reservations that have expired, and notes which sessions have lasted.
     pub(super) fn expire(&mut self, now: Now) {
+        self.calls.expire(now.instant);
         self.offered
             .retain(|_, offered| offered.until > now.instant);
         for (user, reservation) in &self.reservations {

@@ -28,6 +28,7 @@ fn request(name: &str) -> Request {
     Request {
         is_limited: false,
         would_fail: false,
+        call: None,
         user: Username::parse(name).unwrap(),
         forced: true,
         only_new: false,

@@ -90,6 +90,7 @@ impl XpraStarter {
             profile: None,
             is_limited: false,
             would_fail: false,
+            call: None,
         };
         if let Verdict::Refused(why) = self.inventory.admit(&request).await {
             return Err(StartError::Refused(why));

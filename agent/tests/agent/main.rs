@@ -47,6 +47,7 @@ fn with_program(site: &LoopbackSite, script: &str) -> AgentConfig {
 
 fn admit(user: &str) -> v1::AdmitRequest {
     v1::AdmitRequest {
+        call: 0,
         only_existing: false,
         target: None,
         node: "s1".to_owned(),

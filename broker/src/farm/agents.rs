@@ -6,7 +6,7 @@ mod link;
 mod operate;
 mod turn;
 
-pub use admit::{Admission, Attempt, Verdict, describe_refusal};
+pub use admit::{Admission, AdmitCall, Attempt, Verdict, describe_refusal};
 pub use link::{AgentLink, AskError, LONGEST_TIMEOUT};
 pub use operate::{DESKTOPS_TIMEOUT, SUSPEND_TIMEOUT};
 pub use proto::v1::refused::Reason as Refusal;

@@ -95,7 +95,7 @@ impl Case<'_> {
                 Err(("a user had to wait for a server that works", Vec::new()))
             }
             Answer::NoServer if self.may_want_too_much() || self.is_unproven() => Ok(()),
-            Answer::NoServer if self.is_calm(RESERVATION) && self.has_room(self.n_timed_out()) => {
+            Answer::NoServer if self.is_calm(RESERVATION) && self.has_room(0) => {
                 Err(("a user was refused although there was room", Vec::new()))
             }
             _ => Ok(()),
@@ -119,7 +119,7 @@ impl Case<'_> {
             && next.is_some_and(|status| status.problems.is_empty())
             && !self.may_want_too_much()
             && !self.was_overloaded()
-            && self.has_room_on(self.n_timed_out(), |_| true);
+            && self.has_room_on(0, |_| true);
         if is_unexplained {
             return Err((
                 "neither the user nor doctor knows why a login was refused",
@@ -238,18 +238,6 @@ impl Case<'_> {
     /// Returns whether the broker gave up on agents that got no CPU time. Such a login still counts as a failed one.
     fn was_overloaded(&self) -> bool {
         self.schedule.shares_the_machine && self.login.ended >= self.login.begun + GIVES_UP
-    }
-
-    /// Returns how many recent logins may have left a reservation with an agent that got no CPU time before its deadline.
-    fn n_timed_out(&self) -> usize {
-        let may_hold_a_place = |other: &&Login| {
-            self.schedule.shares_the_machine
-                && *other != self.login
-                && other.ended >= other.begun + FIRST_DEADLINE
-                && other.begun <= self.login.ended
-                && other.ended + RESERVATION >= self.login.begun
-        };
-        self.history.logins.iter().filter(may_hold_a_place).count()
     }
 
     fn check_own_desktop(&self) -> Result<(), Violation> {
@@ -516,7 +504,5 @@ const RECOVERY: Duration = Duration::from_secs(20);
 const RESERVATION: Duration = Duration::from_secs(65);
 /// The time until all replicas know of a change, on a busy machine.
 const NOTICE: Duration = Duration::from_secs(3);
-/// How long a broker waits for a nearby server before it asks the next one.
-const FIRST_DEADLINE: Duration = Duration::from_millis(250);
 /// How long a broker asks the servers.
 const GIVES_UP: Duration = Duration::from_secs(2);

@@ -93,6 +93,7 @@ fn request(user: &str, profile: &str) -> Request {
         profile: SessionProfileId::parse(profile).ok(),
         is_limited: false,
         would_fail: false,
+        call: None,
     }
 }
 

@@ -1,5 +1,6 @@
 //! Decides whether a user may start or resume a session on this server.
 
+use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
 pub use proto::v1::refused::Reason as Refusal;
@@ -24,6 +25,8 @@ pub struct Request {
     pub is_limited: bool,
     /// Whether a step of this login fails, so that another server is better.
     pub would_fail: bool,
+    /// The ID with which the broker can withdraw this request.
+    pub call: Option<NonZeroU64>,
 }
 
 /// How far the login of a user's browser has got.
@@ -51,6 +54,9 @@ pub enum Verdict {
 impl State {
     /// Decides an admission request, and adds a reservation if the user gets one.
     pub(in crate::inventory) fn admit(&mut self, request: &Request, now: Now) -> Verdict {
+        if self.calls.is_withdrawn(request.call) {
+            return Verdict::Refused(Refusal::NoSession);
+        }
         if !request.only_new {
             self.end_failed_attempt(&request.user, now);
         }
@@ -58,6 +64,9 @@ impl State {
             self.starts.excuse(&request.user, now.instant);
         }
         let verdict = self.decide(request, now);
+        if !matches!(verdict, Verdict::Refused(_)) {
+            self.note_call(&request.user, request.call, now.instant);
+        }
         match &verdict {
             Verdict::Reserve => {
                 let new = Reservation {
@@ -145,6 +154,7 @@ impl State {
         let Some(reservation) = self.reservations.get_mut(user) else {
             return;
         };
+        self.calls.settle(user);
         reservation.starting = None;
         match stage {
             // A user who gives up now has not tried this server.
@@ -192,6 +202,7 @@ impl State {
         {
             let start = now.start(user.clone(), reservation.profile.clone(), since);
             self.reservations.remove(user);
+            self.calls.settle(user);
             self.starts.miss(start, Sign::AskedAgain);
         }
     }

@@ -53,6 +53,7 @@ fn request(name: &str) -> Request {
     Request {
         is_limited: false,
         would_fail: false,
+        call: None,
         user: user(name),
         forced: false,
         only_new: false,

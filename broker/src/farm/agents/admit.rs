@@ -5,8 +5,10 @@ use std::time::Duration;
 use pki::ConnectError;
 use proto::v1::admit_response::Verdict as WireVerdict;
 use proto::v1::refused::Reason as Refusal;
-use proto::v1::{AdmitRequest, AdmitResponse, LoginProof, LoginTarget};
+use proto::v1::{AdmitRequest, AdmitResponse, LoginProof, LoginTarget, WithdrawRequest};
 use proto::{NodeState, Readiness, SessionRecord, Username, WireError};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::link::{AgentLink, AskError};
@@ -40,20 +42,42 @@ pub enum Verdict {
     Refused(Refusal),
 }
 
-impl AgentLink {
+/// One request to an agent. If it is dropped without an answer, the agent is told to undo it.
+#[derive(Debug)]
+pub struct AdmitCall {
+    link: AgentLink,
+    user: Username,
+    /// Zero once there is nothing to undo.
+    id: u64,
+}
+
+impl AdmitCall {
+    pub fn new(link: &AgentLink, user: &Username) -> Self {
+        Self {
+            link: link.clone(),
+            user: user.clone(),
+            id: fastrand::u64(1..),
+        }
+    }
+
+    /// Leaves in place whatever the agent has made of the request.
+    pub fn keep(&mut self) {
+        self.id = 0;
+    }
+
     /// Asks whether the user may start a session on this server or has sessions to resume there. `proof` shows
     /// that the user has logged in.
-    pub async fn admit(
-        &self,
-        user: &Username,
+    pub async fn send(
+        &mut self,
         (profile, target): (&SessionProfile, LoginTarget),
         attempt: Attempt,
         proof: Option<&LoginProof>,
         limit: Duration,
     ) -> Result<Admission, AskError> {
         let request = AdmitRequest {
-            node: self.node.as_str().to_owned(),
-            user: user.as_str().to_owned(),
+            node: self.link.node.as_str().to_owned(),
+            user: self.user.as_str().to_owned(),
+            call: self.id,
             profile: profile.id.as_str().to_owned(),
             forced: attempt.forced,
             proof: proof.cloned(),
@@ -63,7 +87,7 @@ impl AgentLink {
             target: Some(target),
         };
         let call = async {
-            let mut client = self.client();
+            let mut client = self.link.client();
             match client.admit(request.clone()).await {
                 // After a pause of this host, the first call meets connections that have just expired.
                 // A repeated request has the same effect as a single one.
@@ -71,13 +95,33 @@ impl AgentLink {
                 answered => answered,
             }
         };
-        let response = self.answer(limit, call).await?;
-        let admission = self.valid(read_admission(response))?;
+        let response = self.link.answer(limit, call).await;
+        if matches!(response, Ok(_) | Err(AskError::Failed { .. })) {
+            self.keep();
+        }
+        let admission = self.link.valid(read_admission(response?))?;
         if attempt.only_new {
             Ok(admission.without_resuming())
         } else {
             Ok(admission)
         }
+    }
+}
+
+impl Drop for AdmitCall {
+    fn drop(&mut self) {
+        if self.id == 0 || Handle::try_current().is_err() {
+            return;
+        }
+        let request = WithdrawRequest {
+            user: self.user.to_string(),
+            call: self.id,
+        };
+        let mut client = self.link.client();
+        self.link.withdrawals.spawn(async move {
+            // The reservation also expires, and agents of earlier versions don't know the call.
+            let _may_fail = timeout(WITHDRAW_TIMEOUT, client.withdraw(request)).await;
+        });
     }
 }
 
@@ -150,6 +194,9 @@ pub fn describe_refusal(refusal: Refusal) -> &'static str {
         Refusal::Unspecified => "unknown reason",
     }
 }
+
+/// The agent is slow or stalled, and nobody waits for it.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

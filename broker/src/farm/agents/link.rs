@@ -9,6 +9,7 @@ use proto::v1::{PingRequest, WatchEvent, WatchRequest};
 use proto::{NodeId, WireError};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 use tonic::{Code, Response, Status, Streaming};
 
 use crate::farm::network::{Endpoint, Network, Transport};
@@ -23,6 +24,7 @@ pub struct AgentLink {
     through: Option<NodeId>,
     /// Shared by all links to this agent.
     doubts: Arc<Notify>,
+    pub(super) withdrawals: TaskTracker,
 }
 
 /// Why a call to an agent failed.
@@ -58,6 +60,7 @@ impl AgentLink {
             transport: network.to_agent(agent),
             through: None,
             doubts: Arc::default(),
+            withdrawals: TaskTracker::new(),
         }
     }
 

@@ -181,7 +181,7 @@ impl<'a> Inquiry<'a> {
         if records.is_empty() && self.question == Question::Session {
             admission.verdict = Verdict::Refused(Refusal::NoSession);
         } else if records.is_empty() {
-            // Only once: `AgentLink::admit` answers `only_new` without sessions, whatever the agent says.
+            // Only once: `AdmitCall::send` answers `only_new` without sessions, whatever the agent says.
             return self.call_agent(
                 progress,
                 server,

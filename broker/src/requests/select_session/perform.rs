@@ -15,7 +15,7 @@ use super::action::{Action, AdmitTimeout, Answer, Call, Effect, NoServer, Now};
 use super::facts::{Applicant, Facts, MeshServer};
 use super::probes::{accepts_ssh, first_passing, host_answers, is_host_alive};
 use super::selection::Selection;
-use crate::farm::agents::{Admission, AskError, Attempt, LONGEST_TIMEOUT};
+use crate::farm::agents::{Admission, AdmitCall, AskError, Attempt, LONGEST_TIMEOUT};
 use crate::farm::peers::claims::Claim;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::view::{Admitted, FarmView, NodeView, State, Timing};
@@ -39,6 +39,7 @@ pub(super) async fn select(
         view: facts.view,
         legacy: facts.legacy,
         claim: None,
+        last_call: None,
     };
     let mut selection = Selection::begin(facts, now());
     let mut answer = None;
@@ -62,6 +63,8 @@ struct Performer<'s, 'a> {
     legacy: &'a [LegacyServer<'a>],
     /// Other logins count this one for as long as this exists.
     claim: Option<Claim>,
+    /// Without an answer, it is withdrawn when the next one begins, or the selection ends.
+    last_call: Option<AdmitCall>,
 }
 
 impl<'a> Performer<'_, 'a> {
@@ -148,6 +151,8 @@ impl<'a> Performer<'_, 'a> {
                 Answer::FindOpenHost(first_passing(&hosts, is_open).await)
             }
             Call::ExpectSession(host) => {
+                // The user goes there all the same, and the session needs its profile.
+                self.last_call.iter_mut().for_each(AdmitCall::keep);
                 self.expect_session(host).await;
                 Answer::ExpectSession
             }
@@ -155,7 +160,7 @@ impl<'a> Performer<'_, 'a> {
     }
 
     async fn admit(
-        &self,
+        &mut self,
         server: MeshServer<'_>,
         attempt: Attempt,
         wait: AdmitTimeout,
@@ -177,16 +182,19 @@ impl<'a> Performer<'_, 'a> {
             AdmitTimeout::WhileAlive(time) => time,
         };
         let target = self.view.target_of(profile, server.host);
+        self.last_call = None;
+        let mut call = AdmitCall::new(server.link, user);
         let begun = Instant::now();
         let answer = tokio::select! {
             biased;
-            answer = server.link.admit(user, (profile, target), attempt, proof, time) => answer,
+            answer = call.send((profile, target), attempt, proof, time) => answer,
             () = self.wait_until_lost(server, wait) => Err(AskError::TimedOut {
                 node: node.clone(),
                 limit: begun.elapsed(),
             }),
             never = self.doubt_if_late(server), if wait == AdmitTimeout::Longest => match never {},
         };
+        self.last_call = Some(call);
         let timing = if begun.elapsed() >= response_time.deadline() {
             Some(Timing::Late)
         } else {

@@ -314,6 +314,13 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn withdraw(
+        &self,
+        _request: Request<v1::WithdrawRequest>,
+    ) -> Result<Response<v1::WithdrawResponse>, Status> {
+        Err(Status::unimplemented(NOT_SIMULATED))
+    }
+
     async fn ping(
         &self,
         _request: Request<v1::PingRequest>,

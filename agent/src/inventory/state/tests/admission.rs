@@ -287,3 +287,41 @@ fn session_gets_the_profile_of_its_start_whatever_another_tab_asks_for() {
     let session = fixture.snapshot().sessions.into_values().next().unwrap();
     assert_eq!(session.profile, Some(office));
 }
+
+#[test]
+fn withdrawn_call_leaves_neither_a_reservation_nor_a_profile() {
+    // A profile is a call with the next ID, and a number withdraws one. Then the reservation, and the profile of a session
+    // that starts much later.
+    for (steps, expected) in [
+        ("cad", Some("cad")),
+        ("cad 1", None),
+        ("1 cad", None),
+        ("farm cad 2", Some("farm")),
+        ("farm cad 1", Some("cad")),
+        ("farm cad 1 2", None),
+        ("farm cad 2 1", None),
+    ] {
+        let mut fixture = Fixture::ready();
+        let (alice, now) = (request("alice").user, fixture.now());
+        let mut ids = (1..).map(std::num::NonZeroU64::new);
+        for step in steps.split(' ') {
+            if let Ok(id) = step.parse() {
+                fixture.state.withdraw(&alice, id, now.instant);
+            } else {
+                let request = Request {
+                    call: ids.next().unwrap(),
+                    ..for_profile("alice", step)
+                };
+                fixture.state.admit(&request, now);
+            }
+        }
+        let expected = Vec::from_iter(expected);
+        let profiles = |state: &State| {
+            Vec::from_iter(state.count_by_profile().keys().map(ToString::to_string))
+        };
+        assert_eq!(profiles(&fixture.state), expected, "{steps}");
+        fixture.state.reservations.clear();
+        fixture.read(&[running("alice")]);
+        assert_eq!(profiles(&fixture.state), expected, "{steps}, late session");
+    }
+}
