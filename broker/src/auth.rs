@@ -38,11 +38,11 @@ use proto::logins::LoginRules;
 use proto::v1::ProofBasis;
 use proto::{AccountCheck, BrokerUser};
 use runtime::Clock;
+use runtime::ended_logins::Scope;
 use std::net::IpAddr;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
-use crate::access::ended_logins::Scope;
 use crate::config::{AuthConfig, Mechanism};
 use crate::telemetry::audit::Audit;
 use attempt::Attempt;
@@ -140,6 +140,7 @@ impl Authenticator {
         } = &*self.parts;
         if shared
             .ended
+            .list
             .has_ended(&shared.ended.login_of_user(user, first).await)
         {
             return Err(WhyDenied::Ended);
@@ -156,6 +157,7 @@ impl Authenticator {
         let now = shared.now();
         shared
             .ended
+            .list
             .learn(Scope::of_login(&facts), now.max(facts.first));
         // For brokers of version 0.2.0, and for the time after later logouts have displaced the entry.
         let _or_used_before = shared.use_up(&facts, now);
@@ -173,7 +175,7 @@ impl Authenticator {
         let login = shared.ended.login_of(&facts).await;
         // A broker of version 0.2.0 reports a logout only as a used AUTHID.
         while !shared.used_authids().contains(&facts) {
-            if timeout(USED_POLL, shared.ended.wait_for_end(&login))
+            if timeout(USED_POLL, shared.ended.list.wait_for_end(&login))
                 .await
                 .is_ok()
             {

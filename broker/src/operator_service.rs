@@ -31,7 +31,7 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use crate::access::accounts::Accounts;
-use crate::access::ended_logins::EndedLogins;
+use crate::access::ended_logins::LoginEnds;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
@@ -53,7 +53,7 @@ pub(crate) struct OperatorService {
     pub(crate) key: PlacementKey,
     pub(crate) accounts: Accounts,
     pub(crate) profiles: ProfileFiles,
-    pub(crate) ended_logins: EndedLogins,
+    pub(crate) ended_logins: LoginEnds,
     pub(crate) audit: Audit,
     pub(crate) logins: Arc<dyn LoginChecker>,
 }

@@ -17,6 +17,7 @@ mod labels;
 mod login_proof;
 pub mod logins;
 mod node;
+mod normal_form;
 pub mod notice;
 mod problem;
 mod profile;
@@ -54,6 +55,7 @@ pub use node::{
     Counts, Generation, Load, NodeId, NodeIdError, NodeState, RESERVATION_LIFE, Readiness,
     Revision, Version, WireError,
 };
+pub use normal_form::{has_normal_form, is_same_in_any_case, normal_form};
 pub use problem::{Findings, Problem, Subject};
 pub use profile::{SessionProfileId, SessionProfileIdError};
 pub use public_key::{PublicKey, PublicKeyError};

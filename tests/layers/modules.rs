@@ -225,6 +225,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "units",
             "shell",
             "name_service",
+            "ended_logins",
             "network",
             "socket",
             "program",

@@ -6,9 +6,8 @@
 mod guess;
 mod listed;
 mod meaning;
-mod normal_form;
 
 pub use guess::means_everybody;
 pub use listed::{Entry, Listed, ListedNames, Matching};
 pub use meaning::{Guess, Identity, Meaning};
-pub use normal_form::{has_normal_form, is_same_in_any_case, normal_form};
+pub use proto::{has_normal_form, is_same_in_any_case, normal_form};

@@ -117,6 +117,7 @@ impl Builder<'_> {
         let storing = authenticator
             .shared()
             .ended
+            .list
             .keep_in(file, parts.stop_token())?;
         parts.add("ended logins", storing);
         let file = config.mesh.state_directory.join("used-authids");

@@ -75,7 +75,7 @@ impl AuthIds {
         decision::check_authid(&config.authid, &facts, attempt.user, client, now)?;
         // Boxed to keep this future small.
         let login = Box::pin(self.shared.ended.login_of(&facts)).await;
-        if self.shared.ended.has_ended(&login) {
+        if self.shared.ended.list.has_ended(&login) {
             return Err(WhyDenied::Ended);
         }
         if let Some(user) = attempt.user {

@@ -16,7 +16,7 @@ use super::failures::{Failures, LoginNews};
 use super::guard::FailureCounts;
 use super::proof::WhyDenied;
 use super::used_authids::{Used, UsedAuthIds};
-use crate::access::ended_logins::EndedLogins;
+use crate::access::ended_logins::LoginEnds;
 
 /// The state of this replica, and the channels to those that follow it.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub struct SharedState {
     clock: Clock,
     used_authids: Mutex<UsedAuthIds>,
     failures: Mutex<Failures>,
-    pub ended: EndedLogins,
+    pub ended: LoginEnds,
     pub(super) used: broadcast::Sender<UsedAt>,
     pub(super) logins: broadcast::Sender<LoginNews>,
 }
@@ -38,7 +38,7 @@ impl SharedState {
             clock,
             used_authids: Mutex::default(),
             failures: Mutex::new(failures),
-            ended: EndedLogins::default(),
+            ended: LoginEnds::default(),
             used: broadcast::Sender::new(MAX_UNSENT),
             logins: broadcast::Sender::new(MAX_UNSENT),
         }

@@ -173,7 +173,7 @@ async fn send_used(
             return;
         }
     }
-    let mut ended = shared.ended.watch();
+    let mut ended = shared.ended.list.watch();
     if !ended.borrow().is_empty() {
         ended.mark_changed();
     }

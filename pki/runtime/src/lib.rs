@@ -8,6 +8,7 @@ mod digest;
 mod disk;
 mod displays;
 pub mod distribution;
+pub mod ended_logins;
 mod error_chain;
 pub mod files;
 mod local_time;

@@ -206,7 +206,7 @@ async fn logout_closes_the_desktops_of_one_login_even_after_its_expiry() {
             .authids
             .facts_of(cookie, &page.audience, &config.mechanism);
         assert_eq!(
-            ended.has_ended(&ended.login_of(&facts.unwrap()).await),
+            ended.list.has_ended(&ended.login_of(&facts.unwrap()).await),
             expected
         );
     }

@@ -146,7 +146,7 @@ async fn read_used_authids(channel: &Channel, shared: &SharedState) -> Result<()
             if ended.until <= now.saturating_add(MAX_SKEW)
                 && let Some(scope) = scope_in(ended)
             {
-                shared.ended.learn(scope, ended.until);
+                shared.ended.list.learn(scope, ended.until);
             }
         }
         let mut used_authids = shared.used_authids();

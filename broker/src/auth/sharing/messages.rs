@@ -3,9 +3,9 @@
 use proto::BrokerUser;
 use proto::v1::{self, SpentAuthId, SpentAuthIds};
 
-use crate::access::ended_logins::{EndTimes, Scope};
 use crate::auth::failures::{Keys, LoginNews};
 use crate::auth::used_authids::Used;
+use runtime::ended_logins::{EndTimes, Scope};
 
 impl From<LoginNews> for v1::LoginNews {
     fn from(news: LoginNews) -> Self {
