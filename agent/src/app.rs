@@ -14,6 +14,7 @@ use anyhow::{Context as _, bail};
 use gossip::{Mesh, MeshSetup, MtlsTransport};
 use pki::{ChannelLimits, MeshStream, Role, mesh_server};
 use proto::{Advert, Generation, Problem};
+use runtime::ended_logins::EndedLogins;
 use runtime::process::{Parts, notify_ready};
 use runtime::socket::LocalSocket;
 use runtime::{Board, Clock};
@@ -106,8 +107,11 @@ impl App {
             // Each run of the setuid program gets a systemd unit of its own.
             shim = shim.in_units(socket);
         }
+        let ended = EndedLogins::default();
+        let file = config.file.state_directory.join("ended-logins");
+        rest.add("ended logins", ended.keep_in(file, rest.stop_token())?);
         let keys = Keys::new(
-            keys_setup(&config, mesh.generation),
+            keys_setup(&config, mesh.generation, ended.clone()),
             shim.clone(),
             clock.clone(),
             rest.stop_token(),
@@ -168,6 +172,7 @@ impl App {
         let proofs = Arc::new(LoginProofs::new(
             config.file.require_login_proof,
             logins,
+            ended,
             mesh.identity.clone(),
             clock.clone(),
         ));
@@ -365,7 +370,7 @@ async fn serve(
     }
 }
 
-fn keys_setup(config: &Config, generation: Generation) -> KeysSetup {
+fn keys_setup(config: &Config, generation: Generation, ended: EndedLogins) -> KeysSetup {
     let expiry = match config.file.keys_expiry {
         Expiry::Auto => sshd_knows_utc_expiry(),
         Expiry::On => true,
@@ -379,6 +384,7 @@ fn keys_setup(config: &Config, generation: Generation) -> KeysSetup {
         },
         state_directory: config.file.state_directory.clone(),
         mark_prefix: keys::mark_prefix(&config.node, generation),
+        ended,
     }
 }
 

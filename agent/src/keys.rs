@@ -6,8 +6,8 @@
 //!    died. A key that can't be written there is not installed.
 //! 2. The setuid program adds a line to the user's file. The line ends with a unique mark, so the agent
 //!    removes only lines that it has added.
-//! 3. When the key expires, or if the login gave up, the setuid program removes the line. The task
-//!    tries again until that succeeds, and then removes the key from the journal.
+//! 3. When the key expires, or if the login gave up or has been ended, the setuid program removes the line.
+//!    The task tries again until that succeeds, and then removes the key from the journal.
 //!
 //! In [`KeysMode::Command`], the agent changes no files: sshd queries it for keys through
 //! [`socket::answer_sshd`].
@@ -37,6 +37,7 @@ use crate::shim_client::{KeyEdit, ShimClient};
 use journal::Journal;
 pub use line::LineRules;
 use runtime::Clock;
+use runtime::ended_logins::{EndedLogins, Login};
 pub use sshd::sshd_knows_utc_expiry;
 
 /// Settings of [`Keys`].
@@ -50,6 +51,16 @@ pub struct KeysSetup {
     pub state_directory: PathBuf,
     /// Start of all marks. Unique for each agent and each of its starts; see [`mark_prefix`].
     pub mark_prefix: String,
+    /// The keys of these logins are removed early.
+    pub ended: EndedLogins,
+}
+
+/// Who gets a key.
+#[derive(Clone, Debug)]
+pub struct Holder {
+    pub account: Username,
+    /// The key ends with it.
+    pub login: Login,
 }
 
 /// How keys get to sshd.
@@ -159,22 +170,23 @@ impl Keys {
         keys
     }
 
-    /// Installs a key for the account of `user`. Returns within [`KEY_LIMIT`]. A key that is
+    /// Installs a key for an account. Returns within [`KEY_LIMIT`]. A key that is
     /// installed later is removed again as soon as possible.
-    pub async fn grant(&self, user: Username, grant: KeyGrant) -> KeyOutcome {
+    pub async fn grant(&self, holder: Holder, grant: KeyGrant) -> KeyOutcome {
         if self.0.setup.mode == KeysMode::Off {
             return KeyOutcome::Refused;
         }
         self.note_file(&grant.file).await;
-        let Some(key) = self.add(&user, grant) else {
+        let user = &holder.account;
+        let Some(key) = self.add(user, grant) else {
             tracing::warn!(%user, "temporary key not added: there are too many");
             return KeyOutcome::Failed;
         };
         let (login, outcome) = oneshot::channel();
         if key.in_file {
-            self.spawn(self.clone().keep_in_file(key, login));
+            self.spawn(self.clone().keep_in_file(key, holder, login));
         } else {
-            self.spawn(self.clone().keep_for_sshd(key, login));
+            self.spawn(self.clone().keep_for_sshd(key, holder, login));
         }
         match timeout(KEY_LIMIT, outcome).await {
             Ok(Ok(outcome)) => outcome,

@@ -21,7 +21,9 @@ use std::sync::{Arc, Mutex};
 
 use gossip::Members;
 use pki::Subject;
-use proto::{FailedStart, NodeId, PublicKey, SessionProfileId, SessionRecord, Username, v1};
+use proto::{
+    BrokerUser, FailedStart, NodeId, PublicKey, SessionProfileId, SessionRecord, Username, v1,
+};
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -338,6 +340,19 @@ impl v1::agent_server::Agent for AgentService {
         self.inventory
             .explain_starts(starts.filter_map(FailedStart::from_wire));
         Ok(Response::new(v1::ExplainStartsResponse {}))
+    }
+
+    async fn end_logins(
+        &self,
+        request: Request<v1::EndLoginsRequest>,
+    ) -> Result<Response<v1::EndLoginsResponse>, Status> {
+        authorise(request.extensions(), Rpc::EndLogins).map_err(ServiceError::from)?;
+        for (name, until) in &request.get_ref().until {
+            if let Ok(user) = BrokerUser::parse(name) {
+                self.proofs.end(&user, *until);
+            }
+        }
+        Ok(Response::new(v1::EndLoginsResponse {}))
     }
 
     async fn ping(

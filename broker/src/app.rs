@@ -112,7 +112,7 @@ impl Replica {
 
         let audit = builder.add_audit()?;
         let (feed, has_peers_for) = builder.add_farm_view(audit.clone());
-        let authenticator = builder.add_authenticator(audit)?;
+        let authenticator = builder.add_authenticator(audit, &feed)?;
         let services = builder.add_services(&feed)?;
         let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;
         let profile_files = ProfileFiles(Arc::new(take(&mut brokers.profile_files)));

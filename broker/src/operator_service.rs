@@ -26,7 +26,7 @@ use proto::operator::{
 };
 use proto::{Problem, Readiness};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
@@ -165,6 +165,8 @@ impl Operator for OperatorService {
                 .with(Field::Operator, caller.subject.node.as_str());
             self.audit.take(record.with(Field::Answer, "granted"));
         }
+        // Logins count in whole seconds. One that follows this answer must not have ended.
+        sleep(Duration::from_millis(1000 - now % 1000)).await;
         Ok(Response::new(EndLoginsResponse { has_account }))
     }
 

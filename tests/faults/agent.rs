@@ -210,6 +210,10 @@ impl Agent for Service {
         Ok(Response::new(v1::ExplainStartsResponse {}))
     }
 
+    async fn end_logins(&self, _: Request<v1::EndLoginsRequest>) -> Answer<v1::EndLoginsResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
     async fn ping(&self, _: Request<v1::PingRequest>) -> Answer<v1::PingResponse> {
         Ok(Response::new(v1::PingResponse {}))
     }

@@ -239,6 +239,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         &[
             "v1",
             "spelling",
+            "normal_form",
             "reason",
             "duration",
             "secret",

@@ -22,6 +22,7 @@ pub enum Rpc {
     MissingPrograms,
     CheckLogin,
     ExplainStarts,
+    EndLogins,
     Ping,
     Status,
 }
@@ -59,6 +60,7 @@ fn is_allowed(role: Role, rpc: Rpc) -> bool {
         | Rpc::MissingPrograms
         | Rpc::CheckLogin
         | Rpc::ExplainStarts
+        | Rpc::EndLogins
         | Rpc::Ping => &[Role::Broker],
         Rpc::ShowMessage => &[Role::Operator],
         Rpc::Watch
@@ -115,6 +117,7 @@ mod tests {
             (Rpc::ListXpraSessions, BROKER),
             (Rpc::MissingPrograms, BROKER),
             (Rpc::ExplainStarts, BROKER),
+            (Rpc::EndLogins, BROKER),
             (Rpc::Ping, BROKER),
             (Rpc::Status, BOTH),
         ];

@@ -4,8 +4,9 @@
 //! needs a proof of the login that `x2gobroker-authservice` signed, whose key it can't read.
 
 use pki::{IdentityWatch, Role, Signers, Subject, VerifyStatementError};
-use proto::{BrokerUser, MAX_SKEW, TUNNEL_PROOF_LIFE, Username, gateway_audience, v1};
+use proto::{BrokerUser, LoginFacts, MAX_SKEW, TUNNEL_PROOF_LIFE, Username, gateway_audience, v1};
 use runtime::Clock;
+use runtime::ended_logins::{EndedLogins, Login, Scope};
 
 use super::listed_names::Logins;
 
@@ -15,6 +16,7 @@ pub struct LoginProofs {
     is_required: bool,
     logins: Logins,
     signers: Signers,
+    ended: EndedLogins,
     clock: Clock,
 }
 
@@ -42,6 +44,8 @@ pub enum ProofError {
     Signature(#[from] VerifyStatementError),
     #[error("the proof of the login has expired; check the clocks if it should not")]
     Expired,
+    #[error("this login has been ended; the user has to log in again")]
+    Ended,
     #[error("the proof of the login is not for this gateway")]
     Gateway,
     #[error(
@@ -58,10 +62,17 @@ pub enum ProofError {
 impl LoginProofs {
     /// Accepts proofs for the accounts that `logins` allows. Unless `is_required`, [`Self::check`] needs
     /// none.
-    pub fn new(is_required: bool, logins: Logins, identity: IdentityWatch, clock: Clock) -> Self {
+    pub fn new(
+        is_required: bool,
+        logins: Logins,
+        ended: EndedLogins,
+        identity: IdentityWatch,
+        clock: Clock,
+    ) -> Self {
         Self {
             is_required,
             logins,
+            ended,
             signers: Signers::new(identity, clock.clone(), &[Role::Auth]),
             clock,
         }
@@ -83,7 +94,7 @@ impl LoginProofs {
                 account: account.clone(),
             });
         };
-        let user = self.verified_user(caller, proof)?;
+        let user = self.verified(caller, proof)?.user;
         let is_allowed = match &user {
             Some(user) => self.logins.allow(user, account).await,
             None => false,
@@ -106,7 +117,8 @@ impl LoginProofs {
     ) -> Result<Username, ProofError> {
         let proof = proof.ok_or(ProofError::NoOperator)?;
         let user = self
-            .verified_user(caller, proof)?
+            .verified(caller, proof)?
+            .user
             .ok_or(ProofError::NoOperator)?;
         self.logins
             .own_account(&user)
@@ -114,12 +126,39 @@ impl LoginProofs {
             .ok_or(ProofError::NoOperator)
     }
 
-    /// Verifies a proof, and returns the user who has logged in. None if the user is anonymous.
-    fn verified_user(
+    /// Returns the login on which a call for `account` is based. Without a valid proof, that is one of the account, just now.
+    pub(crate) fn login_of(
         &self,
         caller: &Subject,
-        proof: &v1::LoginProof,
-    ) -> Result<Option<BrokerUser>, ProofError> {
+        account: &Username,
+        proof: Option<&v1::LoginProof>,
+    ) -> Login {
+        match proof.and_then(|proof| self.signed(caller, proof).ok()) {
+            Some(facts) => Login::of(&facts),
+            None => Login::of_user(account.as_str(), self.now()),
+        }
+    }
+
+    /// Ends the logins of a user up to a time. A broker can't end future ones.
+    pub(crate) fn end(&self, user: &BrokerUser, until: u64) {
+        let until = until.min(self.now().saturating_add(MAX_SKEW));
+        self.ended.learn(Scope::of_user(user.as_str()), until);
+    }
+
+    fn now(&self) -> u64 {
+        runtime::milliseconds(self.clock.since_epoch())
+    }
+
+    /// Returns the facts of a proof whose login still holds.
+    fn verified(&self, caller: &Subject, proof: &v1::LoginProof) -> Result<LoginFacts, ProofError> {
+        let facts = self.signed(caller, proof)?;
+        if self.ended.has_ended(&Login::of(&facts)) {
+            return Err(ProofError::Ended);
+        }
+        Ok(facts)
+    }
+
+    fn signed(&self, caller: &Subject, proof: &v1::LoginProof) -> Result<LoginFacts, ProofError> {
         let signer = self.signers.learn(&proof.signer)?;
         let verified = signer.verify_login(&proof.token)?;
         let login = verified.login;
@@ -131,10 +170,9 @@ impl LoginProofs {
             // A compromised gateway can request proofs with a longer life.
             expires = expires.min(login.first.saturating_add(TUNNEL_PROOF_LIFE));
         }
-        let now = runtime::milliseconds(self.clock.since_epoch());
-        if now > expires.saturating_add(MAX_SKEW) {
+        if self.now() > expires.saturating_add(MAX_SKEW) {
             return Err(ProofError::Expired);
         }
-        Ok(login.user)
+        Ok(login)
     }
 }

@@ -6,11 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto::{KeyOutcome, MAX_KEY_LIFE, Username};
+use runtime::ended_logins::Login;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::journal::StoredKey;
-use super::{Key, Keys};
+use super::{Holder, Key, Keys};
 use crate::host;
 use crate::shim_client::{LATE_EFFECT_LIMIT, ShimError};
 
@@ -34,14 +35,26 @@ impl Addition {
 
 impl Keys {
     /// Installs a key in the user's file, and removes it when it expires. `login` gets the outcome.
-    pub(super) async fn keep_in_file(self, key: Key, login: oneshot::Sender<KeyOutcome>) {
+    pub(super) async fn keep_in_file(
+        self,
+        key: Key,
+        holder: Holder,
+        login: oneshot::Sender<KeyOutcome>,
+    ) {
         let addition = self.add_line(&key, &login).await;
-        key.answer_and_await_expiry(login, addition.outcome).await;
+        if is_used(login, addition.outcome) {
+            self.wait_for_end(&key, &holder.login).await;
+        }
         self.remove(&key, addition.may_appear_until).await;
     }
 
     /// Lets sshd query a key until it expires. `login` gets the outcome.
-    pub(super) async fn keep_for_sshd(self, key: Key, mut login: oneshot::Sender<KeyOutcome>) {
+    pub(super) async fn keep_for_sshd(
+        self,
+        key: Key,
+        holder: Holder,
+        mut login: oneshot::Sender<KeyOutcome>,
+    ) {
         let user = &key.edit.user;
         let is_ordinary = tokio::select! {
             is_ordinary = Self::is_ordinary(user) => Some(is_ordinary),
@@ -63,8 +76,18 @@ impl Keys {
                 KeyOutcome::Failed
             }
         };
-        key.answer_and_await_expiry(login, outcome).await;
+        if is_used(login, outcome) {
+            self.wait_for_end(&key, &holder.login).await;
+        }
         self.with_list(|list| list.remove(&key));
+    }
+
+    /// Waits until a key expires, or its login is ended.
+    async fn wait_for_end(&self, key: &Key, login: &Login) {
+        let ended = timeout_at(key.until, self.0.setup.ended.wait_for_end(login));
+        if ended.await.is_ok() {
+            tracing::info!(user = %key.edit.user, mark = key.mark(), "the login of a temporary key has been ended");
+        }
     }
 
     /// Removes the keys of earlier agent processes when they expire.
@@ -78,13 +101,16 @@ impl Keys {
         for StoredKey { until, edit } in stored {
             // If the clock was set back, don't keep the key longer than the maximum.
             let left = until.saturating_sub(since_epoch).min(MAX_KEY_LIFE);
+            // The journal does not have the login. This is the earliest time at which the key was installed.
+            let first = runtime::milliseconds(until.saturating_sub(MAX_KEY_LIFE));
+            let login = Login::of_user(edit.user.as_str(), first);
             // The journal has only keys in files.
             let in_file = true;
             let key = self.with_list(|list| list.insert(edit, now + left, in_file));
             key.is_added.store(true, Ordering::SeqCst);
             let keys = self.clone();
             self.spawn(async move {
-                sleep_until(key.until).await;
+                keys.wait_for_end(&key, &login).await;
                 // A run that the earlier process started may still add the line.
                 keys.remove(&key, now + LATE_EFFECT_LIMIT).await;
             });
@@ -245,18 +271,12 @@ fn failed_addition(key: &Key, error: &ShimError) -> Addition {
     addition
 }
 
-impl Key {
-    /// Answers the login. If it uses the key, waits until the key expires.
-    async fn answer_and_await_expiry(
-        &self,
-        login: oneshot::Sender<KeyOutcome>,
-        outcome: KeyOutcome,
-    ) {
-        if login.send(outcome).is_ok() && outcome == KeyOutcome::Installed {
-            sleep_until(self.until).await;
-        }
-    }
+/// Answers the login. Returns whether it uses the key.
+fn is_used(login: oneshot::Sender<KeyOutcome>, outcome: KeyOutcome) -> bool {
+    login.send(outcome).is_ok() && outcome == KeyOutcome::Installed
+}
 
+impl Key {
     /// Returns the mark of the line, which identifies it in the log.
     fn mark(&self) -> &str {
         self.edit.line.rsplit(' ').next().unwrap_or_default()

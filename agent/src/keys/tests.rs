@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use proto::{KEY_LIMIT, KeyFile, KeyGrant, KeyOutcome, PublicKey, Username};
 use runtime::Clock;
+use runtime::ended_logins::{EndedLogins, Login, Scope};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{Keys, KeysMode, KeysSetup, LineRules, MAX_KEYS, MAX_KEYS_OF_USER};
+use super::{Holder, Keys, KeysMode, KeysSetup, LineRules, MAX_KEYS, MAX_KEYS_OF_USER};
 use crate::shim_client::{LATE_EFFECT_LIMIT, ShimClient};
 use crate::testing::write_program;
 
@@ -67,6 +68,7 @@ impl Server {
             rules: LineRules::default(),
             state_directory: self.path("state"),
             mark_prefix: format!("x2gobroker-temporary:s1:{generation}"),
+            ended: EndedLogins::default(),
         };
         let shim = ShimClient::new(&self.path("program"));
         let stop = CancellationToken::new();
@@ -125,7 +127,9 @@ impl Server {
 
 impl KeysTask {
     async fn grant(&self, name: &str, key: u8, life: Duration) -> KeyOutcome {
-        self.handle.grant(user(name), grant(key, life)).await
+        self.handle
+            .grant(holder(name, name), grant(key, life))
+            .await
     }
 
     async fn wait_until_it_installs(&self, installs: bool) {
@@ -153,6 +157,29 @@ fn key(number: u8) -> PublicKey {
         letter.to_string().repeat(41)
     );
     PublicKey::parse(&format!("ssh-ed25519 {data}")).unwrap()
+}
+
+fn holder(account: &str, logged_in: &str) -> Holder {
+    Holder {
+        account: user(account),
+        login: Login::of_user(logged_in, 10),
+    }
+}
+
+#[tokio::test]
+async fn ended_login_loses_its_key_and_other_users_of_the_account_keep_theirs() {
+    let server = Server::new();
+    let task = server.start(1);
+    for (number, name) in [(1, "ann"), (2, "ben")] {
+        let granted = task
+            .handle
+            .grant(holder("kiosk", name), grant(number, LONG));
+        assert_eq!(granted.await, KeyOutcome::Installed);
+    }
+    let of_ben = server.lines("kiosk").split_off(1);
+    task.handle.0.setup.ended.learn(Scope::of_user("ann"), 10);
+    let only_ben = |server: &Server| server.lines("kiosk") == of_ben;
+    server.wait_until("only the key of ben", only_ben).await;
 }
 
 fn grant(number: u8, life: Duration) -> KeyGrant {
@@ -239,7 +266,7 @@ async fn hanging_home_does_not_delay_other_users() {
     fs::write(server.path("alice.wait"), "").unwrap();
     let mut slow = JoinSet::new();
     let handle = task.handle.clone();
-    slow.spawn(async move { handle.grant(user("alice"), grant(1, LONG)).await });
+    slow.spawn(async move { handle.grant(holder("alice", "alice"), grant(1, LONG)).await });
     server
         .wait_until("in the journal", |server| {
             server.journal().contains("alice")

@@ -14,6 +14,7 @@ use super::status::ServiceError;
 use super::xpra;
 use crate::access::authorise::{Rpc, authorise};
 use crate::host;
+use crate::keys::Holder;
 use crate::notices::desktops::Shown;
 use crate::operations::Reason;
 use crate::shim_client::Act;
@@ -129,7 +130,13 @@ impl AgentService {
             .checked_user(&caller, &node, &user, proof.as_ref())
             .await?;
         let outcome = match KeyGrant::try_from(key.unwrap_or_default()) {
-            Ok(grant) => self.keys.grant(user.clone(), grant).await,
+            Ok(grant) => {
+                let holder = Holder {
+                    account: user.clone(),
+                    login: self.proofs.login_of(&caller, &user, proof.as_ref()),
+                };
+                self.keys.grant(holder, grant).await
+            }
             Err(error) => {
                 tracing::warn!(%user, %error, "temporary key not added: can't parse it");
                 KeyOutcome::Refused

@@ -8,7 +8,7 @@ use tests::config::AgentConfig;
 use tests::site::{LoopbackSite, Server};
 use tonic::Code;
 
-use crate::{admit, start_with};
+use crate::{admit, start_with, stop};
 
 /// Returns a proof that this user logged in `age` seconds ago and may act for an hour.
 pub(crate) fn proof(
@@ -200,4 +200,36 @@ async fn every_call_for_a_user_needs_a_proof_except_of_operators() {
     };
     let listed = broker.list_sessions(sessions).await;
     assert_eq!(listed.unwrap_err().code(), Code::PermissionDenied);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn proofs_of_ended_logins_are_refused_also_after_a_restart() {
+    let site = LoopbackSite::create();
+    let config = site.agent("s1", &[]).set("require_login_proof", true);
+    let mut server = start_with(&site, &config).await;
+    let now = runtime::milliseconds(Clock::system().since_epoch());
+    let request = v1::EndLoginsRequest {
+        until: [("Alice".to_owned(), now - 1_000_000)].into(),
+    };
+    server
+        .client(Role::Broker)
+        .end_logins(request)
+        .await
+        .unwrap();
+    for _ in 0..2 {
+        for (user, age, is_admitted) in [
+            ("alice", 2000, false),
+            ("alice", 10, true),
+            ("bob", 2000, true),
+        ] {
+            let request = v1::AdmitRequest {
+                proof: proof(&site, Role::Auth, user, age),
+                ..admit(user)
+            };
+            let answer = server.client(Role::Broker).admit(request).await;
+            assert_eq!(answer.is_ok(), is_admitted, "{user} {age}: {answer:?}");
+        }
+        stop(&mut server);
+        server = start_with(&site, &config).await;
+    }
 }

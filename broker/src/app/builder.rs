@@ -24,6 +24,7 @@ use crate::checks::replicas::Replicas;
 use crate::checks::{self, Host, clocks};
 use crate::config::Config;
 use crate::config::load::Origin;
+use crate::farm::ended_logins::tell_agents;
 use crate::farm::failed_starts;
 use crate::farm::history::History;
 use crate::farm::network::MeshNetwork;
@@ -93,8 +94,12 @@ impl Builder<'_> {
         (feed, has_peers_for)
     }
 
-    /// Adds the follower of logins at other replicas.
-    pub(super) fn add_authenticator(&mut self, audit: Audit) -> Result<Authenticator> {
+    /// Adds the tasks that share logins with other replicas, and their ends with agents.
+    pub(super) fn add_authenticator(
+        &mut self,
+        audit: Audit,
+        feed: &FeedHandle,
+    ) -> Result<Authenticator> {
         let Self {
             config,
             mesh,
@@ -120,6 +125,9 @@ impl Builder<'_> {
             .list
             .keep_in(file, parts.stop_token())?;
         parts.add("ended logins", storing);
+        let ended = authenticator.shared().ended.list.clone();
+        let telling = tell_agents(feed.clone(), ended, clock.clone(), parts.stop_token());
+        parts.add("ended logins at agents", telling);
         let file = config.mesh.state_directory.join("used-authids");
         let storing = authenticator
             .shared()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::is_same_user;
 
 use super::meaning::{Identity, Meaning};
-use super::normal_form::normal_form;
+use proto::normal_form;
 
 /// An entry as it is written.
 pub type Entry = Arc<str>;

@@ -3,7 +3,7 @@
 use proto::spellings_of;
 
 use super::guess::{can_be_name, parts, without_signs, words};
-use super::normal_form::normal_form;
+use proto::normal_form;
 
 /// A user or a group that the name service knows.
 #[derive(Clone, Debug, PartialEq, Eq)]

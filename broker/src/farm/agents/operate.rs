@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::notice::Cause;
 use proto::v1::{
-    AddKeyRequest, CheckLoginRequest, ExplainStartsRequest, ListDesktopsRequest,
+    AddKeyRequest, CheckLoginRequest, EndLoginsRequest, ExplainStartsRequest, ListDesktopsRequest,
     ListSessionsRequest, ListXpraSessionsRequest, LoginProof, LoginTarget, MissingProgramsRequest,
     MissingProgramsResponse, SetDrainRequest, SuspendRequest, TerminateRequest, XpraServer,
 };
@@ -114,6 +114,16 @@ impl AgentLink {
             starts: starts.iter().map(Into::into).collect(),
         };
         self.answer(LONGEST_TIMEOUT, self.client().explain_starts(request))
+            .await
+            .map(drop)
+    }
+
+    /// Tells the agent up to which time the logins of these users have ended.
+    pub(crate) async fn end_logins(&self, ends: &[(String, u64)]) -> Result<(), AskError> {
+        let request = EndLoginsRequest {
+            until: ends.iter().cloned().collect(),
+        };
+        self.answer(LONGEST_TIMEOUT, self.client().end_logins(request))
             .await
             .map(drop)
     }

@@ -321,6 +321,13 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn end_logins(
+        &self,
+        _request: Request<v1::EndLoginsRequest>,
+    ) -> Result<Response<v1::EndLoginsResponse>, Status> {
+        Err(Status::unimplemented(NOT_SIMULATED))
+    }
+
     async fn ping(
         &self,
         _request: Request<v1::PingRequest>,
