@@ -74,6 +74,7 @@ const OWNERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("nonstick", &["broker/authservice"]),
+    ("seccompiler", &["broker/authservice"]),
     ("rusqlite", &["agent", "broker/gateway", "tests"]),
     ("axum", &["broker", "broker/gateway", "tests"]),
     ("tokio-postgres", &["agent"]),

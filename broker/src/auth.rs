@@ -28,6 +28,7 @@ mod steps;
 pub mod used_authids;
 
 use std::fmt;
+use std::future::pending;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,11 +41,12 @@ use proto::{AccountCheck, BrokerUser};
 use runtime::Clock;
 use runtime::ended_logins::Scope;
 use std::net::IpAddr;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tracing::{debug, info};
 
 use crate::config::{AuthConfig, Mechanism};
 use crate::telemetry::audit::Audit;
+use account::Standing;
 use attempt::Attempt;
 use audit::{CheckedBy, Report};
 pub use change::WhyKept;
@@ -79,6 +81,8 @@ struct Parts {
 
 /// How soon a desktop notices that its AUTHID has been used.
 const USED_POLL: Duration = Duration::from_secs(2);
+/// With the time for which an answer is reused, a desktop closes within a minute of a lock.
+const RECHECK_PAUSE: Duration = Duration::from_secs(25);
 /// How the audience of a page for users begins.
 const USER_PAGE: &str = "user page ";
 
@@ -164,8 +168,9 @@ impl Authenticator {
         facts.user
     }
 
-    /// Returns when the login of an AUTHID has been ended. Its expiry does not count.
-    pub(crate) async fn withdrawn(&self, config: &AuthConfig, authid: &Secret) {
+    /// Returns when the login of an AUTHID has been ended. Its expiry does not count. Keeps checking the account for a
+    /// user at `client`.
+    pub(crate) async fn withdrawn(&self, config: &AuthConfig, authid: &Secret, client: IpAddr) {
         let Parts {
             authids, shared, ..
         } = &*self.parts;
@@ -174,13 +179,34 @@ impl Authenticator {
         };
         let login = shared.ended.login_of(&facts).await;
         // A broker of version 0.2.0 reports a logout only as a used AUTHID.
-        while !shared.used_authids().contains(&facts) {
-            if timeout(USED_POLL, shared.ended.list.wait_for_end(&login))
-                .await
-                .is_ok()
-            {
-                return;
+        let used = async {
+            while !shared.used_authids().contains(&facts) {
+                sleep(USED_POLL).await;
             }
+        };
+        let refused = async {
+            let (Mechanism::Pam, Some(user)) = (&config.mechanism, &facts.user) else {
+                return pending().await;
+            };
+            loop {
+                sleep(RECHECK_PAUSE).await;
+                // Boxed, so that an open desktop needs its memory only during a check.
+                let standing = Box::pin(authids.accounts.standing(
+                    user,
+                    client,
+                    AccountCheck::Broker,
+                ));
+                if matches!(standing.await, Some(Standing::Refused | Standing::Closed)) {
+                    info!(%user, %client, "PAM no longer accepts the user, so a login is ended");
+                    let until = shared.now().max(facts.first);
+                    return shared.ended.list.learn(Scope::of_login(&facts), until);
+                }
+            }
+        };
+        tokio::select! {
+            () = shared.ended.list.wait_for_end(&login) => {}
+            () = used => {}
+            () = refused => {}
         }
     }
 

@@ -1,6 +1,7 @@
 //! Desktops in Chromium. With X2GOBROKER_PICTURES=FOLDER, the tests save pictures there.
 
 pub(crate) mod class;
+mod ended_logins;
 mod refusals;
 mod reloads;
 pub(crate) mod tab;

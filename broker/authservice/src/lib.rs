@@ -22,6 +22,7 @@
 mod answers;
 pub mod cli;
 pub mod conversation;
+mod failure_counters;
 pub mod gateway;
 mod hardening;
 pub mod pam;

@@ -15,7 +15,7 @@ use proto::{AccountCheck, BrokerUser, PamAnswer, PamQuestion, PamRefusal, PamVer
 use tracing::{error, info, warn};
 
 use crate::answers::{Answers, Prompt};
-use crate::shadow;
+use crate::{failure_counters, shadow};
 
 /// The PAM service and its options.
 #[derive(Clone, Debug)]
@@ -43,10 +43,10 @@ pub fn ask(options: &PamOptions, question: &PamQuestion) -> PamAnswer {
     let has_no_password = question.password.is_empty();
     match question.account_check {
         AccountCheck::Unspecified if has_no_password => PamVerdict::Refused.into(),
-        AccountCheck::Broker | AccountCheck::Sshd if shadow::is_locked(&question.user) => {
+        AccountCheck::Broker | AccountCheck::Sshd if shadow::is_closed(&question.user) => {
             let user = &question.user;
-            info!(%user, "the password is locked; if it is only unused, run: usermod -p '*' USER");
-            PamVerdict::Refused.into()
+            info!(%user, "the account has expired, or its password is locked; if that is only unused, run: usermod -p '*' USER");
+            PamRefusal::AccountClosed.into()
         }
         _ => converse(options, question).unwrap_or_else(|error| verdict(error).into()),
     }
@@ -68,9 +68,14 @@ fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<Pa
     }
     let flags = AuthnFlags::SILENT | AuthnFlags::DISALLOW_NULL_AUTHTOK;
     if question.account_check != AccountCheck::Unspecified {
+        if let Err(error) = failure_counters::protect() {
+            warn!("this check of an account may reset the counter of pam_faillock: {error:#}");
+        }
         // An account without a password is not closed.
-        transaction.account_management(AuthnFlags::SILENT)?;
-        return Ok(PamVerdict::Granted.into());
+        return match transaction.account_management(AuthnFlags::SILENT) {
+            Err(ErrorCode::AccountExpired) => Ok(PamRefusal::AccountClosed.into()),
+            checked => checked.map(|()| PamVerdict::Granted.into()),
+        };
     }
     transaction.authenticate(flags)?;
     let account = transaction.account_management(flags);

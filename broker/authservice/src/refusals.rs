@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use nix::unistd::User;
 use proto::{Code, PamAnswer, PamRefusal, PamVerdict, Problem, split_domain};
 use runtime::{NameService, locked};
 use tokio::time::Instant;
@@ -40,6 +41,11 @@ impl Refusals {
         }
     }
 
+    /// Returns whether the name service works, and has this account. Otherwise, a refusal of PAM says nothing about it.
+    pub(crate) async fn directory_knows(&self, user: &str) -> bool {
+        account_of(user).await.is_some() && self.name_service.outage().await.is_none()
+    }
+
     pub(crate) async fn problems(&self) -> Vec<Problem> {
         let outage = self
             .name_service
@@ -64,6 +70,20 @@ impl Refusals {
     }
 }
 
+/// Returns the name of the account that PAM has just checked. It can differ from what the user has typed.
+pub(crate) async fn account_of(user: &str) -> Option<String> {
+    let user = user.to_owned();
+    let lookup = tokio::task::spawn_blocking(move || User::from_name(&user));
+    let account = tokio::time::timeout(LOOKUP_LIMIT, lookup)
+        .await
+        .ok()?
+        .ok()?
+        .ok()??;
+    Some(account.name)
+}
+
+/// PAM has just looked up the same account.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
 /// Enough for one line.
 const MAX_USERS: usize = 5;
 /// Until the operators are back.

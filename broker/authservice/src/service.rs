@@ -5,9 +5,8 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use nix::unistd::User;
 use proto::v1::{self, ProofBasis, ProofRequest};
-use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamVerdict};
+use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict};
 use runtime::socket::{receive, send};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
@@ -22,7 +21,7 @@ use crate::conversation::Conversations;
 use crate::gateway::{Gateway, Right};
 use crate::peer;
 use crate::proofs::{Proofs, Refusal};
-use crate::refusals::Refusals;
+use crate::refusals::{Refusals, account_of};
 use crate::socket::Socket;
 use crate::xpra::{self, XpraSessions};
 use proto::AccountCheck;
@@ -37,12 +36,29 @@ struct Service {
     xpra: Arc<XpraSessions>,
     gateway: Arc<Gateway>,
     refusals: Arc<Refusals>,
-    /// Permits for requests to PAM, waiting or running.
-    queued: Arc<Semaphore>,
-    /// Permits for those that run, each in its own process.
-    active: Arc<Semaphore>,
+    passwords: Arc<Lane>,
+    /// Checks of accounts, which open desktops repeat. They never delay a password.
+    rechecks: Arc<Lane>,
     running: TaskTracker,
     stop: CancellationToken,
+}
+
+/// The limits for one kind of request to PAM.
+#[derive(Debug)]
+struct Lane {
+    /// Permits for requests that wait or run.
+    queued: Semaphore,
+    /// Permits for those that run, each in its own process.
+    active: Arc<Semaphore>,
+}
+
+impl Lane {
+    fn new(max_queued: usize, at_once: usize) -> Arc<Self> {
+        Arc::new(Self {
+            queued: Semaphore::new(max_queued),
+            active: Arc::new(Semaphore::new(at_once)),
+        })
+    }
 }
 
 /// Accepts connections until `stop` is cancelled, and then waits for running requests, at most as long as PAM
@@ -63,8 +79,8 @@ pub async fn run(
         xpra: Arc::default(),
         gateway: Arc::new(gateway),
         refusals: Arc::default(),
-        queued: Arc::new(Semaphore::new(MAX_QUEUED)),
-        active: Arc::new(Semaphore::new(at_once)),
+        passwords: Lane::new(MAX_QUEUED, at_once),
+        rechecks: Lane::new(MAX_QUEUED / 2, at_once.div_ceil(2)),
         running: TaskTracker::new(),
         stop: stop.clone(),
     };
@@ -192,11 +208,16 @@ impl Service {
         let has_password = question.account_check == AccountCheck::Unspecified;
         let user = runtime::log_name(&question.user);
         let client = runtime::log_name(&question.client);
-        let Ok(_queued) = self.queued.try_acquire() else {
+        let lane = if has_password {
+            &self.passwords
+        } else {
+            &self.rechecks
+        };
+        let Ok(_queued) = lane.queued.try_acquire() else {
             warn!(%user, %client, "too many logins at the same time; one was refused");
             return Some(PamVerdict::Busy.into());
         };
-        let waiting = Arc::clone(&self.active).acquire_owned();
+        let waiting = Arc::clone(&lane.active).acquire_owned();
         let permit = tokio::select! {
             biased;
             () = self.stop.cancelled() => return Some(PamVerdict::Unavailable.into()),
@@ -219,6 +240,16 @@ impl Service {
         let task = self.running.spawn(async move {
             let began = Instant::now();
             let mut answer = conversations.ask(&message).await;
+            if !has_password
+                && answer == PamVerdict::Refused.into()
+                && refusals.directory_knows(&name).await
+            {
+                // The directory may have come back only after the first answer.
+                answer = conversations.ask(&message).await;
+                if answer == PamVerdict::Refused.into() {
+                    answer.refusal = PamRefusal::AccountStep;
+                }
+            }
             drop(active);
             if has_password {
                 refusals.examine(&name, &mut answer).await;
@@ -324,18 +355,6 @@ impl Service {
     }
 }
 
-/// Returns the name of the account that PAM has just accepted. It can differ from what the user has typed.
-async fn account_of(user: &str) -> Option<String> {
-    let user = user.to_owned();
-    let lookup = tokio::task::spawn_blocking(move || User::from_name(&user));
-    let account = tokio::time::timeout(LOOKUP_LIMIT, lookup)
-        .await
-        .ok()?
-        .ok()?
-        .ok()??;
-    Some(account.name)
-}
-
 /// Returns how long after its start a request is refused if PAM has `taken` this time. PAM answers
 /// faster or slower depending on whether the account exists, and clients must not see that.
 fn refusal_delay(taken: Duration) -> Duration {
@@ -357,7 +376,7 @@ async fn disconnected(client_stream: &UnixStream) {
 /// Maximum number of connections. The daemon opens one for each login.
 const MAX_CONNECTIONS: usize = 2048;
 
-/// Maximum number of requests to PAM. The other connections are for proofs that need no password, so
+/// Maximum number of requests with a password. The other connections are for rechecks and proofs, so
 /// that users who have already logged in can continue during a flood of logins.
 const MAX_QUEUED: usize = MAX_CONNECTIONS / 2;
 
@@ -367,9 +386,6 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Requests are refused after this time, or a later whole second. pam_unix waits for one to three
 /// seconds after a wrong password, and only existing accounts have a hash to check.
 const FIRST_REFUSAL: Duration = Duration::from_millis(3500);
-
-/// PAM has just looked up the same account.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Timeout for reads and writes on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -48,7 +48,7 @@ impl AuthIds {
         shared: Arc<SharedState>,
     ) -> Self {
         Self {
-            accounts: AccountChecks::new(pam.clone(), clock.clone()),
+            accounts: AccountChecks::new(pam.clone(), clock.clone(), shared.ended.clone()),
             signers: Signers::new(identity.clone(), clock, &[Role::Auth, Role::Broker]),
             identity,
             pam,

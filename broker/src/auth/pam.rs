@@ -76,18 +76,18 @@ impl Pam {
     }
 
     /// Asks whether the account of a user who has logged in earlier may still be used.
-    pub(super) async fn check_account(
+    pub async fn check_account(
         &self,
         user: &BrokerUser,
         client: Option<IpAddr>,
         account_check: AccountCheck,
-    ) -> Result<PamVerdict, PamError> {
+    ) -> Result<PamAnswer, PamError> {
         let client = client.map_or_else(String::new, |it| it.to_canonical().to_string());
         let question = PamQuestion {
             account_check,
             ..question_about(user, &Secret::default(), &client)
         };
-        Ok(self.send(question, None).await?.verdict)
+        self.send(question, None).await
     }
 
     /// Like [`Self::ask`], but for the user's xpra sessions on this host instead of a proof.

@@ -119,7 +119,7 @@ fn unless_refused(
     match answer.verdict {
         PamVerdict::Refused => Err(match answer.refusal {
             PamRefusal::Unspecified => WhyDenied::Password,
-            PamRefusal::AccountStep => WhyDenied::AccountStep,
+            PamRefusal::AccountStep | PamRefusal::AccountClosed => WhyDenied::AccountStep,
             PamRefusal::DirectoryDown => WhyDenied::DirectoryDown,
         }),
         PamVerdict::PasswordExpired => Err(WhyDenied::Expired),

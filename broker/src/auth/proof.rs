@@ -114,7 +114,9 @@ pub enum WhyDenied {
     /// The account was locked or has expired after the login.
     #[error("the account is closed")]
     Closed,
-    #[error("an operator has ended this login, or its user by a logout or a new password")]
+    #[error(
+        "an operator has ended this login, or a logout, a new password or a closed account has"
+    )]
     Ended,
     /// The ACLs leave the user no profile at this address.
     #[error("no session profile is open to the user")]

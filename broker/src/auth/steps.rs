@@ -37,7 +37,8 @@ impl Authenticator {
                 ];
             }
         };
-        let account = match pam.check_account(user, client, AccountCheck::Broker).await {
+        let answer = pam.check_account(user, client, AccountCheck::Broker).await;
+        let account = match answer.map(|answer| answer.verdict) {
             Ok(PamVerdict::Granted) => Step::Pam.passed("PAM's account step accepts the user"),
             Ok(PamVerdict::PasswordExpired) => {
                 Step::Pam.failed(Code::PasswordExpired, "the password has expired")

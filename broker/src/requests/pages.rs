@@ -275,9 +275,12 @@ impl PageGate {
     }
 
     /// Returns when the login of this AUTHID has been ended.
-    pub async fn withdrawn(&self, authid: &Secret) {
+    pub async fn withdrawn(&self, authid: &Secret, client: IpAddr) {
         if let Ok(auth) = self.backend(&self.settings()).map(|backend| backend.auth) {
-            self.broker.authenticator.withdrawn(&auth, authid).await;
+            self.broker
+                .authenticator
+                .withdrawn(&auth, authid, client)
+                .await;
         }
     }
 

@@ -15,7 +15,7 @@ use broker::auth::authid::{Draft, begin};
 use broker::auth::pam::{Pam, PamError};
 use broker::config::Mechanism;
 use pki::{FarmName, IssueRequest, NodeName, Role};
-use proto::{BrokerUser, LoginProof, PamVerdict, Secret, v1};
+use proto::{AccountCheck, BrokerUser, LoginProof, PamAnswer, PamRefusal, PamVerdict, Secret, v1};
 use tokio::task::JoinSet;
 
 use runtime::Clock;
@@ -349,4 +349,64 @@ fn request_of_a_disconnected_client_is_dropped() {
     site.wait_for_log("the broker has disconnected");
     let log = site.log();
     assert!(!log.contains("gave no valid verdict"), "{log}");
+}
+
+async fn recheck(pam: Pam, user: &str, client: &str) -> PamAnswer {
+    let user = BrokerUser::parse(user).unwrap();
+    let checked = pam.check_account(&user, client.parse().ok(), AccountCheck::Broker);
+    checked.await.unwrap()
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn recheck_tells_how_certain_a_refusal_is_and_keeps_the_failure_counter() {
+    let site = PamSite::start(&["--pam-service", "counting"]);
+    assert_eq!(
+        ask(&site.pam(), "alice", "wrong").await,
+        PamVerdict::Refused
+    );
+    assert!(site.has_failures("alice"));
+    for (user, client, expected) in [
+        ("alice", "10.77.0.20", PamVerdict::Granted.into()),
+        ("alice", "192.0.2.1", PamRefusal::AccountStep.into()),
+        ("locked", "10.77.0.20", PamRefusal::AccountClosed.into()),
+        ("closed", "10.77.0.20", PamRefusal::AccountClosed.into()),
+        // As during an outage of the directory.
+        ("unknown", "10.77.0.20", PamVerdict::Refused.into()),
+    ] {
+        assert_eq!(
+            recheck(site.pam(), user, client).await,
+            expected,
+            "{user} at {client}"
+        );
+    }
+    assert!(site.has_failures("alice"));
+    assert_eq!(
+        ask(&site.pam(), "alice", "pw-alice").await,
+        PamVerdict::Granted
+    );
+    assert!(!site.has_failures("alice"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
+async fn rechecks_that_hang_leave_room_for_passwords() {
+    let site = PamSite::start(&[
+        "--pam-service",
+        "counting",
+        "--conversations",
+        "1",
+        "--deadline",
+        "15",
+    ]);
+    let mut hanging = JoinSet::new();
+    hanging.spawn(recheck(site.pam(), "sleepy", "10.77.0.20"));
+    site.wait_for_sleeper();
+    assert_eq!(
+        ask(&site.pam(), "alice", "pw-alice").await,
+        PamVerdict::Granted
+    );
+    assert!(hanging.try_join_next().is_none());
+    site.terminate();
+    site.wait_for_no_sleepers();
 }

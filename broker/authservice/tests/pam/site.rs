@@ -75,6 +75,11 @@ impl PamSite {
         Pam::new(&self.socket())
     }
 
+    /// Returns whether pam_faillock of the service `counting` has counted a wrong password.
+    pub(crate) fn has_failures(&self, user: &str) -> bool {
+        fs::metadata(self.dir.path().join(user)).unwrap().len() > 0
+    }
+
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap()
     }
@@ -361,6 +366,15 @@ fn write_pam(dir: &Path, services: &Path) {
         script.display()
     );
     fs::write(services.join("slow"), slow).unwrap();
+    let counting = format!(
+        "auth requisite pam_faillock.so preauth dir={0}\nauth sufficient pam_unix.so nodelay\n\
+         auth requisite pam_faillock.so authfail dir={0}\naccount required pam_faillock.so dir={0}\n\
+         account optional pam_exec.so quiet {1}\n@include common-account\n\
+         account required pam_succeed_if.so quiet rhost != 192.0.2.1\n",
+        dir.display(),
+        script.display()
+    );
+    fs::write(services.join("counting"), counting).unwrap();
     // pam_userdb asks for the code.
     let codes = services.with_file_name("codes.db");
     let script = "use DB_File; tie my %codes, 'DB_File', $ARGV[0], O_RDWR|O_CREAT, 0600, $DB_HASH \

@@ -88,7 +88,7 @@ impl UserPage {
         let mut screen = None;
         let mut end = tokio::select! {
             Err(end) = self.show(opening, &mut choice, &mut screen) => end,
-            () = self.gate.withdrawn(&credentials.authid) => NoDesktop::LoggedOut.into(),
+            () = self.gate.withdrawn(&credentials.authid, visit.client) => NoDesktop::LoggedOut.into(),
         };
         if let (Some(mut screen), End::NoDesktop(NoDesktop::LoggedOut)) = (screen, &end) {
             screen.suspend().await;
