@@ -49,6 +49,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".x2go.broker.v1.Relayed.data")
         // For `x2gobrokerctl --json`.
         .type_attribute(".x2go.operator.v1", "#[derive(serde::Serialize)]")
+        .field_attribute(
+            ".x2go.operator.v1.CheckLoginRequest.proof",
+            "#[serde(skip)]",
+        )
         .type_attribute(
             ".x2go.broker.v1.Problem",
             "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]",

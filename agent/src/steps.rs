@@ -127,7 +127,7 @@ impl Steps {
         } = &*self.0;
         let (mut results, of_target, keys, cleaner) = tokio::join!(
             self.of_user(user),
-            timeout(STEP_LIMIT, host::look(move || target.steps())),
+            self.of_target(target),
             sshd.keys_of(user),
             cleaner.step(),
         );
@@ -136,10 +136,16 @@ impl Steps {
             results.insert(0, account::of_outage(&outage));
         }
         results.push(locked(reports).name());
-        results.extend(of_target.ok().flatten().into_iter().flatten());
+        results.extend(of_target);
         results.extend([keys, folders.last_room(), cleaner]);
         results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
         self.unless_skipped(results)
+    }
+
+    /// Runs the steps of a profile, which say nothing about any user.
+    pub(crate) async fn of_target(&self, target: Target) -> Vec<StepResult> {
+        let results = timeout(STEP_LIMIT, host::look(move || target.steps())).await;
+        self.unless_skipped(results.ok().flatten().into_iter().flatten())
     }
 
     /// Reads the settings of sshd while this process can. Root may be the only one.

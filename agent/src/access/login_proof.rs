@@ -16,6 +16,7 @@ pub struct LoginProofs {
     is_required: bool,
     logins: Logins,
     signers: Signers,
+    operators: Signers,
     ended: EndedLogins,
     clock: Clock,
 }
@@ -73,6 +74,7 @@ impl LoginProofs {
             is_required,
             logins,
             ended,
+            operators: Signers::new(identity.clone(), clock.clone(), &[Role::Operator]),
             signers: Signers::new(identity, clock.clone(), &[Role::Auth]),
             clock,
         }
@@ -139,6 +141,13 @@ impl LoginProofs {
         }
     }
 
+    /// Returns whether an operator's certificate has just signed this, for `x2gobrokerctl check-login`.
+    pub(crate) fn is_check_of_operator(&self, proof: &v1::LoginProof) -> bool {
+        let signer = self.operators.learn(&proof.signer);
+        let time = signer.and_then(|signer| signer.verify_check(&proof.token));
+        time.is_ok_and(|time| time.abs_diff(self.now()) <= MAX_SKEW + CHECK_LIFE)
+    }
+
     /// Ends the logins of a user up to a time. A broker can't end future ones.
     pub(crate) fn end(&self, user: &BrokerUser, until: u64) {
         let until = until.min(self.now().saturating_add(MAX_SKEW));
@@ -176,3 +185,6 @@ impl LoginProofs {
         Ok(login)
     }
 }
+
+/// Milliseconds in which `x2gobrokerctl` can try several brokers.
+const CHECK_LIFE: u64 = 60_000;

@@ -1,6 +1,6 @@
 //! Handlers of the RPCs about the steps of a login.
 
-use proto::{Username, v1};
+use proto::{Step, Username, v1};
 use tokio::sync::Semaphore;
 use tonic::Request;
 
@@ -52,15 +52,32 @@ impl AgentService {
         request: Request<v1::CheckLoginRequest>,
     ) -> Result<v1::CheckLoginResponse, ServiceError> {
         let caller = authorise(request.extensions(), Rpc::CheckLogin)?;
-        let v1::CheckLoginRequest { user, target } = request.into_inner();
+        let v1::CheckLoginRequest {
+            user,
+            target,
+            proof,
+        } = request.into_inner();
         let user = Username::parse(&user)?;
         tracing::info!(%user, by = %caller.node, "checking the steps of a login");
-        let steps = self.steps.of_login(&user, target.into()).await;
+        let proof = proof.as_ref();
+        let is_allowed = proof.is_some_and(|proof| self.proofs.is_check_of_operator(proof))
+            || self.proofs.check(&caller, &user, proof).await.is_ok()
+            || self.operator(&caller, proof).await.is_ok();
+        let steps = if is_allowed {
+            self.steps.of_login(&user, target.into()).await
+        } else {
+            let mut steps = vec![Step::Account.unknown(UNPROVEN)];
+            steps.extend(self.steps.of_target(target.into()).await);
+            steps
+        };
         Ok(v1::CheckLoginResponse {
             steps: steps.into_iter().map(Into::into).collect(),
         })
     }
 }
+
+const UNPROVEN: &str =
+    "not checked: this server has no proof that an operator asks; use a current x2gobrokerctl";
 
 /// The permit to look for programs.
 static LOOKING: Semaphore = Semaphore::const_new(1);

@@ -233,3 +233,34 @@ async fn proofs_of_ended_logins_are_refused_also_after_a_restart() {
         server = start_with(&site, &config).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn account_is_checked_only_for_its_user_or_an_operator() {
+    let server = start_strict(|config| config.set("operators", "daemon")).await;
+    let site = &server.site;
+    let signed_by = |role: Role, age: u64| {
+        let identity = site.identity(role.as_str(), "b1").borrow().clone();
+        let now = runtime::milliseconds(Clock::system().since_epoch());
+        identity.sign_check(now - age * 1000).ok()
+    };
+    let rows = [
+        (proof(site, Role::Auth, "alice", 10), true),
+        (proof(site, Role::Auth, "daemon", 10), true),
+        (signed_by(Role::Operator, 0), true),
+        (signed_by(Role::Operator, 600), false),
+        (signed_by(Role::Broker, 0), false),
+        (proof(site, Role::Auth, "bin", 10), false),
+        (None, false),
+    ];
+    for (row, (proof, is_checked)) in rows.into_iter().enumerate() {
+        let request = v1::CheckLoginRequest {
+            user: "alice".to_owned(),
+            target: None,
+            proof,
+        };
+        let answer = server.client(Role::Broker).check_login(request).await;
+        let steps = answer.unwrap().into_inner().steps;
+        let is_refused = steps.iter().any(|step| step.text.contains("no proof"));
+        assert_eq!(!is_refused, is_checked, "row {row}: {steps:?}");
+    }
+}

@@ -9,6 +9,7 @@ use broker::operator_service::{conclusion, step_rows};
 use clap::Args;
 use proto::BrokerUser;
 use proto::operator::CheckLoginRequest;
+use runtime::{Clock, milliseconds};
 
 use crate::farm::{Client, Replicas};
 use crate::output::{render, table};
@@ -32,7 +33,9 @@ pub(crate) struct Options {
 
 /// Prints the steps. Fails if no login would work, for the exit code.
 pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> Result<String> {
+    let identity = replicas.clients.identity.borrow().clone();
     let request = CheckLoginRequest {
+        proof: Some(identity.sign_check(milliseconds(Clock::system().since_epoch()))?),
         user: options.user.to_string(),
         client: options.client.map_or_else(String::new, |it| it.to_string()),
         profile: options.profile.clone().unwrap_or_default(),

@@ -214,6 +214,7 @@ async fn check_login(
         user: field("name"),
         client: field("client"),
         profile: field("profile"),
+        proof: operator.proof.clone(),
     };
     match page.sources.logins.check_login(&request).await {
         Ok(check) => render(&CheckPage {

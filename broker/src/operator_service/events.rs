@@ -36,7 +36,7 @@ pub type SeenEvents = BTreeMap<String, u64>;
 /// Clients of replicas. Their connections stay open, because a handshake costs more than an answer.
 #[derive(Debug)]
 pub struct ReplicaClients {
-    identity: IdentityWatch,
+    pub identity: IdentityWatch,
     clients: Mutex<HashMap<SocketAddr, OperatorClient<Channel>>>,
 }
 

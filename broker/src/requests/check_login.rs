@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::operator::{CheckLoginRequest, CheckLoginResponse, ProfileCheck, ServerCheck};
-use proto::v1::LoginTarget;
+use proto::v1::{LoginProof, LoginTarget};
 use proto::{BrokerUser, Code, NodeId, Readiness, Step, StepResult, Username};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -57,8 +57,14 @@ impl LoginChecker for Broker {
         let of_profiles = async {
             match &account {
                 Some(account) => {
-                    self.check_profiles(backend, &profiles, &user, account, client)
-                        .await
+                    self.check_profiles(
+                        backend,
+                        &profiles,
+                        (&user, account),
+                        client,
+                        request.proof.as_ref(),
+                    )
+                    .await
                 }
                 None => Vec::new(),
             }
@@ -116,9 +122,9 @@ impl Broker {
         &self,
         backend: &Backend,
         profiles: &[&SessionProfile],
-        user: &BrokerUser,
-        account: &Username,
+        (user, account): (&BrokerUser, &Username),
         client: Option<IpAddr>,
+        proof: Option<&LoginProof>,
     ) -> Vec<ProfileCheck> {
         let address = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         let access = Access::load_all(&self.directory, user, address, backend).await;
@@ -155,7 +161,7 @@ impl Broker {
         }
         let servers = planned.iter().flat_map(|plan| &plan.servers);
         let questions = servers.filter_map(|(_, question)| question.as_ref());
-        let answers = ask_agents(&view, questions).await;
+        let answers = ask_agents(&view, questions, proof).await;
         let checks = planned.into_iter().map(|plan| plan.finish(&view, &answers));
         checks.collect()
     }
@@ -190,6 +196,7 @@ impl Plan<'_> {
 async fn ask_agents<'a>(
     view: &FarmView,
     questions: impl Iterator<Item = &'a Question>,
+    proof: Option<&LoginProof>,
 ) -> HashMap<Question, Vec<StepResult>> {
     let deadline = Instant::now() + LIMIT;
     let permits = Arc::new(Semaphore::new(MAX_CALLS));
@@ -200,13 +207,15 @@ async fn ask_agents<'a>(
         if answers.insert(question.clone(), late).is_none()
             && let Some(link) = view.link(&question.0)
         {
-            let link = link.clone();
+            let (link, proof) = (link.clone(), proof.cloned());
             let question = question.clone();
             let permits = Arc::clone(&permits);
             calls.spawn(async move {
                 let _permit = permits.acquire().await;
                 let (_, account, target) = &question;
-                let steps = link.check_login(account, target.clone(), LIMIT).await;
+                let steps = link
+                    .check_login(account, target.clone(), proof.as_ref(), LIMIT)
+                    .await;
                 (question, steps)
             });
         }

@@ -81,15 +81,35 @@ impl Identity {
             self.sign(CONTEXT, message)
                 .map(|signature| signature.to_vec())
         })?;
+        Ok(self.as_signer_of(token))
+    }
+
+    /// Signs the statement that this member asks for a check of a login. `now` is in milliseconds since 1970.
+    pub fn sign_check(&self, now: u64) -> Result<v1::LoginProof, SignStatementError> {
+        let time = now.to_be_bytes();
+        let signature = self.sign(CHECK_CONTEXT, &time)?;
+        Ok(self.as_signer_of([&time[..], &signature].concat()))
+    }
+
+    fn as_signer_of(&self, token: Vec<u8>) -> v1::LoginProof {
         let signer = self.chain().first().map(|leaf| leaf.to_vec());
-        Ok(v1::LoginProof {
+        v1::LoginProof {
             token,
             signer: signer.unwrap_or_default(),
-        })
+        }
     }
 }
 
 impl TrustedLeaf {
+    /// Returns when this member has signed a token with [`Identity::sign_check`].
+    pub fn verify_check(&self, token: &[u8]) -> Result<u64, VerifyStatementError> {
+        let (time, signature) = token
+            .split_first_chunk()
+            .ok_or(VerifyStatementError::Signature)?;
+        self.verify(CHECK_CONTEXT, time, signature)?;
+        Ok(u64::from_be_bytes(*time))
+    }
+
     /// Returns the claims of a proof of a login that this member has signed.
     pub fn verify_login(&self, token: &[u8]) -> Result<LoginProof, VerifyStatementError> {
         LoginProof::read(token, |message, signature| {
@@ -101,6 +121,7 @@ impl TrustedLeaf {
 
 /// Separates the signatures from others with the same key.
 const CONTEXT: &str = "login";
+const CHECK_CONTEXT: &str = "check-login";
 
 /// Clients can't fill this: it holds only certificates that the CA has issued for these roles, and a
 /// farm has far fewer of them.

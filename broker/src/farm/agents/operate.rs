@@ -133,11 +133,13 @@ impl AgentLink {
         &self,
         user: &Username,
         target: LoginTarget,
+        proof: Option<&LoginProof>,
         limit: Duration,
     ) -> Result<Vec<StepResult>, AskError> {
         let request = CheckLoginRequest {
             user: user.as_str().to_owned(),
             target: Some(target),
+            proof: proof.cloned(),
         };
         let answer = self
             .answer(limit, self.client().check_login(request))

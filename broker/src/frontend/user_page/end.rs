@@ -82,7 +82,12 @@ impl End {
             command: desktop.options.command.clone(),
         };
         let results = agent
-            .check_login(&desktop.account, target, CHECK_LIMIT)
+            .check_login(
+                &desktop.account,
+                target,
+                desktop.proof.as_ref(),
+                CHECK_LIMIT,
+            )
             .await;
         // A problem with keys is only a warning, since other clients can use a password.
         let stops = |result: &StepResult| {
