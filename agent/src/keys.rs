@@ -61,6 +61,8 @@ pub struct Holder {
     pub account: Username,
     /// The key ends with it.
     pub login: Login,
+    /// Whether PAM may create a missing home. Not for a user whom sshd refuses.
+    pub may_get_home: bool,
 }
 
 /// How keys get to sshd.

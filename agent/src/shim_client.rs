@@ -110,11 +110,16 @@ impl ShimClient {
             .map(drop)
     }
 
-    /// Adds a line to a user's key file. Before the first login, PAM may have to create the home.
+    /// Adds a line to a user's key file.
     pub async fn add_key(&self, edit: KeyEdit) -> Result<(), ShimError> {
-        match self.edit_file(&self.additions, "addauthkey", &edit).await {
+        self.edit_file(&self.additions, "addauthkey", &edit).await
+    }
+
+    /// Like [`Self::add_key`]. Before the first login, PAM may have to create the home.
+    pub async fn add_key_or_create_home(&self, edit: KeyEdit) -> Result<(), ShimError> {
+        match self.add_key(edit.clone()).await {
             Err(error) if error.is_about_key_file() && self.creates_home(&edit.user).await => {
-                self.edit_file(&self.additions, "addauthkey", &edit).await
+                self.add_key(edit).await
             }
             added => added,
         }

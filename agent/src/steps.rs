@@ -110,6 +110,23 @@ impl Steps {
         is_certain.then_some(failure)
     }
 
+    /// Returns whether the rules of sshd are known to exclude a user. Unlike [`Self::refusal_of_sshd`], this counts as no login.
+    pub(crate) async fn is_excluded_by_sshd(&self, user: &Username) -> bool {
+        if !self.0.are_needed {
+            return false;
+        }
+        let checked = timeout(ADMISSION_LIMIT, self.quickly_of_user(user)).await;
+        let failure = checked
+            .ok()
+            .and_then(|(_, results)| self.first_failure(results));
+        failure.is_some_and(|failure| failure.has_code(&Code::SshdRefuses))
+    }
+
+    /// Returns whether sshd is known to accept the temporary keys of no user. Blocks briefly.
+    pub(crate) fn sshd_ignores_keys(&self) -> bool {
+        !self.0.skipped.contains(&Step::Keys) && self.0.sshd.ignores_keys()
+    }
+
     /// Runs all steps for one user, in their order.
     pub(crate) async fn of_login(&self, user: &Username, target: Target) -> Vec<StepResult> {
         if !self.0.are_needed {

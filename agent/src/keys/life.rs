@@ -41,7 +41,7 @@ impl Keys {
         holder: Holder,
         login: oneshot::Sender<KeyOutcome>,
     ) {
-        let addition = self.add_line(&key, &login).await;
+        let addition = self.add_line(&key, &holder, &login).await;
         if is_used(login, addition.outcome) {
             self.wait_for_end(&key, &holder.login).await;
         }
@@ -118,7 +118,12 @@ impl Keys {
     }
 
     /// Adds the line of a key to its file, unless the login has given up.
-    async fn add_line(&self, key: &Key, login: &oneshot::Sender<KeyOutcome>) -> Addition {
+    async fn add_line(
+        &self,
+        key: &Key,
+        holder: &Holder,
+        login: &oneshot::Sender<KeyOutcome>,
+    ) -> Addition {
         let user = &key.edit.user;
         let mark = key.mark();
         if let Err(error) = self.save().await {
@@ -130,7 +135,13 @@ impl Keys {
             tracing::warn!(%user, mark, "temporary key not added: the login gave up");
             return Addition::ended(KeyOutcome::Failed);
         }
-        match self.0.shim.add_key(key.edit.clone()).await {
+        let (shim, edit) = (&self.0.shim, key.edit.clone());
+        let added = if holder.may_get_home {
+            shim.add_key_or_create_home(edit).await
+        } else {
+            shim.add_key(edit).await
+        };
+        match added {
             Ok(()) => {
                 tracing::info!(%user, mark, "temporary key added");
                 key.is_added.store(true, Ordering::SeqCst);

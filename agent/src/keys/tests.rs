@@ -163,6 +163,7 @@ fn holder(account: &str, logged_in: &str) -> Holder {
     Holder {
         account: user(account),
         login: Login::of_user(logged_in, 10),
+        may_get_home: true,
     }
 }
 

@@ -134,6 +134,7 @@ impl AgentService {
                 let holder = Holder {
                     account: user.clone(),
                     login: self.proofs.login_of(&caller, &user, proof.as_ref()),
+                    may_get_home: !self.steps.is_excluded_by_sshd(&user).await,
                 };
                 self.keys.grant(holder, grant).await
             }
