@@ -129,7 +129,7 @@ impl App {
             Handle::current(),
         );
         let (found_host_key, browser_host_key) = tokio::sync::watch::channel(None);
-        let checks = check::of_agent(&server, found_host_key);
+        let checks = check::of_agent(&server, steps.clone(), found_host_key);
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());
         rest.add("checks", checking);
         rest.add(

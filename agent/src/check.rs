@@ -85,11 +85,12 @@ const CHECKS: [(&str, Check); 8] = [
 /// Returns the checks of the running agent, with its rights and its network. They also update `browser_host_key`.
 pub(crate) fn of_agent(
     server: &Server,
+    steps: Steps,
     browser_host_key: watch::Sender<Option<PublicKey>>,
 ) -> Checks {
     let mut checks = Checks::default();
     checks.add("browsers", Schedule::INSTANT, move || {
-        browsers::publish(&browser_host_key);
+        browsers::publish(&steps, &browser_host_key);
         Vec::new()
     });
     for (name, check) in CHECKS.into_iter().chain([("sshd", sshd as Check)]) {

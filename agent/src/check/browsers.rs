@@ -7,12 +7,13 @@ use tokio::sync::watch;
 use tracing::info;
 
 use crate::screen::missing_program;
+use crate::steps::Steps;
 
 /// Publishes the key of sshd if this server has all that browsers need, and otherwise None. Blocks.
 ///
 /// Only brokers know whether users want browsers, so they report the problem.
-pub(super) fn publish(host_key: &watch::Sender<Option<PublicKey>>) {
-    let found = look_up();
+pub(super) fn publish(steps: &Steps, host_key: &watch::Sender<Option<PublicKey>>) {
+    let found = look_up(steps);
     let key = found.as_ref().ok().cloned();
     let has_changed = *host_key.borrow() != key;
     if has_changed {
@@ -21,10 +22,13 @@ pub(super) fn publish(host_key: &watch::Sender<Option<PublicKey>>) {
     }
 }
 
-/// Returns the key of sshd, or the first file that is missing.
-fn look_up() -> Result<PublicKey, &'static str> {
+/// Returns the key of sshd, or the first thing that is missing.
+fn look_up(steps: &Steps) -> Result<PublicKey, &'static str> {
     if let Some(missing) = missing_program() {
         return Err(missing);
+    }
+    if steps.sshd_ignores_keys() {
+        return Err("an sshd that accepts temporary keys");
     }
     let line = fs::read_to_string(HOST_KEY).or(Err(HOST_KEY))?;
     PublicKey::parse(line.trim()).or(Err(HOST_KEY))

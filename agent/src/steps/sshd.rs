@@ -126,6 +126,15 @@ impl Sshd {
             .unwrap_or_else(|| Step::Keys.unknown(UNKNOWN))
     }
 
+    /// A broker's first request tells which file it uses.
+    pub(super) fn ignores_keys(&self) -> bool {
+        self.unconditional().is_some_and(|rules| {
+            let unfound = sshd_settings::unfound_keys(rules.as_str(), self.keys, &self.key_files());
+            rules.against_keys().is_some()
+                || unfound.is_some_and(|problem| problem.code == Code::KeysUnread)
+        })
+    }
+
     pub(super) async fn keys_of(&self, user: &Username) -> StepResult {
         let requested = self.key_files();
         if requested.is_empty() {
