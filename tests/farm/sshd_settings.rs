@@ -2,7 +2,9 @@
 
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan, SERVICE};
 
-use crate::units::run;
+use tests::wait::{Progress, wait_until};
+
+use crate::units::{install_units, run};
 
 const SERVER: HostName = HostName::server(1);
 
@@ -89,6 +91,53 @@ fn sshd_with_closed_files_or_without_a_directory_gets_advice_that_works() {
     run(server, &format!("{edit}; systemctl reload ssh"));
     log_in(lab).unwrap();
     assert_eq!(set_up(server, "files"), "");
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn changes_in_files_of_root_reach_the_agent_and_our_file() {
+    let lab = &lab_with_key();
+    install_units(lab, SERVER);
+    let server = &lab.boot(SERVER).unwrap();
+    run(server, START);
+    set_up(server, "files");
+    run(server, &AGENT_WITH_KEYS.replace("ACCOUNT", SERVICE));
+    run(server, "systemctl start x2gobroker-sshd-settings.path");
+    let write =
+        |line: &str| format!("umask 077; echo '{line}' >/etc/ssh/sshd_config.d/50-site.conf");
+    let wait_for = |script: &str, expected: &str| {
+        wait_until(|| {
+            let found = run(server, &format!("{script} 2>&1 || true"));
+            Progress::when(found.contains(expected), || {
+                found + &server.journal("x2gobroker-sshd-settings").unwrap()
+            })
+        });
+    };
+
+    run(server, &write("AllowTcpForwarding no"));
+    let check = format!("runuser -u {SERVICE} -- x2gobroker-agentd --check");
+    wait_for(&check, "which X2Go does not work with");
+
+    run(server, &write("AuthorizedKeysFile .ssh/new_keys"));
+    wait_for(
+        "sshd -T",
+        "authorizedkeysfile .ssh/new_keys %h/.x2go/authorized_keys\n",
+    );
+    log_in(lab).unwrap();
+
+    // The running sshd must get the result, even if it is reloaded before our file has changed.
+    run(
+        server,
+        &format!(
+            "{}; systemctl reload ssh",
+            write("AuthorizedKeysFile /etc/ssh/keys/%u")
+        ),
+    );
+    wait_until(|| {
+        Progress::when(log_in(lab).is_err(), || {
+            server.journal("x2gobroker-sshd-settings").unwrap()
+        })
+    });
 }
 
 #[test]

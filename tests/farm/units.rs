@@ -17,7 +17,7 @@ const AUTHSERVICE: &str = "x2gobroker-authservice.service";
 const AGENT: &str = "x2gobroker-agentd.service";
 const TASKS: &str = "x2gobroker-task.socket";
 const GATEWAY: &str = "x2gobroker-gateway.service";
-const UNITS: [&str; 11] = [
+const UNITS: [&str; 13] = [
     DAEMON,
     AUTHSERVICE,
     AGENT,
@@ -25,6 +25,8 @@ const UNITS: [&str; 11] = [
     "x2gobroker-loadchecker.service",
     "x2gobroker-daemon.socket",
     "x2gobroker-loadchecker.socket",
+    "x2gobroker-sshd-settings.path",
+    "x2gobroker-sshd-settings.service",
     TASKS,
     "x2gobroker-task@.service",
     "x2gobroker-xpra.socket",

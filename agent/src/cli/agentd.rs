@@ -50,10 +50,13 @@ pub struct Cli {
     times: u32,
     /// Configure sshd to accept temporary keys, and exit. Writes
     /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; existing keys remain valid. If sshd
-    /// rejects the new configuration, nothing is changed. Run this again after changing where sshd
-    /// looks for authorized keys.
+    /// rejects the new configuration, nothing is changed.
     #[arg(long, conflicts_with = "check")]
     set_up_sshd: bool,
+    /// Adapt that file to the current sshd settings, save these for the agent, and exit. Used by
+    /// x2gobroker-sshd-settings.service whenever the settings change.
+    #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
+    follow_sshd: bool,
     /// Print the effective configuration, including defaults that do not depend on the host, and
     /// exit.
     #[arg(long, conflicts_with = "check")]
@@ -86,6 +89,10 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
     if cli.set_up_sshd {
         let (raw, _warnings) = RawConfig::read(&cli.config)?;
         return process::block_on(sshd_settings::set_up(raw.keys, &raw.state_directory));
+    }
+    if cli.follow_sshd {
+        let (raw, _warnings) = RawConfig::read(&cli.config)?;
+        return process::block_on(sshd_settings::follow(raw.keys));
     }
     if cli.json {
         print_json(&check(cli).unwrap_or_else(|error| unchecked(&error)))?;

@@ -6,10 +6,11 @@
 //! still type their passwords.
 
 mod printed;
+mod saved;
 mod written;
 
-use std::fs::{self, DirBuilder};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -22,20 +23,53 @@ use runtime::program::run;
 use super::KeysMode;
 use super::requested::requested_files;
 use super::socket::HELPER_ACCOUNT;
-pub(crate) use printed::print;
-use printed::{HELPER, OWN_FILE, RUN_LIMIT, Settings, added_files, can_be_named};
+use printed::{
+    HELPER, OWN_FILE, RUN_LIMIT, Settings, added_files, can_be_named, create_run_directory,
+};
 use written::Written;
 
 /// Makes sshd find temporary keys in addition to those of the operator's present settings. Returns what was done, for
 /// the operator. If sshd does not accept the result, nothing changes.
 pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Result<String> {
+    update_own_file(mode, requested_files(state_directory), || true).await
+}
+
+/// Runs as root whenever the files of sshd change. Keeps our file in line with the operator's settings, and saves all
+/// settings for the agent. Returns what was done.
+pub(crate) async fn follow(mode: KeysMode) -> anyhow::Result<String> {
+    let mut outcome = Ok(String::new());
+    // systemd does not report a change during this run.
+    for _ in 0..MAX_ROUNDS {
+        let written = Written::read(Path::new(OWN_FILE));
+        if written.hidden().is_some() {
+            let edited = written.paths().filter_map(changed_at).max();
+            // The operator decides when sshd gets the change, but may have been faster than this unit.
+            let was_reloaded = || changed_at(Path::new(PID_FILE)) >= edited;
+            // Without the files that the agent names: it must not choose where sshd looks for keys.
+            outcome = update_own_file(mode, Vec::new(), was_reloaded).await;
+        }
+        saved::store().await?;
+        if Written::read(Path::new(OWN_FILE)).all_text() == written.all_text() {
+            break;
+        }
+    }
+    outcome
+}
+
+fn changed_at(path: &Path) -> Option<(i64, i64)> {
+    let metadata = path.metadata().ok()?;
+    Some((metadata.ctime(), metadata.ctime_nsec()))
+}
+
+async fn update_own_file(
+    mode: KeysMode,
+    requested: Vec<KeyFile>,
+    needs_reload: impl FnOnce() -> bool,
+) -> anyhow::Result<String> {
     let before = read_optional(Path::new(OWN_FILE))?;
     // The list of requested files begins anew when the agent starts.
     let mut files: Vec<KeyFile> = added_files(&before).flat_map(KeyFile::parse).collect();
-    for file in requested_files(state_directory)
-        .into_iter()
-        .chain([KeyFile::default()])
-    {
+    for file in requested.into_iter().chain([KeyFile::default()]) {
         if !files.contains(&file) {
             files.push(file);
         }
@@ -50,7 +84,9 @@ pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Re
     let after = read_optional(Path::new(OWN_FILE))?;
     let mut report = String::new();
     if after != before {
-        reload().await?;
+        if needs_reload() {
+            reload().await?;
+        }
         report = if after.is_empty() {
             format!("Removed {OWN_FILE}\n")
         } else {
@@ -72,8 +108,7 @@ pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Re
 async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<anyhow::Result<()>> {
     // sshd tells the operator's values only while ours don't hide them. A running one notices nothing.
     replace_own_file("")?;
-    // Debian's sshd tells nothing without this directory, which exists only while its service runs.
-    let _or_not_needed = DirBuilder::new().mode(0o755).create("/run/sshd");
+    create_run_directory();
     let lines = match Settings::read().await?.additions(mode, wanted) {
         Ok(lines) if !lines.is_empty() => lines,
         nothing_to_write => return Ok(nothing_to_write.map(drop)),
@@ -176,8 +211,7 @@ async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -
         {
             Some(Problem::new(Code::SshdUnknown, format!("{error:#}")))
         }
-        // Some settings can be in files that only root can read, such as those of cloud-init. Then only
-        // `--check` finds the problem.
+        // Without systemd, nothing saves the settings in files that only root can read.
         Err(error) => {
             let error = format!("{error:#}");
             tracing::debug!(error, "sshd does not tell its settings");
@@ -186,8 +220,20 @@ async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -
     }
 }
 
-/// Returns a note if this process can't read all settings of sshd.
+/// Returns the settings of sshd, in general or for a user. `own_key` is a private key of the agent.
+pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow::Result<String> {
+    match printed::print(own_key, user).await {
+        // Some files can be only for root, such as those of cloud-init.
+        Err(error) if user.is_none() && !geteuid().is_root() => saved::read().ok_or(error),
+        printed => printed,
+    }
+}
+
+/// Returns a note if this process can't find out all settings of sshd.
 pub(crate) fn unreadable() -> Option<String> {
+    if saved::read().is_some_and(|saved| !saved::has_blocks(&saved)) {
+        return None;
+    }
     let written = Written::read(Path::new(OWN_FILE));
     Some(format!(
         "the running agent can't read {}, so only doctor on this server checks the settings of sshd; to change \
@@ -196,9 +242,11 @@ pub(crate) fn unreadable() -> Option<String> {
     ))
 }
 
-/// Returns the content of the files of sshd that this process can read.
+/// Returns the content of the files of sshd. What root has saved stands for those that this process can't read.
 pub(crate) fn as_written() -> String {
-    Written::read(Path::new(OWN_FILE)).all_text()
+    let written = Written::read(Path::new(OWN_FILE));
+    let saved = written.forbidden().and_then(|_| saved::read());
+    written.all_text() + &saved.unwrap_or_default()
 }
 
 /// Returns a problem if sshd does not find the requested keys with the settings that it has printed.
@@ -234,5 +282,10 @@ fn unnamed_file(file: &KeyFile) -> Problem {
     Problem::new(Code::KeysFileInvalid, text)
 }
 
+/// sshd writes it at each start and reload.
+const PID_FILE: &str = "/run/sshd.pid";
+/// A change of our file takes a second round.
+const MAX_ROUNDS: usize = 5;
+
 const TITLE: &str = "# Written by x2gobroker-agentd --set-up-sshd, for temporary keys of the X2Go session \
-                     broker.\n# sshd uses these values, not those of later files. After you change those, run that command again.\n";
+                     broker.\n# sshd uses these values, not those of later files. While the agent runs, this file follows your changes to those.\n";

@@ -1,5 +1,7 @@
 //! The settings of sshd that concern keys, and the lines that add temporary keys to them.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -27,7 +29,7 @@ pub(super) struct Settings {
 
 /// Returns the settings of sshd, in general or for a user. sshd needs a host key for that. Only root can read those of
 /// this host, so others name a key of their own.
-pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow::Result<String> {
+pub(super) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow::Result<String> {
     // sshd would silently leave out the files in this directory.
     let included = directory_of(Path::new(OWN_FILE));
     ensure!(
@@ -43,6 +45,11 @@ pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow:
     run(SSHD, &arguments, Stdio::null(), RUN_LIMIT)
         .await
         .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))
+}
+
+/// Debian's sshd tells nothing without this directory, which exists only while its service runs.
+pub(super) fn create_run_directory() {
+    let _or_not_needed = DirBuilder::new().mode(0o755).create("/run/sshd");
 }
 
 /// Returns whether a file or directory exists that this process may not read.

@@ -42,6 +42,14 @@ impl Written {
         self.forbidden.as_deref()
     }
 
+    /// Returns the operator's files, and the directory, which changes when one is removed.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
+        let files = self.files.iter().map(|(path, _)| path.as_path());
+        files
+            .filter(|path| *path != self.own)
+            .chain(self.own.parent())
+    }
+
     pub(super) fn all_text(&self) -> String {
         self.files
             .iter()
