@@ -142,12 +142,17 @@ fn mesh_certificate(host: &Host) -> Option<Problem> {
 
 fn https_certificate(host: &Host) -> Option<Problem> {
     let https = host.config.http.https.as_ref()?;
+    unusable_https_files(&host.config).or_else(|| expiry(&https.certificate, &host.clock).ok()?)
+}
+
+pub(crate) fn unusable_https_files(config: &Config) -> Option<Problem> {
+    let https = config.http.https.as_ref()?;
     let path = &https.certificate;
     let usable = pki::https_server_config(path, &https.key);
-    let checked = usable.and_then(|_config| expiry(path, &host.clock));
-    checked.unwrap_or_else(|error| {
-        Some(Problem::new(Code::WebCertificateUnusable, chain_text(&error)).in_file(path))
-    })
+    let error = usable
+        .and_then(|_config| pki::https_certificate_validity(path))
+        .err()?;
+    Some(Problem::new(Code::WebCertificateUnusable, chain_text(&error)).in_file(path))
 }
 
 /// The gateway has no connection on which it could report this. The key is not checked, since only the

@@ -132,6 +132,11 @@ x2gobroker-setup --withdraw-exposed-key || :
 # The authservice must not stop before the broker has answered its last clients. They would read "Access denied".
 was_active=
 if [ $1 -gt 1 ] && systemctl is-active --quiet x2gobroker-daemon.service; then
+    if ! x2gobroker check-config --start-only; then
+        echo "The broker is not restarted. Correct these errors, and run:" \
+            "systemctl try-restart x2gobroker-authservice x2gobroker-gateway x2gobroker-daemon" >&2
+        exit 0
+    fi
     was_active=yes
     systemctl stop x2gobroker-daemon.service 2>/dev/null || :
 fi
@@ -153,6 +158,15 @@ for event in post-start pre-resume post-resume; do
         mkdir -p "$hooks" && ln -s /usr/lib/x2go/extensions/$event.d/%{wake_hook} "$hooks" || :
     fi
 done
+settings=/etc/ssh/sshd_config.d/01-x2gobroker.conf
+if [ -e $settings.removed ]; then
+    rm $settings.removed
+    x2gobroker-agentd --set-up-sshd || :
+fi
+if [ -e /etc/x2go/x2gobroker-agentd.toml ] && ! x2gobroker-agentd --show-config >/dev/null; then
+    echo "The agent is not restarted. Correct the error, and run: systemctl try-restart x2gobroker-agentd" >&2
+    exit 0
+fi
 %restart_units x2gobroker-agentd.service
 
 %preun agent
@@ -165,7 +179,8 @@ fi
 # sshd would run a program that no longer exists.
 settings=/etc/ssh/sshd_config.d/01-x2gobroker.conf
 if [ $1 -eq 0 ] && [ -e $settings ]; then
-    rm $settings
+    # The next installation takes this as the sign to set sshd up again.
+    mv $settings $settings.removed
     systemctl try-reload-or-restart sshd || :
 fi
 

@@ -76,7 +76,46 @@ pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path, mate: Mate) {
     assert_healthy(&server);
 
     // Here, because installing hosts for another test would take minutes.
+    check_package_scripts(&first, &server);
     keys_and_tokens::check_life_cycle(&first, &server);
+}
+
+/// An update leaves a service running that would not start again, and a reinstallation restores what a removal has undone.
+fn check_package_scripts(first: &Booted<'_>, server: &Booted<'_>) {
+    for (host, package, unit, file) in [
+        (first, "daemon", "daemon", "x2gobroker.conf"),
+        (server, "agent", "agentd", "x2gobroker-agentd.toml"),
+    ] {
+        let pid = || {
+            shell(
+                host,
+                &format!("systemctl show --property MainPID x2gobroker-{unit}"),
+            )
+        };
+        let before = pid();
+        shell(host, &format!("echo nonsense >>/etc/x2go/{file}"));
+        let printed = shell(
+            host,
+            &format!("! apt-get reinstall --yes x2gobroker-{package} 2>&1"),
+        );
+        assert!(
+            printed.contains("is not restarted") && printed.contains(file),
+            "{printed}"
+        );
+        assert_eq!(pid(), before);
+        shell(
+            host,
+            &format!("sed -i '$d' /etc/x2go/{file}; dpkg --configure x2gobroker-{package}"),
+        );
+        assert_ne!(pid(), before);
+    }
+    let settings = || shell(server, "sshd -T | grep ^authorizedkeys");
+    let before = settings();
+    shell(server, "dpkg --remove x2gobroker-agent");
+    assert_ne!(settings(), before);
+    shell(server, "apt-get install --yes x2gobroker-agent");
+    assert_eq!(settings(), before);
+    wait_until_ready(first, "s1");
 }
 
 #[track_caller]

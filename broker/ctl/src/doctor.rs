@@ -71,7 +71,8 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
         members.load_identity()?;
     }
     if is_broker {
-        let mut found = check::problems(&origin, Path::new(check::DEFAULT_FILES), false)?;
+        let mut found =
+            check::files_and_host(&origin, Path::new(check::DEFAULT_FILES), false)?.problems;
         found.retain(|problem| !problem.is_note());
         problems.extend(found);
     }

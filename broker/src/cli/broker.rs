@@ -56,6 +56,11 @@ enum Command {
         #[arg(long)]
         files_only: bool,
 
+        /// Report only errors that keep the broker from starting. Package updates check this before
+        /// they stop a running broker.
+        #[arg(long, conflicts_with = "files_only")]
+        start_only: bool,
+
         /// Directory containing the init script settings.
         #[arg(long, value_name = "DIR", default_value = check::DEFAULT_FILES)]
         default_files: PathBuf,
@@ -84,30 +89,34 @@ pub fn broker() -> ExitCode {
         Some(Command::CheckConfig {
             json,
             files_only,
+            start_only,
             default_files,
         }) => {
             let _log = Log::start("error");
             let origin = origin(&sources, options.bind.as_deref(), options.debug);
-            let problems = origin.and_then(|origin| {
-                if !json {
-                    print(&check::audiences(&origin, &default_files))?;
-                }
-                if files_only {
-                    check::problems_in_files(&origin, &default_files)
+            let found = origin.and_then(|origin| {
+                if start_only {
+                    Ok(check::start(&origin))
+                } else if files_only {
+                    check::files(&origin, &default_files)
                 } else {
-                    check::problems(&origin, &default_files, sources.config_file.is_some())
+                    check::files_and_host(&origin, &default_files, sources.config_file.is_some())
                 }
             });
-            end_service(problems.and_then(|problems| report(&problems, json)))
+            end_service(found.and_then(|found| report(&found, json)))
         }
         // The options are wrong in SSH mode, too. This prints the reason.
         None => ssh::ssh(),
     }
 }
 
-fn report(problems: &[Problem], json: bool) -> Result<ExitCode> {
-    let format = if json { check::json } else { check::text };
-    print(&format(problems))?;
+fn report(found: &check::Findings, json: bool) -> Result<ExitCode> {
+    let problems = &found.problems;
+    print(&if json {
+        check::json(problems)
+    } else {
+        found.audiences() + &check::text(problems)
+    })?;
     Ok(if problems.iter().all(Problem::is_note) {
         ExitCode::SUCCESS
     } else {

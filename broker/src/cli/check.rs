@@ -14,18 +14,27 @@ use crate::checks::{self, Host};
 use crate::config::load::Origin;
 use crate::ini::Problem;
 use crate::live_config::listed_names;
+use crate::profiles::SessionProfiles;
 
-/// Returns all problems in the files of the configuration, also if they are for another host.
-pub(super) fn problems_in_files(origin: &Origin, default_files: &Path) -> Result<Vec<Problem>> {
+/// The result of a check.
+#[derive(Debug, Default)]
+pub struct Findings {
+    pub problems: Vec<Problem>,
+    /// The profiles of each broker.
+    profiles: Vec<SessionProfiles>,
+}
+
+/// Checks the files of the configuration, also if they are for another host.
+pub(super) fn files(origin: &Origin, default_files: &Path) -> Result<Findings> {
     with_small_runtime(|runtime| in_files(origin, default_files, runtime.handle()))
 }
 
-/// Also returns all that would keep a replica on this host from starting or its users from logging in.
+/// Also finds all that would keep a replica on this host from starting or its users from logging in.
 /// Checks with the rights of the daemon. Only files of a draft are read with those of the caller: it can be in
 /// a folder of root.
-pub fn problems(origin: &Origin, default_files: &Path, is_draft: bool) -> Result<Vec<Problem>> {
+pub fn files_and_host(origin: &Origin, default_files: &Path, is_draft: bool) -> Result<Findings> {
     let Ok((config, _)) = origin.read() else {
-        return problems_in_files(origin, default_files);
+        return files(origin, default_files);
     };
     let user = config.process.user.clone();
     with_small_runtime(|runtime| {
@@ -36,44 +45,76 @@ pub fn problems(origin: &Origin, default_files: &Path, is_draft: bool) -> Result
             runtime: runtime.handle().clone(),
         };
         let files = || in_files(origin, default_files, &host.runtime);
-        let mut problems = if is_draft {
+        let mut found = if is_draft {
             files()
         } else {
             as_daemon(&user, files)
         };
-        problems.extend(as_daemon(&user, || checks::problems(&host)));
+        found
+            .problems
+            .extend(as_daemon(&user, || checks::problems(&host)));
         // Services can share a certificate.
-        problems.dedup();
-        problems
+        found.problems.dedup();
+        found
     })
 }
 
-fn in_files(origin: &Origin, default_files: &Path, runtime: &Handle) -> Vec<Problem> {
+/// Finds only the errors with which a broker does not start. It starts with invalid profiles.
+pub(super) fn start(origin: &Origin) -> Findings {
+    let errors = || {
+        let (config, _) = origin.read()?;
+        for named in &config.brokers {
+            let config_file = named.config_file.clone();
+            Origin {
+                config_file,
+                ..origin.clone()
+            }
+            .read()?;
+        }
+        Ok(Vec::from_iter(checks::unusable_https_files(&config)))
+    };
+    let mut problems = match origin.read() {
+        Ok((config, _)) => {
+            as_daemon(&config.process.user, errors).unwrap_or_else(|found: Vec<Problem>| found)
+        }
+        Err(found) => found,
+    };
+    problems.retain(Problem::is_error);
+    Findings {
+        problems,
+        profiles: Vec::new(),
+    }
+}
+
+fn in_files(origin: &Origin, default_files: &Path, runtime: &Handle) -> Findings {
     let (brokers, mut problems) = origin.inspect(default_files);
     for (config, profiles) in &brokers {
         problems.extend(runtime.block_on(listed_names::problems(config, profiles)));
     }
     problems.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
     problems.dedup();
-    problems
+    Findings {
+        problems,
+        profiles: brokers.into_iter().map(|(_, profiles)| profiles).collect(),
+    }
 }
 
-/// Returns a line for each profile that says who gets it.
-pub(super) fn audiences(origin: &Origin, default_files: &Path) -> String {
-    let (brokers, _problems) = origin.inspect(default_files);
-    let profiles = brokers.iter().flat_map(|(_, profiles)| profiles.iter());
-    let mut lines = Vec::new();
-    let mut n_entries = 0;
-    for profile in profiles {
-        n_entries += 1 + profile.acl.n_entries();
-        if n_entries > MAX_DESCRIBED {
-            lines.push("further profiles are not shown\n".to_owned());
-            break;
+impl Findings {
+    /// Returns a line for each profile that says who gets it.
+    pub(super) fn audiences(&self) -> String {
+        let mut lines = Vec::new();
+        let mut n_entries = 0;
+        for profile in self.profiles.iter().flat_map(SessionProfiles::iter) {
+            n_entries += 1 + profile.acl.n_entries();
+            if n_entries > MAX_DESCRIBED {
+                lines.push("further profiles are not shown\n".to_owned());
+                break;
+            }
+            let line = format!("profile {}: {}", profile.id, profile.acl.audience());
+            lines.push(runtime::printable(&line) + "\n");
         }
-        let line = format!("profile {}: {}", profile.id, profile.acl.audience());
-        lines.push(runtime::printable(&line) + "\n");
+        lines.concat()
     }
-    lines.concat()
 }
 
 /// Formats problems as a JSON list, with one object per line. Names and meanings of the fields must

@@ -78,7 +78,7 @@ fn has_task() -> bool {
 
 fn check_files(sources: &SourceOptions, options: &DaemonOptions) -> Result<ExitCode> {
     let origin = origin(sources, options.bind.as_deref(), options.debug)?;
-    let problems = check::problems_in_files(&origin, Path::new(check::DEFAULT_FILES))?;
+    let problems = check::files(&origin, Path::new(check::DEFAULT_FILES))?.problems;
     print(&check::text(&problems))?;
     Ok(if problems.iter().any(Problem::is_error) {
         ExitCode::FAILURE
