@@ -204,7 +204,7 @@ fn date(time: UnixTime) -> Result<OffsetDateTime, Error> {
         .ok_or(Error::Time)
 }
 
-/// The validity starts a minute early, for members whose clock is slow.
-pub(crate) const BACK_DATING: Duration = Duration::from_secs(60);
+/// The validity starts early, for members whose clock is as slow as a farm allows.
+pub(crate) const BACK_DATING: Duration = Duration::from_millis(proto::MAX_SKEW);
 /// Limit of RFC 5280 for the common name. Longer host names are only in the URI.
 const MAX_COMMON_NAME: usize = 64;

@@ -114,7 +114,7 @@ fn issue_writes_files_and_instructions_and_logs_the_leaf() {
     let b1 = test.load("b1");
     let days = |n: u64| n * DAY.as_secs();
     assert_eq!(b1.not_after().as_secs(), start().as_secs() + days(7));
-    assert_eq!(b1.not_before().as_secs(), start().as_secs() - 60);
+    assert_eq!(b1.not_before().as_secs(), start().as_secs() - 120);
     assert_eq!(
         fs::read_to_string(test.path("ca/issued.log")).unwrap(),
         format!(
@@ -148,7 +148,7 @@ fn leaf_expires_with_the_issuing_ca_and_expired_ca_can_not_issue() {
     test.manual_clock.advance(11 * DAY);
     assert_eq!(
         test.run("issue --role agent --node web2").unwrap_err(),
-        "the issuing CA HERE/ca/issuing.crt is valid from 2026-11-22T07:29:00Z to \
+        "the issuing CA HERE/ca/issuing.crt is valid from 2026-11-22T07:28:00Z to \
          2031-11-21T07:30:00Z, but not now"
     );
 }

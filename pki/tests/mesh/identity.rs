@@ -230,11 +230,11 @@ fn validity_is_checked_with_the_given_clock() {
             &Clock::manual(runtime::UnixTime::since_unix_epoch(time)).0,
         )
     };
-    let begin = crate::farm::start().as_secs() - 60;
+    let begin = crate::farm::start().as_secs() - 120;
     let end = issued.not_after.as_secs();
     assert_eq!(
         at(begin - 1),
-        "the certificate DIR/leaf.crt is not valid before 2026-11-22T07:29:00Z; \
+        "the certificate DIR/leaf.crt is not valid before 2026-11-22T07:28:00Z; \
          check the system clock"
     );
     assert_eq!(at(begin), "x2gofarm://office/agent/web1");

@@ -110,7 +110,7 @@ async fn clients_are_refused_before_and_after_the_validity_of_their_certificate(
         (old, "its certificate expired at 2026-11-23T07:30:00Z"),
         (
             early,
-            "its certificate is not valid yet, only from 2026-11-24T07:29:00Z; check the system",
+            "its certificate is not valid yet, only from 2026-11-24T07:28:00Z; check the system",
         ),
     ] {
         let client = raw_client(&farm, Some(&dir), &TLS13);
