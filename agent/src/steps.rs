@@ -68,7 +68,7 @@ impl Steps {
             folders: Folders::new(config, shim.clone()),
             shim,
             cleaner: Cleaner::default(),
-            name_service: NameService::default(),
+            name_service: NameService::with_state(&config.file.state_directory),
             reports: Mutex::default(),
             stopped: Mutex::default(),
             probing: Semaphore::new(1),

@@ -18,6 +18,17 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
+    /// Uses the state directory of the systemd unit, if there is one.
+    pub(crate) fn new() -> Self {
+        let directory = std::env::var_os("STATE_DIRECTORY");
+        Self {
+            name_service: directory.map_or_else(NameService::default, |path| {
+                NameService::with_state(path.as_ref())
+            }),
+            ..Self::default()
+        }
+    }
+
     /// Notes the answer to a password, and adds the cause of a refusal that PAM does not tell.
     pub(crate) async fn examine(&self, user: &str, answer: &mut PamAnswer) {
         match (answer.verdict, answer.refusal) {

@@ -78,7 +78,7 @@ pub async fn run(
         proofs,
         xpra: Arc::default(),
         gateway: Arc::new(gateway),
-        refusals: Arc::default(),
+        refusals: Arc::new(Refusals::new()),
         passwords: Lane::new(MAX_QUEUED, at_once),
         rechecks: Lane::new(MAX_QUEUED / 2, at_once.div_ceil(2)),
         running: TaskTracker::new(),

@@ -3,10 +3,11 @@
 //! Neither PAM nor the name service says so: they answer "wrong password" and "no such user". So this module
 //! compares with what worked earlier. What has never worked proves nothing.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
+use crate::clock::{Clock, DAY};
+use crate::files::{PRIVATE, read_optional, write_file};
 use crate::lock::locked;
 
 /// Watches the name service. Cheap to clone.
@@ -23,6 +26,8 @@ pub struct NameService {
     memory: Arc<Mutex<Memory>>,
     /// A name service that hangs blocks one thread.
     looking: Arc<Semaphore>,
+    /// Has a line `SERVICE DAY` for each service that has run.
+    file: Option<PathBuf>,
 }
 
 /// How the directory fails.
@@ -42,8 +47,8 @@ struct Memory {
     new: VecDeque<String>,
     /// The latest accounts that are not in `/etc/passwd`, and when each last resolved.
     known: VecDeque<(String, Instant)>,
-    /// The services that have run.
-    have_run: BTreeSet<&'static str>,
+    /// The services that have run, each with the last such day, counted from 1970.
+    have_run: BTreeMap<&'static str, u64>,
     was_online: bool,
     last: Option<Outage>,
 }
@@ -61,11 +66,26 @@ impl Default for NameService {
         Self {
             memory: Arc::default(),
             looking: Arc::new(Semaphore::new(1)),
+            file: None,
         }
     }
 }
 
 impl NameService {
+    /// Remembers in a state directory which services have run, since they often fail to start at a boot. Blocks briefly.
+    pub fn with_state(directory: &Path) -> Self {
+        let file = directory.join("name-services");
+        let have_run = parse(&read_optional(&file).unwrap_or_default(), today());
+        Self {
+            memory: Arc::new(Mutex::new(Memory {
+                have_run,
+                ..Memory::default()
+            })),
+            file: Some(file),
+            ..Self::default()
+        }
+    }
+
     /// Notes a user who may have an account in the directory.
     pub fn note(&self, user: &str) {
         let new = &mut locked(&self.memory).new;
@@ -96,7 +116,16 @@ impl NameService {
             copy
         };
         let switches = fs::read_to_string("/etc/nsswitch.conf").unwrap_or_default();
-        let stopped = memory.stopped(&switches, accepts_connections);
+        let had_run = memory.have_run.clone();
+        let stopped = memory.stopped(&switches, accepts_connections, today());
+        if let Some(file) = self.file.as_ref().filter(|_| memory.have_run != had_run) {
+            let lines = memory
+                .have_run
+                .iter()
+                .map(|(service, day)| format!("{service} {day}\n"));
+            // Another check reports a full disk.
+            let _or_only_in_memory = write_file(file, String::from_iter(lines), PRIVATE);
+        }
         let is_offline = memory.is_offline(&switches, sssd_knows_a_server());
         memory.last = stopped
             .or_else(|| memory.lost_accounts(is_local, ask, Instant::now()))
@@ -109,12 +138,17 @@ impl NameService {
 
 impl Memory {
     /// Programs keep answers of a stopped service for minutes, but PAM fails at once.
-    fn stopped(&mut self, switches: &str, runs: impl Fn(&str) -> bool) -> Option<Outage> {
+    fn stopped(
+        &mut self,
+        switches: &str,
+        runs: impl Fn(&str) -> bool,
+        today: u64,
+    ) -> Option<Outage> {
         let used = SERVICES.iter().filter(|(it, ..)| uses(switches, it));
         for (_, service, socket) in used {
             if runs(socket) {
-                self.have_run.insert(service);
-            } else if self.have_run.contains(service) {
+                self.have_run.insert(service, today);
+            } else if self.have_run.contains_key(service) {
                 return Some(Outage::Stopped(service));
             }
         }
@@ -157,6 +191,21 @@ impl Memory {
         let n_needed = if has_error { 1 } else { 2 };
         (users.len() >= n_needed).then(|| Outage::AccountsLost(users.join(", ")))
     }
+}
+
+/// Returns the services in the file that have run lately.
+fn parse(text: &str, today: u64) -> BTreeMap<&'static str, u64> {
+    let entry = |line: &str| {
+        let (name, day) = line.split_once(' ')?;
+        let (_, service, _) = SERVICES.iter().find(|(_, service, _)| *service == name)?;
+        let day = day.parse().ok()?;
+        (today.saturating_sub(day) < RETIRED_AFTER_DAYS).then_some((*service, day))
+    };
+    text.lines().filter_map(entry).collect()
+}
+
+fn today() -> u64 {
+    Clock::system().since_epoch().as_secs() / DAY.as_secs()
 }
 
 /// Returns whether nsswitch.conf(5) looks for accounts with this module.
@@ -202,6 +251,8 @@ const SERVICES: [(&str, &str, &str); 3] = [
     ("ldap", "nslcd", "/run/nslcd/socket"),
     ("winbind", "winbind", "/run/samba/winbindd/pipe"),
 ];
+/// A service that has not run for this long at a start was turned off on purpose.
+const RETIRED_AFTER_DAYS: u64 = 7;
 /// Usually only the first one is looked up.
 const MAX_ACCOUNTS: usize = 4;
 /// Accounts that are missing for longer no longer count, since a whole class may have been deleted.
@@ -213,20 +264,31 @@ const LIMIT: Duration = Duration::from_secs(1);
 mod tests {
     use tokio::time::Instant;
 
-    use super::{Answer, DELETED_AFTER, Memory, Outage};
+    use super::{Answer, DELETED_AFTER, Memory, Outage, parse};
 
     #[test]
     fn only_a_service_that_has_run_and_is_used_counts_as_stopped() {
         let with = "passwd: files systemd sss\n";
         let without = "passwd: files # sss\n";
         let mut memory = Memory::default();
-        assert_eq!(memory.stopped(with, |_| false), None);
-        assert_eq!(memory.stopped(with, |_| true), None);
+        assert_eq!(memory.stopped(with, |_| false, 0), None);
+        assert_eq!(memory.stopped(with, |_| true, 0), None);
         assert_eq!(
-            memory.stopped(with, |_| false),
+            memory.stopped(with, |_| false, 0),
             Some(Outage::Stopped("sssd"))
         );
-        assert_eq!(memory.stopped(without, |_| false), None);
+        assert_eq!(memory.stopped(without, |_| false, 0), None);
+    }
+
+    #[test]
+    fn service_that_has_run_before_the_start_counts_for_a_week() {
+        for (today, expected) in [(106, Some(Outage::Stopped("sssd"))), (107, None)] {
+            let mut memory = Memory {
+                have_run: parse("other 100\nsssd 100\n", today),
+                ..Memory::default()
+            };
+            assert_eq!(memory.stopped("passwd: sss", |_| false, today), expected);
+        }
     }
 
     #[test]
