@@ -1,6 +1,6 @@
 //! Copies of the last good session profiles, for a start with a file that can't be used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -19,6 +19,8 @@ pub(super) struct LastGood {
     partial: SavedText,
     /// [`OldForms`] for `partial`, as JSON. Released versions did not write it, and used `complete`.
     old_forms: SavedText,
+    /// The IDs of the profiles that a later, unusable file has left in use, one in each line.
+    shown: SavedText,
 }
 
 /// Files, each with the profiles that stay in use as they are there.
@@ -42,12 +44,22 @@ impl LastGood {
         Self {
             partial: SavedText::read(path.with_extension("partial")),
             old_forms: SavedText::read(path.with_extension("forms")),
+            shown: SavedText::read(path.with_extension("shown")),
             complete: SavedText::read(path),
         }
     }
 
     /// Returns the profiles in the copies. Each has the rules of the last file that was used.
     pub(super) fn profiles(&self, inifile: &InifileConfig) -> SessionProfiles {
+        let mut profiles = self.last_used(inifile);
+        if let Some(shown) = &self.shown.text {
+            let ids: HashSet<&str> = shown.lines().collect();
+            profiles.retain(|profile| ids.contains(profile.id.as_str()));
+        }
+        profiles
+    }
+
+    fn last_used(&self, inifile: &InifileConfig) -> SessionProfiles {
         let Some(partial) = &self.partial.text else {
             return parse(self.complete.text.as_deref().unwrap_or_default(), inifile);
         };
@@ -98,6 +110,7 @@ impl LastGood {
             .write(text)
             .and_then(|()| self.partial.remove());
         let saved = saved.and_then(|()| self.old_forms.remove());
+        let saved = saved.and_then(|()| self.shown.remove());
         self.discard_unless(saved);
     }
 
@@ -122,6 +135,14 @@ impl LastGood {
         forms.retain(|_, ids| !ids.is_empty());
         let saved = self.old_forms.write(&serde_json::json!(forms).to_string());
         let saved = saved.and_then(|()| self.partial.write(text));
+        let saved = saved.and_then(|()| self.shown.remove());
+        self.discard_unless(saved);
+    }
+
+    /// Saves which profiles stay in use beside an unusable file. The others stay hidden, even if that file is deleted.
+    pub(super) fn save_shown(&mut self, in_use: &SessionProfiles) {
+        let ids = in_use.iter().map(|profile| format!("{}\n", profile.id));
+        let saved = self.shown.write(&String::from_iter(ids));
         self.discard_unless(saved);
     }
 
@@ -134,7 +155,12 @@ impl LastGood {
             error = runtime::chain_text(&error),
             "the session profiles can't be saved for the next start; the next reload tries it again"
         );
-        for copy in [&mut self.complete, &mut self.partial, &mut self.old_forms] {
+        for copy in [
+            &mut self.complete,
+            &mut self.partial,
+            &mut self.old_forms,
+            &mut self.shown,
+        ] {
             let _already_reported = copy.remove();
         }
     }

@@ -188,6 +188,9 @@ impl SettingsReloader {
                     .save_partial(text, &found.profiles, &config.inifile);
             }
             Some(text) => self.last_good.save_complete(text),
+            None if found.are_old && found.profiles.len() < self.n_profiles() => {
+                self.last_good.save_shown(&found.profiles);
+            }
             None => {}
         }
         if is_config_old || (found.are_old && found.text.is_none()) {
@@ -236,6 +239,13 @@ impl SettingsReloader {
             are_old: true,
             text: None,
         }
+    }
+
+    fn n_profiles(&self) -> usize {
+        self.published
+            .borrow()
+            .profiles()
+            .map_or(0, |profiles| profiles.len())
     }
 
     fn report(&self, mut problems: Vec<Problem>) {

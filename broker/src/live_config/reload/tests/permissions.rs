@@ -28,6 +28,12 @@ fn after(texts: &[&str]) -> String {
         reloader.reload();
     }
     assert_eq!(in_use(&files.open().1), in_use(&settings), "{texts:?}");
+    files.write("profiles", "");
+    assert_eq!(
+        in_use(&files.open().1),
+        in_use(&settings),
+        "{texts:?}, then emptied"
+    );
     in_use(&settings)
 }
 
