@@ -68,6 +68,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
             }),
             profiles: profiles_to_wire(&snapshot),
             installs_keys,
+            max_sessions: snapshot.max_sessions,
             browser_host_key: host_key.map_or_else(String::new, |key| key.as_str().to_owned()),
             problems: (last.is_none() || has_new_problems)
                 .then(|| problems_to_wire(&current_problems)),

@@ -77,6 +77,8 @@ pub struct NodeView {
     pub starts: Arc<StartReport>,
     /// How many users this broker sent there within the last minute.
     pub placed: u32,
+    /// Its limit, as last reported.
+    pub max_sessions: Option<u32>,
     /// Whether its agent installs temporary keys.
     pub installs_keys: bool,
     /// The key of its sshd, if it has the programs to show desktops in browsers.
@@ -94,6 +96,19 @@ impl NodeView {
     #[must_use]
     pub fn serves_browsers(&self) -> bool {
         self.installs_keys && self.browser_host_key.is_some()
+    }
+
+    /// Returns how many more sessions its limit allows. None if it has none.
+    #[must_use]
+    pub fn free_places(&self) -> Option<usize> {
+        let occupancy = &self.occupancy;
+        let reserved = occupancy
+            .users()
+            .filter(|user| occupancy.get(user).reservation.is_some());
+        Some(
+            (self.max_sessions? as usize)
+                .saturating_sub(occupancy.sessions().count() + reserved.count()),
+        )
     }
 
     /// Returns whether its agent has announced its stop.

@@ -61,6 +61,7 @@ fn write_snapshot(server: &NodeView) -> v1::WatchEvent {
             reserved_users: reserved.map(ToString::to_string).collect(),
         })),
         profiles: profiles.collect(),
+        max_sessions: server.max_sessions,
         ..v1::WatchEvent::default()
     }
 }

@@ -97,6 +97,7 @@ pub(crate) struct WatchUpdate {
     pub(crate) state: NodeState,
     /// Sessions and reservations of profiles.
     pub(crate) profiles: BTreeMap<SessionProfileId, u32>,
+    pub(crate) max_sessions: Option<u32>,
     /// Whether the agent installs temporary keys.
     pub(crate) installs_keys: bool,
     pub(crate) browser_host_key: Option<proto::PublicKey>,

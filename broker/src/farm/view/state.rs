@@ -431,6 +431,7 @@ impl NodeView {
             state: unknown_state(),
             starts: Arc::default(),
             placed: 0,
+            max_sessions: None,
             installs_keys: false,
             browser_host_key: None,
             problems: Arc::default(),

@@ -152,6 +152,7 @@ pub(in crate::farm) fn read_event(
     let update = WatchUpdate {
         state,
         profiles: profiles.into_iter().collect(),
+        max_sessions: event.max_sessions,
         installs_keys: event.installs_keys,
         browser_host_key: proto::PublicKey::parse(&event.browser_host_key).ok(),
         problems: event.problems.map(|all| {

@@ -117,6 +117,7 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
     WatchUpdate {
         state: state(generation, version, n_sessions),
         profiles: BTreeMap::new(),
+        max_sessions: None,
         installs_keys: false,
         browser_host_key: None,
         problems: None,

@@ -313,9 +313,20 @@ fn find_host_without_agent<'a>(
             .any(|server| server.state().readiness != Readiness::Ready);
     let Applicant { user, profile, .. } = facts.applicant;
     let is_outside = |host: &ProfileHost| facts.view.never_had_agent(host);
+    let is_full = |host: &ProfileHost| {
+        let server = facts
+            .view
+            .hosts()
+            .resolve(host)
+            .and_then(|node| facts.view.node(node));
+        server.is_some_and(|server| {
+            server.free_places() == Some(0) && server.occupancy.get(user).reservation.is_none()
+        })
+    };
     match &*profile.hosts {
         _ if any_refuses => Continue(None),
         [only] if is_outside(only) => Continue(Some(only)),
+        [only] if is_full(only) => Continue(None),
         [only] => call(Call::FindOpenHost(vec![only])),
         hosts if !facts.legacy.is_empty() && hosts.iter().all(is_outside) => {
             let mut hosts: Vec<&ProfileHost> = hosts.iter().collect();

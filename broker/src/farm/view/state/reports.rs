@@ -50,6 +50,7 @@ impl FarmState {
         if next.state.load.is_some() {
             self.log_joined(&next, now);
         }
+        next.max_sessions = update.max_sessions;
         next.installs_keys = update.installs_keys;
         next.browser_host_key = update.browser_host_key;
         next.clock_difference = update.clock_difference;
@@ -138,6 +139,7 @@ impl FarmState {
                 changes: sessions.changes,
             };
             next.occupancy.apply(report, now);
+            next.max_sessions = sessions.max_sessions;
         }
         self.replace(next, now);
         has_news
