@@ -144,7 +144,8 @@ impl Operator for OperatorService {
         request: Request<SimulateRequest>,
     ) -> Result<Response<SimulateResponse>, Status> {
         self.check(&request, &[Role::Operator])?;
-        let answer = simulate::simulate(&self.farm.feed.view(), request.get_ref(), self.key)?;
+        let (view, profiles) = (self.farm.feed.view(), self.logins.profiles());
+        let answer = simulate::simulate(&view, &profiles, request.get_ref(), self.key)?;
         Ok(Response::new(answer))
     }
 

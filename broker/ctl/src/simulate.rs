@@ -66,6 +66,7 @@ fn text(without: &[String], answer: &SimulateResponse) -> String {
         lost_running,
         lost_suspended,
         refused,
+        lost_profiles,
     } = answer;
     let mut text = String::new();
     if !without.is_empty() {
@@ -82,6 +83,9 @@ fn text(without: &[String], answer: &SimulateResponse) -> String {
         ]
     });
     text += &table(["SERVER", "RUNNING", "NEW LOGINS"], rows);
+    if !lost_profiles.is_empty() {
+        text += &format!("profiles without a server: {}\n", lost_profiles.join(", "));
+    }
     if *refused > 0 {
         text += &format!("{refused} of the logins would find no server\n");
     }

@@ -2,9 +2,12 @@
 
 use std::fmt::Debug;
 use std::net::AddrParseError;
+use std::sync::Arc;
 
 use proto::operator::{CheckLoginRequest, CheckLoginResponse};
 use proto::{StepResult, UsernameError, v1};
+
+use crate::profiles::SessionProfiles;
 
 /// Runs the steps. The broker does, since it has the rules.
 #[tonic::async_trait]
@@ -13,6 +16,9 @@ pub trait LoginChecker: Debug + Send + Sync {
         &self,
         request: &CheckLoginRequest,
     ) -> Result<CheckLoginResponse, CheckError>;
+
+    /// Returns the session profiles that logins get.
+    fn profiles(&self) -> Arc<SessionProfiles>;
 }
 
 /// Why no step was run.

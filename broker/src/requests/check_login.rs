@@ -19,7 +19,7 @@ use super::access::Access;
 use crate::farm::view::FarmView;
 use crate::live_config::Backend;
 use crate::operator_service::{CheckError, LoginChecker, failed_starts};
-use crate::profiles::{ProfileHost, SessionProfile};
+use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 
 /// A profile before the agents have answered.
 struct Plan<'a> {
@@ -35,6 +35,10 @@ type Question = (NodeId, Username, LoginTarget);
 
 #[tonic::async_trait]
 impl LoginChecker for Broker {
+    fn profiles(&self) -> Arc<SessionProfiles> {
+        self.settings().profiles().cloned().unwrap_or_default()
+    }
+
     async fn check_login(
         &self,
         request: &CheckLoginRequest,
