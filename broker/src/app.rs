@@ -35,6 +35,7 @@ use crate::config::{Config, MeshConfig};
 use crate::farm::agents::SUSPEND_TIMEOUT;
 use crate::farm::peers::Peers;
 use crate::farm::peers::service::PeerService;
+use crate::farm::peers::stored::SessionsFile;
 use crate::farm::view::feed::FeedHandle;
 use crate::farm::view::startup::wait_for_farm;
 use crate::live_config::SettingsWatch;
@@ -221,9 +222,12 @@ impl Replica {
         }
         let mut settings_of_brokers = self.settings.clone();
         let peers = self.peers.clone();
+        let sessions =
+            SessionsFile::new(&config.state_directory, self.feed.clone(), Clock::system());
         let rest_is_known = async {
             // The others know the sessions on servers whose agents are down.
             peers.compare_with_all().await;
+            sessions.restore().await;
             for settings in &mut settings_of_brokers {
                 // Ends within seconds, also if the name service hangs.
                 let _closed = settings.wait_for(|latest| latest.knows_names()).await;
@@ -233,6 +237,11 @@ impl Replica {
             biased;
             end = self.wait_for_end(stop) => return end,
             () = rest_is_known => {}
+        }
+        if !self.is_standalone {
+            // It stops while the view still exists.
+            let keeping = sessions.keep(self.client_parts.stop_token());
+            self.client_parts.add("file of sessions", keeping);
         }
         self.serve(client_sockets, cut_off.phase())?;
         process.ready();

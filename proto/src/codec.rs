@@ -1,4 +1,4 @@
-//! A gRPC codec with small buffers: there are thousands of streams, and most messages are short.
+//! Encodes messages for files, and for gRPC with small buffers: there are thousands of streams, and most messages are short.
 
 use std::marker::PhantomData;
 
@@ -34,6 +34,21 @@ where
         ProstCodec::<E, D>::raw_decoder(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
     }
 }
+
+/// A message that is the content of a file.
+pub trait Stored: Message + Default {
+    fn to_bytes(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+
+    /// None if the file is damaged.
+    fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        Self::decode(bytes).ok()
+    }
+}
+
+impl Stored for crate::v1::StoredNotices {}
+impl Stored for crate::v1::StoredSessions {}
 
 /// Initial buffer size. Tonic's default of 8 KB takes 4 MB for the `Watch` streams of 500
 /// servers. Changes and answers to logins are shorter than this.

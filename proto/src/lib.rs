@@ -40,6 +40,7 @@ pub use authservice::{
     AccountCheck, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamRefusal, PamVerdict,
 };
 pub use code::{Code, Severity, UnknownCode};
+pub use codec::Stored;
 pub use desktop::{Desktop, DesktopError, DesktopListing, MAX_DESKTOPS};
 pub use drain::{
     AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError,

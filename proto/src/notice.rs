@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prost::Message as _;
-
 pub use crate::v1::notice::{Cause, Kind};
 use crate::{Session, SessionId, SessionProfileId, Username, controls_display, reason_line, v1};
 
@@ -164,18 +162,6 @@ impl Cause {
     /// Returns its name in the audit log and for scripts, such as `take-over`.
     pub fn name(self) -> String {
         self.as_str_name().to_lowercase().replace('_', "-")
-    }
-}
-
-impl v1::StoredNotices {
-    /// Returns the content of the file.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        self.encode_to_vec()
-    }
-
-    /// Parses the file. None if it is damaged.
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        Self::decode(bytes).ok()
     }
 }
 

@@ -229,3 +229,13 @@ fn new_replica_learns_from_another_one_of_a_session_whose_agent_is_dead() {
     let answer = tests::plain::select_session(&mut client, "alice", "pw", "farm").unwrap();
     assert!(is_told_to_wait(&answer), "{}", answer.text);
 }
+
+#[test]
+fn broker_that_restarts_while_an_agent_is_down_still_knows_its_sessions() {
+    let (mut farm, _s1) = up(TWO_SERVERS);
+    farm.agents[0].kill().unwrap();
+    farm.restart_daemon();
+    farm.wait_for_server("second", None);
+    let answer = farm.select("alice", "farm");
+    assert!(is_told_to_wait(&answer), "{}", answer.text);
+}

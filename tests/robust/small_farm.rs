@@ -138,6 +138,18 @@ impl SmallFarm {
             .start_replica(node, &mut self.site.daemon(&config))
     }
 
+    /// Stops the replica, and starts it again with the same files and the same mesh address.
+    pub(crate) fn restart_daemon(&mut self) {
+        self.daemon.terminate().unwrap();
+        self.daemon.wait_exit().unwrap();
+        let config = self.config.clone().set("mesh", "listen", self.seed);
+        let config = self.site.write("x2gobroker.conf", &config);
+        let replica = self
+            .site
+            .start_replica("restarted", &mut self.site.daemon(&config));
+        (self.daemon, self.http) = (replica.process, replica.http);
+    }
+
     /// Returns the output of `x2gobrokerctl doctor`.
     pub(crate) fn doctor(&self) -> String {
         let output = self.site.ctl(&[self.seed]).arg("doctor").output().unwrap();

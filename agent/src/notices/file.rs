@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::Stored as _;
 use proto::notice::{Notice, Notices};
 use proto::v1::StoredNotices;
 use runtime::{LogLimit, files};

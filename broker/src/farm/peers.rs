@@ -9,6 +9,7 @@ pub(crate) mod claims;
 mod compare;
 mod notes;
 pub mod service;
+pub(crate) mod stored;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

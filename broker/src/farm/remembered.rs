@@ -120,7 +120,9 @@ impl RememberedServers {
         members: watch::Receiver<Arc<Members>>,
         stop: CancellationToken,
     ) {
-        while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some() {
+        let mut is_last = false;
+        while !is_last {
+            is_last = stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_none();
             let current = self.current(&feed.view());
             let mut head = self.head;
             // This broker is one of them.

@@ -129,6 +129,11 @@ pub fn read(
     read_with(path, OFlag::empty(), MAX_FILE_BYTES, check)
 }
 
+/// Reads a file that is not text.
+pub fn read_up_to(path: &Path, max_bytes: usize) -> Result<Zeroizing<Vec<u8>>, FileError> {
+    read_with(path, OFlag::empty(), max_bytes, |_| Ok(()))
+}
+
 fn read_with(
     path: &Path,
     flags: OFlag,

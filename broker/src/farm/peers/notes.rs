@@ -21,22 +21,22 @@ pub(super) fn write_notes(view: &FarmView, wanted: &[v1::KnownServer]) -> Vec<v1
             n_users += server.occupancy.users().count();
             write_snapshot(server)
         });
-        let silent_for = server
-            .reachability
-            .silent_since()
-            .map(|since| since.elapsed());
-        let is_reached = server.reachability.is_direct();
-        (is_reached || sessions.is_some()).then(|| v1::ServerNotes {
-            node: known.node.clone(),
-            is_reached,
-            sessions,
-            silent_for: silent_for.map_or(0, milliseconds),
-        })
+        (server.reachability.is_direct() || sessions.is_some()).then(|| notes_on(server, sessions))
     });
     notes.collect()
 }
 
-fn write_snapshot(server: &NodeView) -> v1::WatchEvent {
+pub(super) fn notes_on(server: &NodeView, sessions: Option<v1::WatchEvent>) -> v1::ServerNotes {
+    let silent_since = server.reachability.silent_since();
+    v1::ServerNotes {
+        node: server.node.to_string(),
+        is_reached: server.reachability.is_direct(),
+        sessions,
+        silent_for: silent_since.map_or(0, |since| milliseconds(since.elapsed())),
+    }
+}
+
+pub(super) fn write_snapshot(server: &NodeView) -> v1::WatchEvent {
     let Revision(generation, version) = server.occupancy.revision();
     let state = NodeState {
         generation,
