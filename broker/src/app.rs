@@ -37,14 +37,14 @@ use crate::farm::peers::Peers;
 use crate::farm::peers::service::PeerService;
 use crate::farm::peers::stored::SessionsFile;
 use crate::farm::view::feed::FeedHandle;
-use crate::farm::view::startup::wait_for_farm;
+use crate::farm::view::startup::{Missing, wait_for_farm};
 use crate::live_config::SettingsWatch;
 use crate::operator_service::health::ProfileFiles;
 use crate::operator_service::{OperatorService, Overview};
 use crate::process::{Phase, Process};
 use crate::requests::{Broker, FarmService};
 use builder::Builder;
-use cut_off::CutOff;
+use cut_off::{CutOff, names_other_broker};
 use listeners::ClientSockets;
 use mesh::mesh_setup;
 use standalone::standalone_mesh;
@@ -65,6 +65,8 @@ struct Replica {
     profile_files: ProfileFiles,
     /// Whether it belongs to no farm.
     is_standalone: bool,
+    /// Whether no earlier run has known another member.
+    is_new: bool,
 }
 
 /// Runs a replica until `stop`. Fails if one of its parts ends by itself.
@@ -132,7 +134,7 @@ impl Replica {
             peers: peers.clone(),
             settings: brokers.settings.clone(),
             board: farm.board.clone(),
-            has_peers_until: Instant::now() + has_peers_for,
+            has_peers_until: Instant::now() + has_peers_for.unwrap_or_default(),
         };
         let mut replica = Self {
             mesh,
@@ -145,6 +147,7 @@ impl Replica {
             settings: brokers.settings,
             profile_files,
             is_standalone,
+            is_new: has_peers_for.is_none(),
         };
         replica.add_mesh_listener(listener, transport, farm, brokers.accounts, broker);
         Ok((replica, client_sockets, cut_off))
@@ -204,22 +207,42 @@ impl Replica {
         process: &mut Process,
         stop: &CancellationToken,
     ) -> Result<()> {
-        // Without a farm, there is nothing to wait for.
-        if !self.is_standalone {
-            let farm_is_known = wait_for_farm(
-                self.mesh.members.clone(),
-                self.feed.views(),
-                self.mesh.round,
+        let (members, views, round) = (
+            self.mesh.members.clone(),
+            self.feed.views(),
+            self.mesh.round,
+        );
+        let farm_is_known = || {
+            wait_for_farm(
+                members.clone(),
+                views.clone(),
+                round,
                 !config.seeds.is_empty(),
-            );
-            tokio::select! {
-                biased;
-                end = self.wait_for_end(stop) => return end,
-                result = farm_is_known => if let Err(missing) = result {
-                    warn!(%missing, "clients are served before the whole farm is known");
-                },
+            )
+        };
+        let (is_standalone, is_new, own_address) =
+            (self.is_standalone, self.is_new, self.mesh.advertise);
+        let first_look = async {
+            // Without a farm, there is nothing to wait for.
+            let missing = if is_standalone {
+                None
+            } else {
+                farm_is_known().await.err()
+            };
+            let is_lost = is_new
+                && missing == Some(Missing::Members)
+                && names_other_broker(config, own_address).await;
+            if let Some(missing) = missing.filter(|_| !is_lost) {
+                warn!(%missing, "clients are served before the whole farm is known");
             }
-        }
+            is_lost
+        };
+        // Such a broker would take servers for hosts without an agent, and send users past drains and limits.
+        let has_yet_to_join = tokio::select! {
+            biased;
+            end = self.wait_for_end(stop) => return end,
+            is_lost = first_look => is_lost,
+        };
         let mut settings_of_brokers = self.settings.clone();
         let peers = self.peers.clone();
         let sessions =
@@ -243,7 +266,12 @@ impl Replica {
             let keeping = sessions.keep(self.client_parts.stop_token());
             self.client_parts.add("file of sessions", keeping);
         }
-        self.serve(client_sockets, cut_off.phase())?;
+        let phase = if has_yet_to_join {
+            Phase::CutOff
+        } else {
+            cut_off.phase()
+        };
+        self.serve(client_sockets, phase)?;
         process.ready();
         info!(
             node = %config.node,
@@ -251,7 +279,15 @@ impl Replica {
             advertise = %self.mesh.advertise,
             "broker started"
         );
-        let watching = cut_off.watch(self.phase.clone(), self.mesh.round);
+        let phase = self.phase.clone();
+        let watching = async {
+            if has_yet_to_join {
+                cut_off.report_lone_start();
+                while farm_is_known().await == Err(Missing::Members) {}
+                peers.compare_with_all().await;
+            }
+            cut_off.watch(phase, round).await;
+        };
         tokio::select! {
             biased;
             end = self.wait_for_end(stop) => end,
@@ -276,7 +312,10 @@ impl Replica {
             parts.add("operator page", server);
         }
         if let Some((socket, ssh)) = sockets.ssh {
-            parts.add("SSH front end", ssh.serve(socket, stop, GRACE));
+            parts.add(
+                "SSH front end",
+                ssh.serve(socket, self.phase.subscribe(), stop, GRACE),
+            );
         }
         self.phase.send_replace(phase);
         parts.start();

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use tests::lab::HostName;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
-use crate::mesh::STATE;
+use crate::mesh::{STATE, program};
 use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
@@ -45,6 +46,34 @@ fn replica_that_starts_alone_waits_for_the_agents_that_it_knows() {
     let begun = now();
     wait_until(|| selected(&site));
     println!("a server was selected after {:.1?}", begun.elapsed());
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn new_broker_refuses_clients_until_it_has_reached_the_farm() {
+    let mut site = LabSite::up(Setup {
+        brokers: 2,
+        servers: 1,
+        ssh: true,
+        ..Setup::default()
+    });
+    let others = [HostName::broker(2), HostName::server(1)];
+    site.replica(BROKER).kill().unwrap();
+    site.script(BROKER, &format!("rm -f {STATE}/servers {STATE}/sessions"));
+    for host in others {
+        site.lab.cut_off(host).unwrap();
+    }
+    site.start_replica(BROKER);
+    site.wait_until_logged(BROKER, &["refuses clients until another member"]);
+    let ssh = program("x2gobroker-ssh");
+    let ask = format!(
+        "curl -so /dev/null {BROKER}:8080/plain/; echo $?; {ssh} --task listsessions >/dev/null 2>&1; echo $?"
+    );
+    let exit_codes = || site.lab.exec(BROKER, "alice", &["sh", "-c", &ask]).unwrap();
+    assert_eq!(exit_codes(), "7\n69\n");
+
+    site.lab.restore(HostName::server(1)).unwrap();
+    wait_until(|| Progress::when(exit_codes() == "0\n0\n", exit_codes));
 }
 
 /// Longer than a replica waits until hosts without a known agent count as hosts that have none.

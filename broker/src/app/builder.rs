@@ -70,8 +70,8 @@ impl Builder<'_> {
     }
 
     /// Adds the writer of the farm view, which starts with the servers that were known before the restart. Also
-    /// returns for how long the other replicas of that time are remembered.
-    pub(super) fn add_farm_view(&mut self, audit: Audit) -> (FeedHandle, Duration) {
+    /// returns for how long the other replicas of that time are remembered; None if this one is new in its farm.
+    pub(super) fn add_farm_view(&mut self, audit: Audit) -> (FeedHandle, Option<Duration>) {
         let config = &self.config.mesh;
         let (mut farm_view, feed) = Feed::new(
             self.mesh.members.clone(),
@@ -79,12 +79,12 @@ impl Builder<'_> {
             config.capacity_bounds,
             History::new(self.clock.clone()).with_audit(audit),
         );
-        let mut has_peers_for = Duration::ZERO;
+        let mut has_peers_for = Some(Duration::ZERO);
         // A host that has left its farm must treat the servers there like hosts without agents.
         if !self.is_standalone {
             let remembered = RememberedServers::load(&config.state_directory, self.clock.clone());
             farm_view.restore(remembered.servers());
-            has_peers_for = remembered.peers_remembered_for();
+            has_peers_for = (!remembered.is_empty()).then(|| remembered.peers_remembered_for());
             let members = self.mesh.members.clone();
             let keeping = remembered.keep(feed.clone(), members, self.parts.stop_token());
             self.parts.add("remembered servers", keeping);

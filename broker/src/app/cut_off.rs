@@ -1,13 +1,17 @@
 //! Decides whether a replica steps aside, so that clients use their next address.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto::{Code, Problem, Readiness};
 use runtime::Board;
+use runtime::network::is_own_address;
+use tokio::net::lookup_host;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::config::MeshConfig;
 use crate::farm::peers::{PeerStatus, Peers};
 use crate::farm::remembered::REMEMBERED_FOR;
 use crate::farm::view::feed::FeedHandle;
@@ -43,6 +47,14 @@ impl CutOff {
         }
     }
 
+    /// Reports that this replica waits for its first contact with the farm.
+    pub(super) fn report_lone_start(&self) {
+        let text = "this new broker refuses clients until another member of the farm has answered";
+        let remedy = "check its network and its firewall; if it is the only broker so far, remove the others from [mesh] seeds";
+        let problem = Problem::new(Code::ReplicaCutOff, text).with_remedy(remedy);
+        self.board.report("cut off", vec![problem]);
+    }
+
     /// Keeps the phase current. Never returns.
     pub(super) async fn watch(mut self, phase: watch::Sender<Phase>, round: Duration) {
         let mut ready_at = Instant::now();
@@ -69,6 +81,24 @@ impl CutOff {
             profiles.any(|profile| !view.unknown_hosts(profile).is_empty())
         })
     }
+}
+
+/// Returns whether a seed is not this replica. A name that does not resolve is probably another host's.
+pub(super) async fn names_other_broker(config: &MeshConfig, own: SocketAddr) -> bool {
+    let is_own = |address: SocketAddr| {
+        address == own || (address.port() == own.port() && is_own_address(address.ip()))
+    };
+    for seed in config
+        .seeds
+        .iter()
+        .filter(|seed| seed.host != config.node.as_str())
+    {
+        let found = timeout(LOOKUP_LIMIT, lookup_host((seed.host.as_str(), seed.port))).await;
+        if !found.is_ok_and(|found| found.is_ok_and(|mut addresses| addresses.all(is_own))) {
+            return true;
+        }
+    }
+    false
 }
 
 /// `others` is the best status of the other replicas; None if there are none.
@@ -104,6 +134,7 @@ fn problem() -> Problem {
     Problem::new(Code::ReplicaCutOff, text)
 }
 
+const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
 /// Longer than the replicas need to reconnect to an agent that was restarted.
 const PATIENCE: Duration = Duration::from_secs(3);
 

@@ -225,6 +225,10 @@ fn output_of(answer: LocalAnswer) -> Output {
             "your account is not allowed to use this session broker",
             NOT_ALLOWED,
         ),
+        LocalAnswer::CutOff => Output::with_message(
+            "the session broker on this host reaches no X2Go server; use another broker",
+            failure::UNAVAILABLE,
+        ),
         LocalAnswer::Busy => {
             Output::with_message("the session broker is busy; try again", TRY_AGAIN)
         }

@@ -102,6 +102,11 @@ impl RememberedServers {
             .collect()
     }
 
+    /// Returns whether this broker has never known another member.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.saved.is_empty() && self.head.peer_seen.is_none()
+    }
+
     /// Returns what is left of a week since another broker was last seen.
     pub(crate) fn peers_remembered_for(&self) -> Duration {
         let seen = Duration::from_secs(

@@ -217,7 +217,7 @@ Exit codes:
   0    The broker responded. If access is denied or the backend is disabled, stdout is empty.
   1    The backend does not exist, or the broker's version is incompatible.
   2    The command line is invalid.
-  69   The broker is not running.
+  69   The broker is not running, or is cut off from the farm.
   75   The broker is busy or did not respond.
   126  The user is not in the required group, or is otherwise not allowed to use the broker.
   254  No task was specified.";

@@ -8,6 +8,7 @@ use nix::unistd::{self, Uid};
 use runtime::socket::LocalSocket;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -17,15 +18,26 @@ use super::SshFrontend;
 use super::message::{LocalAnswer, MAX_ANSWER, MAX_REQUEST, receive, to_line};
 use crate::keyed_limiter::{KeyedLimiter, Permit};
 use crate::net::socket::end_all;
+use crate::process::Phase;
 
 impl SshFrontend {
     /// Serves until `stop` is cancelled. Then waits for running requests, for at most `grace`.
-    pub async fn serve(self, socket: LocalSocket, stop: CancellationToken, grace: Duration) {
+    pub async fn serve(
+        self,
+        socket: LocalSocket,
+        phase: watch::Receiver<Phase>,
+        stop: CancellationToken,
+        grace: Duration,
+    ) {
         let limits = KeyedLimiter::new(MAX_TOTAL, MAX_PER_USER);
         let mut running = JoinSet::new();
         socket.announce("SSH");
         while let Some((stream, peer)) = stop.run_until_cancelled(socket.accept()).await {
             while running.try_join_next().is_some() {}
+            if *phase.borrow() == Phase::CutOff {
+                refuse(&stream, &LocalAnswer::CutOff);
+                continue;
+            }
             let uid = peer.uid();
             let Some(permit) = admit(&stream, uid, &limits) else {
                 continue;
@@ -51,13 +63,17 @@ fn admit(stream: &UnixStream, uid: u32, limits: &KeyedLimiter<u32>) -> Option<Pe
     };
     if permit.is_none() {
         debug!(uid, "SSH request refused: too many");
-        // The buffer of a new connection is empty, so this write can't block. tokio would refuse it:
-        // it does not know yet that the connection is writable.
-        if let Ok(line) = to_line(&LocalAnswer::Busy, MAX_ANSWER) {
-            let _ = unistd::write(stream, &line);
-        }
+        refuse(stream, &LocalAnswer::Busy);
     }
     permit
+}
+
+fn refuse(stream: &UnixStream, answer: &LocalAnswer) {
+    // The buffer of a new connection is empty, so this write can't block. tokio would refuse it:
+    // it does not know yet that the connection is writable.
+    if let Ok(line) = to_line(answer, MAX_ANSWER) {
+        let _ = unistd::write(stream, &line);
+    }
 }
 
 async fn serve(frontend: &SshFrontend, uid: u32, mut stream: UnixStream) {

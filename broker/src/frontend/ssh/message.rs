@@ -60,6 +60,8 @@ pub enum LocalAnswer {
     Busy,
     /// The daemon can't answer at the moment.
     Unavailable,
+    /// It reaches no X2Go server, and another broker may.
+    CutOff,
 }
 
 /// Encodes a message. Fails if it has more than `max` bytes.
