@@ -128,11 +128,10 @@ impl Builder<'_> {
         let ended = authenticator.shared().ended.list.clone();
         let telling = tell_agents(feed.clone(), ended, clock.clone(), parts.stop_token());
         parts.add("ended logins at agents", telling);
-        let file = config.mesh.state_directory.join("used-authids");
         let storing = authenticator
             .shared()
-            .keep_used_in(file, parts.stop_token())?;
-        parts.add("file of used AUTHIDs", storing);
+            .keep_in(&config.mesh.state_directory, parts.stop_token())?;
+        parts.add("files of logins", storing);
         parts.add("used AUTHIDs", follower.run(parts.stop_token()));
         Ok(authenticator)
     }

@@ -147,6 +147,25 @@ impl Failures {
         self.known.insert(user_at, now);
     }
 
+    /// Returns a line `DIGEST TIME` for each address from which a user has lately logged in.
+    pub(super) fn known_as_text(&self, now: u64) -> String {
+        let known = self.known.iter().filter(|(key, _)| self.is_known(key, now));
+        known
+            .map(|(key, at)| format!("{} {at}\n", runtime::hex(key)))
+            .collect()
+    }
+
+    /// Adds the result of [`Self::known_as_text`]. A user whose line is damaged only counts as new at that address.
+    pub(super) fn add_known(&mut self, text: &str) {
+        let entry = |line: &str| {
+            let (key, at) = line.split_once(' ')?;
+            Some((runtime::unhex(key)?, at.parse().ok()?))
+        };
+        for (key, at) in text.lines().filter_map(entry) {
+            self.forgive(key, at);
+        }
+    }
+
     fn is_known(&self, user_at: &Key, now: u64) -> bool {
         match self.known.get(user_at) {
             Some(let_in_at) => now.saturating_sub(*let_in_at) < KNOWN_FOR,
@@ -251,6 +270,9 @@ const HALVE_AFTER: u64 = 5 * 60 * 1000;
 
 /// How long a login from an address counts: 30 days.
 const KNOWN_FOR: u64 = 30 * 24 * 3600 * 1000;
+
+/// The text of all known addresses is shorter.
+pub(super) const MAX_KNOWN_BYTES: usize = MAX_COUNTS * 64;
 
 /// Entries per map: about 10 MB for counts, and as much for known addresses.
 const MAX_COUNTS: usize = 100_000;

@@ -1,18 +1,18 @@
 //! What all replicas know about logins: which AUTHIDs were used, and which passwords were wrong.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use proto::BrokerUser;
 use runtime::Clock;
-use runtime::files::FileError;
+use runtime::files::{FileError, PRIVATE, read_optional_up_to, write_file};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::authid::Facts;
-use super::failures::{Failures, LoginNews};
+use super::failures::{Failures, LoginNews, MAX_KNOWN_BYTES};
 use super::guard::FailureCounts;
 use super::proof::WhyDenied;
 use super::used_authids::{Used, UsedAuthIds};
@@ -50,22 +50,28 @@ impl SharedState {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the used AUTHIDs in a file, and returns the task that stores them there at `stop`.
-    pub fn keep_used_in(
+    /// Reads the used AUTHIDs and the known addresses of users, and returns the task that stores them at `stop`.
+    pub fn keep_in(
         self: &Arc<Self>,
-        path: PathBuf,
+        directory: &Path,
         stop: CancellationToken,
     ) -> Result<impl Future<Output = ()> + use<>, FileError> {
-        self.used_authids().load(&path, self.now())?;
+        let [used, known] = ["used-authids", "known-addresses"].map(|name| directory.join(name));
+        self.used_authids().load(&used, self.now())?;
+        self.failures()
+            .add_known(&read_optional_up_to(&known, MAX_KNOWN_BYTES)?);
         let this = Arc::clone(self);
         Ok(async move {
             stop.cancelled().await;
-            let stored = tokio::task::spawn_blocking(move || this.used_authids().store(&path));
+            let stored = tokio::task::spawn_blocking(move || {
+                this.used_authids().store(&used)?;
+                write_file(&known, this.failures().known_as_text(this.now()), PRIVATE)
+            });
             if let Ok(Err(error)) = stored.await {
                 let error = runtime::chain_text(&error);
                 tracing::warn!(
                     error,
-                    "after the restart, only other brokers know which AUTHIDs were used"
+                    "the next start may not know the used AUTHIDs, nor the addresses of users"
                 );
             }
         })

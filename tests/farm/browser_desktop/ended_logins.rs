@@ -40,10 +40,7 @@ const B2: HostName = HostName::broker(2);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn each_end_of_a_login_reaches_its_scope_and_survives_a_restart() {
-    let settings = [
-        ("global", "autologin-key-life", "600"),
-        ("global", "allow-setpass", "yes"),
-    ];
+    let settings = [("global", "autologin-key-life", "600")];
     let mut site = up_with_settings(2, PROFILES, &settings, |lab| {
         let lines = TABLE
             .map(|(user, ..)| format!("{user}:pw-{user}"))

@@ -189,3 +189,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn user_stays_known_at_an_address_after_a_restart() {
+    let (ann, ben, site) = (user("ann"), user("ben"), at("192.0.2.1"));
+    let mut before = failures();
+    before.let_in(&ann, site, 0);
+    let mut after = failures();
+    after.add_known(&format!("damaged\n{}", before.known_as_text(0)));
+    for _ in 0..=LIMITS.free_shared {
+        after.failed(&user("cid"), site, 0);
+    }
+    let may_try = [ann, ben].map(|user| after.check(&LIMITS, &user, site, 0).is_ok());
+    assert_eq!(may_try, [true, false]);
+}
