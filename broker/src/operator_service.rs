@@ -64,6 +64,15 @@ impl OperatorService {
         authorise(request, roles)?;
         check_started(&self.phase)
     }
+
+    /// Sessions and events have users in the spelling of the name service.
+    async fn spell_as_account(&self, user: &mut String) {
+        if !user.is_empty()
+            && let Ok(Some(account)) = self.accounts.of_user(user).await
+        {
+            *user = account.name;
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -105,10 +114,7 @@ impl Operator for OperatorService {
     ) -> Result<Response<SessionsResponse>, Status> {
         self.check(&request, &[Role::Operator])?;
         let mut wanted = request.into_inner();
-        // Servers report users in the spelling of the name service.
-        if let Ok(Some(account)) = self.accounts.of_user(&wanted.user).await {
-            wanted.user = account.name;
-        }
+        self.spell_as_account(&mut wanted.user).await;
         let sessions = self.farm.sessions(&wanted)?;
         Ok(Response::new(SessionsResponse { sessions }))
     }
@@ -119,7 +125,9 @@ impl Operator for OperatorService {
     ) -> Result<Response<EventsResponse>, Status> {
         // Other replicas show them on their operator pages.
         self.check(&request, &[Role::Operator, Role::Broker])?;
-        let events = self.farm.feed.history().find(request.get_ref());
+        let mut wanted = request.into_inner();
+        self.spell_as_account(&mut wanted.user).await;
+        let events = self.farm.feed.history().find(&wanted);
         Ok(Response::new(EventsResponse { events }))
     }
 

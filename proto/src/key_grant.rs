@@ -54,6 +54,14 @@ impl KeyFile {
         Ok(Self(text.into()))
     }
 
+    /// Returns why no setting of sshd can name this file. With an unknown placeholder, sshd accepts the setting, but ends the
+    /// connections of users.
+    pub fn objection_of_sshd(path: &str) -> Option<&'static str> {
+        let is_odd =
+            path.replace("%%", "").contains("%G") || path.contains([' ', '"', '\'', '\\', '#']);
+        is_odd.then_some("sshd knows neither %G nor names with spaces or quotes, so it finds no key in this file")
+    }
+
     /// The path with its placeholders.
     pub fn as_str(&self) -> &str {
         &self.0

@@ -204,3 +204,67 @@ fn doctor_reports_more_sessions_than_a_limit_allows() {
         })
     });
 }
+
+#[test]
+fn operators_see_limits_and_profiles_in_simulate_and_check_login() {
+    let farm = SmallFarm::up(Plan {
+        servers: &["s1", "s2"],
+        // The start of the farm leaves a reservation in the first profile.
+        profiles: Some("[farm]\nhost=s1 (127.0.0.1:22001)\n[second]\nhost=s2 (127.0.0.1:22002)\n"),
+        agent: |config, _, _| config.set("max_sessions", 2),
+        broker: |config, _| config.set("global", "max-sessions-per-user", 1),
+        ..Plan::ONE_SERVER
+    });
+    let ctl = |args: &[&str]| {
+        let output = farm.site.ctl(&[farm.seed]).args(args).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let s2 = database(&farm, "s2");
+    wait_until(|| Progress::when(is_placed(&farm.select("alice", "second")), String::new));
+    let id = s2.run("alice", 50).unwrap();
+    wait_until(|| Progress::when(ctl(&["sessions"]).contains(&id), String::new));
+
+    let text = ctl(&["simulate", "--without", "s2"]);
+    assert!(
+        text.ends_with("profiles without a server: second\n1 of the logins would find no server\n"),
+        "{text}"
+    );
+    let text = ctl(&["simulate", "--without", "s1", "--logins", "50"]);
+    assert!(
+        text.ends_with("49 of the logins would find no server\n"),
+        "{text}"
+    );
+    for (user, is_limited) in [("alice", true), ("bob", false)] {
+        let text = ctl(&["check-login", user]);
+        assert_eq!(
+            text.contains("max-sessions-per-user is reached"),
+            is_limited,
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn only_server_keeps_its_limit_while_its_agent_is_down() {
+    let sshd = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = sshd.local_addr().unwrap().port();
+    let mut farm = SmallFarm::up(Plan {
+        agent: |config, _, _| config.set("max_sessions", 3),
+        profiles: Some("[farm]\nhost=s1 (127.0.0.1:22001)\n"),
+        ..Plan::ONE_SERVER
+    });
+    let profiles = format!("[only]\nhost=s1 (127.0.0.1:{port})\n");
+    farm.site.write(PROFILES_FILE, &profiles);
+    let is_sent = |farm: &SmallFarm, user| {
+        farm.select(user, "only")
+            .server
+            .is_some_and(|server| server.1 == port)
+    };
+    wait_until(|| Progress::when(is_sent(&farm, USERS[0]), String::new));
+    farm.agents[0].kill().unwrap();
+    farm.daemon
+        .wait_for_log(&["member left without notice"])
+        .unwrap();
+    let sent = [1, 2, 3].map(|number| is_sent(&farm, USERS[number]));
+    assert_eq!(sent, [true, true, false]);
+}

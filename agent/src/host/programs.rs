@@ -11,6 +11,17 @@ pub(crate) fn is_missing(command: &str) -> bool {
     let Some(program) = command.split_whitespace().next() else {
         return false;
     };
+    if program.starts_with('/') {
+        // The agent sees neither homes nor /tmp. Other characters may be special to the shell or to x2goserver.
+        let is_plain = program
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c))
+            && !program.contains("X2GO_");
+        let is_visible = SYSTEM_FOLDERS
+            .iter()
+            .any(|folder| program.starts_with(folder));
+        return is_plain && is_visible && matches!(Path::new(program).try_exists(), Ok(false));
+    }
     // Words in capitals, such as RDP, have a meaning for clients.
     let is_program = program.contains(|c: char| c.is_ascii_lowercase());
     is_program && !program.contains('/') && !may_be_in_search_path(program)
@@ -61,6 +72,7 @@ const TRINITY: [&str; 4] = [
     "/usr/bin/starttrinity",
     "/usr/bin/start-q4os-x2go",
 ];
+const SYSTEM_FOLDERS: [&str; 4] = ["/bin/", "/opt/", "/snap/", "/usr/"];
 const FOLDERS: [&str; 7] = [
     "/usr/local/bin",
     "/usr/bin",
@@ -70,3 +82,20 @@ const FOLDERS: [&str; 7] = [
     "/snap/bin",
     "/var/lib/flatpak/exports/bin",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::is_missing;
+
+    #[test]
+    fn path_is_checked_only_where_the_agent_sees_what_users_see() {
+        for (command, expected) in [
+            ("/bin/sh -c desk", false),
+            ("/usr/bin/no-such-program --fast", true),
+            ("/opt/$USER/no-such-program", false),
+            ("/home/shared/no-such-program", false),
+        ] {
+            assert_eq!(is_missing(command), expected, "{command}");
+        }
+    }
+}

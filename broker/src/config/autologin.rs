@@ -34,6 +34,16 @@ impl AutologinConfig {
     pub(super) fn build(raw: &mut RawConfig<'_>) -> Self {
         let parse_file =
             |text: &str| KeyFile::parse(text).map_err(|error| format!("this is {error}"));
+        for name in [
+            "default-authorized-keys",
+            "default-sshproxy-authorized-keys",
+        ] {
+            if let Some(key) = raw.entry("global", name)
+                && let Some(objection) = KeyFile::objection_of_sshd(key.value())
+            {
+                raw.warn(key, objection);
+            }
+        }
         Self {
             enabled: raw.flag("global", "default-session-autologin"),
             file: raw.parse("global", "default-authorized-keys", parse_file),

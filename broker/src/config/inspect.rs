@@ -33,7 +33,16 @@ impl Origin {
         problems.extend(found);
         let profiles = match load::session_profiles(&config.inifile) {
             Ok((profiles, found)) => {
+                let is_empty = config.inifile.enabled
+                    && profiles.is_empty()
+                    && !found.iter().any(Problem::is_error);
                 problems.extend(found);
+                if is_empty {
+                    let text = "there is no profile in this file; a running broker keeps its previous ones";
+                    problems.push(
+                        Problem::wrong_setting(&config.inifile.session_profiles, text).as_warning(),
+                    );
+                }
                 problems.extend(profiles.effects_of_errors());
                 problems.extend(closed_profiles(&config.inifile, &profiles));
                 profiles
@@ -100,6 +109,51 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::Origin;
+
+    #[test]
+    fn empty_profiles_and_key_files_that_sshd_can_not_name_are_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        let origin = Origin {
+            config_file: folder.path().join("x2gobroker.conf"),
+            ..Origin::for_test()
+        };
+        let file = folder.path().join("profiles");
+        for (setting, profiles, expected) in [
+            ("", "[a]\nhost=s1\nbroker-authorized-keys=%h/%%G\n", None),
+            ("", "# none\n", Some("no profile in this file")),
+            (
+                "",
+                "[a]\nhost=s1\nbroker-authorized-keys=%h/keys-%G\n",
+                Some("sshd"),
+            ),
+            (
+                "default-authorized-keys=%h/my keys",
+                "[a]\nhost=s1\n",
+                Some("sshd"),
+            ),
+        ] {
+            let config = format!(
+                "[global]\n{setting}\n[broker_inifile]\nenable=true\nsession-profiles={}\n",
+                file.display()
+            );
+            fs::write(&origin.config_file, config).unwrap();
+            fs::write(&file, profiles).unwrap();
+            let (_, mut problems) = origin.inspect(folder.path());
+            problems.retain(|problem| !problem.is_note());
+            assert_eq!(
+                problems.len(),
+                usize::from(expected.is_some()),
+                "{problems:?}"
+            );
+            assert!(
+                problems
+                    .iter()
+                    .zip(expected)
+                    .all(|(problem, text)| problem.text.contains(text)),
+                "{problems:?}"
+            );
+        }
+    }
 
     #[test]
     fn configuration_with_the_first_authid_must_not_be_public() {

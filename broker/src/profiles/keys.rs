@@ -49,7 +49,12 @@ pub(super) fn profile_keys(
             continue;
         };
         match KeyFile::parse(&entry.value) {
-            Ok(named) => *file = Some(named),
+            Ok(named) => {
+                if let Some(objection) = KeyFile::objection_of_sshd(named.as_str()) {
+                    reader.warning(entry, objection.to_owned());
+                }
+                *file = Some(named);
+            }
             Err(error) => {
                 reader.warning(entry, format!("{error}; the profile has no autologin"));
                 keys.wanted = Some(false);

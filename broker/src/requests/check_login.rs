@@ -122,6 +122,27 @@ impl Broker {
         (Some(account), result)
     }
 
+    /// Returns the key of a limit that allows no new session now.
+    fn reached_limit(
+        &self,
+        backend: &Backend,
+        profile: &SessionProfile,
+        account: &Username,
+    ) -> Option<&'static str> {
+        let view = self.services.feed.view();
+        let n_of_user = view
+            .desktops_of(account, self.services.clock.since_epoch())
+            .count();
+        if profile
+            .max_sessions
+            .is_some_and(|max| view.n_sessions_of(&profile.id, Instant::now()) >= max)
+        {
+            return Some("broker-max-sessions");
+        }
+        let max_of_user = backend.accounts.max_sessions?;
+        (n_of_user >= max_of_user as usize).then_some("max-sessions-per-user")
+    }
+
     async fn check_profiles(
         &self,
         backend: &Backend,
@@ -136,7 +157,17 @@ impl Broker {
         let mut n_left = MAX_SERVERS;
         let mut planned = Vec::new();
         for profile in profiles.iter().take(MAX_PROFILES) {
-            let acl = access.explain(profile, client.is_some());
+            let mut acl = access.explain(profile, client.is_some());
+            if let Some(limit) = self
+                .reached_limit(backend, profile, account)
+                .filter(|_| !acl.has_failed())
+            {
+                let text = format!(
+                    "{}; but {limit} is reached, so the user can only resume sessions",
+                    acl.text
+                );
+                acl = Step::Acl.warning(Code::LimitExceeded, text);
+            }
             let hosts: &[ProfileHost] = if acl.has_failed() {
                 &[]
             } else {

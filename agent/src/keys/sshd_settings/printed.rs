@@ -154,10 +154,9 @@ pub(super) fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
         .then_some(value.trim_start_matches(separators))
 }
 
-/// Returns whether a setting of sshd can name this file. With an unknown placeholder, sshd accepts the setting, but
-/// ends the connections of users.
+/// Returns whether a setting of sshd can name this file.
 pub(super) fn can_be_named(file: &str) -> bool {
-    !file.replace("%%", "").contains("%G") && !file.contains([' ', '"', '\'', '\\', '#'])
+    KeyFile::objection_of_sshd(file).is_none()
 }
 
 /// Returns the files that a text of ours adds to those of the operator.
