@@ -125,7 +125,8 @@ enum Command {
     /// Log a user out of all brokers.
     ///
     /// This invalidates the user's AUTHIDs and the login cookies for the user page and the operator
-    /// page. A broker that is down learns of the logout from the other brokers when it starts.
+    /// page, and removes the user's temporary keys. A broker or an agent that is down learns of the
+    /// logout from the other brokers when it starts.
     ///
     /// Lock the account first: otherwise the user can log in again with the password, and X2Go
     /// Client does so automatically. Desktops in browsers are suspended. Other sessions and their
