@@ -114,7 +114,8 @@ impl Queue {
     /// A login that only needs sshd passes those that wait for x2goserver, so a reload does not wait for a class. Each
     /// user has one turn at a time, and the user's other tickets then go to the end.
     fn give_turns(&mut self, now: Instant) {
-        let (mut n_logins, mut n_starts) = (0, 0);
+        let mut n_logins = 0;
+        let mut n_starts = 0;
         let mut served = Vec::new();
         let (running, waiting): (Vec<_>, Vec<_>) = self
             .tickets

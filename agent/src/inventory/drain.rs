@@ -138,8 +138,11 @@ mod tests {
             assert_eq!(drain.deadline, Some(Deadline { at, action }));
         }
         let drain = load(&Path::new(released).join("5f1e0168/agent-state/drain")).unwrap();
-        let (at, action) = (1_800_253_523, AtDeadline::Terminate);
-        assert_eq!(drain.deadline, Some(Deadline { at, action }));
+        let deadline = Deadline {
+            at: 1_800_253_523,
+            action: AtDeadline::Terminate,
+        };
+        assert_eq!(drain.deadline, Some(deadline));
         assert_eq!(
             (&*drain.reason, &*drain.message),
             ("new disks", "Bitte speichern")

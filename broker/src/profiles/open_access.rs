@@ -139,7 +139,9 @@ mod tests {
 
     #[test]
     fn profile_that_looks_restricted_but_is_open_gets_a_warning() {
-        let (empty, overridden, swallowed) = ("an empty list", "= ALL in line", "text before it");
+        let empty = "an empty list";
+        let overridden = "= ALL in line";
+        let swallowed = "text before it";
         for (defaults, own, expected) in [
             ("", "acl-users-allow=", empty),
             ("", "acl-groups-allow = []", empty),

@@ -161,7 +161,9 @@ async fn password_is_kept_where_changes_are_off_or_unsupported() {
 #[tokio::test]
 async fn new_password_ends_the_other_logins_of_its_user_only() {
     let fixture = Fixture::new();
-    let (replica, config, rules) = (&fixture.replica, &fixture.config, LoginRules::default());
+    let replica = &fixture.replica;
+    let config = &fixture.config;
+    let rules = LoginRules::default();
     let log_in = async |user, password, authid: &str| {
         let sent = credentials(user, password, authid);
         let granted = replica
