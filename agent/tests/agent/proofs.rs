@@ -230,7 +230,7 @@ async fn proofs_of_ended_logins_are_refused_also_after_a_restart() {
             assert_eq!(answer.is_ok(), is_admitted, "{user} {age}: {answer:?}");
         }
         stop(&mut server);
-        server = start_with(&site, &config).await;
+        (server.agent, server.mesh) = site.start_agent("s1", &config);
     }
 }
 

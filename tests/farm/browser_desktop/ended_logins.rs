@@ -40,7 +40,10 @@ const B2: HostName = HostName::broker(2);
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn each_end_of_a_login_reaches_its_scope_and_survives_a_restart() {
-    let settings = [("global", "autologin-key-life", "600")];
+    let settings = [
+        ("global", "autologin-key-life", "600"),
+        ("global", "allow-password-change", "yes"),
+    ];
     let mut site = up_with_settings(2, PROFILES, &settings, |lab| {
         let lines = TABLE
             .map(|(user, ..)| format!("{user}:pw-{user}"))
@@ -135,7 +138,7 @@ fn log_in(site: &LabSite, user: &str) -> String {
         &format!("task=listsessions&user={user}&password=pw-{user}"),
     );
     let authid = answer.lines().find_map(|line| line.strip_prefix("AUTHID:"));
-    authid.expect(&answer).to_owned()
+    authid.unwrap_or_else(|| panic!("{answer}")).to_owned()
 }
 
 fn ask(site: &LabSite, broker: HostName, form: &str) -> String {

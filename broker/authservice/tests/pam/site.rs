@@ -368,7 +368,8 @@ fn write_pam(dir: &Path, services: &Path) {
     fs::write(services.join("slow"), slow).unwrap();
     let counting = format!(
         "auth requisite pam_faillock.so preauth dir={0}\nauth sufficient pam_unix.so nodelay\n\
-         auth requisite pam_faillock.so authfail dir={0}\naccount required pam_faillock.so dir={0}\n\
+         auth requisite pam_faillock.so authfail dir={0}\nauth requisite pam_deny.so\n\
+         account required pam_faillock.so dir={0}\n\
          account optional pam_exec.so quiet {1}\n@include common-account\n\
          account required pam_succeed_if.so quiet rhost != 192.0.2.1\n",
         dir.display(),
