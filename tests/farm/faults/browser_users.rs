@@ -80,10 +80,10 @@ impl BrowserUsers {
         while users.now().as_secs() < schedule.shape.seconds {
             let visit = habits.visit(&users.record().history);
             open_tabs = self.visit(users, name, &visit, open_tabs);
-            let n_desktops = self.n_processes(name, "x2goagent");
-            assert!(n_desktops <= 1, "{name} has {n_desktops} desktops");
+            let desktops = self.desktops(name);
+            assert!(desktops.len() <= 1, "{name} has {desktops:#?}");
             n_visits += 1;
-            if n_desktops == 0 {
+            if desktops.is_empty() {
                 self.note_failure(name);
             }
             users.pause_until(users.now() + Duration::from_millis(rng.u64(0..8000)));
@@ -212,6 +212,21 @@ impl BrowserUsers {
                 String::new,
             )
         });
+    }
+
+    /// Returns their command lines. A child that x2goagent has just forked has the same.
+    fn desktops(&self, name: &str) -> BTreeSet<String> {
+        let list = ["pgrep", "--list-full", "-u", name, "-x", "x2goagent"];
+        let found = run(&mut self.server.command("root", &list).unwrap());
+        let found = found.unwrap_or_default();
+        let commands = found
+            .lines()
+            .filter_map(|line| Some(line.split_once(' ')?.1));
+        // One that is ending has no command line.
+        commands
+            .filter(|it| it.contains("-name"))
+            .map(str::to_owned)
+            .collect()
     }
 
     fn n_processes(&self, name: &str, pattern: &str) -> usize {
