@@ -128,8 +128,8 @@ impl App {
             Some(keys.clone()),
             Handle::current(),
         );
-        let (found_host_key, browser_host_key) = tokio::sync::watch::channel(None);
-        let checks = check::of_agent(&server, steps.clone(), found_host_key);
+        let (found_sshd, browser_sshd) = tokio::sync::watch::channel(None);
+        let checks = check::of_agent(&server, steps.clone(), found_sshd);
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());
         rest.add("checks", checking);
         rest.add(
@@ -195,7 +195,7 @@ impl App {
             desktops,
             limited_profiles: config.suspended_limits.profiles(),
             keys,
-            browser_host_key,
+            browser_sshd,
             members: mesh.members.clone(),
             board,
             proofs,

@@ -12,7 +12,8 @@ use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem};
-use proto::{Code, Problem, PublicKey, StepResult, remedies};
+use proto::screen::BrowserSshd;
+use proto::{Code, Problem, StepResult, remedies};
 use runtime::distribution::selinux_enforces;
 use runtime::{
     Board, Checks, Clock, OwnerGroups, Schedule, become_owner, chain_text, hidden_units,
@@ -82,15 +83,15 @@ const CHECKS: [(&str, Check); 8] = [
     ("disk", disk),
 ];
 
-/// Returns the checks of the running agent, with its rights and its network. They also update `browser_host_key`.
+/// Returns the checks of the running agent, with its rights and its network. They also update `browser_sshd`.
 pub(crate) fn of_agent(
     server: &Server,
     steps: Steps,
-    browser_host_key: watch::Sender<Option<PublicKey>>,
+    browser_sshd: watch::Sender<Option<BrowserSshd>>,
 ) -> Checks {
     let mut checks = Checks::default();
     checks.add("browsers", Schedule::INSTANT, move || {
-        browsers::publish(&steps, &browser_host_key);
+        browsers::publish(&steps, &browser_sshd);
         Vec::new()
     });
     for (name, check) in CHECKS.into_iter().chain([("sshd", sshd as Check)]) {
@@ -171,14 +172,22 @@ fn session_database(server: &Server) -> Vec<Problem> {
         Ok(Backend::Postgres(database)) => {
             let access = config.postgres_access(server.runtime.clone());
             let is_requested = true;
-            let read = PostgresDatabase::new(database, access)
-                .poll(Instant::now().into_std(), is_requested);
-            let Err(error) = read else {
-                return Vec::new();
+            let mut database = PostgresDatabase::new(database, access);
+            let Err(error) = database.poll(Instant::now().into_std(), is_requested) else {
+                let text = "PostgreSQL has few free connections, so the agent reads the sessions less often";
+                let problem = Problem::new(Code::DatabaseBusy, text);
+                return Vec::from_iter(database.shortage().and(Some(problem)));
             };
             let mut problem = Problem::new(Code::SessionsUnreadable, chain_text(&error));
-            if let PostgresError::Password { path, .. } = &error {
-                problem.remedy = remedies::password_file(path.display());
+            if let PostgresError::Password { path, source } = &error {
+                problem.remedy = match source.kind() {
+                    ErrorKind::NotFound => {
+                        "write the password of the role x2gobroker into this file; \
+                        see \"Keeping PostgreSQL\" in docs/migration.md"
+                            .to_owned()
+                    }
+                    _ => remedies::password_file(path.display()),
+                };
             }
             return vec![problem];
         }

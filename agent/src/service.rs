@@ -21,9 +21,8 @@ use std::sync::{Arc, Mutex};
 
 use gossip::Members;
 use pki::Subject;
-use proto::{
-    BrokerUser, FailedStart, NodeId, PublicKey, SessionProfileId, SessionRecord, Username, v1,
-};
+use proto::screen::BrowserSshd;
+use proto::{BrokerUser, FailedStart, NodeId, SessionProfileId, SessionRecord, Username, v1};
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -59,7 +58,7 @@ pub struct AgentService {
     /// Temporary keys.
     pub(crate) keys: Keys,
     /// The key of sshd, while this server can show desktops in browsers.
-    pub(crate) browser_host_key: Receiver<Option<PublicKey>>,
+    pub(crate) browser_sshd: Receiver<Option<BrowserSshd>>,
     /// The members of the farm.
     pub(crate) members: Receiver<Arc<Members>>,
     /// What is wrong with this server.
@@ -190,7 +189,7 @@ impl AgentService {
             Sources {
                 snapshots: self.inventory.snapshots(),
                 keys: self.keys.watch_state(),
-                browser_host_key: self.browser_host_key.clone(),
+                browser_sshd: self.browser_sshd.clone(),
                 problems: self.board.watch(),
                 clock: self.clock.clone(),
             },

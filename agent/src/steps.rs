@@ -23,6 +23,7 @@ use std::time::Duration;
 use nix::unistd::User;
 use proto::{Code, NodeId, Step, StepResult, Username};
 use runtime::{NameService, locked};
+use shim::folder_state::FolderState;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -125,6 +126,11 @@ impl Steps {
     /// Returns whether sshd is known to accept the temporary keys of no user. Blocks briefly.
     pub(crate) fn sshd_ignores_keys(&self) -> bool {
         !self.0.skipped.contains(&Step::Keys) && self.0.sshd.ignores_keys()
+    }
+
+    /// Returns the ports in the settings of sshd; none if those are unknown.
+    pub(crate) fn sshd_ports(&self) -> Vec<u16> {
+        self.0.sshd.ports().into_iter().collect()
     }
 
     /// Runs all steps for one user, in their order.
@@ -245,7 +251,13 @@ impl Steps {
             folders::probe(shim.account_ages(user)),
             folders::probe(shim.home(user))
         );
-        results.push(folders::of_home(&account.dir, &home, !ages.hangs()));
+        let missing_role = match home.answer() {
+            Some(FolderState::Usable) => self.0.folders.missing_role(user).await,
+            _ => None,
+        };
+        results.push(
+            missing_role.unwrap_or_else(|| folders::of_home(&account.dir, &home, !ages.hangs())),
+        );
         if let Some(expired) = ages.answer().and_then(|ages| account::expiry(ages)) {
             results.retain(|result| !result.is_of(Step::Account));
             results.insert(0, expired);

@@ -184,14 +184,19 @@ fn password_and_last_connections_are_protected() {
 
     let mut sleepers: Vec<Process> = (0..5).map(|n| sleeper(&fixture, n)).collect();
     let mut database = fixture.database(PostgresTls::Required);
-    let full = wait_until(|| match database.poll(now() + LIMIT, false) {
-        Err(PostgresError::Full { free }) => Progress::Ready(free),
-        other => Progress::NotYet(format!("{other:?}")),
+    wait_until(|| {
+        let read = database.poll(now() + LIMIT, false).unwrap();
+        Progress::when(read.is_some() && database.shortage().is_some(), || {
+            format!("{read:?}")
+        })
     });
-    assert!(full < 10);
+    // It keeps no connection, and returns to one when there is room.
+    wait_until_free(&fixture);
     sleepers.clear();
-    let back = wait_until(|| Progress::retry(database.poll(now() + LIMIT, false)));
-    assert!(back.is_some());
+    wait_until(|| {
+        database.poll(now() + LIMIT, false).unwrap();
+        Progress::when(database.shortage().is_none(), || "few are free".to_owned())
+    });
 
     // The server asks for the plain password. The agent must not send it.
     allow(&fixture, "host all all all password");
@@ -202,7 +207,7 @@ fn password_and_last_connections_are_protected() {
         },
     );
     assert!(
-        format!("{refused:?}").contains("channel binding"),
+        runtime::chain_text(&refused).contains("must be stored and checked with SCRAM"),
         "{refused:?}"
     );
 }

@@ -10,6 +10,7 @@ pub mod network;
 pub mod peers;
 mod relay;
 pub(crate) mod remembered;
+pub mod routes;
 pub mod view;
 pub(crate) mod xpra_sessions;
 

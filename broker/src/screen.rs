@@ -3,7 +3,6 @@
 //! sshd decides as it does for X2Go Client, so its access rules, PAM and logind apply. See [`proto::screen`].
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use crate::farm::names::ServerAddress;
+use crate::farm::routes::Routes;
 
 /// A key pair for one login. It exists only in the memory of this replica.
 pub(crate) struct LoginKey {
@@ -29,10 +28,7 @@ pub(crate) struct LoginKey {
 
 /// How to reach and recognise the sshd of a server.
 pub(crate) struct Sshd {
-    /// The address of its agent.
-    pub(crate) address: IpAddr,
-    /// The address that X2Go Client would get.
-    pub(crate) for_clients: ServerAddress,
+    pub(crate) routes: Routes,
     pub(crate) host_key: PublicKey,
 }
 
@@ -211,12 +207,17 @@ impl ScreenError {
 }
 
 impl Sshd {
-    /// Tries the address of the agent first. That for clients may be one of a router, which only they can reach.
     async fn connect(&self) -> std::io::Result<TcpStream> {
-        let ServerAddress { host, port } = &self.for_clients;
-        let stream = match timeout(DIRECT_LIMIT, TcpStream::connect((self.address, *port))).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(_)) | Err(_) => TcpStream::connect((host.as_str(), *port)).await?,
+        let mut routes = self.routes.iter().peekable();
+        let stream = loop {
+            let route = routes.next().ok_or(std::io::ErrorKind::NotFound)?;
+            let connecting = TcpStream::connect((route.host.as_str(), route.port));
+            if routes.peek().is_none() {
+                break connecting.await?;
+            }
+            if let Ok(Ok(stream)) = timeout(DIRECT_LIMIT, connecting).await {
+                break stream;
+            }
         };
         stream.set_nodelay(true)?;
         Ok(stream)
@@ -258,6 +259,7 @@ fn config() -> Arc<Config> {
     config.preferred.cipher = Cow::Borrowed(ciphers);
     config.maximum_packet_size = MAX_PACKET_BYTES;
     config.channel_buffer_size = MAX_QUEUED_PACKETS;
+    config.window_size = WINDOW_BYTES;
     config.keepalive_interval = Some(SILENCE_LIMIT / 4);
     config.inactivity_timeout = Some(START_LIMIT);
     Arc::new(config)
@@ -286,6 +288,8 @@ const LOGIN_LIMIT: Duration = Duration::from_secs(30);
 const START_LIMIT: Duration = Duration::from_secs(200);
 /// Two records of TLS hold it with its frame. Buffers whose size is a multiple of a page are slow to copy on AMD processors.
 const MAX_PACKET_BYTES: u32 = 32_000;
+/// russh joins consecutive packets, so this is what a stalled browser holds. It allows 40 Mbit/s at a round trip of 100 ms.
+const WINDOW_BYTES: u32 = 512 * 1024;
 /// If a browser is slow, the server waits.
 const MAX_QUEUED_PACKETS: usize = 8;
 /// What the start files of a shell may print before the program runs.

@@ -143,6 +143,12 @@ codes! {
     /// A member's port is open, but the TLS handshake fails.
     ConnectionFails = "connection-fails", Error, stops_logins: false,
         General("check that the service runs on this host, and that it advertises the right address");
+    /// PostgreSQL has few free connections left.
+    DatabaseBusy = "database-busy", Warning, stops_logins: false,
+        Always("raise max_connections of PostgreSQL");
+    /// x2goserver uses PostgreSQL, and a user has no password for it. Only in `check-login`.
+    DatabaseRoleMissing = "database-role-missing", Error, stops_logins: true,
+        Always("on an X2Go server, run x2godbadmin --adduser with the name of the account");
     /// The directory service of a host is offline, or its client has stopped.
     DirectoryDown = "directory-down", Error, stops_logins: true,
         Always("check the directory servers, and on this host: systemctl status sssd nslcd winbind");
@@ -230,6 +236,9 @@ codes! {
     /// The name of a seed cannot be resolved.
     NameUnknown = "name-unknown", Error, stops_logins: false,
         Always("correct the name in the configuration, or add it to DNS or /etc/hosts");
+    /// A broker can resolve none of the server names that clients get.
+    NameDoubtful = "name-doubtful", Warning, stops_logins: false,
+        Always("add them to DNS; if only clients can resolve them, add them to /etc/hosts of the brokers");
     /// Brokers cannot resolve the name that clients get for a server.
     NameUnresolved = "name-unresolved", Error, stops_logins: true,
         Always("add it to DNS; if only clients can resolve it, add \"name\" to skip_steps of this agent");

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 
+use crate::PublicKey;
 use crate::v1::screen_request::Session as WireSession;
 use crate::{SessionId, SessionRecord, WireError, v1};
 
@@ -26,6 +27,25 @@ pub const LINGER: Duration = Duration::from_secs(10);
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
 /// After this time without a sign of life, a browser or replica counts as gone. Wireless networks pause for seconds.
 pub const SILENCE_LIMIT: Duration = Duration::from_secs(30);
+
+/// The sshd of a server that can show desktops in browsers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrowserSshd {
+    pub host_key: PublicKey,
+    /// Empty if they are unknown.
+    pub ports: Vec<u16>,
+}
+
+impl BrowserSshd {
+    /// Returns None if the server shows no desktops in browsers.
+    pub fn from_wire(host_key: &str, ports: &[u32]) -> Option<Self> {
+        let ports = ports.iter().filter_map(|port| u16::try_from(*port).ok());
+        Some(Self {
+            host_key: PublicKey::parse(host_key).ok()?,
+            ports: ports.take(MAX_PORTS).collect(),
+        })
+    }
+}
 
 /// A session, and the screen that shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -237,6 +257,9 @@ const MIN_SIDE: u32 = 200;
 const MAX_SIDE: u32 = 8192;
 /// The longest name in xkeyboard-config has half as many.
 const MAX_KEYBOARD_BYTES: usize = 64;
+
+/// sshd listens on no more addresses.
+const MAX_PORTS: usize = 16;
 
 #[cfg(test)]
 mod tests {

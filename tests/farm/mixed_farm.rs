@@ -19,6 +19,9 @@ const PROFILES: &str = terminal_profiles!(
 name=Farm
 host=s1,s2,s3
 
+[nat]
+host=s1 (192.0.2.1:2201)
+
 [old]
 name=Old
 host=s1
@@ -143,6 +146,7 @@ fn check_session(site: &LabSite) {
     let status = |profile: &str| answer.profile(profile).unwrap().option("status");
     assert_eq!(status("farm"), Some("R"));
     assert_eq!(status("old"), Some("R"));
+    assert_eq!(status("nat"), Some("R"), "the agent is called by its name");
     assert_eq!(status("mesh"), None, "this profile uses the mesh only");
 
     // The broker gives x2gocleansessions a fixed time to suspend the session, so it must not wait for other tests.

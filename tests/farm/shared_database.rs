@@ -6,6 +6,7 @@ use tests::wait::{Progress, now, wait_until};
 use crate::all_servers::without_ages;
 use crate::forged_sessions::start_session_process;
 use crate::mesh::{operate, program, wait_for_status};
+use crate::operator_commands::run;
 use crate::site::{AGENT_CONFIG, BROKER, LabSite, Setup};
 
 const S1: HostName = HostName::server(1);
@@ -67,6 +68,12 @@ fn up() -> LabSite {
 fn sessions_in_postgresql_are_offered_and_survive_the_move_to_sqlite() {
     let site = up();
     let lab = &site.lab;
+
+    site.script(S1, "rm ~carol/.x2go/pgsqlpass");
+    wait_until(|| {
+        let checked = run(lab, "x2gobrokerctl check-login carol");
+        Progress::when(checked.contains("x2godbadmin --adduser"), || checked)
+    });
 
     sql(lab, "x2gouser_alice", FORGED);
     wait_until(|| {

@@ -8,10 +8,9 @@ use std::time::Duration;
 use agent::inventory::{self, Inventory, Refusal, SessionDatabase, Verdict};
 use agent::keys::KeysState;
 use agent::service::{verdict_to_wire, watch as stream};
+use proto::screen::BrowserSshd;
 use proto::v1::agent_server::{Agent, AgentServer};
-use proto::{
-    Code, FailedStart, Generation, Load, Problem, PublicKey, SessionProfileId, Username, v1,
-};
+use proto::{Code, FailedStart, Generation, Load, Problem, SessionProfileId, Username, v1};
 use runtime::{Board, Clock, milliseconds};
 use tests::faults::{Account, Fault};
 use tests::lab::HostName;
@@ -30,7 +29,7 @@ struct Service {
     host: HostName,
     inventory: Inventory,
     wires: Arc<Wires>,
-    browser_host_key: Option<PublicKey>,
+    browser_sshd: Option<BrowserSshd>,
     keys: watch::Sender<KeysState>,
     board: Board,
     clock: Clock,
@@ -71,9 +70,9 @@ pub(crate) fn start(
         host,
         inventory: inventory.clone(),
         wires: Arc::clone(wires),
-        browser_host_key: schedule
+        browser_sshd: schedule
             .serves_browsers(host)
-            .then(|| PublicKey::parse(HOST_KEY).unwrap()),
+            .then(|| BrowserSshd::from_wire(HOST_KEY, &[]).unwrap()),
         keys: watch::Sender::new(KeysState {
             installs: true,
             n_keys: 0,
@@ -115,7 +114,7 @@ impl Agent for Service {
         let sources = stream::Sources {
             snapshots: self.inventory.snapshots(),
             keys: self.keys.subscribe(),
-            browser_host_key: watch::channel(self.browser_host_key.clone()).1,
+            browser_sshd: watch::channel(self.browser_sshd.clone()).1,
             problems: self.board.watch(),
             clock: self.clock.clone(),
         };

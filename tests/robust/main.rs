@@ -37,6 +37,7 @@ mod reloads;
 mod secrets;
 mod session_database;
 mod session_limits;
+mod shared_desktops;
 mod signals;
 mod silent_gossip;
 mod size_limits;

@@ -177,6 +177,10 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
         Task::CheckHome | Task::CreateHome => {
             print(&[OK, FolderState::of_home(&target.account().home).line()])
         }
+        Task::CheckPgsqlpass => {
+            let file = target.account().home.join(".x2go/pgsqlpass");
+            print(&[OK, FolderState::of(&file).line()])
+        }
         // As x2gobroker 0.0.4.3 does.
         Task::Unknown => Ok(()),
     }

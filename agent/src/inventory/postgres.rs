@@ -46,6 +46,7 @@ pub struct PostgresDatabase {
     next_poll: Option<Instant>,
     /// Time until the next poll, after a success or a failure.
     pause: Duration,
+    shortage: Option<i64>,
 }
 
 /// Why the sessions can't be read.
@@ -62,9 +63,6 @@ pub enum PostgresError {
     NoMatchingLine { path: PathBuf, wanted: String },
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    /// The agent does not connect, since x2goserver needs the remaining connections.
-    #[error("PostgreSQL has only {free} free connections left; raise its max_connections")]
-    Full { free: i64 },
     #[error("the PostgreSQL session database can't be read")]
     Query(#[from] tokio_postgres::Error),
     #[error("PostgreSQL on {host} does not answer within {TIMEOUT:?}")]
@@ -80,12 +78,18 @@ impl PostgresDatabase {
             reader: None,
             next_poll: None,
             pause: INTERVAL,
+            shortage: None,
         }
     }
 
     /// Returns the server of the database.
     pub fn server(&self) -> &PostgresServer {
         &self.server
+    }
+
+    /// Returns the number of free connections, if there were so few at the last poll that the agent keeps none.
+    pub fn shortage(&self) -> Option<i64> {
+        self.shortage
     }
 
     /// Reads the sessions if the database has changed. Does nothing during the pause after the last poll,
@@ -135,7 +139,13 @@ impl PostgresDatabase {
             Some(_) => (began.elapsed() * READ_SHARE).clamp(INTERVAL, MAX_PAUSE),
             None => INTERVAL,
         };
-        self.reader = Some(reader);
+        self.shortage = Some(reader.n_free).filter(|n_free| *n_free < MIN_FREE_CONNECTIONS);
+        if self.shortage.is_some() {
+            // Like x2goserver, which needs the remaining connections, it opens one for each poll.
+            self.pause = MAX_PAUSE;
+        } else {
+            self.reader = Some(reader);
+        }
         Ok(reading)
     }
 }
@@ -144,12 +154,16 @@ impl PostgresError {
     /// Returns whether the server answers, but refuses the agent. Frequent attempts would only
     /// cause load there.
     fn is_refusal(&self) -> bool {
-        let error = match self {
-            Self::Full { .. } => return true,
-            Self::Connect(ConnectError::Refused { source, .. }) | Self::Query(source) => source,
-            _ => return false,
+        let (Self::Connect(ConnectError::Refused { source: error, .. }) | Self::Query(error)) =
+            self
+        else {
+            return false;
         };
-        let temporary = [SqlState::CANNOT_CONNECT_NOW, SqlState::ADMIN_SHUTDOWN];
+        let temporary = [
+            SqlState::CANNOT_CONNECT_NOW,
+            SqlState::ADMIN_SHUTDOWN,
+            SqlState::TOO_MANY_CONNECTIONS,
+        ];
         error.code().is_some_and(|code| !temporary.contains(code))
     }
 }
@@ -158,6 +172,8 @@ impl PostgresError {
 #[derive(Debug)]
 struct Reader {
     connection: Connection,
+    /// How many connections the server had left after this one.
+    n_free: i64,
     snapshot_query: Statement,
     sessions_query: Statement,
     /// The ID of the snapshot that was read last.
@@ -186,9 +202,6 @@ impl Reader {
         let connection = Connection::open(server, ROLE, &password, SETTINGS).await?;
         let client = &connection.client;
         let free: i64 = client.query_one(FREE_CONNECTIONS, &[]).await?.try_get(0)?;
-        if free < MIN_FREE_CONNECTIONS {
-            return Err(PostgresError::Full { free });
-        }
         let snapshot_query = client.prepare(SNAPSHOT).await?;
         let sessions_query = client.prepare(SESSIONS).await?;
         let mut names = vec![access.node.to_string(), access.node.short().to_owned()];
@@ -196,6 +209,7 @@ impl Reader {
         names.extend(hostname.and_then(|name| name.into_string().ok()));
         Ok(Self {
             connection,
+            n_free: free,
             snapshot_query,
             sessions_query,
             last_snapshot: String::new(),

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 
 use proto::notice::{Kind, Notice};
+use proto::screen::BrowserSshd;
 use proto::v1::watch_event::What;
-use proto::{FailedStart, Problem, PublicKey, Session, SessionId, Username, v1};
+use proto::{FailedStart, Problem, Session, SessionId, Username, v1};
 use runtime::{Clock, milliseconds};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +22,7 @@ use crate::keys::KeysState;
 pub struct Sources {
     pub snapshots: watch::Receiver<Arc<Snapshot>>,
     pub keys: watch::Receiver<KeysState>,
-    pub browser_host_key: watch::Receiver<Option<PublicKey>>,
+    pub browser_sshd: watch::Receiver<Option<BrowserSshd>>,
     pub problems: watch::Receiver<Arc<[Problem]>>,
     pub clock: Clock,
 }
@@ -45,7 +46,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
     let Sources {
         mut snapshots,
         mut keys,
-        mut browser_host_key,
+        mut browser_sshd,
         mut problems,
         clock,
     } = sources;
@@ -56,7 +57,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
         let has_new_problems = current_problems != sent_problems;
         let snapshot = Arc::clone(&snapshots.borrow_and_update());
         let installs_keys = keys.borrow().installs;
-        let host_key = browser_host_key.borrow_and_update().clone();
+        let sshd = browser_sshd.borrow_and_update().clone();
         let event = v1::WatchEvent {
             state: Some(snapshot.state.clone().into()),
             what: Some(match &last {
@@ -69,7 +70,12 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
             profiles: profiles_to_wire(&snapshot),
             installs_keys,
             max_sessions: snapshot.max_sessions,
-            browser_host_key: host_key.map_or_else(String::new, |key| key.as_str().to_owned()),
+            browser_host_key: sshd.iter().map(|sshd| sshd.host_key.as_str()).collect(),
+            sshd_ports: sshd
+                .into_iter()
+                .flat_map(|sshd| sshd.ports)
+                .map(u32::from)
+                .collect(),
             problems: (last.is_none() || has_new_problems)
                 .then(|| problems_to_wire(&current_problems)),
             failed_starts: last
@@ -111,7 +117,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
                 return;
             },
             true = keys_changed => {}
-            Ok(()) = browser_host_key.changed() => {}
+            Ok(()) = browser_sshd.changed() => {}
         }
     }
 }
@@ -243,7 +249,7 @@ mod tests {
         let sources = Sources {
             snapshots,
             keys,
-            browser_host_key: watch::channel(None).1,
+            browser_sshd: watch::channel(None).1,
             problems,
             clock: Clock::system(),
         };
@@ -290,7 +296,7 @@ mod tests {
         let sources = Sources {
             snapshots,
             keys,
-            browser_host_key: watch::channel(None).1,
+            browser_sshd: watch::channel(None).1,
             problems,
             clock: Clock::system(),
         };

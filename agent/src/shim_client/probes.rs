@@ -26,6 +26,11 @@ impl ShimClient {
         FolderState::parse(&answer).ok_or(ShimError::InvalidAnswer)
     }
 
+    pub(crate) async fn pgsqlpass(&self, user: &Username) -> Result<FolderState, ShimError> {
+        let answer = self.probe(&[user.as_str(), "checkpgsqlpass"]).await?;
+        FolderState::parse(&answer).ok_or(ShimError::InvalidAnswer)
+    }
+
     /// Returns what `chage --list` prints.
     pub(crate) async fn account_ages(&self, user: &Username) -> Result<String, ShimError> {
         self.probe(&[user.as_str(), "checkaccount"]).await

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use proto::{Code, Step, StepResult};
+use proto::{Code, Step, StepResult, Username};
 use runtime::locked;
 use shim::folder_state::FolderState;
 use tokio::task::JoinSet;
@@ -78,6 +78,17 @@ impl Folders {
         let room = of_room(&found.collect::<Vec<_>>());
         locked(&self.last_room).clone_from(&room);
         [of_all_homes(&of_homes), room]
+    }
+
+    /// Returns a failure if x2goserver uses PostgreSQL, and has no password for a user whose home works.
+    pub(super) async fn missing_role(&self, user: &Username) -> Option<StepResult> {
+        let Ok(Backend::Postgres(_)) = Backend::read(&self.x2gosql) else {
+            return None;
+        };
+        let text = "~/.x2go/pgsqlpass is missing, so x2goserver can't log in to PostgreSQL";
+        let file = probe(self.shim.pgsqlpass(user)).await;
+        (file.answer() == Some(&FolderState::Missing))
+            .then(|| Step::Home.failed(Code::DatabaseRoleMissing, text))
     }
 
     /// Usually one run is enough. If it hangs, one for each folder shows which one is at fault.

@@ -20,7 +20,7 @@ pub(crate) struct Options {
     user: Username,
 }
 
-/// Lists the desktops of a server in the format of x2golistdesktops(8).
+/// Lists the desktops of a server in the format of x2golistdesktops(8). Among several servers, it names this one.
 pub(crate) async fn list(agent: Agent, options: Options) -> Result<Answer> {
     let Agent { node, mut client } = agent;
     let user = options.user.to_string();
@@ -36,10 +36,15 @@ pub(crate) async fn list(agent: Agent, options: Options) -> Result<Answer> {
         .into_iter()
         .map(|found| Ok(Desktop::try_from(found)?.to_string()))
         .collect::<Result<_>>()?;
+    let is_one_server = options.servers.labels.is_empty()
+        && !options.servers.all
+        && options.servers.servers.len() < 2;
     let text = if desktops.is_empty() {
         format!("{node} has no desktop that {user} may view\n")
-    } else {
+    } else if is_one_server {
         desktops.join("\n") + "\n"
+    } else {
+        desktops.join(&format!(" on {node}\n")) + &format!(" on {node}\n")
     };
     let json = json!({"server": node, "user": user, "desktops": desktops});
     Ok(Answer {

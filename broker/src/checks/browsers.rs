@@ -37,7 +37,7 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
         }
     };
     report(
-        |server| server.browser_host_key.is_none(),
+        |server| server.browser_sshd.is_none(),
         "TigerVNC, nxproxy, an Ed25519 host key, or a current agent",
         "update the agent there, install nxproxy and TigerVNC (Debian: tigervnc-standalone-server), and run ssh-keygen -A",
     );

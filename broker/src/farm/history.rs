@@ -32,6 +32,8 @@ enum EntryKind {
     Local,
     /// A local one that a late session can prove wrong.
     MissedStart,
+    /// A local one after which the same user gets the next server with a desktop to view.
+    Viewing,
     /// All brokers have it, such as changes of servers.
     Shared,
 }
@@ -83,6 +85,20 @@ impl History {
             let text = format!("on {node}: the session has started after all");
             self.login(user, node.as_str(), text);
         }
+    }
+
+    /// Like [`Self::login`], for a user who gets a server to view a desktop.
+    pub(crate) fn viewing(&self, user: &Username, node: &NodeId) {
+        let text = format!("on {node}, which has a desktop to view");
+        self.add(user.as_str(), node.as_str(), text, EntryKind::Viewing);
+    }
+
+    /// Returns the server of the user's last [`Self::viewing`].
+    pub(crate) fn last_viewed(&self, user: &Username) -> Option<String> {
+        let is_wanted =
+            |entry: &&Entry| entry.kind == EntryKind::Viewing && entry.event.user == user.as_str();
+        let entries = locked(&self.entries);
+        Some(entries.iter().rfind(is_wanted)?.event.node.clone())
     }
 
     /// Adds a change of a server, such as `stopped`.

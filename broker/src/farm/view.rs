@@ -30,10 +30,11 @@ use std::time::Duration;
 
 use gossip::Member;
 use proto::notice::Notices;
+use proto::screen::BrowserSshd;
 use proto::v1::LoginTarget;
 use proto::{
-    NodeId, NodeState, Problem, PublicKey, Readiness, Session, SessionProfileId, SessionState,
-    StartReport, Username,
+    NodeId, NodeState, Problem, Readiness, Session, SessionProfileId, SessionState, StartReport,
+    Username,
 };
 use tokio::time::Instant;
 
@@ -81,8 +82,8 @@ pub struct NodeView {
     pub max_sessions: Option<u32>,
     /// Whether its agent installs temporary keys.
     pub installs_keys: bool,
-    /// The key of its sshd, if it has the programs to show desktops in browsers.
-    pub browser_host_key: Option<PublicKey>,
+    /// Its sshd, if it has the programs to show desktops in browsers.
+    pub browser_sshd: Option<BrowserSshd>,
     /// What is wrong, as its agent reports.
     pub problems: Arc<[Problem]>,
     /// The difference between its clock and this broker's, in milliseconds.
@@ -95,7 +96,7 @@ impl NodeView {
     /// Returns whether a broker can log in there for a user, and show a desktop in a browser.
     #[must_use]
     pub fn serves_browsers(&self) -> bool {
-        self.installs_keys && self.browser_host_key.is_some()
+        self.installs_keys && self.browser_sshd.is_some()
     }
 
     /// Returns how many more sessions its limit allows. None if it has none.

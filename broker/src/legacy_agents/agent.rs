@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::config::LegacyAgentsConfig;
-use crate::farm::names::{HostIndex, Resolved, ServerAddress, address_for_client};
+use crate::farm::names::{HostIndex, Resolved};
+use crate::farm::routes::{Route, Routes};
 use crate::farm::view::FarmView;
 use crate::profiles::{AgentQueryMode, HostKey, HostKeyPolicy, ProfileHost, SessionProfile};
 
@@ -35,7 +36,7 @@ pub(super) enum Transport {
 /// Parameters of an SSH login.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct SshLogin {
-    pub(super) server: ServerAddress,
+    pub(super) routes: Routes,
     pub(super) user: String,
     pub(super) policy: HostKeyPolicy,
     /// Directory of the broker's key and `known_hosts`.
@@ -94,7 +95,7 @@ pub fn legacy_hosts<'p>(
         let agent = if is_local {
             LegacyAgent::local(config)
         } else {
-            LegacyAgent::over_ssh(address_for_client(host, profile.sshport), policy, config)
+            LegacyAgent::over_ssh(Routes::by_name(host, profile.sshport), policy, config)
         };
         found.push(LegacyHost { host, node, agent });
     }
@@ -111,15 +112,11 @@ impl LegacyAgent {
     }
 
     /// Returns the agent of a remote server, with this policy for its host key.
-    pub fn over_ssh(
-        server: ServerAddress,
-        policy: HostKeyPolicy,
-        config: &LegacyAgentsConfig,
-    ) -> Self {
+    pub fn over_ssh(routes: Routes, policy: HostKeyPolicy, config: &LegacyAgentsConfig) -> Self {
         Self {
             command: config.command.as_str().into(),
             transport: Transport::Ssh(Arc::new(SshLogin {
-                server,
+                routes,
                 user: config.user.clone(),
                 policy,
                 directory: config.ssh_directory.clone(),
@@ -127,11 +124,11 @@ impl LegacyAgent {
         }
     }
 
-    /// Returns the address of its SSH server. None for the agent of this host.
-    pub fn server(&self) -> Option<&ServerAddress> {
+    /// Returns the first route to its SSH server. None for the agent of this host.
+    pub fn server(&self) -> Option<&Route> {
         match &self.transport {
             Transport::Local => None,
-            Transport::Ssh(login) => Some(&login.server),
+            Transport::Ssh(login) => Some(login.routes.first()),
         }
     }
 }
@@ -148,7 +145,7 @@ impl fmt::Display for LegacyAgent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.transport {
             Transport::Local => f.write_str("agent of this host"),
-            Transport::Ssh(login) => write!(f, "{}@{}", login.user, login.server),
+            Transport::Ssh(login) => write!(f, "{}@{}", login.user, login.routes.first()),
         }
     }
 }

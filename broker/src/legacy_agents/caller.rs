@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use runtime::program::{self, Output, ProgramError};
-use tokio::io::{AsyncReadExt, Take};
-use tokio::process::ChildStderr;
+use tokio::io::AsyncReadExt;
+use tokio::process::Child;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
@@ -12,6 +12,7 @@ use super::agent::{LegacyAgent, SshLogin, Transport};
 use super::call::{Call, OperandError};
 use super::connection::AgentConnection;
 use super::ssh;
+use crate::farm::routes::Route;
 
 /// Why a call to a legacy agent failed.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +56,8 @@ pub(super) async fn call(
             timeout(limit, connect(connection, login))
                 .await
                 .unwrap_or(Err(ProgramError::Timeout(limit).into()))?;
-            ssh::call(login, connection.socket(), text)
+            let route = login.routes.at(connection.state().route);
+            ssh::call(login, route, connection.socket(), text)
         }
     };
     let output = program::run_isolated(command, &[], limit).await?;
@@ -93,33 +95,59 @@ async fn connect(connection: &AgentConnection, login: &SshLogin) -> Result<(), C
     }
     // Kills an ssh whose socket is gone.
     connection.state().master = None;
+    let first = connection.state().route;
+    // A route that does not work is only worth a warning if no other one does.
+    let mut messages = Vec::new();
+    for position in (first..).take(login.routes.iter().count()) {
+        // If this route hangs until the call is cancelled, the next call begins with another one.
+        connection.state().route = position + 1;
+        let route = login.routes.at(position);
+        let (master, text) = open(connection, login, route).await?;
+        if master.is_some() {
+            debug!(node = %route, "connected to a legacy server");
+            log_messages(connection, route, &text);
+            let mut state = connection.state();
+            state.master = master;
+            state.route = position;
+            return Ok(());
+        }
+        messages.push((route, text));
+    }
+    for (route, text) in messages {
+        log_messages(connection, route, &text);
+    }
+    Err(CallError::NoConnection)
+}
+
+/// Returns the ssh that holds a new connection, if it could log in. Also returns its messages.
+async fn open(
+    connection: &AgentConnection,
+    login: &SshLogin,
+    route: &Route,
+) -> Result<(Option<Child>, Vec<u8>), ProgramError> {
     // The file is on a tmpfs, so this does not block noticeably.
     let _ = std::fs::remove_file(connection.socket());
-    let mut master = ssh::master(login, connection.socket())
+    let mut master = ssh::master(login, route, connection.socket())
         .spawn()
         .map_err(ProgramError::Start)?;
     let stderr = master.stderr.take();
     let mut messages = stderr.map(|stderr| stderr.take(MAX_MESSAGE_BYTES));
+    let mut text = Vec::with_capacity(1024);
     let mut interval = tokio::time::interval(SOCKET_CHECK_INTERVAL);
     loop {
         // ssh creates the socket after it has logged in, and gives no other signal.
         let is_open = connection.socket().exists();
         let has_ended = master.try_wait().map_err(ProgramError::Pipe)?.is_some();
-        // After the checks, so that the last messages are logged too.
+        // After the checks, so that the last messages are read too.
         if let Some(messages) = &mut messages {
-            log_messages(connection, login, messages).await;
+            // Without new messages, the read ends only when ssh does.
+            let _ = timeout(SOCKET_CHECK_INTERVAL, messages.read_buf(&mut text)).await;
         }
-        if is_open {
-            break;
-        }
-        if has_ended {
-            return Err(CallError::NoConnection);
+        if is_open || has_ended {
+            return Ok((is_open.then_some(master), text));
         }
         interval.tick().await;
     }
-    debug!(node = %login.server, "connected to a legacy server");
-    connection.state().master = Some(master);
-    Ok(())
 }
 
 /// Learns from the answer to a call whether logins skip the agent from now on. Logs changes and errors.
@@ -161,18 +189,10 @@ pub(super) fn record(
     }
 }
 
-/// Logs what ssh has written since the last call.
-async fn log_messages(
-    connection: &AgentConnection,
-    login: &SshLogin,
-    messages: &mut Take<ChildStderr>,
-) {
-    let mut text: Vec<u8> = Vec::with_capacity(1024);
-    // Without new messages, the read ends only when ssh does.
-    let _ = timeout(SOCKET_CHECK_INTERVAL, messages.read_buf(&mut text)).await;
-    for message in String::from_utf8_lossy(&text).lines() {
+fn log_messages(connection: &AgentConnection, route: &Route, text: &[u8]) {
+    for message in String::from_utf8_lossy(text).lines() {
         if connection.messages.record(message.to_owned()).is_some() {
-            warn!(node = %login.server, "ssh: {message}");
+            warn!(node = %route, "ssh: {message}");
         }
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct AgentConnection {
 pub(super) struct State {
     /// The ssh process that holds the connection. It is killed when it is dropped.
     pub(super) master: Option<Child>,
+    /// The position of the route that has worked last, or else of the next one to try.
+    pub(super) route: usize,
     /// Whether logins skip the agent, because it can't be reached or does not answer.
     pub(super) is_silent: bool,
     /// None if the agent must be polled at once.

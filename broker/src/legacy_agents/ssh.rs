@@ -7,12 +7,13 @@ use runtime::program;
 use tokio::process::Command;
 
 use super::agent::SshLogin;
+use crate::farm::routes::Route;
 use crate::profiles::HostKeyPolicy;
 
 /// Opens the shared connection to a server. It stays open until the process is killed. Its standard error
 /// has messages for the log, for example about new host keys, but also text from the server.
-pub(super) fn master(login: &SshLogin, socket: &Path) -> Command {
-    let mut ssh = command(login, socket, &["-M", "-N"]);
+pub(super) fn master(login: &SshLogin, route: &Route, socket: &Path) -> Command {
+    let mut ssh = command(login, route, socket, &["-M", "-N"]);
     ssh.stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
@@ -21,13 +22,13 @@ pub(super) fn master(login: &SshLogin, socket: &Path) -> Command {
 
 /// Runs the command `text` through the shared connection, or through a separate one if the shared connection
 /// has just failed.
-pub(super) fn call(login: &SshLogin, socket: &Path, text: String) -> Command {
-    let mut ssh = command(login, socket, &[]);
+pub(super) fn call(login: &SshLogin, route: &Route, socket: &Path, text: String) -> Command {
+    let mut ssh = command(login, route, socket, &[]);
     ssh.arg(text);
     ssh
 }
 
-fn command(login: &SshLogin, socket: &Path, options: &[&str]) -> Command {
+fn command(login: &SshLogin, route: &Route, socket: &Path, options: &[&str]) -> Command {
     let mut ssh = program::isolated("/usr/bin/ssh");
     // Ignore ssh_config files: only these options determine how the broker's key is used.
     ssh.args(["-F", "none", "-T", "-n", "-x", "-a"])
@@ -38,8 +39,8 @@ fn command(login: &SshLogin, socket: &Path, options: &[&str]) -> Command {
     for option in OPTIONS.iter().copied().chain([&*key, &check, &known]) {
         ssh.args(["-o", option]);
     }
-    let port = login.server.port.to_string();
-    ssh.args(["-l", &login.user, "-p", &port, "--", &login.server.host]);
+    let port = route.port.to_string();
+    ssh.args(["-l", &login.user, "-p", &port, "--", &route.host]);
     ssh
 }
 
@@ -95,7 +96,7 @@ mod tests {
     use std::path::Path;
 
     use super::{SshLogin, call};
-    use crate::farm::names::ServerAddress;
+    use crate::farm::routes::Route;
     use crate::profiles::HostKeyPolicy;
 
     #[test]
@@ -110,16 +111,22 @@ mod tests {
                 format!("/dev/null {known}"),
             ),
         ] {
+            let route = Route {
+                host: "s1".to_owned(),
+                port: 2222,
+            };
             let login = SshLogin {
-                server: ServerAddress {
-                    host: "s1".to_owned(),
-                    port: 2222,
-                },
+                routes: route.clone().into(),
                 user: "x2gobroker".to_owned(),
                 policy,
                 directory: "/var/lib/x2gobroker/.ssh".into(),
             };
-            let ssh = call(&login, Path::new("/run/1"), "/agent 'a' 'b'".to_owned());
+            let ssh = call(
+                &login,
+                &route,
+                Path::new("/run/1"),
+                "/agent 'a' 'b'".to_owned(),
+            );
             let words = ssh.as_std().get_args().map(|word| word.to_str().unwrap());
             let line = words.collect::<Vec<_>>().join(" ");
             let end = format!(

@@ -15,7 +15,7 @@ use super::services::FarmServices;
 use crate::auth::{Authenticated, Granted};
 use crate::autologin::{KeyPair, NoKey, Plan};
 use crate::config::KeyType;
-use crate::farm::names::address_for_client;
+use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::legacy_agents::{self, LegacyAgent};
 use crate::live_config::Backend;
@@ -148,8 +148,8 @@ pub(super) async fn give_key(
             None if proxy.same_key && installs(&proxy.host) == Some(true) => {
                 let config = &backend.legacy_agents;
                 let policy = profile.host_key_policy.unwrap_or(config.host_key_policy);
-                let server = address_for_client(&proxy.host, proxy.port);
-                SelectedAgent::Legacy(LegacyAgent::over_ssh(server, policy, config))
+                let routes = Routes::by_name(&proxy.host, proxy.port);
+                SelectedAgent::Legacy(LegacyAgent::over_ssh(routes, policy, config))
             }
             None if proxy.same_key => return Err(NoKey::NoAgent),
             None => return Ok(()),

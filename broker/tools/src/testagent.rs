@@ -10,7 +10,7 @@ use broker::cli::program::{block_on, end_tool, parse};
 use broker::cli::sources::configuration;
 use broker::cli::terminal::print;
 use broker::config::Config;
-use broker::farm::names::ServerAddress;
+use broker::farm::routes::Route;
 use broker::legacy_agents::{Call, LegacyAgent, LegacyAgents};
 use broker::profiles::HostKeyPolicy;
 use broker::telemetry::log::Log;
@@ -130,7 +130,7 @@ fn ask(options: &TestAgent, config: &Config, call: Call) -> Result<String> {
                 is_valid,
                 "--host: {host:?} is neither a host name nor an IP address"
             );
-            let server = ServerAddress {
+            let route = Route {
                 host: host.to_owned(),
                 port: options.port,
             };
@@ -139,7 +139,7 @@ fn ask(options: &TestAgent, config: &Config, call: Call) -> Result<String> {
             } else {
                 legacy_config.host_key_policy
             };
-            LegacyAgent::over_ssh(server, policy, legacy_config)
+            LegacyAgent::over_ssh(route.into(), policy, legacy_config)
         }
     };
     // The directory for the control sockets of ssh.

@@ -158,6 +158,7 @@ host=EACH_SERVER
 name=Open
 [single]
 name=Single
+host=s1 (192.0.2.1:2201)
 broker-max-sessions=1
 [of-bob]
 name=Of bob

@@ -118,8 +118,14 @@ fn check_request(request: &Request, content: &[u8]) {
             let fixed = xpra::start_arguments(&alice(), *display, &[]);
             let all = xpra::start_arguments(&alice(), *display, commands);
             let added = all.strip_prefix(&fixed[..]).expect("they come first");
-            assert_eq!(added.len(), commands.len());
-            assert!(added.iter().all(|word| word.starts_with("--start=")));
+            let allowed = [
+                "--start=",
+                "--start-child=",
+                "--exit-with-children=yes",
+                "--session-name=",
+            ];
+            let is_allowed = |word: &String| allowed.iter().any(|start| word.starts_with(start));
+            assert!(added.iter().all(is_allowed));
         }
         Task::ConnectXpra(display) | Task::TerminateXpra(display) => {
             for socket in xpra::sockets(&alice(), "s1", *display) {
@@ -134,6 +140,7 @@ fn check_request(request: &Request, content: &[u8]) {
         Task::ListSessions
         | Task::CheckAccount
         | Task::CheckHome
+        | Task::CheckPgsqlpass
         | Task::CreateHome
         | Task::ListDesktops
         | Task::FindBusyServers

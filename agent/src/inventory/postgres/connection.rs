@@ -29,6 +29,14 @@ pub enum ConnectError {
         role: String,
         source: tokio_postgres::Error,
     },
+    #[error(
+        "with ssl=require, the password of {role} must be stored and checked with SCRAM; in psql, run SET \
+         password_encryption = 'scram-sha-256', then set the same password with \\password {role}"
+    )]
+    NoScram {
+        role: String,
+        source: tokio_postgres::Error,
+    },
 }
 
 impl Connection {
@@ -72,10 +80,14 @@ impl Connection {
             config.ssl_mode(SslMode::Disable);
             connected = config.connect(connector).await;
         }
-        let refused = |source| ConnectError::Refused {
-            host: server.host.clone(),
-            role: role.to_owned(),
-            source,
+        let refused = |source: tokio_postgres::Error| {
+            let (host, role) = (server.host.clone(), role.to_owned());
+            // The library has no kind of error for this.
+            if runtime::chain_text(&source).contains("did not use channel binding") {
+                ConnectError::NoScram { role, source }
+            } else {
+                ConnectError::Refused { host, role, source }
+            }
         };
         let (client, connection) = connected.map_err(refused)?;
         let mut driver = JoinSet::new();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::notice::Notice;
+use proto::screen::BrowserSshd;
 use proto::v1::watch_event::What as WireWhat;
 use proto::v1::{self, WatchEvent};
 use proto::{NodeId, NodeState, Session, SessionId, SessionProfileId, Username};
@@ -154,7 +155,7 @@ pub(in crate::farm) fn read_event(
         profiles: profiles.into_iter().collect(),
         max_sessions: event.max_sessions,
         installs_keys: event.installs_keys,
-        browser_host_key: proto::PublicKey::parse(&event.browser_host_key).ok(),
+        browser_sshd: BrowserSshd::from_wire(&event.browser_host_key, &event.sshd_ports),
         problems: event.problems.map(|all| {
             let problems = all.problems.into_iter().take(MAX_PROBLEMS);
             problems

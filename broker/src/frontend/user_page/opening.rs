@@ -17,6 +17,7 @@ use super::relay::Browser;
 use super::state::UserPage;
 use crate::auth::Credentials;
 use crate::farm::agents::{Position, Purpose, Turn};
+use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::requests::{Desktop, NoDesktop, WantedDesktop};
 use crate::screen::{LoginKey, Screen, ScreenError, Sshd};
@@ -299,10 +300,11 @@ fn purpose_of<'a>(view: &FarmView, desktop: &Desktop, profile: &'a str) -> Purpo
 }
 
 fn sshd_of(view: &FarmView, desktop: &Desktop) -> Option<Sshd> {
+    let agent = view.link(&desktop.node)?.address().ip();
+    let sshd = view.node(&desktop.node)?.browser_sshd.as_ref()?;
     Some(Sshd {
-        address: view.link(&desktop.node)?.address().ip(),
-        for_clients: desktop.server.clone(),
-        host_key: view.node(&desktop.node)?.browser_host_key.clone()?,
+        routes: Routes::by_agent(agent, &sshd.ports, desktop.server.clone()),
+        host_key: sshd.host_key.clone(),
     })
 }
 

@@ -17,6 +17,7 @@ use super::probes::{accepts_ssh, first_passing, host_answers, is_host_alive};
 use super::selection::Selection;
 use crate::farm::agents::{Admission, AdmitCall, AskError, Attempt, LONGEST_TIMEOUT};
 use crate::farm::peers::claims::Claim;
+use crate::farm::routes::{Route, Routes};
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::view::{Admitted, FarmView, NodeView, State, Timing};
 use crate::legacy_agents::{self, LegacyServer};
@@ -142,11 +143,11 @@ impl<'a> Performer<'_, 'a> {
                         .resolve(host)
                         .and_then(|node| self.view.node(node));
                     let allowance = server.map(|server| server.response_time.allowance());
-                    accepts_ssh(
-                        network,
-                        self.applicant.address_of(host),
-                        allowance.unwrap_or_default(),
-                    )
+                    let routes = match server {
+                        Some(_) => Route::like_clients(self.applicant.address_of(host)).into(),
+                        None => Routes::by_name(host, self.applicant.profile.sshport),
+                    };
+                    accepts_ssh(network, routes, allowance.unwrap_or_default())
                 };
                 Answer::FindOpenHost(first_passing(&hosts, is_open).await)
             }

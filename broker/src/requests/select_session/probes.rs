@@ -10,15 +10,17 @@ use tokio::time::{sleep, timeout};
 
 use super::action::Probe;
 use super::progress::ASKING_TIMEOUT;
-use crate::farm::names::ServerAddress;
 use crate::farm::network::Network;
+use crate::farm::routes::{Route, Routes};
 use crate::profiles::{DEFAULT_SSH_PORT, ProfileHost};
 
 /// Returns whether a host answers at the port of its agent or of sshd.
 pub(super) async fn is_host_alive(network: &dyn Network, probe: &Probe<'_>) -> bool {
     let sshd_answers = async {
         match probe.sshd.clone() {
-            Some(sshd) => accepts_ssh(network, sshd, probe.allowance).await,
+            Some(sshd) => {
+                accepts_ssh(network, Route::like_clients(sshd).into(), probe.allowance).await
+            }
             None => false,
         }
     };
@@ -50,23 +52,22 @@ pub(super) async fn host_answers(
     }
 }
 
+/// Returns whether one of the routes leads to an open port.
 pub(super) async fn accepts_ssh(
     network: &dyn Network,
-    server: ServerAddress,
+    routes: Routes,
     allowance: Duration,
 ) -> bool {
-    let any_is_open = async {
-        let Ok(addresses) = lookup_host((server.host.as_str(), server.port)).await else {
-            return false;
-        };
-        for address in addresses {
+    let is_open = |Route { host, port }| async move {
+        for address in lookup_host((host, port)).await.into_iter().flatten() {
             if network.probe(address).await.is_ok() {
                 return true;
             }
         }
         false
     };
-    timeout(SSH_TIMEOUT + allowance, any_is_open)
+    let attempts: FuturesUnordered<_> = routes.iter().cloned().map(is_open).collect();
+    timeout(SSH_TIMEOUT + allowance, attempts.any(std::future::ready))
         .await
         .unwrap_or(false)
 }

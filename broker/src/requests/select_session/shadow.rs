@@ -3,7 +3,8 @@
 //! X2Go Client lists only the desktops on the server that it gets, and only that server knows which
 //! desktops can be viewed. So in the mesh, the agents of all hosts of the profile are asked
 //! concurrently. The first host with a desktop shared by another user is selected, else the first
-//! host with a desktop of the user. If there is none, the first host is selected, as x2gobroker
+//! host with a desktop of the user. The search begins after the host that the user got last, so that
+//! further logins reach all of them. If there is none, the first host is selected, as x2gobroker
 //! 0.0.4.3 does. Viewing starts no new session, so no admission is needed and draining servers are
 //! acceptable.
 
@@ -28,9 +29,10 @@ pub(super) async fn select_shadow(
     proof: Option<&LoginProof>,
 ) -> Result<Selected, NoServer> {
     let view = services.feed.view();
+    let history = services.feed.history();
     let found = match mode {
         AgentQueryMode::Mesh if profile.hosts.len() > 1 => {
-            host_with_desktop(&view, profile, user, proof).await
+            host_with_desktop(&view, profile, user, proof, history.last_viewed(user)).await
         }
         // The other modes would have to start a program on each server through SSH.
         AgentQueryMode::Mesh
@@ -40,12 +42,13 @@ pub(super) async fn select_shadow(
     };
     let host = found.or(profile.hosts.first());
     let mut selected = hand_out_host(profile, host)?;
-    let server = &selected.server.host;
-    let why = match found {
-        Some(_) => format!("on {server}, which has a desktop to view"),
-        None => format!("on {server}, the first host; no desktop to view was found"),
-    };
-    services.feed.history().login(user, server, why);
+    if let Some(node) = found.and_then(|host| view.hosts().resolve(host)) {
+        history.viewing(user, node);
+    } else {
+        let server = &selected.server.host;
+        let why = format!("on {server}, the first host; no desktop to view was found");
+        history.login(user, server, why);
+    }
     let node = host.and_then(|host| view.node_installing_keys(host));
     selected.agent = node.cloned().map(SelectedAgent::Mesh);
     Ok(selected)
@@ -57,13 +60,19 @@ async fn host_with_desktop<'p>(
     profile: &'p SessionProfile,
     user: &Username,
     proof: Option<&LoginProof>,
+    last: Option<String>,
 ) -> Option<&'p ProfileHost> {
     let all = view.servers_of(profile);
     // Servers that are down or timed out recently would only delay the user.
-    let servers = (0..all.count())
+    let mut servers: Vec<_> = (0..all.count())
         .filter_map(|position| all.at(position))
         .filter(|(_, node)| node.reachability.is_responsive())
-        .take(MAX_ASKED);
+        .collect();
+    let last = servers
+        .iter()
+        .position(|(_, node)| Some(node.node.as_str()) == last.as_deref());
+    servers.rotate_left(last.map_or(0, |position| position + 1));
+    servers.truncate(MAX_ASKED);
     let calls = TaskTracker::new();
     let mut answers = Vec::new();
     for (host, node) in servers {
@@ -106,7 +115,7 @@ where
     with_own
 }
 
-/// Each request starts a program on the server, so for large farms only the first hosts are asked.
+/// Each request starts a program on the server, so for large farms only the next hosts are asked.
 const MAX_ASKED: usize = 64;
 
 #[cfg(test)]

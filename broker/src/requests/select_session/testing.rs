@@ -8,9 +8,7 @@
 
 use std::time::Duration;
 
-use proto::{
-    AtDeadline, Deadline, Drain, NodeState, PublicKey, Readiness, SessionProfileId, SessionRecord,
-};
+use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness, SessionProfileId, SessionRecord};
 use tokio::time::Instant;
 
 use super::action::{Action, AdmitTimeout, Answer, Call, Cause, Effect, Now};
@@ -307,7 +305,7 @@ fn mesh_server(words: &[&str]) -> TestServer {
         .profiles
         .insert(of_profile, n_slots.try_into().unwrap());
     snapshot.installs_keys = !has("no-browsers");
-    snapshot.browser_host_key = Some(PublicKey::parse(HOST_KEY).unwrap());
+    snapshot.browser_sshd = proto::screen::BrowserSshd::from_wire(HOST_KEY, &[]);
     if has("draining") || has("closed") {
         let deadline = Deadline {
             at: if has("closed") { 999 } else { 1060 },

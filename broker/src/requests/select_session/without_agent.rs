@@ -9,6 +9,7 @@ use super::action::NoServer;
 use super::probes::{accepts_ssh, first_passing};
 use crate::farm::names::address_for_client;
 use crate::farm::network::Network;
+use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::profiles::{ProfileHost, SessionProfile};
 use crate::requests::selected::Selected;
@@ -92,7 +93,7 @@ async fn first_reachable_or_any<'p>(
         !view.never_had_agent(host)
             || accepts_ssh(
                 network,
-                address_for_client(host, profile.sshport),
+                Routes::by_name(host, profile.sshport),
                 Duration::ZERO,
             )
             .await

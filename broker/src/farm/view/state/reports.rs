@@ -52,7 +52,7 @@ impl FarmState {
         }
         next.max_sessions = update.max_sessions;
         next.installs_keys = update.installs_keys;
-        next.browser_host_key = update.browser_host_key;
+        next.browser_sshd = update.browser_sshd;
         next.clock_difference = update.clock_difference;
         if let Some(starts) = update.starts {
             next.starts = Arc::new(starts);
