@@ -141,8 +141,11 @@ impl RawConfig {
             let name = key.get_ref();
             if !is_config_key(name) {
                 let line = 1 + line_ends.partition_point(|end| *end < key.span().start);
-                let text =
-                    format!("{name} is not known, so it has no effect; correct or remove it");
+                let remedy = match runtime::nearest(name, CONFIG_KEYS.iter().map(|(key, _)| *key)) {
+                    Some(near) => format!("did you mean {near}?"),
+                    None => "correct or remove it".to_owned(),
+                };
+                let text = format!("{name} is not known, so it has no effect; {remedy}");
                 let problem = Problem {
                     line: u32::try_from(line).ok(),
                     ..Problem::new(Code::SettingUnknown, text).in_file(path)

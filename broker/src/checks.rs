@@ -13,7 +13,7 @@ pub mod sessions;
 
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use gossip::SeedCheck;
 use nix::errno::Errno;
@@ -29,6 +29,7 @@ use tokio::runtime::Handle;
 use crate::auth::pam::{Pam, PamError};
 use crate::config::load::Origin;
 use crate::config::{Config, Mechanism, NamedBroker};
+use crate::profiles::AgentQueryMode;
 use crate::scripts;
 use crate::telemetry::audit::AuditTarget;
 use pam::PamDirectories;
@@ -70,11 +71,10 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 14] = [
+const CHECKS: [(&str, Check); 13] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("certificate of the gateway", gateway_certificate),
-    ("files of the gateway", gateway_files),
     ("web client of xpra", web_client),
     ("key of the web certificate", public_https_key),
     ("exposure of the web key", |host| {
@@ -106,6 +106,12 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
             problems
         });
     }
+    let with_gateway = host.clone();
+    checks.add("files of the gateway", Schedule::NORMAL, move || {
+        let mut problems = gateway_files(&with_gateway.reloaded());
+        problems.retain(|problem| !problem.is_note());
+        problems
+    });
     let with_pam = host.clone();
     checks.add("refused logins", Schedule::URGENT, move || {
         refused_logins(&with_pam)
@@ -128,14 +134,23 @@ pub(crate) fn of_replica(host: &Host) -> Checks {
 /// Returns all that would keep a replica on this host from starting, or its users or operators from logging in.
 pub(crate) fn problems(host: &Host) -> Vec<Problem> {
     let found = CHECKS.iter().filter_map(|(_, check)| check(host));
-    found.chain(refused_logins(host)).collect()
+    found
+        .chain(gateway_files(host))
+        .chain(refused_logins(host))
+        .collect()
 }
 
 fn mesh_certificate(host: &Host) -> Option<Problem> {
     let mesh = &host.config.mesh;
     if mesh.is_standalone() {
         let text = "there is no certificate, so this broker serves alone and without agents";
-        return Some(Problem::new(Code::SettingIgnored, text).in_file(&mesh.identity));
+        let mut problem = Problem::new(Code::SettingIgnored, text).in_file(&mesh.identity);
+        if host.config.inifile.query_mode == AgentQueryMode::Mesh {
+            "to resume sessions and install keys, join a farm; for agents of 0.0.4.3, set agent-query-mode = SSH \
+             and see x2gobroker-testagent(8)"
+                .clone_into(&mut problem.remedy);
+        }
+        return Some(problem);
     }
     certificate_problem(&mesh.identity, Role::Broker, Some(&mesh.node), &host.clock)
 }
@@ -164,32 +179,44 @@ fn gateway_certificate(host: &Host) -> Option<Problem> {
     expiry(&files.certificate, &host.clock).ok()?
 }
 
-/// Returns the first missing file of a gateway that runs on this host. Only the gateway's own account could tell
-/// whether it can read one that exists.
-fn gateway_files(host: &Host) -> Option<Problem> {
+/// Returns the missing files of the gateway. Only the gateway's own account could tell whether it can read one that
+/// exists.
+fn gateway_files(host: &Host) -> Vec<Problem> {
     let gateway = &host.config.gateway;
-    // Hosts without a gateway can have the same configuration.
-    if !gateway.operator_socket.exists() {
-        return None;
-    }
+    let tls = gateway.tls.as_ref();
     let named = [
-        ("users", &gateway.users, "find its users"),
+        ("certificate", tls.map(|tls| &tls.certificate), "start"),
+        ("key", tls.map(|tls| &tls.key), "start"),
+        (
+            "identity",
+            gateway.brokers.first().and(Some(&gateway.identity)),
+            "start",
+        ),
+        ("users", gateway.users.as_ref(), "find its users"),
         (
             "web-directory",
-            &gateway.web_directory,
+            gateway.web_directory.as_ref(),
             "serve the HTML5 client",
         ),
     ];
-    named.into_iter().find_map(|(key, path, task)| {
-        let path = path.as_ref()?;
-        if path.try_exists().ok()? {
-            return None;
-        }
+    let missing = |(key, path, task): (&str, Option<&PathBuf>, &str)| {
+        let path = path.filter(|path| matches!(path.try_exists(), Ok(false)))?;
         let text = format!("this does not exist, so the xpra gateway can't {task}");
-        let problem = Problem::new(Code::GatewayFileMissing, text).in_file(path);
+        // Hosts without a gateway can have the same configuration.
+        let code = if gateway.operator_socket.exists() {
+            Code::GatewayFileMissing
+        } else {
+            Code::SettingIgnored
+        };
         let remedy = format!("create it, or correct [gateway] {key} in x2gobroker.conf");
-        Some(problem.with_remedy(remedy))
-    })
+        Some(Problem::new(code, text).in_file(path).with_remedy(remedy))
+    };
+    let is_used = gateway.login.is_some();
+    named
+        .into_iter()
+        .filter(|_| is_used)
+        .filter_map(missing)
+        .collect()
 }
 
 /// Checks the libraries of xpra's HTML5 client. Packages have links to some of them, but do not require the
@@ -459,7 +486,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn missing_files_of_the_gateway_are_reported_where_it_runs() {
+    async fn missing_files_of_the_gateway_are_notes_unless_it_runs() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name).display().to_string();
         let config = format!(
@@ -469,15 +496,19 @@ mod tests {
             path("socket"),
         );
         let host = host_with(&config);
-        assert_eq!(gateway_files(&host), None);
-        for (created, missing) in [
-            ("socket", Some("users")),
-            ("users", Some("www")),
-            ("www", None),
+        for (created, expected) in [
+            ("other", vec![("users", true), ("www", true)]),
+            ("socket", vec![("users", false), ("www", false)]),
+            ("users", vec![("www", false)]),
+            ("www", vec![]),
         ] {
             std::fs::write(path(created), "").unwrap();
-            let found = gateway_files(&host).map(|problem| problem.file);
-            assert_eq!(found, missing.map(path));
+            let found = gateway_files(&host).into_iter();
+            let found = Vec::from_iter(found.map(|it| (it.file.clone(), it.is_note())));
+            let expected = expected
+                .into_iter()
+                .map(|(name, is_note)| (path(name), is_note));
+            assert_eq!(found, Vec::from_iter(expected), "{created}");
         }
     }
 }

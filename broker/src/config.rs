@@ -24,7 +24,6 @@ mod operators;
 mod origin;
 mod process;
 mod raw;
-pub mod reference;
 mod scripts;
 mod ssh;
 mod zeroconf;
@@ -34,6 +33,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::config_keys::SSH_SOCKET;
 pub use accounts::{AccountsConfig, MAX_RULES as MAX_LOGIN_RULES};
 pub use address::HostAndPort;
 pub use agents::LegacyAgentsConfig;
@@ -47,17 +47,16 @@ pub use http::{HttpConfig, HttpsConfig, Location, UnixSocketConfig};
 pub use mesh::{GossipTiming, MESH_PORT, MeshConfig};
 pub use operators::OperatorsConfig;
 pub use process::ProcessConfig;
-pub use reference::SSH_SOCKET;
 pub use ssh::SshConfig;
 pub use zeroconf::ZeroconfConfig;
 
+use crate::config_keys::ENV;
 use crate::ini::{Ini, Problem};
 use crate::profiles::{AgentQueryMode, NamesOfKey, PlainValues};
 use crate::scripts::ScriptsConfig;
 use crate::telemetry::audit::AuditTarget;
 use origin::Origin;
 use raw::RawConfig;
-use reference::ENV;
 
 /// The configuration of a replica.
 #[derive(Clone, Debug)]

@@ -10,7 +10,6 @@
 
 mod encoding;
 mod key_doc;
-mod near;
 mod problem;
 mod scan;
 mod sections;
@@ -19,7 +18,6 @@ mod values;
 pub(crate) use encoding::decode;
 pub use key_doc::KeyDoc;
 pub(crate) use key_doc::key;
-pub(crate) use near::nearest;
 pub use problem::Problem;
 pub use scan::{MAX_ERRORS, MAX_ERRORS_IN_SECTION, MAX_FILE_BYTES, MAX_LINE_BYTES, MAX_SECTIONS};
 pub use sections::{DEFAULT_SECTION, Entry, Ini, Section};

@@ -26,6 +26,7 @@ pub mod autologin;
 pub mod checks;
 pub mod cli;
 pub mod config;
+pub mod config_keys;
 pub mod farm;
 pub mod frontend;
 pub mod ini;

@@ -40,6 +40,10 @@ impl TimeProvider for CertificateTime {
 }
 
 /// The cryptography provider for connections between members.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, which members up to 0.2.0 do not offer either"
+)]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -233,12 +233,12 @@ codes! {
     /// The login rules give the user no account. Only in `check-login`.
     LoginRefused = "login-refused", Error, stops_logins: false,
         General("check the user name and the login rules in x2gobroker.conf");
-    /// The name of a seed cannot be resolved.
-    NameUnknown = "name-unknown", Error, stops_logins: false,
-        Always("correct the name in the configuration, or add it to DNS or /etc/hosts");
     /// A broker can resolve none of the server names that clients get.
     NameDoubtful = "name-doubtful", Warning, stops_logins: false,
         Always("add them to DNS; if only clients can resolve them, add them to /etc/hosts of the brokers");
+    /// The name of a seed cannot be resolved.
+    NameUnknown = "name-unknown", Error, stops_logins: false,
+        Always("correct the name in the configuration, or add it to DNS or /etc/hosts");
     /// Brokers cannot resolve the name that clients get for a server.
     NameUnresolved = "name-unresolved", Error, stops_logins: true,
         Always("add it to DNS; if only clients can resolve it, add \"name\" to skip_steps of this agent");

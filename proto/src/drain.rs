@@ -58,9 +58,12 @@ pub enum DrainWireError {
     /// The action is one of a later version.
     #[error("this agent does not know the requested action at the deadline; update the agent")]
     Unknown,
-    /// The message is too long, or has control characters.
-    #[error("the message is not one line of at most {MAX_DRAIN_MESSAGE_BYTES} bytes")]
-    Message,
+    #[error("the message has a line break or another control character; write it in one line")]
+    MessageLines,
+    #[error(
+        "the message has {0} bytes, but only {MAX_DRAIN_MESSAGE_BYTES} fit; characters outside ASCII take two to four"
+    )]
+    MessageLength(usize),
 }
 
 /// A text that is not an [`AtDeadline`].
@@ -77,15 +80,17 @@ impl Drain {
         }
     }
 
-    /// Sets the message for users.
+    /// Sets the message for users, without surrounding spaces and invisible marks of direction.
     pub fn with_message(self, message: &str) -> Result<Self, DrainWireError> {
-        if message.len() > MAX_DRAIN_MESSAGE_BYTES || message.contains(controls_display) {
-            return Err(DrainWireError::Message);
+        let message = message.replace(|c: char| controls_display(c) && !c.is_control(), "");
+        let message = message.trim().to_owned();
+        if message.contains(char::is_control) {
+            return Err(DrainWireError::MessageLines);
         }
-        Ok(Self {
-            message: message.trim().to_owned(),
-            ..self
-        })
+        if message.len() > MAX_DRAIN_MESSAGE_BYTES {
+            return Err(DrainWireError::MessageLength(message.len()));
+        }
+        Ok(Self { message, ..self })
     }
 
     /// Returns the action if the deadline has passed.
@@ -239,6 +244,15 @@ mod tests {
             deadline: Some(Deadline { at, action }),
             ..Drain::new("new disks")
         }
+    }
+
+    #[test]
+    fn message_is_trimmed_or_refused_with_the_cause() {
+        let set = |text: &str| Drain::default().with_message(text).map(|it| it.message);
+        assert_eq!(set("\u{200f} At 18:00\r\n").as_deref(), Ok("At 18:00"));
+        assert_eq!(set("a\nb"), Err(DrainWireError::MessageLines));
+        let too_long = DrainWireError::MessageLength(252);
+        assert_eq!(set(&"я".repeat(126)), Err(too_long));
     }
 
     #[test]

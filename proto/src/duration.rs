@@ -1,22 +1,46 @@
-//! Durations on command lines.
+//! Durations in files and on command lines.
 
 use std::time::Duration;
 
-/// Parses a whole number with the unit s, m, h or d, such as `90s`.
+/// Parses whole seconds in a form such as `90s`, `1h30m` or `2 days`.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let unit = text.chars().last()?;
-    let count = text.strip_suffix(unit)?;
-    let seconds: u64 = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        'd' => 24 * 3600,
-        _ => return None,
-    };
-    // Rust's integer parser accepts a sign, durations have none.
-    if !count.bytes().all(|byte| byte.is_ascii_digit()) {
+    // Some mean minutes by it, and others months.
+    let mut units = text.split(|c: char| !c.is_alphabetic());
+    if units.any(|unit| unit == "M") {
         return None;
     }
-    let count: u64 = count.parse().ok()?;
-    count.checked_mul(seconds).map(Duration::from_secs)
+    let duration = humantime::parse_duration(text.trim().to_lowercase().as_str()).ok()?;
+    (duration.subsec_nanos() == 0).then_some(duration)
+}
+
+/// Like [`parse_duration`], for settings in which a number alone means seconds.
+pub fn parse_seconds(text: &str) -> Option<Duration> {
+    let seconds = text.parse().ok().map(Duration::from_secs);
+    seconds.or_else(|| parse_duration(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{parse_duration, parse_seconds};
+
+    #[test]
+    fn usual_spellings_are_understood() {
+        for (seconds, spellings) in [
+            (90, "90s|90 s|90 seconds|1m30s|1 min 30 sec| 90S "),
+            (5400, "90m|90min|90 Minutes|1h30m|1h 30m|1.5h"),
+            (86_400, "1d|1 d|1 day|24 hours|24H"),
+            (1_209_600, "14d|2w|2 weeks"),
+        ] {
+            for text in spellings.split('|') {
+                let parsed = parse_duration(text).map(|it| it.as_secs());
+                assert_eq!(parsed, Some(seconds), "{text}");
+            }
+        }
+        for text in [
+            "", "90", "-90s", "+9s", "1M", "1h30", "500ms", "1,5h", "h", "18:00",
+        ] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+        assert_eq!(parse_seconds("120"), parse_duration("2m"));
+    }
 }

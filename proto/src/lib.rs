@@ -34,6 +34,7 @@ mod start;
 mod step;
 mod tunnel;
 mod user;
+mod xpra_start;
 
 pub use advert::{Advert, HostNames, MAX_ADVERT_BYTES};
 pub use authservice::{
@@ -46,7 +47,7 @@ pub use drain::{
     AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError,
     MAX_DRAIN_MESSAGE_BYTES,
 };
-pub use duration::parse_duration;
+pub use duration::{parse_duration, parse_seconds};
 pub use key_grant::{
     KEY_LIFE, KEY_LIMIT, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,
 };

@@ -37,7 +37,7 @@ fn user_with_a_private_tmp_is_warned_of_a_drain_and_reads_afterwards_what_happen
         site.script(SERVER, "ls -d /tmp/.x2go-alice/C-*/state 2>/dev/null || :"),
         ""
     );
-    let shown = operate_farm(&site.lab, &["message", "--all", "--user", "Alice", TEXT]);
+    let shown = operate_farm(&site.lab, &["message", "--user", "Alice", TEXT]);
     assert_eq!(shown, "s1: shown in 1 session\n");
     desktop.wait_until_seen("X2GoMessage").unwrap();
     save_screen(&desktop, "window");

@@ -1,6 +1,8 @@
 //! xpra clients and browsers that log in with the password of the broker, and lose the host of their
 //! session, or their gateway.
 
+use std::time::Duration;
+
 use tests::config::Setting;
 use tests::lab::{CLIENT_HOST, HostName, SERVICE, password};
 use tests::wait::now;
@@ -58,6 +60,9 @@ fn browsers_and_clients_use_a_session_until_its_host_is_lost() {
     ask_gateway(lab, BROKER, SERVICE, &["--drain"]);
     // Also moves the mouse there, so that the client gets the key for uploads.
     screen.type_in(SESSION);
+    lab.cut_off(SESSION.host).unwrap();
+    std::thread::sleep(PACKET_LOSS);
+    lab.restore(SESSION.host).unwrap();
     screen.upload(SESSION);
     lab.cut_off(SESSION.host).unwrap();
     let lost = now();
@@ -67,6 +72,8 @@ fn browsers_and_clients_use_a_session_until_its_host_is_lost() {
     assert!(gateway.wait_exit().unwrap().success());
 }
 
+/// A gap that clients must survive.
+const PACKET_LOSS: Duration = Duration::from_secs(6);
 pub(crate) const SETTINGS: &[Setting<'_>] = &[
     ("gateway", "login", "broker"),
     ("gateway", "brokers", "broker1"),

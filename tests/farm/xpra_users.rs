@@ -3,7 +3,7 @@
 //! The commands are those of xpra's documentation.
 
 use tests::binaries;
-use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, password};
+use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, WebCa, password};
 use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
@@ -49,14 +49,31 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
         servers: 1,
     };
     let lab = &Lab::up(plan, &binaries::folder().unwrap()).unwrap();
-    let mut blue = BLUE.start(lab, &["--bind-tcp=0.0.0.0:14501"]);
+    let authority = WebCa::new("sessions").unwrap();
+    let issued = authority.issue("s1").unwrap();
+    let both = issued.certificate + &issued.key;
+    lab.write(BLUE.host, "alice", "/home/alice/ssl.pem", &both)
+        .unwrap();
+    lab.write(
+        BROKER,
+        "root",
+        "/root/sessions.crt",
+        &authority.certificate().unwrap(),
+    )
+    .unwrap();
+    let with_tls = ["--bind-ssl=0.0.0.0:14503", "--ssl-cert=/home/alice/ssl.pem"];
+    let mut blue = BLUE.start(
+        lab,
+        &[&with_tls[..], &["--bind-tcp=0.0.0.0:14501"]].concat(),
+    );
     let mut red = RED.start(lab, &["--bind-tcp=0.0.0.0:14502"]);
     let screen = Screen::start(lab);
-    add_user(lab, "foo", "tcp://s1:14501/", "");
+    add_user(lab, "foo", "ssl://s1:14503/", "");
     add_user(lab, "moo", "tcp://s1:14502/", "compression=0");
     let settings = [
         ("gateway", "login", "users"),
         ("gateway", "users", USERS),
+        ("gateway", "session-ca-file", "/root/sessions.crt"),
         ("gateway", "web-directory", "/usr/share/xpra/www"),
     ];
     let mut gateway = start_gateway(lab, BROKER, "root", &settings);

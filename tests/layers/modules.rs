@@ -13,6 +13,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         "broker/src",
         &[
             "ini",
+            "config_keys",
             "keyed_limiter",
             "telemetry",
             "process",
@@ -213,6 +214,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "error_chain",
             "random",
             "text",
+            "near",
             "lock",
             "log_limit",
             "lookup_schedule",
@@ -266,6 +268,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "released",
             "start",
             "step",
+            "xpra_start",
         ],
     ),
 ];

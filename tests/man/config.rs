@@ -1,7 +1,7 @@
 //! Man pages of the configuration files, from the tables of keys in the code.
 
 use agent::config::{CONFIG_KEYS, RawConfig};
-use broker::config::reference::{KeyDoc, SECTIONS, SETTINGS};
+use broker::config_keys::{KeyDoc, SECTIONS, SETTINGS};
 use broker::profiles::reference::{BROKER_KEYS, CLIENT_KEYS};
 
 use super::{limits, notes, roff};

@@ -3,7 +3,7 @@
 use std::fs;
 
 use agent::config::{CONFIG_KEYS, HostDefaults, RawConfig};
-use broker::config::reference::SECTIONS;
+use broker::config_keys::SECTIONS;
 use broker::profiles::SessionProfiles;
 use broker::profiles::reference::{BROKER_KEYS, CLIENT_KEYS};
 use shim::request::{Request, Task};
@@ -93,7 +93,9 @@ fn broker_problems(config: &str, defaults: &str) -> Vec<String> {
     // check-config warns of unknown variables, such as those of the test harness.
     check.env_clear();
     check.args(["check-config", "--files-only"]);
-    check.arg("--config").arg(write("x2gobroker.conf", config));
+    let other = write("lab.conf", "[http]\nhost-names = lab.example.org\n");
+    let config = config.replace("/etc/x2go/broker/lab.conf", other.to_str().unwrap());
+    check.arg("--config").arg(write("x2gobroker.conf", &config));
     check.arg("--defaults-file");
     check.arg(write("defaults.conf", defaults));
     check.arg("--default-files").arg(folder.path());

@@ -77,6 +77,19 @@ fn log_in(gateway: SocketAddr, password: &str) -> Vec<u8> {
 }
 
 #[test]
+fn user_whose_entries_are_ignored_does_not_get_the_default_session() {
+    let session = format!("tcp://{}/", start_session());
+    for (entries, is_served) in [("", true), ("ws://s1/", false)] {
+        let site = LoopbackSite::create();
+        let users = site.write("users", &format!("foo|pw|||{entries}||\n"));
+        let settings = [("gateway", "sessions", session.as_str())];
+        let (_gateway, address) = start_gateway_with_login(&site, "users", &users, &settings);
+        let answer = log_in(address, "pw");
+        assert_eq!(answer == SESSION_HELLO[8..], is_served, "{entries}");
+    }
+}
+
+#[test]
 fn each_password_in_a_database_leads_to_its_own_session() {
     let site = LoopbackSite::create();
     let (first, second) = (start_session(), start_session());

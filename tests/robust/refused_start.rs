@@ -13,12 +13,16 @@ use tests::site::{BROKER, LoopbackSite};
 use tests::wait::now;
 
 #[test]
-fn check_config_names_a_missing_group_and_a_missing_folder() {
+fn check_config_names_missing_groups_folders_and_files() {
     let site = LoopbackSite::create();
     let config = site
         .replica(BROKER, &[])
         .set("ssh", "group", "no-such-group")
-        .set("http", "unix-socket", "/nonexistent/socket");
+        .set("http", "unix-socket", "/nonexistent/socket")
+        .set("gateway", "login", "users")
+        .set("gateway", "users", "/nonexistent/users")
+        .set("gateway", "certificate", "/nonexistent/crt")
+        .set("gateway", "key", "/nonexistent/key");
     let config = site.write("x2gobroker.conf", &config);
     let mut check = command(binary("x2gobroker").unwrap());
     check.args(["check-config", "--defaults-file", "/dev/null", "-C"]);
@@ -27,6 +31,9 @@ fn check_config_names_a_missing_group_and_a_missing_folder() {
     for expected in [
         "[ssh] group: there is no group \"no-such-group\"",
         "[http] unix-socket: there is no folder /nonexistent",
+        "/nonexistent/users: this does not exist, so the xpra gateway can't find its users",
+        "/nonexistent/crt: this does not exist, so the xpra gateway can't start",
+        "/nonexistent/key: this does not exist",
     ] {
         assert!(printed.contains(expected), "{printed}");
     }
@@ -43,11 +50,11 @@ fn daemon_reports_all_configuration_errors_and_exits() {
     let file = site.path("x2gobroker.conf").display().to_string();
     let at = |line: u32| format!("{file}:{line}: ");
 
-    let unparsable = "what is this\n[global]\nrequire-password = true\nno separator\n[global]\n";
+    let unparsable = "what is this\n[global]\nrequire-password = true\nno separator\n";
     refused(
         "unparsable",
         &unparsable,
-        &[&at(1), &at(4), &at(5), "error(s); see above"],
+        &[&at(1), &at(4), "error(s); see above"],
     );
     let wrong = "[global]\nrequire-password = perhaps\ndefault-auth-mech = magic\n\
                  [limits]\nidle-timeout = soon\n[mesh]\nlisten = everywhere\nseeds = a b, c\n\

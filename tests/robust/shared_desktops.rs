@@ -11,7 +11,9 @@ use crate::small_farm::{Plan, SmallFarm};
 fn each_server_with_a_shared_desktop_is_reached_and_named() {
     let farm = SmallFarm::up(Plan {
         servers: &["s1", "s2", "s3"],
-        profiles: Some("[watch]\nhost=s1,s2,s3\ncommand=SHADOW\n"),
+        profiles: Some(
+            "[farm]\nhost=s1 (127.0.0.1:22001)\n[watch]\nhost=s1,s2,s3\ncommand=SHADOW\n",
+        ),
         agent: |config, site, node| {
             let shared = if node == "s2" { "" } else { "echo ben@:50" };
             let script =

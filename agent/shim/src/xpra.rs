@@ -10,7 +10,8 @@ pub const PROGRAM: &str = "/usr/bin/xpra";
 /// The `PATH` of sessions, which is that of logins on Debian.
 pub const LOGIN_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/local/games:/usr/games";
 
-/// Returns the arguments with which xpra starts a session, without `--daemon`.
+/// Returns the arguments with which xpra starts a session, without `--daemon`. Only two options pass
+/// among the commands: others could affect the server.
 pub fn start_arguments(account: &Account, display: Display, commands: &[Message]) -> Vec<String> {
     let mut arguments = vec![
         "start".to_owned(),
@@ -21,8 +22,14 @@ pub fn start_arguments(account: &Account, display: Display, commands: &[Message]
         "--start-via-proxy=no".to_owned(),
         "--systemd-run=no".to_owned(),
     ];
-    for command in commands {
-        arguments.push(format!("--start={}", command.as_str()));
+    for command in commands.iter().map(Message::as_str) {
+        if command.starts_with("--start-child=") {
+            arguments.extend([command, "--exit-with-children=yes"].map(str::to_owned));
+        } else if command.starts_with("--session-name=") {
+            arguments.push(command.to_owned());
+        } else {
+            arguments.push(format!("--start={command}"));
+        }
     }
     arguments
 }
@@ -86,19 +93,33 @@ const LISTENING: &str = "00010000";
 mod tests {
     use std::path::{Path, PathBuf};
 
-    use super::{display_at, listening, sockets};
-    use crate::request::Display;
+    use super::{display_at, listening, sockets, start_arguments};
+    use crate::request::{Display, Message};
     use crate::target::Account;
 
-    #[test]
-    fn sockets_belong_to_the_user_and_display() {
-        let account = Account {
+    fn alice() -> Account {
+        Account {
             name: "alice".to_owned(),
             user: 2001,
             group: 100,
             home: "/home/alice".into(),
             shell: "/bin/sh".into(),
-        };
+        }
+    }
+
+    #[test]
+    fn other_options_are_only_commands() {
+        let operands = ["--start-child=a b", "--session-name=c", "--bind-tcp=:1"];
+        let operands = operands.map(|text| Message::parse(text.as_bytes()).unwrap());
+        let arguments = start_arguments(&alice(), Display::parse(b"50").unwrap(), &operands);
+        let end =
+            "--start-child=a b|--exit-with-children=yes|--session-name=c|--start=--bind-tcp=:1";
+        assert!(arguments.join("|").ends_with(end), "{arguments:?}");
+    }
+
+    #[test]
+    fn sockets_belong_to_the_user_and_display() {
+        let account = alice();
         let display = Display::parse(b"50").unwrap();
         // As found with xpra 3.1.3 and 6.5.5.
         let expected = [

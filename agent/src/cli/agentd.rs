@@ -113,8 +113,13 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
 /// Returns the configuration and its warnings.
 fn read_config(cli: &Cli) -> anyhow::Result<(Config, Vec<Problem>)> {
     let (raw, warnings) = RawConfig::read(&cli.config)?;
+    let mut host = HostDefaults::of_this_host();
+    if cli.files_only {
+        // The file may be for another host, which has x2goserver.
+        host.session_database.get_or_insert_default();
+    }
     let mut config = raw
-        .check(HostDefaults::of_this_host())
+        .check(host)
         .with_context(|| cli.config.display().to_string())?;
     config.task_socket.clone_from(&cli.task_socket);
     Ok((config, warnings))

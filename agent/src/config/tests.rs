@@ -123,7 +123,7 @@ fn unknown_key_is_a_warning_with_its_line() {
     let (config, warnings) = RawConfig::read(file.path()).unwrap();
     assert_eq!(config.node.as_deref(), Some("s1"));
     let path = file.path().display();
-    let expected = "lissten is not known, so it has no effect; correct or remove it";
+    let expected = "lissten is not known, so it has no effect; did you mean listen?";
     let warnings: Vec<String> = warnings.iter().map(ToString::to_string).collect();
     assert_eq!(warnings, [format!("{path}:2: {expected}")]);
 }

@@ -147,7 +147,7 @@ impl Tunnels {
         let by = &gateway.node;
         let mut number = request.display;
         if let Some(new) = request.new_session {
-            number = self.starter.start(&user, number, new.commands).await?;
+            number = self.starter.start(&user, number, new.operands()).await?;
             tracing::info!(
                 %user, display = number, %by,
                 "xpra session started"

@@ -79,7 +79,7 @@ impl XpraSessions {
             None => connect(&user, question.display)
                 .await
                 .map(|session| (Vec::new(), Some(session))),
-            Some(new) => start(&user, question.display, &new.commands)
+            Some(new) => start(&user, question.display, &new.operands())
                 .await
                 .map(|display| (vec![display], None)),
         };

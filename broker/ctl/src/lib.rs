@@ -263,7 +263,8 @@ impl Ctl {
                 end_logins::run(&members.replicas(identity)?, user, json).await
             }
             Command::Message(options) => {
-                let agents = members.agents(identity, &options.servers).await?;
+                let servers = options.selection(members, identity).await?;
+                let agents = members.agents(identity, &servers).await?;
                 ask_all(json, agents, |agent| message::show(agent, options.clone())).await
             }
             Command::Suspend(target) => self.act(identity, Act::Suspend, target).await,

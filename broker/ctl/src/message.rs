@@ -1,13 +1,18 @@
 //! `x2gobrokerctl message`.
 
-use anyhow::Result;
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
 use clap::Args;
+use pki::IdentityWatch;
 use proto::Username;
+use proto::operator::SessionsRequest;
 use proto::v1::{ShowMessageRequest, ShowMessageResponse};
 use serde_json::json;
 
 use crate::agent::{Agent, explain};
 use crate::farm::Selection;
+use crate::members::MemberOptions;
 use crate::output::Answer;
 
 #[derive(Clone, Debug, Args)]
@@ -16,11 +21,38 @@ pub(crate) struct Options {
     text: String,
 
     #[command(flatten)]
-    pub(crate) servers: Selection,
+    servers: Selection,
 
-    /// Send the message only to this user.
+    /// Send the message only to this user. Without servers, it goes to all that have a session of the
+    /// user.
     #[arg(long, value_name = "NAME", value_parser = Username::parse)]
     user: Option<Username>,
+}
+
+impl Options {
+    /// Returns the selected servers, or else those with a session of the user.
+    pub(crate) async fn selection(
+        &self,
+        members: &MemberOptions,
+        identity: &IdentityWatch,
+    ) -> Result<Selection> {
+        let mut selection = self.servers.clone();
+        if let Some(user) = self
+            .user
+            .as_ref()
+            .filter(|_| selection.is_empty() && members.node.is_none())
+        {
+            let request = SessionsRequest {
+                user: user.to_string(),
+                ..SessionsRequest::default()
+            };
+            let sessions = members.replicas(identity)?.sessions(request).await?;
+            ensure!(!sessions.is_empty(), "{user} has no session");
+            let servers = BTreeSet::from_iter(sessions.into_iter().map(|session| session.node));
+            selection.servers.extend(servers);
+        }
+        Ok(selection)
+    }
 }
 
 /// Shows the message in the running sessions of a server, and reports in how many.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use proto::parse_duration;
-use time::format_description::well_known::Rfc3339;
+use runtime::{Clock, DAY};
+use time::Date;
 use time::macros::format_description;
-use time::{Date, OffsetDateTime};
 
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     parse_duration(text).ok_or("expected a duration such as 90s, 30m, 2h or 1d")
@@ -14,28 +14,24 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
 /// Parses a duration from now, or a time. Returns the Unix time in seconds, rounded up.
 pub(crate) fn deadline(text: &str, now: Duration) -> Option<u64> {
     let Some(after) = parse_duration(text) else {
-        return unix_time(text).or_else(|| runtime::parse_local_time(text, now.as_secs()));
+        return runtime::parse_time(text, now.as_secs());
     };
     let at = now.saturating_add(after);
     let rest = u64::from(at.subsec_nanos() > 0);
     Some(at.as_secs().saturating_add(rest))
 }
 
-/// Parses a day (UTC) or a time. Returns the first second after it, as Unix time.
+/// Parses a day (UTC) or a time. Returns the first second after it, as Unix time. A time without a day is the last such one.
 pub(crate) fn end(text: &str) -> Result<u64, &'static str> {
     let next_day = Date::parse(text, format_description!("[year]-[month]-[day]"))
         .ok()
         .and_then(Date::next_day);
+    let yesterday = Clock::system().since_epoch().saturating_sub(DAY).as_secs();
     let end = match next_day {
         Some(next_day) => u64::try_from(next_day.midnight().assume_utc().unix_timestamp()).ok(),
-        None => unix_time(text).map(|at| at + 1),
+        None => runtime::parse_time(text, yesterday).map(|at| at + 1),
     };
-    end.ok_or("expected a day such as 2026-12-10, or a time such as 2026-12-10T18:00:00Z")
-}
-
-fn unix_time(text: &str) -> Option<u64> {
-    let moment = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    u64::try_from(moment.unix_timestamp()).ok()
+    end.ok_or("expected a day such as 2026-12-10, or a time such as \"2026-12-10 18:00\"")
 }
 
 #[cfg(test)]
@@ -60,10 +56,10 @@ mod tests {
             ("", None),
             ("90", None),
             ("-90s", None),
-            ("1h30m", None),
+            ("1h30m", Some(6401)),
             ("18446744073709551615d", None),
             ("2026-11-22", None),
-            ("2026-11-22T07:30:00", None),
+            ("2026-11-22 8:30 UTC+1", Some(1_795_332_600)),
             ("2026-13-22T07:30:00Z", None),
             ("1969-12-31T23:59:59Z", None),
         ] {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker::config::{SessionAddress, SessionUrl};
 use runtime::printable;
 use tokio::time::timeout;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::codec::Value;
 use crate::hello::Hello;
@@ -119,6 +119,9 @@ pub(crate) async fn expand_directories(sessions: Vec<Session>) -> Vec<Session> {
 fn sockets(folder: &Path) -> Vec<Session> {
     use std::os::unix::fs::FileTypeExt as _;
     std::fs::read_dir(folder)
+        .inspect_err(|error| {
+            warn!(%error, path = %folder.display(), "a directory of sessions can't be read");
+        })
         .into_iter()
         .flatten()
         .flatten()
@@ -157,17 +160,29 @@ fn choose(mut all: Vec<Described>, wanted: Option<&str>) -> Result<Session, Refu
     }
 }
 
-/// Lists sessions for the user, by display.
+/// Lists sessions for the user, each by a name that selects it.
 fn list(sessions: &[Described]) -> String {
+    let name_of = |described: &Described| {
+        let address = described.session.to_string();
+        if !matches!(described.session, Session::At(_)) {
+            return address;
+        }
+        let is_unique = |name: &String| {
+            let mut called = sessions.iter().filter(|other| other.is_called(name));
+            called.next().is_some() && called.next().is_none()
+        };
+        let names = [
+            described.display.clone(),
+            format!("{}{}", described.session.host(), described.display),
+            described.name.clone(),
+            described.place().unwrap_or_default(),
+            described.uuid.clone(),
+        ];
+        names.into_iter().find(is_unique).unwrap_or(address)
+    };
     // A set, since sessions with a known display are there twice if they were asked for their names.
-    let displays: BTreeSet<String> = sessions
-        .iter()
-        .map(|described| match &described.session {
-            Session::At(_) => described.display.clone(),
-            session => session.to_string(),
-        })
-        .collect();
-    Vec::from_iter(displays).join(", ")
+    let names: BTreeSet<String> = sessions.iter().map(name_of).collect();
+    Vec::from_iter(names).join(", ")
 }
 
 impl Described {
@@ -190,13 +205,26 @@ impl Described {
         }
     }
 
-    /// Returns whether `wanted` means this session: by its name, its UUID, or its display, which can be
+    /// Returns `HOST:PORT`, or the name of its socket. A session with a password of its own tells nothing else.
+    fn place(&self) -> Option<String> {
+        let Session::At(url) = &self.session else {
+            return None;
+        };
+        match &url.address {
+            SessionAddress::Tcp(host) | SessionAddress::Tls(host) => Some(host.to_string()),
+            SessionAddress::Local(path) => Some(shortened(&path.file_name()?.to_string_lossy())),
+            SessionAddress::Display { .. } => None,
+        }
+    }
+
+    /// Returns whether `wanted` means this session: by its name, its UUID, its place, or its display, which can be
     /// written like `50`, `:50`, `s1:50` and `s1/50`.
     fn is_called(&self, wanted: &str) -> bool {
         if wanted.is_empty() {
             return false;
         }
-        if wanted == self.name || wanted == self.uuid {
+        if wanted == self.name || wanted == self.uuid || self.place().is_some_and(|it| it == wanted)
+        {
             return true;
         }
         let display = self.display.trim_start_matches(':');
@@ -287,6 +315,32 @@ mod tests {
         let only = choose(vec![all[0].clone(), all[2].clone()], None).unwrap();
         assert_eq!(only.to_string(), "tcp://s1:14501");
         assert!(matches!(choose(Vec::new(), None), Err(Refusal::NoSession)));
+    }
+
+    #[test]
+    fn each_listed_name_selects_one_session() {
+        let with_password =
+            |url| Described::new(Session::At(SessionUrl::parse(url).unwrap()), None);
+        let mut all = vec![
+            session("tcp://s1:14501/", ":100", "blue"),
+            session("tcp://s2:14501/", ":100", "blue"),
+            session("tcp://s2:14502/", ":100", "red"),
+            session("tcp://s2:14503/", ":7", "red"),
+            with_password("tcp://s3:14501/"),
+            with_password("/run/xpra/s1-50"),
+        ];
+        for described in all.iter_mut().take(4) {
+            described.uuid = described.session.to_string().replace(['/', ':'], "");
+        }
+        let Err(Refusal::Several(listed)) = choose(all.clone(), None) else {
+            panic!("one session was chosen");
+        };
+        assert_eq!(listed, ":7, s1-50, s1:100, s2:14501, s2:14502, s3:14501");
+        let chosen = listed
+            .split(", ")
+            .map(|name| choose(all.clone(), Some(name)).unwrap());
+        let chosen = std::collections::BTreeSet::from_iter(chosen.map(|it| it.to_string()));
+        assert_eq!(chosen.len(), all.len());
     }
 
     #[test]

@@ -177,10 +177,7 @@ impl Farm {
                 display: new.display,
                 ..server.clone()
             };
-            let request = NewXpraSession {
-                commands: new.commands.clone(),
-            };
-            match self.open_tunnel(&wanted, Some(request)).await {
+            match self.open_tunnel(&wanted, Some(new.options.clone())).await {
                 Ok((_stream, display)) => return Ok(ServerSession { display, ..wanted }),
                 Err(error) => last_error = error,
             }

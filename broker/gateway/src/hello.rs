@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use proto::v1::NewXpraSession;
 use runtime::printable;
 
 use crate::codec::{Encoding, Value, Writer};
@@ -27,8 +28,7 @@ pub struct NewSession {
     pub is_seamless: bool,
     /// Its display; 0 for any.
     pub display: u32,
-    /// Programs that xpra starts in it.
-    pub commands: Vec<String>,
+    pub options: NewXpraSession,
     /// Whether the client also wants to show it.
     pub is_shown: bool,
 }
@@ -147,18 +147,24 @@ impl Hello {
     /// ignored, because they could affect the server.
     pub fn new_session(&self) -> Option<NewSession> {
         let wanted = self.get("start-new-session")?;
-        let commands = ["start", "start-child"]
-            .into_iter()
-            .filter_map(|key| wanted.get(key))
-            .flat_map(Value::items)
-            .filter_map(Value::text);
+        let commands = |key| {
+            let items = wanted.get(key).into_iter().flat_map(Value::items);
+            items.filter_map(Value::text).map(str::to_owned)
+        };
+        let ends_with_children = wanted.get("exit-with-children").is_some_and(Value::is_true);
         let text = |key| wanted.get(key).and_then(Value::text);
         // xpra 3 names the display only outside of `start-new-session`.
         let display = text("display").or(self.session()).unwrap_or_default();
         Some(NewSession {
             is_seamless: text("mode").is_none_or(|mode| SEAMLESS.contains(&mode)),
             display: display.trim_start_matches(':').parse().unwrap_or(0),
-            commands: commands.map(str::to_owned).collect(),
+            options: NewXpraSession {
+                commands: commands("start").chain(commands("start-child")).collect(),
+                children: commands("start-child")
+                    .filter(|_| ends_with_children)
+                    .collect(),
+                name: text("session-name").unwrap_or_default().to_owned(),
+            },
             is_shown: self.get("connect").is_none_or(Value::is_true),
         })
     }

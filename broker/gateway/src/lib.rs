@@ -142,7 +142,18 @@ impl Gateway {
         {
             warn!(%error, path = %path.display(), "the web directory can't be read");
         }
-        let session_tls = https_client_config(&gateway.session_ca);
+        if matches!(method, GatewayLogin::Allow(_))
+            && gateway.users.is_none()
+            && gateway.sessions.is_empty()
+        {
+            warn!("nobody has a session; with login = allow, set sessions or users in [gateway]");
+        }
+        let session_tls = https_client_config(&gateway.session_ca).map(|tls| {
+            // xpra takes a client that offers HTTP for a browser.
+            let mut tls = Arc::unwrap_or_clone(tls);
+            tls.alpn_protocols.clear();
+            Arc::new(tls)
+        });
         if let Err(error) = &session_tls
             && may_use_tls(gateway)
         {

@@ -190,15 +190,10 @@ impl Logins {
                 self.records(&name).await?.into_iter().next()
             }
         };
-        let mut urls = Vec::new();
-        if let Some(record) = record {
-            found.without_compression = record.without_compression;
-            urls = record.sessions;
-        }
-        // The users file may have no sessions for a user.
-        if urls.is_empty() {
-            urls.clone_from(&self.config.gateway.sessions);
-        }
+        found.without_compression = record.as_ref().is_some_and(|it| it.without_compression);
+        // A user whose sessions can't be used does not get those of everybody.
+        let urls = record.and_then(|record| record.sessions);
+        let urls = urls.unwrap_or_else(|| self.config.gateway.sessions.clone());
         found.sessions.extend(urls.into_iter().map(Session::At));
         Ok(found)
     }

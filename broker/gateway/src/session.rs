@@ -321,9 +321,9 @@ const START_LIMIT: Duration = Duration::from_secs(90);
 /// Sessions answer within milliseconds, but on a busy host they need seconds for a new client.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// After this time without a sign of life, the host of a session counts as lost. Data that is sent meanwhile
-/// starts this time once more, so it can take up to ten seconds until clients are told.
-const LOST_AFTER: Duration = Duration::from_secs(4);
+/// After this time without a sign of life, the host of a session counts as lost. TCP doubles its pauses between
+/// attempts, so this outlasts a gap of 12 seconds. Data that is sent meanwhile starts this time once more.
+const LOST_AFTER: Duration = Duration::from_secs(15);
 
 /// Maximum number of characters of a session's version that are shown.
 const MAX_VERSION: usize = 20;

@@ -101,13 +101,15 @@ pub(crate) async fn receive_hello(stream: &mut BoxedStream) -> Result<Hello, Rec
     Ok(Hello::parse(encoding, &content)?)
 }
 
-/// Sends a last packet and closes the connection. Waits for the client to close it, too: otherwise,
-/// bytes that it still sends would reset the connection before it has read the packet.
+/// Sends a last packet and closes the connection. The client may close it first: the HTML5 client drops a packet that
+/// arrives together with the end, and bytes that a client still sends would reset a closed connection.
 pub(crate) async fn close(stream: &mut BoxedStream, packet: &[u8]) {
     let closed = async {
         send(stream, packet).await?;
+        let mut discarded = tokio::io::sink();
+        let _is_still_open = timeout(READ_TIME, tokio::io::copy(stream, &mut discarded)).await;
         stream.shutdown().await?;
-        tokio::io::copy(stream, &mut tokio::io::sink()).await
+        tokio::io::copy(stream, &mut discarded).await
     };
     // The client is gone, or has had enough time to read the packet.
     let _ = timeout(CLOSE_LIMIT, closed).await;
@@ -134,6 +136,8 @@ pub(crate) async fn peek(mut stream: BoxedStream) -> io::Result<([u8; 2], BoxedS
 
 /// Clients close the connection as soon as they have read the packet.
 const CLOSE_LIMIT: Duration = Duration::from_secs(3);
+/// Enough for a browser on a busy machine.
+const READ_TIME: Duration = Duration::from_secs(1);
 
 /// A client or session that does not read a packet for this long is considered hung. On TCP, the kernel can
 /// end the connection earlier, see [`pki::keep_alive`].
@@ -144,7 +148,24 @@ const MAX_TEXT: u64 = 500;
 
 #[cfg(test)]
 mod tests {
-    use super::send;
+    use tokio::io::AsyncReadExt as _;
+    use tokio::time::Instant;
+
+    use super::{BoxedStream, READ_TIME, close, send};
+
+    #[tokio::test(start_paused = true)]
+    async fn client_has_time_for_the_last_packet() {
+        let (ours, mut theirs) = tokio::io::duplex(8);
+        let mut ours: BoxedStream = Box::new(ours);
+        let begun = Instant::now();
+        let reading = async {
+            let mut packet = Vec::new();
+            theirs.read_to_end(&mut packet).await.unwrap();
+            (packet, begun.elapsed())
+        };
+        let ((), read) = tokio::join!(close(&mut ours, b"last"), reading);
+        assert_eq!(read, (b"last".to_vec(), READ_TIME));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn sending_to_a_hung_peer_fails() {

@@ -70,10 +70,7 @@ impl ThisHost {
 
     /// Starts a session, and waits until it accepts connections.
     pub(crate) async fn start(&self, new: &NewSession) -> io::Result<LocalSession> {
-        let commands = new.commands.clone();
-        let (answer, _) = self
-            .ask(new.display, Some(NewXpraSession { commands }))
-            .await?;
+        let (answer, _) = self.ask(new.display, Some(new.options.clone())).await?;
         let display = answer.displays.first().ok_or(io::ErrorKind::InvalidData)?;
         Ok(self.session(*display))
     }

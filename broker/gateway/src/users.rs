@@ -17,7 +17,8 @@ use crate::text::decode;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UserRecord {
     pub(crate) password: Secret,
-    pub(crate) sessions: Vec<SessionUrl>,
+    /// Those that can be used. None if the file names none.
+    pub(crate) sessions: Option<Vec<SessionUrl>>,
     /// The session option `compression=0`.
     pub(crate) without_compression: bool,
 }
@@ -157,8 +158,9 @@ impl Entry {
     }
 
     fn into_record(self) -> UserRecord {
+        let has_sessions = self.sessions().next().is_some();
         UserRecord {
-            sessions: self.sessions().flatten().collect(),
+            sessions: has_sessions.then(|| self.sessions().flatten().collect()),
             without_compression: self
                 .options
                 .split([',', ';'])
@@ -191,7 +193,11 @@ mod tests {
             .map(|user| {
                 (
                     user.password.expose().to_owned(),
-                    user.sessions.iter().map(ToString::to_string).collect(),
+                    user.sessions
+                        .iter()
+                        .flatten()
+                        .map(ToString::to_string)
+                        .collect(),
                     user.without_compression,
                 )
             })

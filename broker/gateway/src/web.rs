@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use broker::config::{GatewayLogin, HostAndPort};
 use broker::net::connection_limits::ConnectionPermit;
-use broker::net::websocket::{self, WebSocket};
+use broker::net::websocket::{self, Masks, WebSocket};
 use broker::net::{BasicLogin, without_port};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
@@ -82,7 +82,7 @@ pub(crate) async fn serve(
     drop(site);
     match upgrades.recv().await? {
         Upgraded::Xpra(client, origin) => {
-            let socket = WebSocket::new(TokioIo::new(client.await.ok()?));
+            let socket = WebSocket::new(TokioIo::new(client.await.ok()?), Masks::Optional);
             Some((Box::new(socket), origin))
         }
         Upgraded::WebServer(client, server) => {

@@ -1,6 +1,6 @@
 //! Whether clients can resolve the names that they get. Only a broker can guess: by resolving them itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dns_lookup::{LookupErrorKind, getaddrinfo};
@@ -8,25 +8,35 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
-/// Returns for each name whether it resolves. `others` are further names that show whether the resolver works. A name is
-/// missing if that is unknown.
-pub(super) async fn resolve(names: &[&str], others: &[&str]) -> BTreeMap<String, bool> {
+/// What the resolver of this host knows.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Resolved {
+    /// Whether each name resolves. A name is missing if that is unknown.
+    pub(super) certain: BTreeMap<String, bool>,
+    /// The names that do not resolve, if no other one does. Clients may have a resolver that this host does not use.
+    pub(super) doubtful: BTreeSet<String>,
+}
+
+/// `others` are further names that show whether the resolver knows the servers.
+pub(super) async fn resolve(names: &[&str], others: &[&str]) -> Resolved {
     let deadline = Instant::now() + LIMIT;
     let found = look_up(names, deadline).await;
-    // Clients may have a resolver that this host does not use.
-    let resolver_works = found.values().any(|resolves| *resolves)
+    let knows_servers = found.values().any(|exists| *exists == Some(true))
         || look_up(others, deadline)
             .await
             .into_values()
-            .any(|resolves| resolves);
-    if resolver_works {
-        found
+            .any(|exists| exists == Some(true));
+    let mut resolved = Resolved::default();
+    if knows_servers {
+        let known = |(name, exists): (String, Option<bool>)| Some((name, exists?));
+        resolved.certain = found.into_iter().filter_map(known).collect();
     } else {
-        BTreeMap::new()
+        resolved.doubtful = found.into_keys().collect();
     }
+    resolved
 }
 
-async fn look_up(names: &[&str], deadline: Instant) -> BTreeMap<String, bool> {
+async fn look_up(names: &[&str], deadline: Instant) -> BTreeMap<String, Option<bool>> {
     let mut lookups = JoinSet::new();
     for name in names.iter().map(|name| (*name).to_owned()) {
         lookups.spawn(async move {
@@ -34,9 +44,9 @@ async fn look_up(names: &[&str], deadline: Instant) -> BTreeMap<String, bool> {
             let looking = spawn_blocking(move || {
                 let _held_until_the_answer = permit;
                 let error = getaddrinfo(Some(&name), None, None).err();
-                Some((name, exists(error.map(|error| error.kind()))?))
+                (name, exists(error.map(|error| error.kind())))
             });
-            looking.await.ok()?
+            looking.await.ok()
         });
     }
     let mut found = BTreeMap::new();
@@ -75,8 +85,15 @@ mod tests {
         let good = "localhost";
         // No resolver is asked for an empty name.
         let bad = "";
-        assert!(resolve(&[bad], &[bad]).await.is_empty());
-        assert_eq!(resolve(&[bad], &[good]).await.get(bad), Some(&false));
-        assert_eq!(resolve(&[bad, good], &[]).await.get(good), Some(&true));
+        let alone = resolve(&[bad], &[bad]).await;
+        assert!(alone.certain.is_empty() && alone.doubtful.contains(bad));
+        assert_eq!(
+            resolve(&[bad], &[good]).await.certain.get(bad),
+            Some(&false)
+        );
+        assert_eq!(
+            resolve(&[bad, good], &[]).await.certain.get(good),
+            Some(&true)
+        );
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 
 use proto::{Code, Labels, Problem};
+use runtime::nearest;
 
 use crate::farm::view::FarmView;
-use crate::ini::nearest;
 use crate::live_config::Settings;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
 

@@ -7,14 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::v1::{MissingProgramsRequest, MissingProgramsResponse};
 use proto::{Code, NodeId, Problem};
+use runtime::nearest;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use super::names;
 use crate::farm::agents::AgentLink;
+use crate::farm::names::first_names;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
-use crate::ini::nearest;
 use crate::live_config::SettingsWatch;
 use crate::profiles::SessionProfile;
 
@@ -33,6 +34,8 @@ struct State {
     last: Option<NodeId>,
     /// The last answer of each server.
     answers: BTreeMap<NodeId, MissingProgramsResponse>,
+    /// The servers whose name for clients is in doubt, with this name.
+    doubtful: BTreeMap<NodeId, String>,
 }
 
 /// A server of session profiles, and what they need there.
@@ -70,6 +73,7 @@ impl ProgramCheck {
         let servers = servers_of(&profiles, &self.feed.view());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.answers.retain(|node, _| servers.contains_key(node));
+        state.doubtful.retain(|node, _| servers.contains_key(node));
         let next = next_servers(&servers, state.last.as_ref());
         state.last = next.last().cloned();
         // Agents that run no steps have no use for this.
@@ -86,7 +90,11 @@ impl ProgramCheck {
         for node in next {
             if let Some(server) = servers.get(&node) {
                 let link = server.link.clone();
-                let needs = server.needs(&resolved);
+                let needs = server.needs(&resolved.certain);
+                match server.names.intersection(&resolved.doubtful).next() {
+                    Some(name) => state.doubtful.insert(node.clone(), name.clone()),
+                    None => state.doubtful.remove(&node),
+                };
                 let call = async move { (node, link.missing_programs(needs).await) };
                 calls.spawn_on(call, &self.runtime);
             }
@@ -97,7 +105,7 @@ impl ProgramCheck {
                 state.answers.insert(node, answer);
             }
         }
-        let mut problems = Vec::new();
+        let mut problems = Vec::from_iter(doubtful_names(&state.doubtful));
         for (node, server) in &servers {
             let Some(answer) = state.answers.get(node) else {
                 continue;
@@ -189,6 +197,13 @@ fn problem(node: &NodeId, commands: &[&str]) -> Problem {
     );
     let problem = Problem::new(Code::ProgramMissing, text);
     problem.on_host(node.as_str())
+}
+
+fn doubtful_names(names: &BTreeMap<NodeId, String>) -> Option<Problem> {
+    let listed = first_names(names.values().map(String::as_str));
+    let text =
+        format!("this broker can resolve none of the server names that clients get: {listed}");
+    (!names.is_empty()).then(|| Problem::new(Code::NameDoubtful, text))
 }
 
 /// Returns a warning if no profile has the ID in a limit of a server.

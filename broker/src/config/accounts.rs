@@ -48,8 +48,7 @@ fn seconds_or_never(text: &str) -> Result<Duration, &'static str> {
     if text.eq_ignore_ascii_case("never") {
         return Ok(Duration::MAX);
     }
-    let seconds = text.parse().map(Duration::from_secs);
-    seconds.or(Err("this is neither a number of seconds nor never"))
+    proto::parse_seconds(text).ok_or("this is neither a duration such as 120 or 2m, nor never")
 }
 
 fn logins(raw: &mut RawConfig<'_>) -> LoginRules {
@@ -110,11 +109,11 @@ mod tests {
     fn other_server_is_given_after_seconds_or_never() {
         let file = |value| format!("[global]\nother-server-after = {value}\n");
         assert_eq!(parse("").0.accounts.other_server_after.as_secs(), 120);
-        for (value, seconds) in [("0", 0), ("45", 45), ("Never", u64::MAX)] {
+        for (value, seconds) in [("0", 0), ("45", 45), ("2m", 120), ("Never", u64::MAX)] {
             let accounts = parse(&file(value)).0.accounts;
             assert_eq!(accounts.other_server_after.as_secs(), seconds);
         }
-        for value in ["-1", "2m", "no"] {
+        for value in ["-1", "2M", "no"] {
             assert_eq!(refused(&file(value)).len(), 1, "{value}");
         }
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use proto::Username;
 
 use super::raw::RawConfig;
-use super::reference::ENV;
+use crate::config_keys::ENV;
 use crate::profiles::HostKeyPolicy;
 
 /// Settings for calling agents of x2gobroker 0.0.4.3.

@@ -10,7 +10,7 @@ use proto::Code;
 use super::keys;
 use super::load::{self, Origin};
 use super::raw::{Key, setting};
-use super::reference::ENV;
+use crate::config_keys::ENV;
 use crate::ini::{Ini, Problem, Section, flag, unquoted};
 
 /// Returns a warning for each setting that has no effect.

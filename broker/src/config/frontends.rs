@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::agents::LegacyAgentsConfig;
 use super::process::ProcessConfig;
 use super::raw::RawConfig;
-use super::reference::ENV;
+use crate::config_keys::ENV;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FrontendConfig {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use super::address::bind_address;
 use super::raw::{NO_ADDRESS, RawConfig};
-use super::reference::ENV;
 use crate::access::acl::ClientPattern;
+use crate::config_keys::ENV;
 use crate::net::{ForwardedHeader, TrustedProxies};
 
 /// Addresses for clients. At least one of `http` and `https` is set.

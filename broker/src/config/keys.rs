@@ -1,15 +1,17 @@
 //! Warnings about unknown keys and keys without effect.
 //!
-//! A key is known if [`mod@super::reference`] documents it, or if x2gobroker 0.0.4.3 has it but this version
+//! A key is known if [`mod@crate::config_keys`] documents it, or if x2gobroker 0.0.4.3 has it but this version
 //! ignores it ([`WITHOUT_EFFECT`]).
 
 use std::path::Path;
 
 use proto::Code;
+use runtime::nearest;
 
 use super::origin::Origin;
-use super::reference::{ENV, SECTIONS, has_free_names, keys_of};
-use crate::ini::{DEFAULT_SECTION, Ini, Problem, Section, nearest};
+use crate::config_keys::{ENV, SECTIONS, has_free_names, keys_of};
+use crate::ini::{DEFAULT_SECTION, Ini, Problem, Section};
+use crate::profiles::reference::{BROKER_KEYS, CLIENT_KEYS};
 
 /// Returns a warning for each unknown or ignored key in both files and the environment.
 pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> Vec<Problem> {
@@ -60,7 +62,7 @@ fn all_sections(ini: &Ini) -> impl Iterator<Item = &Section> {
 }
 
 /// Returns a problem for each key without effect. `known_as` is the section under which
-/// [`mod@super::reference`] lists the valid keys. The settings of `defaults.conf` can also be environment variables,
+/// [`mod@crate::config_keys`] lists the valid keys. The settings of `defaults.conf` can also be environment variables,
 /// and belong to no section of `x2gobroker.conf`; the reference lists them under the pseudo-section [`ENV`].
 fn remarks(file: &Path, section: &Section, known_as: &str) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -142,10 +144,21 @@ pub(super) fn remark(section: &str, key: &str) -> Option<(Code, String)> {
         format!("{UNKNOWN}; did you mean {near}?")
     } else if let Some(other_section) = section_with_key {
         format!("{UNKNOWN} here; it belongs into [{other_section}]")
+    } else if let Some(key) = key_of_profiles(key) {
+        format!("{UNKNOWN} here; write {key} into a section of x2gobroker-sessionprofiles.conf")
     } else {
         UNKNOWN.to_owned()
     };
     Some((Code::SettingUnknown, text))
+}
+
+/// Returns the key of session profiles that has this name, with or without its prefix.
+fn key_of_profiles(key: &str) -> Option<&'static str> {
+    let mut known = BROKER_KEYS
+        .iter()
+        .chain(CLIENT_KEYS)
+        .map(|known| known.name);
+    known.find(|known| *known == key || known.strip_prefix("broker-") == Some(key))
 }
 
 fn has(section: &str, key: &str) -> bool {

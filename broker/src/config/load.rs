@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 pub use super::origin::Origin;
 use super::raw::{Key, setting};
-use super::reference::{ENV, default_of};
 use super::{Config, InifileConfig};
+use crate::config_keys::{ENV, default_of};
 use crate::ini::{Ini, MAX_FILE_BYTES, Problem};
 use crate::profiles::SessionProfiles;
 

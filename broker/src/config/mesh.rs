@@ -8,7 +8,7 @@ use proto::NodeId;
 
 use super::address::{HostAndPort, bind_address};
 use super::raw::{Key, RawConfig};
-use super::reference::DEFAULT_IDENTITY;
+use crate::config_keys::DEFAULT_IDENTITY;
 use crate::placement::CapacityBounds;
 
 /// Settings for this replica as a member of the mesh.

@@ -1,7 +1,7 @@
 //! Settings for the daemon process: user, group and log level.
 
 use super::raw::RawConfig;
-use super::reference::ENV;
+use crate::config_keys::ENV;
 
 /// User, group and log level of the daemon. Changes need a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]

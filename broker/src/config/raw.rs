@@ -13,12 +13,12 @@ use std::time::Duration;
 use super::address::bind_address;
 use super::keys::old_name;
 use super::origin::Origin;
-use super::reference::{ENV, default_of};
+use crate::config_keys::{ENV, default_of};
 use crate::ini::{Entry, Ini, Problem, Section, flag, unquoted};
 
 /// The values as texts, with file and line, and the problems found so far.
 ///
-/// A missing value has the default that [`mod@super::reference`] documents. After an error, the parser
+/// A missing value has the default that [`mod@crate::config_keys`] documents. After an error, the parser
 /// goes on with any value, so that all errors are found. The configuration is not used then.
 #[derive(Debug)]
 pub(super) struct RawConfig<'a> {
@@ -196,7 +196,14 @@ impl<'a> RawConfig<'a> {
         key: &'static str,
         range: RangeInclusive<u32>,
     ) -> Duration {
-        Duration::from_secs(self.number(section, key, range).into())
+        self.parse(section, key, |text| {
+            let fits =
+                |it: &Duration| u32::try_from(it.as_secs()).is_ok_and(|it| range.contains(&it));
+            proto::parse_seconds(text).filter(fits).ok_or_else(|| {
+                let (least, most) = range.clone().into_inner();
+                format!("this is not a duration from {least} to {most} seconds")
+            })
+        })
     }
 
     /// Returns the value that belongs to one of these words.

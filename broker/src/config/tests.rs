@@ -1,8 +1,10 @@
 //! Tests of the settings and their defaults.
 
+mod documented;
 mod packaged;
 mod problems;
 mod spellings;
+mod typed;
 
 use std::time::Duration;
 

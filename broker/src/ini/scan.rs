@@ -14,13 +14,13 @@ impl Ini {
     /// wins. The caller decides whether to use a section that has errors. `file` is the name of the
     /// file in errors.
     pub fn parse(file: &(impl AsRef<Path> + ?Sized), text: &str) -> (Self, Vec<Problem>) {
-        Scan::run(file.as_ref(), text)
+        Scan::run(file.as_ref(), text, Repeated::Error)
     }
 
-    /// Like [`Self::parse`], but removes comments after values, and replaces typographic quotes. Not for session
-    /// profiles: in a value such as a display name or a command, `#`, `;` and quotes can be part of the text.
+    /// Like [`Self::parse`], but merges repeated sections, removes comments after values, and replaces typographic
+    /// quotes. Not for session profiles: in a value such as a display name or a command, `#`, `;` and quotes can be part of the text.
     pub fn parse_settings(file: &(impl AsRef<Path> + ?Sized), text: &str) -> (Self, Vec<Problem>) {
-        let (mut ini, problems) = Self::parse(file, text);
+        let (mut ini, problems) = Scan::run(file.as_ref(), text, Repeated::Merged);
         ini.map_values(|entry| without_comments(&with_plain_quotes(&entry.value)));
         (ini, problems)
     }
@@ -29,6 +29,7 @@ impl Ini {
 /// Parser state between two lines.
 struct Scan<'a> {
     file: &'a Path,
+    repeated: Repeated,
     ini: Ini,
     errors: Vec<Problem>,
     current: Current,
@@ -43,20 +44,30 @@ struct Scan<'a> {
     n_errors_here: usize,
 }
 
+/// What a second section with the same name means.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repeated {
+    /// Probably a copy that should have another name.
+    Error,
+    /// Lines that were appended to the file.
+    Merged,
+}
+
 /// The section that receives the next key.
 enum Current {
     /// There was no header yet.
     None,
     /// `[DEFAULT]`.
     Defaults,
-    /// The last one in `Ini::sections`.
-    Section,
+    /// With its position in `Ini::sections`.
+    Section(usize),
 }
 
 impl<'a> Scan<'a> {
-    fn run(file: &'a Path, text: &str) -> (Ini, Vec<Problem>) {
+    fn run(file: &'a Path, text: &str, repeated: Repeated) -> (Ini, Vec<Problem>) {
         let mut scan = Self {
             file,
+            repeated,
             ini: Ini::default(),
             errors: Vec::new(),
             current: Current::None,
@@ -123,12 +134,21 @@ impl<'a> Scan<'a> {
             self.current = Current::Defaults;
             return;
         }
+        if let Some(idx) = self
+            .ini
+            .index
+            .get(name)
+            .filter(|_| self.repeated == Repeated::Merged)
+        {
+            self.current = Current::Section(*idx);
+            return;
+        }
         let first_line = self.ini.section(name).map(|first| first.line);
         let idx = self.ini.sections.len();
         self.ini.index.entry(name.into()).or_insert(idx);
         let section = Section::new(name.to_owned(), self.line);
         self.ini.sections.push(section);
-        self.current = Current::Section;
+        self.current = Current::Section(idx);
         if let Some(line) = first_line {
             self.error(format!(
                 "the section [{name}] already exists in line {line}; rename or remove one"
@@ -142,11 +162,11 @@ impl<'a> Scan<'a> {
         self.in_value = false;
         self.n_errors_here = 0;
         let guessed_name = content.trim_matches(|c: char| is_blank(c) || matches!(c, '[' | ']'));
+        self.current = Current::Section(self.ini.sections.len());
         self.ini.sections.push(Section {
             is_named: false,
             ..Section::new(guessed_name.to_owned(), self.line)
         });
-        self.current = Current::Section;
         self.error("expected [name]; until this line is corrected, its section is not used");
     }
 
@@ -201,7 +221,7 @@ impl<'a> Scan<'a> {
         match self.current {
             Current::None => None,
             Current::Defaults => Some(&mut self.ini.defaults),
-            Current::Section => self.ini.sections.last_mut(),
+            Current::Section(idx) => self.ini.sections.get_mut(idx),
         }
     }
 

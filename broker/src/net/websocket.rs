@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 #[derive(Debug)]
 pub struct WebSocket<S> {
     stream: S,
+    masks: Masks,
     /// The part of the next frame's head that has arrived.
     head: Vec<u8>,
     frame: Frame,
@@ -28,6 +29,15 @@ pub struct WebSocket<S> {
     out: Vec<u8>,
     /// How many bytes of `out` have been sent.
     n_sent: usize,
+}
+
+/// Whether a client must mask its frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Masks {
+    /// As the RFC demands.
+    Required,
+    /// xpra's own client sends no masks.
+    Optional,
 }
 
 /// The frame that is being received.
@@ -45,7 +55,8 @@ struct Frame {
 pub fn handshake(headers: &HeaderMap) -> Response {
     let Some(accept) = accept(headers) else {
         let text = "This is not a request for a WebSocket of version 13.\n";
-        return (StatusCode::BAD_REQUEST, text).into_response();
+        let version = [(header::SEC_WEBSOCKET_VERSION, "13")];
+        return (StatusCode::BAD_REQUEST, version, text).into_response();
     };
     let answer = [
         (header::CONNECTION, "upgrade"),
@@ -57,7 +68,9 @@ pub fn handshake(headers: &HeaderMap) -> Response {
 
 /// Returns the value of `Sec-WebSocket-Accept`; None if this is no request for a WebSocket.
 fn accept(headers: &HeaderMap) -> Option<String> {
-    if headers.get(header::SEC_WEBSOCKET_VERSION)? != "13" {
+    let mut protocols = headers.get(header::UPGRADE)?.to_str().ok()?.split(',');
+    let is_asked = protocols.any(|name| name.trim().eq_ignore_ascii_case("websocket"));
+    if !is_asked || headers.get(header::SEC_WEBSOCKET_VERSION)? != "13" {
         return None;
     }
     let mut digest = Digest::new(&SHA1_FOR_LEGACY_USE_ONLY);
@@ -68,9 +81,10 @@ fn accept(headers: &HeaderMap) -> Option<String> {
 
 impl<S> WebSocket<S> {
     /// Begins after the HTTP handshake.
-    pub fn new(stream: S) -> Self {
+    pub fn new(stream: S, masks: Masks) -> Self {
         Self {
             stream,
+            masks,
             head: Vec::new(),
             frame: Frame::default(),
             control: Vec::new(),
@@ -144,7 +158,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WebSocket<S> {
         loop {
             let n_missing = missing(&self.head);
             if n_missing == 0 {
-                self.frame = Frame::parse(&self.head)?;
+                self.frame = Frame::parse(&self.head, self.masks)?;
                 self.head.clear();
                 return Poll::Ready(Ok(true));
             }
@@ -264,11 +278,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WebSocket<S> {
 
 impl Frame {
     /// Parses a complete head.
-    fn parse(head: &[u8]) -> io::Result<Self> {
+    fn parse(head: &[u8], masks: Masks) -> io::Result<Self> {
         let invalid = |why| Err(io::Error::new(io::ErrorKind::InvalidData, why));
         let [first, length, rest @ ..] = head else {
             return invalid("the head of a WebSocket frame is not complete");
         };
+        if masks == Masks::Required && length & MASKED == 0 {
+            return invalid("a WebSocket frame without a mask");
+        }
         // 126 and 127 stand for a length of 2 or 8 bytes that follows.
         let (length, mask) = match (length & !MASKED, rest) {
             (126, [a, b, mask @ ..]) => (u16::from_be_bytes([*a, *b]).into(), mask),
@@ -337,7 +354,7 @@ mod tests {
     use http::HeaderMap;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    use super::{WebSocket, accept};
+    use super::{Masks, WebSocket, accept};
 
     #[test]
     fn example_of_the_rfc_is_accepted() {
@@ -346,6 +363,8 @@ mod tests {
         headers.insert("sec-websocket-key", key);
         assert!(accept(&headers).is_none());
         headers.insert("sec-websocket-version", "13".parse().unwrap());
+        assert!(accept(&headers).is_none());
+        headers.insert("upgrade", "WebSocket".parse().unwrap());
         let accepted = accept(&headers);
         assert_eq!(accepted.as_deref(), Some("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="));
     }
@@ -377,7 +396,7 @@ mod tests {
     async fn long_messages_arrive_in_parts() {
         let content: Vec<u8> = (0..200_000_u32).flat_map(u32::to_le_bytes).collect();
         let (ours, mut theirs) = tokio::io::duplex(3_000);
-        let mut ours = WebSocket::new(ours);
+        let mut ours = WebSocket::new(ours, Masks::Optional);
         let message = message(&content);
         let mut received = vec![0; content.len()];
         let (sent, read) = tokio::join!(theirs.write_all(&message), ours.read_exact(&mut received));
@@ -402,9 +421,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn frames_without_a_mask_are_refused_where_only_browsers_connect() {
+        for (masks, is_read) in [(Masks::Required, false), (Masks::Optional, true)] {
+            let (ours, mut theirs) = tokio::io::duplex(8);
+            theirs.write_all(&[0x82, 1, b'x']).await.unwrap();
+            let read = WebSocket::new(ours, masks).read_u8().await;
+            assert_eq!(read.is_ok(), is_read);
+        }
+    }
+
+    #[tokio::test]
     async fn answers_to_pings_that_nobody_reads_are_dropped() {
         let (ours, mut theirs) = tokio::io::duplex(3);
-        let mut ours = WebSocket::new(ours);
+        let mut ours = WebSocket::new(ours, Masks::Optional);
         let pings = [0x89, 2, b'h', b'i'].repeat(1000);
         let messages = [&pings[..], &[0x82, 1, b'x']].concat();
         let mut received = [0];
@@ -433,7 +462,9 @@ mod tests {
             let (ours, mut theirs) = tokio::io::duplex(100);
             theirs.write_all(bytes).await.unwrap();
             theirs.shutdown().await.unwrap();
-            let ended = WebSocket::new(ours).read(&mut [0; 9]).await;
+            let ended = WebSocket::new(ours, Masks::Optional)
+                .read(&mut [0; 9])
+                .await;
             assert_eq!(ended.ok(), is_valid.then_some(0), "{bytes:?}");
         }
     }

@@ -1,6 +1,7 @@
 //! Parser of the `acl-*` and `broker-*` keys of a profile.
 
 use proto::BrokerUser;
+use runtime::nearest;
 
 use super::literal::{is_plain_list, list_items};
 use super::name_lists::shortened;
@@ -9,7 +10,8 @@ use super::reference::BROKER_KEYS;
 use super::section_reader::SectionReader;
 use crate::access::acl::{Acl, ClientPattern, NameList, NamePattern, Order, Rules};
 use crate::access::system::Kind;
-use crate::ini::{Entry, nearest};
+use crate::config_keys::place_of;
+use crate::ini::Entry;
 
 /// Parses the ACL of a profile. Errors never grant access: an unknown key disables the profile, and
 /// an invalid entry matches nothing in an allow list and everything in a deny list.
@@ -66,7 +68,10 @@ pub(super) fn warn_about_keys_without_effect(reader: &mut SectionReader<'_>) {
                 reader.warning(entry, "this has no effect: the mesh asks its agents");
             }
             key => {
-                let meant = did_you_mean(key, "broker-");
+                let meant = match key.strip_prefix("broker-").and_then(place_of) {
+                    Some(place) => format!("; without broker-, it belongs into {place}"),
+                    None => did_you_mean(key, "broker-"),
+                };
                 let text = format!("this key is not known and has no effect{meant}");
                 reader.warning(entry, text);
             }
@@ -113,6 +118,12 @@ pub(super) fn max_sessions(reader: &mut SectionReader<'_>) -> Option<u32> {
     let max = entry.value.parse().ok();
     if max.is_none() {
         reader.error(entry, "this is not a number; write one, or remove the key");
+    }
+    if max == Some(0) {
+        reader.warning(
+            entry,
+            "0 admits no new session; for no limit, remove the key",
+        );
     }
     max
 }

@@ -26,13 +26,20 @@ pub(super) fn browser_options(
     keys: &ProfileKeys,
 ) -> Option<BrowserOptions> {
     // Browsers always enter with a temporary key.
-    let is_allowed = permission(reader).unwrap_or(keys.wanted != Some(false));
-    let text = |key| text_of(options, key).unwrap_or_default();
-    let is_desktop = !OTHER_KINDS.iter().any(|key| flag_of(options, key))
-        && !OTHER_COMMANDS.contains(&text("command"));
-    if !is_allowed || !is_desktop || !text("user").is_empty() {
+    if !permission(reader).unwrap_or(keys.wanted != Some(false)) {
         return None;
     }
+    if let Some(obstacle) = obstacle(options) {
+        // A permission in [DEFAULT] is for those profiles that suit browsers.
+        if let Some(entry) = reader.section.get("broker-browser") {
+            reader.warning(
+                entry,
+                format!("browsers do not get this profile; {obstacle}"),
+            );
+        }
+        return None;
+    }
+    let text = |key| text_of(options, key).unwrap_or_default();
     let keyboard = match text("variant") {
         "" => Keyboard::parse(text("layout")),
         variant => Keyboard::parse(&format!("{}({variant})", text("layout"))),
@@ -47,6 +54,19 @@ pub(super) fn browser_options(
         keyboard: keyboard.filter(|_| flag_of(options, "usekbd")),
         clipboard: clipboard.unwrap_or_default(),
     })
+}
+
+/// Returns why a browser can't show the session.
+fn obstacle(options: &[Arc<ClientOption>]) -> Option<String> {
+    let text = |key| text_of(options, key).unwrap_or_default();
+    if OTHER_COMMANDS.contains(&text("command")) {
+        return Some(format!("only X2Go Client knows {}", text("command")));
+    }
+    if !text("user").is_empty() {
+        return Some("they need user=BROKER_USER".to_owned());
+    }
+    let kind = OTHER_KINDS.iter().find(|key| flag_of(options, key))?;
+    Some(format!("they need {kind}=false"))
 }
 
 fn permission(reader: &mut SectionReader<'_>) -> Option<bool> {

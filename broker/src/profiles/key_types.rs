@@ -17,6 +17,21 @@ pub(super) fn is_free_text(key: &str) -> bool {
     FREE_TEXTS.contains(&key) || !is_known
 }
 
+/// Returns the keys of X2Go Client and pyhoca.
+pub(super) fn client_keys() -> impl Iterator<Item = &'static str> + Clone {
+    let documented = CLIENT_KEYS.iter().map(|known| known.name);
+    documented.chain(CLIENT_FLAGS.iter().chain(OTHER_CLIENT_KEYS).copied())
+}
+
+/// Keys of clients that the broker passes on as texts.
+#[rustfmt::skip]
+const OTHER_CLIENT_KEYS: &[&str] = &[
+    "autoconnect", "autostart", "clipboard", "directrdpsettings", "directxdmcpsettings", "display", "forwardsshagent",
+    "icon", "key", "mimeboxaction", "mimeboxextensions", "rdpclient", "rdpoptions", "rdpport", "rdpserver",
+    "restoreexports", "sessiontitle", "setsessiontitle", "sshproxykeyfile", "sshproxytunnel", "sshproxytype",
+    "sshproxyuser", "uniquehostkeyaliases", "usemimebox", "xdmcpclient", "xdmcpserver",
+];
+
 /// The value that removes a key.
 pub(super) const NOT_SET: &str = "not-set";
 

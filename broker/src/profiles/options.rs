@@ -1,15 +1,18 @@
 //! Options of a profile that clients receive, with their types and order.
 
+use runtime::nearest;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::key_types::{CLIENT_FLAGS, FLAGS, NOT_SET, NUMBERS, is_broker_key};
+use super::key_types::{CLIENT_FLAGS, FLAGS, NOT_SET, NUMBERS, client_keys, is_broker_key};
 use super::literal::list_items;
+use super::name_lists::shortened;
 use super::qt::{PlainValues, is_sendable};
-use super::reference::{BROKER_KEYS, CLIENT_KEYS, default_of};
+use super::reference::{BROKER_KEYS, default_of};
 use super::section_reader::SectionReader;
 use super::written::qt_text;
-use crate::ini::{Entry, Ini, flag, nearest};
+use crate::config_keys::place_of;
+use crate::ini::{Entry, Ini, flag};
 
 /// A client option with its value.
 #[derive(Debug)]
@@ -175,24 +178,36 @@ fn warn_about_misread_text(reader: &mut SectionReader<'_>, entry: &Entry) {
     }
 }
 
-/// Warns about a key that resembles a known one: clients then use the default of the known one. Other
-/// unknown keys are for clients.
+/// Warns about a key that resembles a known one, or belongs elsewhere. Other unknown keys are for clients.
 fn warn_about_mistyped_key(reader: &mut SectionReader<'_>, entry: &Entry) {
-    let known = CLIENT_KEYS
-        .iter()
-        .chain(BROKER_KEYS)
-        .map(|known| known.name);
-    if known.clone().any(|key| key == entry.key) {
+    let key = entry.key.as_str();
+    let of_broker = BROKER_KEYS.iter().map(|known| known.name);
+    let known = client_keys().chain(of_broker.clone());
+    if known.clone().any(|known| known == key) {
         return;
     }
-    if let Some(near) = nearest(&entry.key, known) {
-        let text = if near.eq_ignore_ascii_case(&entry.key) {
-            format!("capitals matter in keys; write {near}")
+    let line = |key: &str| format!("{key}={}", shortened(&entry.value));
+    let without_prefix = of_broker.filter_map(|known| known.strip_prefix("broker-"));
+    let text = if let Some(place) = place_of(key) {
+        format!("this has no effect here; it belongs into {place}")
+    } else if let Some(near) = nearest(key, known) {
+        if near.eq_ignore_ascii_case(key) {
+            format!("capitals matter in keys; write {}", line(near))
         } else {
-            format!("clients may not know this key; did you mean {near}?")
-        };
-        reader.warning(entry, text);
-    }
+            format!(
+                "clients may not know this key; did you mean {}?",
+                line(near)
+            )
+        }
+    } else if let Some(near) = nearest(key, without_prefix) {
+        format!(
+            "this only goes to clients; for the broker, write broker-{}",
+            line(near)
+        )
+    } else {
+        return;
+    };
+    reader.warning(entry, text);
 }
 
 fn is_omitted(key: &str, value: &str) -> bool {
@@ -273,7 +288,7 @@ const DESKTOPS: &[&str] = &[
     "OPENBOX", "XDMCP",
 ];
 
-/// The options that each answer contains, in this order. [`CLIENT_KEYS`] has their defaults.
+/// The options that each answer contains, in this order. [`CLIENT_KEYS`](super::reference::CLIENT_KEYS) has their defaults.
 #[rustfmt::skip]
 pub(super) const BUILT_IN: &[&str] = &[
     "command", "kdrive", "defsndport", "useiconv", "iconvfrom", "height", "export", "quality", "fullscreen",

@@ -1,6 +1,7 @@
 mod faults;
 mod names;
 mod session_files;
+mod typed;
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -220,8 +221,8 @@ fn mistyped_keys_and_booleans_are_reported() {
                 user=broker_user\n";
     let (_, problems) = parse(text);
     let expected = [
-        "profiles:2: [a] hots: clients may not know this key; did you mean host?",
-        "profiles:3: [a] comand: clients may not know this key; did you mean command?",
+        "profiles:2: [a] hots: clients may not know this key; did you mean host=s1?",
+        "profiles:3: [a] comand: clients may not know this key; did you mean command=MATE?",
         "profiles:6: [a] usesshproxy: X2Go Client reads this as true; write true or false",
         "profiles:7: [a] user: this is an account; write BROKER_USER for the user who logged in",
     ];
@@ -236,7 +237,7 @@ fn keys_in_capitals_are_reported() {
     assert_eq!(ids(&profiles), ["a", "e"]);
     assert_eq!(
         problems[0],
-        "profiles:2: [a] Host: capitals matter in keys; write host"
+        "profiles:2: [a] Host: capitals matter in keys; write host=s1"
     );
     assert!(problems[1].contains("[b] ACL-users-deny"), "{problems:?}");
 }

@@ -112,6 +112,16 @@ impl Broker {
         };
         let account = directory.spelling_of(&account).await.unwrap_or(account);
         let result = match directory.accounts.of_user(user.as_str()).await {
+            // PAM gets the name as it was typed.
+            Ok(Some(found))
+                if matches!(directory.accounts.by_name(user.as_str()).await, Ok(None)) =>
+            {
+                let text = format!(
+                    "this broker host has no such account, but one called {}",
+                    found.name
+                );
+                Step::User.warning(Code::UserUnknown, text)
+            }
             Ok(Some(_)) => Step::User.passed(format!("uses the account {account}")),
             // Some PAM modules and web servers know users who have none.
             Ok(None) => {

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker::cli::program::{block_on, end_tool, parse};
 use broker::cli::terminal::{note, print};
 use broker::legacy_agents::agent_key::{AgentKey, merge};
-use broker::net::http_client;
+use broker::net::http_client::{self, ClientConfig};
 use clap::Parser;
 use http::Uri;
 use http::header::LOCATION;

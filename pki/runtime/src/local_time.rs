@@ -1,32 +1,33 @@
 //! Dates for people, in the time zone of this host.
 
 use time::macros::format_description;
-use time::{Duration, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
+use time::{Date, Duration, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
 /// Returns the offset from UTC at a moment.
-type Zone = fn(OffsetDateTime) -> UtcOffset;
+type Zone<'a> = &'a dyn Fn(OffsetDateTime) -> UtcOffset;
 
 /// Formats seconds since 1970 as `2026-12-28 18:00 UTC+1`.
 pub fn local_time(seconds: u64) -> String {
-    format_in(own_zone, seconds).unwrap_or_else(|| "an unknown date".to_owned())
+    format_in(&own_zone, seconds).unwrap_or_else(|| "an unknown date".to_owned())
 }
 
-/// Parses `2026-12-28 18:00`, or `18:00` as the next such time after `now`. Of a time that daylight saving repeats,
-/// it returns the later one; one that it skips is invalid. Both numbers are seconds since 1970.
-pub fn parse_local_time(text: &str, now: u64) -> Option<u64> {
-    parse_in(own_zone, text, now)
+/// Parses `2026-12-28 18:00`, or `18:00` as the next such time after `now`. Seconds and a zone may follow, as in RFC 3339
+/// or [`local_time`]. Of a local time that daylight saving repeats, it returns the later one; one that it skips is
+/// invalid. Both numbers are seconds since 1970.
+pub fn parse_time(text: &str, now: u64) -> Option<u64> {
+    parse_in(&own_zone, text, now)
 }
 
 fn own_zone(moment: OffsetDateTime) -> UtcOffset {
     UtcOffset::local_offset_at(moment).unwrap_or(UtcOffset::UTC)
 }
 
-fn in_zone(zone: Zone, seconds: u64) -> Option<OffsetDateTime> {
+fn in_zone(zone: Zone<'_>, seconds: u64) -> Option<OffsetDateTime> {
     let moment = OffsetDateTime::from_unix_timestamp(seconds.try_into().ok()?).ok()?;
     moment.checked_to_offset(zone(moment))
 }
 
-fn format_in(zone: Zone, seconds: u64) -> Option<String> {
+fn format_in(zone: Zone<'_>, seconds: u64) -> Option<String> {
     let local = in_zone(zone, seconds)?;
     let date = local.format(DATE_AND_TIME).ok()?;
     Some(match local.offset().as_hms() {
@@ -36,22 +37,46 @@ fn format_in(zone: Zone, seconds: u64) -> Option<String> {
     })
 }
 
-fn parse_in(zone: Zone, text: &str, now: u64) -> Option<u64> {
-    if let Ok(local) = PrimitiveDateTime::parse(text, DATE_AND_TIME) {
-        return moment_of(zone, local);
-    }
-    let time = Time::parse(text, format_description!("[hour padding:none]:[minute]")).ok()?;
-    let today = in_zone(zone, now)?;
-    let day = if time > today.time() {
-        today.date()
-    } else {
-        today.date().next_day()?
+fn parse_in(local: Zone<'_>, text: &str, now: u64) -> Option<u64> {
+    let text = text.trim().to_ascii_uppercase();
+    let dated = text.split_once([' ', 'T']).and_then(|(date, rest)| {
+        let format = format_description!("[year]-[month padding:none]-[day padding:none]");
+        Some((Date::parse(date, format).ok()?, rest.trim_start()))
+    });
+    let rest = dated.map_or(text.as_str(), |(_, rest)| rest);
+    let (time, offset) = rest.split_at(rest.find([' ', 'Z', 'U', '+', '-']).unwrap_or(rest.len()));
+    let time = Time::parse(time, TIME).ok()?;
+    let offset = match offset.trim_start() {
+        "" => None,
+        written => Some(parse_offset(written)?),
     };
-    moment_of(zone, day.with_time(time))
+    let zone = |moment| offset.unwrap_or_else(|| local(moment));
+    let today = in_zone(&zone, now)?;
+    let day = match dated {
+        Some((date, _)) => date,
+        None if time > today.time() => today.date(),
+        None => today.date().next_day()?,
+    };
+    moment_of(&zone, day.with_time(time))
+}
+
+/// Parses `Z`, `UTC`, `UTC+1`, `UTC-3:30`, `+01:00` and `+0100`.
+fn parse_offset(text: &str) -> Option<UtcOffset> {
+    let text = text.strip_prefix("UTC").unwrap_or(text);
+    if ["", "Z"].contains(&text) {
+        return Some(UtcOffset::UTC);
+    }
+    let formats = [
+        format_description!("[offset_hour padding:none sign:mandatory]"),
+        format_description!("[offset_hour padding:none sign:mandatory]:[offset_minute]"),
+        format_description!("[offset_hour sign:mandatory][offset_minute]"),
+    ];
+    let parse = |format| UtcOffset::parse(text, format).ok();
+    formats.into_iter().find_map(parse)
 }
 
 /// Returns the last moment at which the clocks of the zone show `local`.
-fn moment_of(zone: Zone, local: PrimitiveDateTime) -> Option<u64> {
+fn moment_of(zone: Zone<'_>, local: PrimitiveDateTime) -> Option<u64> {
     let around = [-Duration::DAY, Duration::DAY].into_iter();
     let offsets = around.filter_map(|step| Some(zone(local.assume_utc().checked_add(step)?)));
     let moments = offsets.map(|offset| local.assume_offset(offset));
@@ -61,6 +86,10 @@ fn moment_of(zone: Zone, local: PrimitiveDateTime) -> Option<u64> {
 
 const DATE_AND_TIME: &[time::format_description::FormatItem<'_>] =
     format_description!("[year]-[month]-[day] [hour]:[minute]");
+const TIME: &[time::format_description::FormatItem<'_>] = format_description!(
+    version = 2,
+    "[hour padding:none]:[minute][optional [:[second][optional [.[subsecond]]]]]"
+);
 
 #[cfg(test)]
 mod tests {
@@ -87,17 +116,28 @@ mod tests {
             ("6:30", Some("2027-03-28 06:30 UTC+2")),
             ("06:30", Some("2027-03-28 06:30 UTC+2")),
             ("2027-10-31 02:30", Some("2027-10-31 02:30 UTC+1")),
+            ("2027-4-1 8:00", Some("2027-04-01 08:00 UTC+2")),
+            (" 18:00:00 ", Some("2027-03-27 18:00 UTC+1")),
+            ("2027-03-27T18:00", Some("2027-03-27 18:00 UTC+1")),
+            ("2027-03-27t17:00:00.5z", Some("2027-03-27 18:00 UTC+1")),
+            ("2027-03-27 19:00:00 +0200", Some("2027-03-27 18:00 UTC+1")),
+            ("2027-03-27 13:30 UTC-3:30", Some("2027-03-27 18:00 UTC+1")),
+            ("2027-10-31 02:30 UTC+2", Some("2027-10-31 02:30 UTC+2")),
+            ("17:00 UTC", Some("2027-03-27 18:00 UTC+1")),
+            ("18:00 CET", None),
+            ("6:00 pm", None),
+            ("27.03.2027 18:00", None),
             ("2027-03-28 02:30", None),
             ("02:30", None),
             ("24:00", None),
             ("2027-02-30 18:00", None),
         ] {
-            let parsed = parse_in(berlin, text, now.cast_unsigned());
-            let shown = parsed.and_then(|at| format_in(berlin, at));
+            let parsed = parse_in(&berlin, text, now.cast_unsigned());
+            let shown = parsed.and_then(|at| format_in(&berlin, at));
             assert_eq!(shown.as_deref(), expected, "{text}");
         }
-        let west = format_in(|_| offset!(-3:30), 86_400).unwrap();
+        let west = format_in(&|_| offset!(-3:30), 86_400).unwrap();
         assert_eq!(west, "1970-01-01 20:30 UTC-3:30");
-        assert_eq!(format_in(berlin, u64::MAX), None);
+        assert_eq!(format_in(&berlin, u64::MAX), None);
     }
 }

@@ -50,7 +50,7 @@ async fn handshake(
     version: &'static SupportedProtocolVersion,
     alpn: &[u8],
 ) -> Result<(ProtocolVersion, Vec<u8>), String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
         .unwrap()

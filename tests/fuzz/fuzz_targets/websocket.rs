@@ -6,7 +6,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use broker::net::websocket::WebSocket;
+use broker::net::websocket::{Masks, WebSocket};
 use libfuzzer_sys::fuzz_target;
 use tokio::io::{AsyncRead, ReadBuf, join};
 
@@ -33,7 +33,7 @@ impl AsyncRead for Divided<'_> {
 /// Returns the content of the messages, the answers to control frames, and whether the frames were valid.
 fn receive(rest: &[u8], step: usize) -> (Vec<u8>, Vec<u8>, bool) {
     let (mut content, mut answers) = (Vec::new(), Vec::new());
-    let mut socket = WebSocket::new(join(Divided { rest, step }, &mut answers));
+    let mut socket = WebSocket::new(join(Divided { rest, step }, &mut answers), Masks::Optional);
     let is_valid = loop {
         let mut bytes = [0; 61];
         let mut bytes = ReadBuf::new(&mut bytes);

@@ -36,7 +36,10 @@ fn requests_of_clients_are_read() {
         let expected = NewSession {
             is_seamless: true,
             display: 7107,
-            commands: vec!["xterm".to_owned()],
+            options: proto::v1::NewXpraSession {
+                commands: vec!["xterm".to_owned()],
+                ..Default::default()
+            },
             is_shown: false,
         };
         assert_eq!(hello(packet).new_session(), Some(expected));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{OPEN, parse, read, refused};
 use crate::config::Mechanism;
 use crate::config::load::Origin;
-use crate::config::reference::{SECTIONS, has_free_names};
+use crate::config_keys::{SECTIONS, has_free_names};
 
 #[test]
 fn empty_keys_have_defaults() {

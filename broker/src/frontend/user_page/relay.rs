@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
-use crate::net::websocket::WebSocket;
+use crate::net::websocket::{Masks, WebSocket};
 use crate::screen::Screen;
 
 /// A connected browser.
@@ -57,7 +57,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
     pub(super) fn new(stream: S) -> Self {
         let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let socket = WebSocket::new(stream);
+        let socket = WebSocket::new(stream, Masks::Required);
         Self {
             socket,
             heartbeat,

@@ -34,7 +34,7 @@ pub const SECTIONS: &[(&str, &[KeyDoc])] = &[
             "NAME",
             "path",
             "",
-            "Additional broker served by the same x2gobroker-daemon process. The value is the path of its own x2gobroker.conf.",
+            "Additional broker served by the same x2gobroker-daemon process. The value is the path of its own x2gobroker.conf, in which host-names or base-path selects its requests.",
         )],
     ),
 ];
@@ -190,7 +190,7 @@ const GATEWAY: &[KeyDoc] = &[
     key("operator-socket", "path", "/run/x2gobroker-gateway/operators", "Control socket for x2gobroker-gateway --list, --end and --drain."),
     key("status", "off or [address:]port", "127.0.0.1:7468", "Address of the gateway's monitoring endpoints /metrics, /healthz and /readyz. They require no authentication."),
     key("web-directory", "path", "", "Directory containing xpra's HTML5 client, such as /usr/share/xpra/www."),
-    key("web-server", "http://HOST[:PORT]", "", "Web server to which all HTTP requests unrelated to xpra are forwarded, so that it can share a port such as 443 with the gateway. The client address is passed in X-Forwarded-For. If web-directory is set, Basic authentication credentials are not forwarded, because they may be gateway passwords."),
+    key("web-server", "http://HOST[:PORT]", "", "Web server to which all HTTP requests unrelated to xpra are forwarded, so that it can share a port such as 443 with the gateway. The web server sees the address of the gateway, so it must not trust local clients; that of the client is passed in X-Forwarded-For. If web-directory is set, Basic authentication credentials are not forwarded, because they may be gateway passwords."),
 ];
 
 #[rustfmt::skip]
@@ -218,10 +218,10 @@ pub const SSH_SOCKET: &str = "/run/x2gobroker-ssh/socket";
 pub(crate) const DEFAULT_IDENTITY: &str = "/etc/x2go/pki/broker";
 
 /// Stands for the section of the [`SETTINGS`], which are no keys of `x2gobroker.conf`.
-pub(super) const ENV: &str = "";
+pub(crate) const ENV: &str = "";
 
 /// Returns the keys of a section, or the [`SETTINGS`] for [`ENV`].
-pub(super) fn keys_of(section: &str) -> &'static [KeyDoc] {
+pub(crate) fn keys_of(section: &str) -> &'static [KeyDoc] {
     if section == ENV {
         return SETTINGS;
     }
@@ -232,60 +232,24 @@ pub(super) fn keys_of(section: &str) -> &'static [KeyDoc] {
 }
 
 /// Returns the default of a key; empty if it has none.
-pub(super) fn default_of(section: &str, key: &str) -> &'static str {
+pub(crate) fn default_of(section: &str, key: &str) -> &'static str {
     keys_of(section)
         .iter()
         .find(|known| known.name == key)
         .map_or("", |known| known.default)
 }
 
+/// Returns where a key of `x2gobroker.conf` belongs, for a message about another file.
+pub(crate) fn place_of(key: &str) -> Option<String> {
+    // Other keys may be those of clients.
+    let has_key = |keys: &[KeyDoc]| key.contains('-') && keys.iter().any(|known| known.name == key);
+    let (section, _) = SECTIONS.iter().find(|(_, keys)| has_key(keys))?;
+    Some(format!("[{section}] of x2gobroker.conf"))
+}
+
 /// Returns whether the operator chooses the names of keys in a section.
-pub(super) fn has_free_names(section: &str) -> bool {
+pub(crate) fn has_free_names(section: &str) -> bool {
     keys_of(section)
         .iter()
         .any(|known| known.name.chars().all(|c| c.is_ascii_uppercase()))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::{SECTIONS, SETTINGS, has_free_names};
-    use crate::config::Config;
-    use crate::config::load::Origin;
-    use crate::config::raw::RawConfig;
-    use crate::ini::Ini;
-
-    #[test]
-    fn documented_keys_are_exactly_the_parsed_keys() {
-        let (origin, empty) = (Origin::for_test(), Ini::default());
-        let mut raw = RawConfig::new(&origin, &empty, &empty);
-        // Without any key, the parser looks for all of them.
-        let _defaults = Config::build(&mut raw);
-        let sections = SECTIONS
-            .iter()
-            .filter(|(section, _)| !has_free_names(section));
-        let keys = sections.flat_map(|(section, keys)| keys.iter().map(|key| (*section, key.name)));
-        let settings = SETTINGS.iter().map(|setting| ("", setting.name));
-        let documented: BTreeSet<_> = keys.chain(settings).collect();
-        let mut read = raw.read.into_inner();
-        // The command line reads this one before the others.
-        read.insert(("", "X2GOBROKER_CONFIG"));
-        assert_eq!(
-            read.difference(&documented).collect::<Vec<_>>(),
-            [&("", ""); 0]
-        );
-        assert_eq!(
-            documented.difference(&read).collect::<Vec<_>>(),
-            [&("", ""); 0]
-        );
-    }
-
-    #[test]
-    fn each_key_has_a_type_and_a_sentence() {
-        let keys = SECTIONS.iter().flat_map(|(_, keys)| keys.iter());
-        for key in keys.chain(SETTINGS) {
-            assert!(!key.kind.is_empty() && key.text.ends_with('.'), "{key:?}");
-        }
-    }
 }
