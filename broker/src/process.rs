@@ -1,9 +1,9 @@
 //! The process of a replica, which is one running daemon: readiness, new log files and the PID file.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use runtime::files::FileError;
@@ -43,7 +43,7 @@ pub enum Phase {
 #[derive(Debug)]
 pub struct PidFile {
     path: PathBuf,
-    _locked: File,
+    locked: File,
 }
 
 impl Process {
@@ -107,7 +107,7 @@ impl PidFile {
         })?;
         Ok(Self {
             path: path.to_owned(),
-            _locked: locked,
+            locked,
         })
     }
 }
@@ -118,8 +118,13 @@ fn lock_and_write(path: &Path) -> io::Result<File> {
         .write(true)
         .create(true)
         .truncate(false)
-        .mode(0o644)
+        // Root may write to a folder of the broker's account, which could place links there.
+        .custom_flags(nix::libc::O_NOFOLLOW)
         .open(path)?;
+    let found = file.metadata()?;
+    if !found.is_file() || found.nlink() != 1 {
+        return Err(io::Error::other("it is not an ordinary file; remove it"));
+    }
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
@@ -132,6 +137,8 @@ fn lock_and_write(path: &Path) -> io::Result<File> {
         }
         Err(TryLockError::Error(error)) => return Err(error),
     }
+    // Whatever the umask is, since the broker's account may not own it.
+    file.set_permissions(Permissions::from_mode(0o644))?;
     file.set_len(0)?;
     writeln!(file, "{}", std::process::id())?;
     Ok(file)
@@ -139,7 +146,9 @@ fn lock_and_write(path: &Path) -> io::Result<File> {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_file(&self.path) {
+        // Without privileges, the file may be impossible to remove. An empty one names no other process.
+        let removed = std::fs::remove_file(&self.path).or_else(|_denied| self.locked.set_len(0));
+        if let Err(error) = removed {
             warn!(path = %self.path.display(), error = %error, "the PID file could not be removed");
         }
     }
@@ -172,5 +181,13 @@ mod tests {
         drop(first);
         assert!(!path.exists());
         assert!(PidFile::create(&directory.path().join("none/pid")).is_err());
+        let other = directory.path().join("other");
+        std::fs::write(&other, "kept").unwrap();
+        std::os::unix::fs::symlink(&other, &path).unwrap();
+        PidFile::create(&path).unwrap_err();
+        std::fs::remove_file(&path).unwrap();
+        std::fs::hard_link(&other, &path).unwrap();
+        PidFile::create(&path).unwrap_err();
+        assert_eq!(std::fs::read_to_string(&other).unwrap(), "kept");
     }
 }

@@ -15,7 +15,7 @@ use tracing::{error, info, warn};
 use super::options::{DaemonOptions, Mode, RequestOptions, SourceOptions};
 use super::program::{block_on, end_service, parse};
 use super::sources::origin;
-use super::terminal::print;
+use super::terminal::{note, print};
 use super::{check, detach, privileges, ssh};
 use crate::app;
 use crate::config::Config;
@@ -90,7 +90,13 @@ fn check_files(sources: &SourceOptions, options: &DaemonOptions) -> Result<ExitC
 /// Serves clients until a signal arrives, in the foreground or the background.
 pub(super) fn serve(sources: &SourceOptions, options: &DaemonOptions) -> ExitCode {
     let log = Log::start(if options.debug { "debug" } else { "info" });
-    end_service(start(sources, options, log))
+    let result = start(sources, options, log.clone());
+    if let Err(error) = &result
+        && log.bypasses_standard_error()
+    {
+        note("x2gobroker-daemon", &format!("{error:#}"));
+    }
+    end_service(result)
 }
 
 fn start(sources: &SourceOptions, options: &DaemonOptions, log: Log) -> Result<ExitCode> {
@@ -112,6 +118,18 @@ fn start(sources: &SourceOptions, options: &DaemonOptions, log: Log) -> Result<E
     if config.process.debug {
         log.debug();
     }
+    // While this process may still write to a folder of root.
+    let create_pid_file = |path: &Path| {
+        if options.drop_privileges
+            && privileges::is_root()
+            && let Some(folder) = path.parent()
+        {
+            // The next step reports a folder that is still missing.
+            let _missing = privileges::make_folder(folder, &config.process.user);
+        }
+        PidFile::create(path)
+    };
+    let pid_file = options.pid_file().map(create_pid_file).transpose()?;
     let reserved = drop_privileges(options, &origin, &config)?;
     // No core dumps: they could contain passwords. Must follow the last change of the user ID,
     // which resets the flag.
@@ -119,7 +137,6 @@ fn start(sources: &SourceOptions, options: &DaemonOptions, log: Log) -> Result<E
     if let Some(directory) = options.log_directory() {
         log.to_files(directory)?;
     }
-    let pid_file = options.pid_file().map(PidFile::create).transpose()?;
     let process = Process {
         log,
         reserved,

@@ -73,7 +73,7 @@ pub(super) fn as_daemon<R>(user: &str, check: impl FnOnce() -> R) -> R {
 }
 
 /// Creates a folder for this user unless it exists, like `RuntimeDirectory=` of systemd.
-pub(super) fn make_folder(path: &Path, user: &str) -> Result<()> {
+pub fn make_folder(path: &Path, user: &str) -> Result<()> {
     match fs::create_dir(path) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),

@@ -6,10 +6,12 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
+use nix::sys::stat::fstat;
 use runtime::files::FileError;
 use runtime::process::Messages;
 use tracing::{Level, Metadata};
@@ -75,6 +77,13 @@ impl Log {
             Some(files) => self.sink.open(&files.directory),
             None => Ok(()),
         }
+    }
+
+    /// Returns whether errors go to a file that is not standard error, so that a terminal would not show them.
+    pub(crate) fn bypasses_standard_error(&self) -> bool {
+        let identity = |file: BorrowedFd<'_>| fstat(file).ok().map(|it| (it.st_dev, it.st_ino));
+        self.error_file()
+            .is_some_and(|file| identity(file.as_fd()) != identity(io::stderr().as_fd()))
     }
 
     /// The file `error.log`, if the log has files. Standard error of the process belongs there, too.

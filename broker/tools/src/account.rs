@@ -41,6 +41,10 @@ impl AccountOptions {
             let group = Group::from_gid(user.gid)
                 .context("the group lookup failed")?
                 .with_context(|| format!("the group of {name} has no name"))?;
+            // No package creates it on an X2Go server. The next steps report one that is still missing.
+            if user.dir.starts_with("/var/lib") {
+                let _missing = privileges::make_folder(&user.dir, name);
+            }
             privileges::drop_to(name, &group.name)?;
         }
         umask(Mode::from_bits_truncate(0o022));

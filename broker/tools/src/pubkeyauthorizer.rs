@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -53,9 +54,15 @@ pub fn pubkeyauthorizer() -> ExitCode {
 }
 
 fn run(options: &Authorizer) -> Result<()> {
+    let url = &options.broker_url;
+    // Root may be the only one who can read this file.
+    let tls = match url.scheme_str() {
+        Some("https") => Some(pki::https_client_config(&options.ca_file)?),
+        Some("http") => None,
+        _ => bail!("the URL must begin with https:// or http://"),
+    };
     // Drop privileges before reading untrusted data.
     let folder = options.account.enter()?;
-    let url = &options.broker_url;
     if url.scheme_str() == Some("http") {
         note(
             PROGRAM,
@@ -64,7 +71,7 @@ fn run(options: &Authorizer) -> Result<()> {
         );
     }
     let text = block_on(async {
-        tokio::time::timeout(DEADLINE, download(url, &options.ca_file))
+        tokio::time::timeout(DEADLINE, download(url, tls, &options.ca_file))
             .await
             .unwrap_or_else(|_elapsed| bail!("no complete answer within {DEADLINE:?}"))
     })?
@@ -76,12 +83,7 @@ fn run(options: &Authorizer) -> Result<()> {
     install(&folder, keys)
 }
 
-async fn download(url: &Uri, roots: &Path) -> Result<String> {
-    let tls = match url.scheme_str() {
-        Some("https") => Some(pki::https_client_config(roots)?),
-        Some("http") => None,
-        _ => bail!("the URL must begin with https:// or http://"),
-    };
+async fn download(url: &Uri, tls: Option<Arc<ClientConfig>>, roots: &Path) -> Result<String> {
     let server = url.authority().map_or("", |server| server.as_str());
     ensure!(!server.contains('@'), "the URL must not contain a password");
     let answer = http_client::get(url, tls, None).await.map_err(|error| {
