@@ -16,8 +16,16 @@ printf '%s\n' batch quiet 'digest-algo SHA256' 'pinentry-mode loopback' "passphr
 gpg --import
 keys=$(gpg --with-colons --list-secret-keys)
 field() { echo "$keys" | awk -F: "/^($1):/ { print \$$2 }"; }
-if [ "$(field sec 4)" != 1 ]; then
-    echo 'the file must contain one secret key, and an RSA key: Enterprise Linux 8 verifies no other kind' >&2
+# gpg prefers a subkey for signatures, so the rule applies to each one that can sign.
+unfit=$(echo "$keys" | awk -F: '($1 == "sec" || $1 == "ssb" && $12 ~ /s/) && ($4 != 1 || $3 < 2048)')
+if [ "$(field sec 4)" != 1 ] || [ -n "$unfit" ]; then
+    echo 'the file must contain one secret key. It and its signing subkeys must be RSA keys of at least 2048 bits:' \
+        'Enterprise Linux 8 verifies no other kind' >&2
+    exit 1
+fi
+# 2 is the number of SHA-1.
+if gpg --with-colons --list-sigs | awk -F: '$1 == "sig" && $16 == 2' | grep -q .; then
+    echo 'the key has signatures with SHA-1, which apt and Enterprise Linux 9 refuse; use a newer key' >&2
     exit 1
 fi
 gpg --armor --export >x2gobroker.asc

@@ -54,8 +54,8 @@ Requires(pre): systemd
 Recommends: openssh-clients
 Suggests: js-jquery, novnc, systemd-pam, xpra
 Provides: x2gobroker = %{version}, x2gobroker-authservice = %{version}
-Provides: x2gobroker-loadchecker = %{version}, x2gobroker-ssh = %{version}
-Obsoletes: x2gobroker < 0.1, x2gobroker-authservice < 0.1, x2gobroker-loadchecker < 0.1, x2gobroker-ssh < 0.1
+Provides: x2gobroker-loadchecker = %{version}, x2gobroker-ssh = %{version}, x2gobroker-wsgi = %{version}
+Obsoletes: x2gobroker < 0.1, x2gobroker-authservice < 0.1, x2gobroker-loadchecker < 0.1, x2gobroker-ssh < 0.1, x2gobroker-wsgi < 0.1
 
 %description daemon
 Tells X2Go Client which desktops a user may start, and on which X2Go server of
