@@ -6,9 +6,10 @@
 
 #![expect(clippy::indexing_slicing, reason = "a bench fails by panicking")]
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
@@ -80,11 +81,23 @@ fn main() -> anyhow::Result<ExitCode> {
         "--mdns=no",
         "--systemd-run=no",
     ]);
+    // Its process for a client runs as the user in the file, and ends if it can't create a socket.
+    let sockets = tempfile::tempdir()?;
+    fs::set_permissions(&sockets, Permissions::from_mode(0o1777))?;
+    for option in ["--socket-dir", "--socket-dirs"] {
+        proxy.arg(format!("{option}={}", sockets.path().display()));
+    }
     proxy.arg(format!("--bind-tcp={proxy_port}"));
     proxy.arg(format!("--tcp-auth=multifile,filename={}", users.display()));
     match Process::start("proxy server", &mut proxy, &folder.path().join("proxy.log")) {
         Ok(proxy) => {
-            measure("xpra's proxy server", &proxy, proxy_port)?;
+            let peer = measure("xpra's proxy server", &proxy, proxy_port)?;
+            note(format!(
+                "the proxy server needs {:.0} times as long to connect, {} times the memory, and {:.1} times the CPU time",
+                peer.connected.div_duration_f64(own.connected),
+                peer.kib_per_client / own.kib_per_client.max(1),
+                peer.cpu_per_gb.div_duration_f64(own.cpu_per_gb),
+            ));
         }
         Err(error) => note(format!("no figures of xpra's proxy server: {error:#}")),
     }
@@ -110,8 +123,7 @@ fn measure(name: &str, program: &Process, port: SocketAddr) -> anyhow::Result<Fi
     }
     times.sort_unstable();
     let (kib_with_clients, cpu) = usage(program.pid());
-    // Any packet starts the pictures.
-    first.write_all(PING)?;
+    first.write_all(&plain_packet(ASK_FOR_PICTURES)?)?;
     let mut buffer = vec![0; 1 << 20];
     let mut n_left = COPIED;
     while n_left > 0 {
@@ -166,6 +178,12 @@ fn unpacked(packet: &[u8]) -> anyhow::Result<(Header, Vec<u8>)> {
     Ok((header, header.unpack(content)?))
 }
 
+/// Returns an uncompressed packet with this content in rencode.
+fn plain_packet(content: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let size = u32::try_from(content.len())?.to_be_bytes();
+    Ok([&b"P\x01\0\0"[..], &size, content].concat())
+}
+
 fn read_packet(stream: &mut TcpStream) -> anyhow::Result<Vec<u8>> {
     let mut packet = vec![0; HEADER_BYTES];
     stream.read_exact(&mut packet)?;
@@ -174,16 +192,15 @@ fn read_packet(stream: &mut TcpStream) -> anyhow::Result<Vec<u8>> {
     Ok(packet)
 }
 
-/// Starts a session that sends pictures after the second packet of a client.
+/// Starts a session that sends pictures when a client asks for them.
 fn start_session() -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     // The chunk of a recorded picture, with another size, and the packet after it.
-    let size = u32::from_be_bytes(PICTURE[4..8].try_into()?) as usize;
     let mut picture = PICTURE[..4].to_vec();
     picture.extend(CHUNK.to_be_bytes());
     picture.resize(HEADER_BYTES + CHUNK as usize, 0x55);
-    picture.extend(&PICTURE[HEADER_BYTES + size..]);
+    picture.extend(plain_packet(DRAW)?);
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let picture = picture.clone();
@@ -195,8 +212,10 @@ fn start_session() -> anyhow::Result<SocketAddr> {
 
 fn serve(mut stream: TcpStream, picture: &[u8]) -> anyhow::Result<()> {
     read_packet(&mut stream)?;
-    stream.write_all(SESSION_HELLO)?;
-    read_packet(&mut stream)?;
+    // Debian's xpra can't read lz4, with which this was recorded.
+    stream.write_all(&plain_packet(&unpacked(SESSION_HELLO)?.1)?)?;
+    // The proxy server also sends packets of its own.
+    while !read_packet(&mut stream)?.ends_with(b"pictures") {}
     loop {
         stream.write_all(picture)?;
     }
@@ -240,5 +259,6 @@ fn free_port() -> std::io::Result<SocketAddr> {
     TcpListener::bind("127.0.0.1:0")?.local_addr()
 }
 
-/// The packet `["ping", 1]` with rencode.
-const PING: &[u8] = b"P\x01\0\0\0\0\0\x07\xc2\x84ping\x01";
+const ASK_FOR_PICTURES: &[u8] = b"\xc1\x88pictures";
+/// `["draw", 1, 0, 0, 100, 100, "png", "", 1, 0, {}]`. The proxy server passes a PNG on, but would convert raw pixels.
+const DRAW: &[u8] = b"\xcb\x84draw\x01\0\0\x3e\x64\x3e\x64\x83png\x80\x01\0\x66";
