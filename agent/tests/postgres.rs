@@ -165,6 +165,21 @@ fn sessions_of_this_server_are_read_whenever_they_change() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
+fn functions_of_users_are_not_run() {
+    let fixture = Fixture::start(&[]);
+    // The default up to PostgreSQL 14.
+    let allow = "GRANT CREATE ON SCHEMA public TO PUBLIC";
+    fixture.postgres.run("postgres", allow).unwrap();
+    let function = "CREATE FUNCTION public.to_jsonb(sessions) RETURNS jsonb LANGUAGE plpgsql \
+        AS 'BEGIN RAISE EXCEPTION ''run''; END'";
+    fixture.postgres.run("x2gouser_bob", function).unwrap();
+    fixture.add("alice", "alice", "s1", 50, 'S');
+    let read = fixture.database(PostgresTls::Off).poll(now(), false);
+    assert_eq!(read.unwrap().unwrap().sessions.len(), 1);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
 fn password_and_last_connections_are_protected() {
     let fixture = Fixture::start(&["max_connections=16"]);
     let encrypted = "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) \

@@ -233,7 +233,7 @@ const ROLE: &str = "x2godbuser";
 const SETTINGS: &str = "SET lock_timeout = 10000; SET statement_timeout = 30000; \
     SET idle_in_transaction_session_timeout = 30000";
 /// Readers are not blocked. Sessions of all servers wait for some milliseconds to start or change.
-const LOCK: &str = "LOCK TABLE sessions, used_ports, mounts IN EXCLUSIVE MODE";
+const LOCK: &str = "LOCK TABLE public.sessions, public.used_ports, public.mounts IN EXCLUSIVE MODE";
 /// After a failure of the last steps.
 const UNFINISHED: &str = "x2goserver uses SQLite now and has all sessions, but some may still be in \
     PostgreSQL, too; run this program again";

@@ -316,7 +316,7 @@ const SESSIONS: &str = "SELECT txid_current_snapshot()::text AS snapshot, \
             to_char(init_time, 'YYYY-MM-DD\"T\"HH24:MI:SS') AS started_at, \
             to_char(last_time, 'YYYY-MM-DD\"T\"HH24:MI:SS') AS last_seen_at, \
             row_number() OVER (PARTITION BY creator_id ORDER BY session_id) AS nth_of_creator \
-        FROM sessions WHERE server = ANY($1) AND status NOT IN ('T', 'F') \
+        FROM public.sessions WHERE server = ANY($1) AND status NOT IN ('T', 'F') \
             AND octet_length(session_id) <= 500 AND octet_length(uname) <= 500 \
     ) AS own ON own.nth_of_creator <= 201 \
     ORDER BY own.session_id LIMIT 10001";

@@ -153,7 +153,7 @@ async fn rows(from: &Transaction<'_>, hostname: &str, query: &str) -> anyhow::Re
 /// not moved. The user who shares a desktop writes the session of the one who watches it.
 ///
 /// x2goserver stores `EXAMPLE\ann` in PostgreSQL, but `EXAMPLEann` in session IDs and in SQLite.
-const OWN: &str = "WITH own AS (SELECT * FROM sessions, \
+const OWN: &str = "WITH own AS (SELECT * FROM public.sessions, \
         regexp_replace(uname, '[^A-Za-z0-9._@-]', '', 'g') AS stored_name WHERE server = $1 \
         AND octet_length(session_id) <= 500 AND octet_length(uname) <= 100 \
         AND session_id ~ '^[A-Za-z0-9._@-]+$' \
@@ -187,20 +187,21 @@ const INSERT_SESSION: &str = "INSERT OR IGNORE INTO sessions (session_id, status
         ?9, ?10, ?11, ?12, ?13, ?14, ?15)";
 
 const PORTS: &str = "SELECT own.server::text, session_id::text, port::text \
-    FROM used_ports JOIN own USING (session_id, creator_id)";
+    FROM public.used_ports JOIN own USING (session_id, creator_id)";
 const INSERT_PORT: &str = "INSERT OR IGNORE INTO used_ports (server, session_id, port) \
     VALUES (?1, ?2, ?3)";
 
 const MOUNTS: &str = "SELECT session_id::text, path::text, host(mounts.client) \
-    FROM mounts JOIN own USING (session_id, creator_id)";
+    FROM public.mounts JOIN own USING (session_id, creator_id)";
 const INSERT_MOUNT: &str = "INSERT OR IGNORE INTO mounts (session_id, path, client) \
     VALUES (?1, ?2, ?3)";
 
 /// In this order, since mounts refer to sessions.
 const DELETE: [&str; 3] = [
-    "DELETE FROM mounts WHERE session_id IN (SELECT session_id FROM sessions WHERE server = $1)",
-    "DELETE FROM used_ports WHERE server = $1",
-    "DELETE FROM sessions WHERE server = $1",
+    "DELETE FROM public.mounts \
+        WHERE session_id IN (SELECT session_id FROM public.sessions WHERE server = $1)",
+    "DELETE FROM public.used_ports WHERE server = $1",
+    "DELETE FROM public.sessions WHERE server = $1",
 ];
 const CLEAR: &str = "DELETE FROM mounts; DELETE FROM used_ports; DELETE FROM sessions;";
 

@@ -41,7 +41,7 @@ pub enum ConnectError {
 
 impl Connection {
     /// Opens a connection, and runs the statement `settings` on it. Options of the connection would do the
-    /// same, but PgBouncer refuses them.
+    /// same, but PgBouncer refuses them. Queries must name the schema of their tables.
     pub(crate) async fn open(
         server: &PostgresServer,
         role: &str,
@@ -96,7 +96,9 @@ impl Connection {
                 tracing::debug!(%error, "the connection to PostgreSQL has ended");
             }
         });
-        client.batch_execute(settings).await.map_err(refused)?;
+        // Users may be able to create functions in the schema `public`, which would run with the rights of this role.
+        let settings = format!("SET search_path = pg_catalog; {settings}");
+        client.batch_execute(&settings).await.map_err(refused)?;
         Ok(Self {
             client,
             _driver: driver,

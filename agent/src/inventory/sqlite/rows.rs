@@ -89,7 +89,8 @@ const REQUIRED: [&str; 10] = [
 ///
 /// Finished sessions stay in the table for a long time, and a user can create any number of rows.
 /// Neither may displace sessions of other users. So the query excludes finished sessions, and
-/// returns at most [`MAX_OF_USER`] + 1 rows per user.
+/// returns at most [`MAX_OF_USER`] + 1 rows per user. Shadow sessions count apart, because anybody can
+/// write one for another user.
 const QUERY: &str = "SELECT \
     sessions.nth_of_user, \
     CAST(strftime('%s', 'now', 'localtime') AS INTEGER) \
@@ -97,7 +98,8 @@ const QUERY: &str = "SELECT \
     strftime('%Y-%m-%dT%H:%M:%S', init_time) AS started_at, \
     strftime('%Y-%m-%dT%H:%M:%S', last_time) AS last_seen_at, \
     sessions.* FROM (SELECT *, \
-            row_number() OVER (PARTITION BY uname ORDER BY session_id) AS nth_of_user \
+            row_number() OVER (PARTITION BY uname, instr(session_id, 'XSHAD') > 0 \
+                ORDER BY session_id) AS nth_of_user \
         FROM sessions WHERE status IS NULL OR status NOT IN ('T', 'F')) AS sessions \
     WHERE nth_of_user <= 201 ORDER BY sessions.session_id";
 const NTH_OF_USER: usize = 0;

@@ -267,6 +267,17 @@ fn many_rows_of_one_user_do_not_displace_other_sessions() {
 }
 
 #[test]
+fn shadow_rows_that_others_write_do_not_hide_a_session() {
+    let mut fixture = Fixture::with_schema();
+    let fill = "INSERT INTO sessions (session_id, display, uname, server) \
+        WITH RECURSIVE n(i) AS (SELECT 100 UNION ALL SELECT i + 1 FROM n WHERE i < 400) \
+        SELECT 'alice-' || i || '-1000000000_stS1XSHADbobXSHADPP0_dp24', i, 'alice', 's1' FROM n";
+    fixture.writer().execute(fill, []).unwrap();
+    fixture.row("alice-50-1", 50, "uname = 'alice'");
+    assert!(ids(&fixture.reading()).contains(&"alice-50-1"));
+}
+
+#[test]
 fn unusable_files_are_reported_until_replaced() {
     let mut fixture = Fixture::with_schema();
     fixture.row("alice-50-1", 50, "");
