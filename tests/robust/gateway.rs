@@ -337,6 +337,26 @@ fn start_web_server() -> SocketAddr {
 }
 
 #[test]
+fn unfinished_requests_to_the_web_server_leave_room_for_clients() {
+    let site = LoopbackSite::create();
+    let web_server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", web_server.local_addr().unwrap());
+    let settings = [
+        ("gateway", "web-server", url.as_str()),
+        ("limits", "max-connections", "16"),
+    ];
+    let users = format!("root|x|nobody|nobody|tcp/{}||\n", start_session());
+    let (_gateway, address) = start_gateway_with(&site, &users, &settings);
+    let _unfinished = [(); 16].map(|()| {
+        let mut client = connect(address);
+        let request = b"POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 99\r\n\r\nx";
+        client.write_all(request).unwrap();
+        (client, web_server.accept().unwrap())
+    });
+    let _clients = [(); 3].map(|()| attach(address));
+}
+
+#[test]
 fn web_server_gets_logins_that_are_not_for_the_gateway() {
     let web_server = start_web_server();
     let users = format!("root|x|nobody|nobody|tcp/{}||\n", start_session());

@@ -53,7 +53,7 @@ pub(crate) async fn list_sessions(
 
 fn refuse(refusal: &Refusal) -> Response {
     let status = match refusal {
-        Refusal::Password => StatusCode::UNAUTHORIZED,
+        Refusal::Password | Refusal::Script => StatusCode::UNAUTHORIZED,
         Refusal::TooSoon(_) => StatusCode::TOO_MANY_REQUESTS,
         Refusal::Unencrypted | Refusal::Network => StatusCode::FORBIDDEN,
         _ => StatusCode::SERVICE_UNAVAILABLE,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker::net::connection_limits::{ConnectionPermit, Processing};
 use broker::telemetry::audit::Field;
+use tokio::sync::Semaphore;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -31,6 +32,9 @@ pub(crate) struct Clients {
     pub(crate) connector: Arc<Connector>,
     /// The files of the HTML5 client. Without them, browsers get no pages.
     pub(crate) web_directory: Option<PathBuf>,
+    /// Permits for requests to the web server that no new connection may replace. They need no login, so they must
+    /// leave room for xpra clients.
+    pub(crate) forwarding: Semaphore,
     pub(crate) connections: Connections,
     pub(crate) answers: Answers,
 }

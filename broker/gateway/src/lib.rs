@@ -59,7 +59,7 @@ use broker::process::Phase;
 use broker::scripts::Scripts;
 use broker::telemetry::audit::{Audit, AuditTarget, AuditWriter};
 use pki::{Reloader, Role, https_client_config, open_member};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -190,6 +190,7 @@ impl Gateway {
                 patience: Patience::default(),
             }),
             web_directory: gateway.web_directory.clone(),
+            forwarding: Semaphore::new(config.limits.max_connections as usize / 4),
             connections: Connections::default(),
             answers: Answers::default(),
         });

@@ -113,7 +113,8 @@ impl Site {
             request.headers_mut().remove(header::AUTHORIZATION);
         }
         // At the limit of connections, a new one replaces one that waits. This one does not wait.
-        let _processing = self.permit.process();
+        let protected = self.clients.forwarding.try_acquire();
+        let _processing = protected.map(|permit| (permit, self.permit.process()));
         let (response, upgraded) =
             web_server::ask(web_server, request, &self.origin, &self.forwarded).await;
         if let Some((client, server)) = upgraded {
