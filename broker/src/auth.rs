@@ -386,13 +386,8 @@ impl Authenticator {
         // The login did not use up its AUTHID, because the change can fail.
         let has_login = granted.authid.is_some() || !credentials.authid.expose().is_empty();
         let draft = authids.first_draft(attempt).filter(|_| has_login);
-        // Logins count in whole seconds, and the new one has to survive.
-        let until = draft
-            .as_ref()
-            .map_or_else(|| shared.now(), |draft| draft.proof().login.first);
-        let until = (until / 1000 * 1000).saturating_sub(1);
         let change = {
-            let (passwords, ended) = (Arc::clone(&self.parts.passwords), shared.ended.clone());
+            let (passwords, shared) = (Arc::clone(&self.parts.passwords), Arc::clone(shared));
             let (user, old, new) = (user.clone(), credentials.password.clone(), new.clone());
             let request = draft
                 .as_ref()
@@ -400,26 +395,33 @@ impl Authenticator {
             // In the task of the change, which also runs to its end if the client leaves.
             async move {
                 let changed = passwords.change(&user, &old, &new, client, request).await?;
-                if changed.is_ok() {
-                    ended.end(&user, until).await;
-                }
-                Ok(changed)
+                let proof = match changed {
+                    Ok(proof) => proof,
+                    Err(why) => return Ok(Err(why)),
+                };
+                let first = change::begin_of_new_login(proof.as_ref(), shared.now());
+                shared.ended.end(&user, first.saturating_sub(1)).await;
+                Ok(Ok((proof, first)))
             }
         };
         let report = Report::new(&self.parts.audit, &self.site, config, credentials, client);
-        let proof = match checks
+        let (proof, first) = match checks
             .run(report, config.failures, user, client, change)
             .await?
         {
-            Ok(proof) => proof,
+            Ok(changed) => changed,
             Err(why) => return keep(why),
         };
+        // A login that follows this answer must not have ended.
+        let rest_of_second = first.saturating_sub(shared.now()).min(1000);
+        sleep(Duration::from_millis(rest_of_second)).await;
         if let Some(facts) =
             authids.facts_of(&credentials.authid, &self.audience, &config.mechanism)
         {
             let _or_used_before = shared.use_up(&facts, shared.now());
         }
-        granted.authid = draft.and_then(|draft| authids.issue(&draft, proof).authid);
+        granted.authid =
+            draft.and_then(|draft| authids.issue(&draft.begun_at(first), proof).authid);
         Ok(None)
     }
 

@@ -21,6 +21,15 @@ pub struct Proofs {
     max_lifetime: Duration,
 }
 
+/// When a login counts as begun. A broker ends logins up to a time, which is exact to a second.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Begun {
+    /// Before PAM has read the password, which may have been changed since.
+    Ago(Duration),
+    /// In the second after a change of the password, which ends all earlier logins.
+    NextSecond,
+}
+
 /// Why a proof is refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
@@ -62,12 +71,16 @@ impl Proofs {
         user: &str,
         account: Option<String>,
         request: &ProofRequest,
+        begun: Begun,
     ) -> Result<v1::LoginProof, Refusal> {
         let user = BrokerUser::parse(user).map_err(|_invalid| Refusal::User)?;
         let mut requested = LoginProof::from_claims(&request.claims).ok_or(Refusal::Malformed)?;
         requested.login.account = account;
         let now = self.now();
-        let login_time = now;
+        let login_time = match begun {
+            Begun::Ago(time) => now.saturating_sub(runtime::milliseconds(time)),
+            Begun::NextSecond => (now / 1000 + 1) * 1000,
+        };
         self.sign(&self.granted(requested, Some(user), login_time, now))
     }
 
@@ -109,7 +122,7 @@ impl Proofs {
             login: LoginFacts {
                 user,
                 first: login_time,
-                issued: now,
+                issued: now.max(login_time),
                 expires: login_time.saturating_add(lifetime),
                 ..requested.login
             },
@@ -137,7 +150,7 @@ mod tests {
     use runtime::files::FileError;
     use runtime::{Clock, ManualClock, UnixTime};
 
-    use super::{Proofs, Refusal};
+    use super::{Begun, Proofs, Refusal};
 
     struct Farm {
         dir: tempfile::TempDir,
@@ -196,7 +209,9 @@ mod tests {
         let one = farm.proofs(Role::Auth, "b1").unwrap();
         let two = farm.proofs(Role::Auth, "b2").unwrap();
         let begin = one.now();
-        let first = one.issue("alice", None, &request(None)).unwrap();
+        let first = one
+            .issue("alice", None, &request(None), Begun::Ago(Duration::ZERO))
+            .unwrap();
         farm.hand.advance(Duration::from_secs(1800));
         let renewed = two.renew(&request(Some(first.clone())));
         for (proof, issued) in [(&first, begin), (&renewed.unwrap(), begin + 1_800_000)] {
@@ -209,6 +224,18 @@ mod tests {
         farm.hand.advance(Duration::from_secs(3600));
         let late = two.renew(&request(Some(first)));
         assert!(matches!(late, Err(Refusal::Expired)), "{late:?}");
+    }
+
+    #[test]
+    fn login_that_has_read_an_old_password_begins_before_the_change() {
+        let proofs = Farm::new().proofs(Role::Auth, "b1").unwrap();
+        let first =
+            |begun| login(&proofs.issue("alice", None, &request(None), begun).unwrap()).first;
+        assert_eq!(
+            first(Begun::Ago(Duration::from_secs(3))),
+            proofs.now() - 3000
+        );
+        assert_eq!(first(Begun::NextSecond), proofs.now() + 1000);
     }
 
     #[test]
@@ -228,7 +255,7 @@ mod tests {
             clock: farm.clock,
             max_lifetime: Duration::MAX,
         };
-        let forged = replica.issue("alice", None, &request(None));
+        let forged = replica.issue("alice", None, &request(None), Begun::NextSecond);
         let refused = ours.renew(&request(forged.ok()));
         let expected = VerifyStatementError::Role(Role::Broker);
         assert!(

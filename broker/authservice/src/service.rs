@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::conversation::Conversations;
 use crate::gateway::{Gateway, Right};
 use crate::peer;
-use crate::proofs::{Proofs, Refusal};
+use crate::proofs::{Begun, Proofs, Refusal};
 use crate::refusals::{Refusals, account_of};
 use crate::socket::Socket;
 use crate::xpra::{self, XpraSessions};
@@ -166,6 +166,7 @@ impl Service {
         {
             return Some(self.without_password(request, passed_socket).await);
         }
+        let asked_at = Instant::now();
         let of_pam = self.ask_pam(&question, message, client_stream).await?;
         let verdict = of_pam.verdict;
         if question.account_check != AccountCheck::Unspecified {
@@ -174,7 +175,11 @@ impl Service {
         let proof = match (verdict, question.proof) {
             (PamVerdict::Granted | PamVerdict::Changed, Some(request)) => {
                 let account = account_of(&question.user).await;
-                self.prove(|proofs| proofs.issue(&question.user, account, &request))
+                let begun = match verdict {
+                    PamVerdict::Changed => Begun::NextSecond,
+                    _ => Begun::Ago(asked_at.elapsed()),
+                };
+                self.prove(|proofs| proofs.issue(&question.user, account, &request, begun))
             }
             _ => None,
         };
@@ -325,7 +330,12 @@ impl Service {
                     .unwrap_or_else(|panic| Err(io::Error::other(panic)));
                 self.prove(|proofs| {
                     let user = user.map_err(Refusal::Peer)?;
-                    proofs.issue(&user, Some(user.clone()), request)
+                    proofs.issue(
+                        &user,
+                        Some(user.clone()),
+                        request,
+                        Begun::Ago(Duration::ZERO),
+                    )
                 })
             }
             // Refuses a request without an earlier proof, also one that lacks its socket.

@@ -107,8 +107,8 @@ impl AccountChecks {
                 return None;
             }
         };
-        let before = self.remember(question.clone(), standing);
-        if standing == Standing::Closed && before != Some(Standing::Closed) {
+        self.remember(question.clone(), standing);
+        if standing == Standing::Closed {
             info!(%user, "the account is closed, so its logins are ended");
             self.ended.end(user, asked_at).await;
         }
@@ -121,14 +121,12 @@ impl AccountChecks {
         (age < max_age).then_some(standing)
     }
 
-    /// Returns the previous answer.
-    fn remember(&self, question: Question, standing: Standing) -> Option<Standing> {
+    fn remember(&self, question: Question, standing: Standing) {
         let mut recent = locked(&self.recent);
         if recent.len() >= MAX_REMEMBERED {
             recent.clear();
         }
-        let before = recent.insert(question, (standing, self.clock.since_epoch()));
-        before.map(|(standing, _)| standing)
+        recent.insert(question, (standing, self.clock.since_epoch()));
     }
 }
 

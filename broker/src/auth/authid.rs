@@ -100,6 +100,18 @@ impl Draft {
         Ok(Self { proof, secret })
     }
 
+    /// Moves the begin of the login to a later time.
+    #[must_use]
+    pub(super) fn begun_at(mut self, first: u64) -> Self {
+        let login = &mut self.proof.login;
+        login.expires = login
+            .expires
+            .saturating_add(first.saturating_sub(login.first));
+        login.first = first;
+        login.issued = first;
+        self
+    }
+
     /// The claims to be signed.
     pub fn proof(&self) -> &LoginProof {
         &self.proof

@@ -43,5 +43,14 @@ pub(super) fn changing_user<'a>(
     who.user().ok_or(WhyKept::Unproven)
 }
 
+/// Returns when the login begins that a client gets with a new password. All earlier ones end. Logins count in whole
+/// seconds, so it is the next one.
+pub(super) fn begin_of_new_login(proof: Option<&proto::v1::LoginProof>, now: u64) -> u64 {
+    // It comes from the authservice, so only agents check its signature.
+    let signed =
+        proof.and_then(|proof| proto::LoginProof::read(&proof.token, |_message, _signature| true));
+    signed.map_or((now / 1000 + 1) * 1000, |signed| signed.login.first)
+}
+
 #[cfg(test)]
 mod tests;

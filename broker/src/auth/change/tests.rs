@@ -54,7 +54,12 @@ impl Fixture {
         let granted = replica.authenticate(config, &rules, sent, DESK, terms);
         let mut granted = granted.await?;
         let kept = replica.set_password(config, sent, &new, &mut granted);
-        Ok((kept.await?, granted.authid))
+        let kept = kept.await?;
+        if kept.is_none() {
+            // The answer has waited for the next second.
+            self.farm.hand.advance(Duration::from_secs(1));
+        }
+        Ok((kept, granted.authid))
     }
 
     fn password(&self) -> String {
@@ -174,7 +179,6 @@ async fn new_password_ends_the_other_logins_of_its_user_only() {
     let elsewhere = log_in("alice", "first", "").await.unwrap();
     let here = log_in("alice", "first", "").await.unwrap();
     let of_bob = log_in("bob", "first", "").await.unwrap();
-    fixture.farm.hand.advance(Duration::from_secs(5));
     let sent = credentials("alice", "first", here.expose());
     let next = fixture.change(&sent, "second").await.unwrap().1.unwrap();
     let refused = log_in("alice", "", elsewhere.expose()).await.err();
