@@ -124,6 +124,8 @@ struct List {
 struct Key {
     id: u64,
     edit: KeyEdit,
+    /// The key is removed when it ends.
+    login: Login,
     until: Instant,
     /// Whether the line belongs in the user's file. Otherwise, sshd queries it.
     in_file: bool,
@@ -180,7 +182,7 @@ impl Keys {
         }
         self.note_file(&grant.file).await;
         let user = &holder.account;
-        let Some(key) = self.add(user, grant) else {
+        let Some(key) = self.add(user, holder.login.clone(), grant) else {
             tracing::warn!(%user, "temporary key not added: there are too many");
             return KeyOutcome::Failed;
         };
@@ -188,7 +190,7 @@ impl Keys {
         if key.in_file {
             self.spawn(self.clone().keep_in_file(key, holder, login));
         } else {
-            self.spawn(self.clone().keep_for_sshd(key, holder, login));
+            self.spawn(self.clone().keep_for_sshd(key, login));
         }
         match timeout(KEY_LIMIT, outcome).await {
             Ok(Ok(outcome)) => outcome,
@@ -259,7 +261,7 @@ impl Keys {
     }
 
     /// Adds a key to the list. Returns none if this server or this user has too many.
-    fn add(&self, user: &Username, grant: KeyGrant) -> Option<Key> {
+    fn add(&self, user: &Username, login: Login, grant: KeyGrant) -> Option<Key> {
         let until = Instant::now() + grant.life;
         let since_epoch = self.0.clock.since_epoch();
         let setup = &self.0.setup;
@@ -275,7 +277,7 @@ impl Keys {
                 file: grant.file,
             };
             let in_file = setup.mode == KeysMode::Files;
-            Some(list.insert(edit, until, in_file))
+            Some(list.insert(edit, login, until, in_file))
         })
     }
 
@@ -304,7 +306,7 @@ impl Keys {
 }
 
 impl List {
-    fn insert(&mut self, edit: KeyEdit, until: Instant, in_file: bool) -> Key {
+    fn insert(&mut self, edit: KeyEdit, login: Login, until: Instant, in_file: bool) -> Key {
         let same_user = self.keys.values().find(|key| key.edit.user == edit.user);
         let access = match same_user {
             Some(key) => Arc::clone(&key.access),
@@ -317,6 +319,7 @@ impl List {
         let key = Key {
             id: self.next_id,
             edit,
+            login,
             is_added: Arc::default(),
             until,
             in_file,

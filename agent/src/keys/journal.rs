@@ -10,7 +10,8 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use proto::{KeyFile, Username};
+use proto::{KeyFile, MAX_KEY_LIFE, Username};
+use runtime::ended_logins::Login;
 
 use crate::shim_client::KeyEdit;
 
@@ -40,6 +41,8 @@ pub(super) struct StoredKey {
     pub(super) until: Duration,
     /// The line that was, or may have been, added.
     pub(super) edit: KeyEdit,
+    /// The key is removed when it ends.
+    pub(super) login: Login,
 }
 
 impl Journal {
@@ -94,9 +97,10 @@ impl Journal {
 
 fn to_text(keys: &[StoredKey], unknown: &[String]) -> String {
     let mut text = format!("{HEAD}1\n");
-    for StoredKey { until, edit } in keys {
+    for StoredKey { until, edit, login } in keys {
         let KeyEdit { user, line, file } = edit;
-        text += &format!("{}\t{user}\t{file}\t{line}\n", until.as_millis());
+        let login = Vec::from_iter(login.to_fields()).join("\t");
+        text += &format!("{}\t{user}\t{file}\t{line}\t{login}\n", until.as_millis());
     }
     for line in unknown {
         text += &format!("{line}\n");
@@ -133,12 +137,15 @@ fn parse_line(text: &str) -> Option<StoredKey> {
         // It may be a key of the user, which the agent must not remove.
         return None;
     }
+    // Versions up to 0.2.0 store no login. This is the earliest time at which the key was installed.
+    let first = runtime::milliseconds(until.saturating_sub(MAX_KEY_LIFE));
+    let login = Login::from_fields(fields).unwrap_or_else(|| Login::of_user(user.as_str(), first));
     let edit = KeyEdit {
         user,
         line: line.into(),
         file,
     };
-    Some(StoredKey { until, edit })
+    Some(StoredKey { until, edit, login })
 }
 
 /// Common prefix of all marks.
@@ -162,12 +169,13 @@ mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
     use proto::{KeyFile, Username};
 
-    use super::{Journal, StoredKey, parse, to_text};
+    use super::{Journal, Login, StoredKey, parse, to_text};
     use crate::shim_client::KeyEdit;
 
     fn key(number: u64) -> StoredKey {
         StoredKey {
             until: Duration::from_millis(1_795_323_502_000 + number),
+            login: Login::of_user("a b", number).with_account("c"),
             edit: KeyEdit {
                 user: Username::parse(&format!("user{number}")).unwrap(),
                 line: format!("no-user-rc ssh-rsa AAAA x2gobroker-temporary:s1:7:{number}").into(),

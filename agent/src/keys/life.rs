@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto::{KeyOutcome, MAX_KEY_LIFE, Username};
-use runtime::ended_logins::Login;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
@@ -43,18 +42,13 @@ impl Keys {
     ) {
         let addition = self.add_line(&key, &holder, &login).await;
         if is_used(login, addition.outcome) {
-            self.wait_for_end(&key, &holder.login).await;
+            self.wait_for_end(&key).await;
         }
         self.remove(&key, addition.may_appear_until).await;
     }
 
     /// Lets sshd query a key until it expires. `login` gets the outcome.
-    pub(super) async fn keep_for_sshd(
-        self,
-        key: Key,
-        holder: Holder,
-        mut login: oneshot::Sender<KeyOutcome>,
-    ) {
+    pub(super) async fn keep_for_sshd(self, key: Key, mut login: oneshot::Sender<KeyOutcome>) {
         let user = &key.edit.user;
         let is_ordinary = tokio::select! {
             is_ordinary = Self::is_ordinary(user) => Some(is_ordinary),
@@ -77,14 +71,14 @@ impl Keys {
             }
         };
         if is_used(login, outcome) {
-            self.wait_for_end(&key, &holder.login).await;
+            self.wait_for_end(&key).await;
         }
         self.with_list(|list| list.remove(&key));
     }
 
     /// Waits until a key expires, or its login is ended.
-    async fn wait_for_end(&self, key: &Key, login: &Login) {
-        let ended = timeout_at(key.until, self.0.setup.ended.wait_for_end(login));
+    async fn wait_for_end(&self, key: &Key) {
+        let ended = timeout_at(key.until, self.0.setup.ended.wait_for_end(&key.login));
         if ended.await.is_ok() {
             tracing::info!(user = %key.edit.user, mark = key.mark(), "the login of a temporary key has been ended");
         }
@@ -98,19 +92,16 @@ impl Keys {
         }
         let now = Instant::now();
         let since_epoch = self.0.clock.since_epoch();
-        for StoredKey { until, edit } in stored {
+        for StoredKey { until, edit, login } in stored {
             // If the clock was set back, don't keep the key longer than the maximum.
             let left = until.saturating_sub(since_epoch).min(MAX_KEY_LIFE);
-            // The journal does not have the login. This is the earliest time at which the key was installed.
-            let first = runtime::milliseconds(until.saturating_sub(MAX_KEY_LIFE));
-            let login = Login::of_user(edit.user.as_str(), first);
             // The journal has only keys in files.
             let in_file = true;
-            let key = self.with_list(|list| list.insert(edit, now + left, in_file));
+            let key = self.with_list(|list| list.insert(edit, login, now + left, in_file));
             key.is_added.store(true, Ordering::SeqCst);
             let keys = self.clone();
             self.spawn(async move {
-                keys.wait_for_end(&key, &login).await;
+                keys.wait_for_end(&key).await;
                 // A run that the earlier process started may still add the line.
                 keys.remove(&key, now + LATE_EFFECT_LIMIT).await;
             });
@@ -239,6 +230,7 @@ impl Keys {
                 .map(|key| StoredKey {
                     until: since_epoch + key.until.saturating_duration_since(now),
                     edit: key.edit.clone(),
+                    login: key.login.clone(),
                 })
                 .collect();
             Some((list.version, stored))

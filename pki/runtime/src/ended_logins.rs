@@ -30,7 +30,7 @@ pub enum Scope {
 }
 
 /// A login, as far as its end depends on it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
     scopes: Vec<Scope>,
     first: u64,
@@ -190,6 +190,21 @@ impl Login {
     pub fn with_account(mut self, name: &str) -> Self {
         self.scopes.push(Scope::of_user(name));
         self
+    }
+
+    /// Returns the fields in which it is stored. None has a control character.
+    pub fn to_fields(&self) -> impl Iterator<Item = String> {
+        let scopes = self
+            .scopes
+            .iter()
+            .map(|scope| scope.to_string().replace(char::is_control, ""));
+        std::iter::once(self.first.to_string()).chain(scopes)
+    }
+
+    pub fn from_fields<'a>(mut fields: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let first = fields.next()?.parse().ok()?;
+        let scopes = fields.map(Scope::parse).collect();
+        Some(Self { scopes, first })
     }
 
     fn is_in(&self, times: &EndTimes) -> bool {
