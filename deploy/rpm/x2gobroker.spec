@@ -160,8 +160,9 @@ for event in post-start pre-resume post-resume; do
 done
 settings=/etc/ssh/sshd_config.d/01-x2gobroker.conf
 if [ -e $settings.removed ]; then
-    rm $settings.removed
-    x2gobroker-agentd --set-up-sshd || :
+    mv $settings.removed $settings
+    systemctl start x2gobroker-sshd-settings.service || :
+    systemctl try-reload-or-restart sshd || :
 fi
 if [ -e /etc/x2go/x2gobroker-agentd.toml ] && ! x2gobroker-agentd --show-config >/dev/null; then
     echo "The agent is not restarted. Correct the error, and run: systemctl try-restart x2gobroker-agentd" >&2
@@ -179,7 +180,7 @@ fi
 # sshd would run a program that no longer exists.
 settings=/etc/ssh/sshd_config.d/01-x2gobroker.conf
 if [ $1 -eq 0 ] && [ -e $settings ]; then
-    # The next installation takes this as the sign to set sshd up again.
+    # The next installation puts it back.
     mv $settings $settings.removed
     systemctl try-reload-or-restart sshd || :
 fi

@@ -113,8 +113,23 @@ fn check_package_scripts(first: &Booted<'_>, server: &Booted<'_>) {
     let before = settings();
     shell(server, "dpkg --remove x2gobroker-agent");
     assert_ne!(settings(), before);
+    // The agent's account must not choose where sshd looks for keys.
+    shell(
+        server,
+        "echo %h/chosen >>/var/lib/x2gobroker-agent/key-files",
+    );
     shell(server, "apt-get install --yes x2gobroker-agent");
     assert_eq!(settings(), before);
+    shell(
+        server,
+        "echo 'AuthorizedKeysFile .ssh/other' >/etc/ssh/sshd_config.d/50-site.conf",
+    );
+    let followed = "authorizedkeysfile .ssh/other %h/.x2go/authorized_keys\n";
+    wait_until(|| Progress::when(settings().contains(followed), settings));
+    shell(
+        server,
+        "rm /var/lib/x2gobroker-agent/key-files; systemctl restart x2gobroker-agentd",
+    );
     wait_until_ready(first, "s1");
 }
 
