@@ -14,6 +14,13 @@ impl NewXpraSession {
             }
         };
         let name = (!self.name.is_empty()).then(|| format!("--session-name={}", self.name));
-        self.commands.iter().map(as_operand).chain(name).collect()
+        let exits = self.exit_with_children && !self.children.is_empty();
+        let exit = exits.then(|| "--exit-with-children=yes".to_owned());
+        self.commands
+            .iter()
+            .map(as_operand)
+            .chain(exit)
+            .chain(name)
+            .collect()
     }
 }

@@ -10,8 +10,8 @@ pub const PROGRAM: &str = "/usr/bin/xpra";
 /// The `PATH` of sessions, which is that of logins on Debian.
 pub const LOGIN_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/local/games:/usr/games";
 
-/// Returns the arguments with which xpra starts a session, without `--daemon`. Only two options pass
-/// among the commands: others could affect the server.
+/// Returns the arguments with which xpra starts a session, without `--daemon`. Only a few options
+/// pass among the commands: others could affect the server.
 pub fn start_arguments(account: &Account, display: Display, commands: &[Message]) -> Vec<String> {
     let mut arguments = vec![
         "start".to_owned(),
@@ -23,9 +23,7 @@ pub fn start_arguments(account: &Account, display: Display, commands: &[Message]
         "--systemd-run=no".to_owned(),
     ];
     for command in commands.iter().map(Message::as_str) {
-        if command.starts_with("--start-child=") {
-            arguments.extend([command, "--exit-with-children=yes"].map(str::to_owned));
-        } else if command.starts_with("--session-name=") {
+        if OPTIONS.iter().any(|option| command.starts_with(option)) {
             arguments.push(command.to_owned());
         } else {
             arguments.push(format!("--start={command}"));
@@ -86,6 +84,7 @@ pub fn listening(text: &str) -> impl Iterator<Item = &Path> {
     })
 }
 
+const OPTIONS: [&str; 3] = ["--start-child=", "--exit-with-children=", "--session-name="];
 /// The flag `__SO_ACCEPTCON` of the kernel.
 const LISTENING: &str = "00010000";
 
@@ -112,8 +111,7 @@ mod tests {
         let operands = ["--start-child=a b", "--session-name=c", "--bind-tcp=:1"];
         let operands = operands.map(|text| Message::parse(text.as_bytes()).unwrap());
         let arguments = start_arguments(&alice(), Display::parse(b"50").unwrap(), &operands);
-        let end =
-            "--start-child=a b|--exit-with-children=yes|--session-name=c|--start=--bind-tcp=:1";
+        let end = "--start-child=a b|--session-name=c|--start=--bind-tcp=:1";
         assert!(arguments.join("|").ends_with(end), "{arguments:?}");
     }
 

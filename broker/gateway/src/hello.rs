@@ -151,7 +151,10 @@ impl Hello {
             let items = wanted.get(key).into_iter().flat_map(Value::items);
             items.filter_map(Value::text).map(str::to_owned)
         };
-        let ends_with_children = wanted.get("exit-with-children").is_some_and(Value::is_true);
+        // Clients send these options only as a part of their command line.
+        let argv = self.get("argv").into_iter().flat_map(Value::items);
+        let argv: Vec<&str> = argv.filter_map(Value::text).collect();
+        let exits = ["--exit-with-children", "--exit-with-children=yes"];
         let text = |key| wanted.get(key).and_then(Value::text);
         // xpra 3 names the display only outside of `start-new-session`.
         let display = text("display").or(self.session()).unwrap_or_default();
@@ -160,10 +163,11 @@ impl Hello {
             display: display.trim_start_matches(':').parse().unwrap_or(0),
             options: NewXpraSession {
                 commands: commands("start").chain(commands("start-child")).collect(),
-                children: commands("start-child")
-                    .filter(|_| ends_with_children)
-                    .collect(),
-                name: text("session-name").unwrap_or_default().to_owned(),
+                children: commands("start-child").collect(),
+                exit_with_children: argv.iter().any(|word| exits.contains(word)),
+                name: option_in(&argv, "--session-name")
+                    .unwrap_or_default()
+                    .to_owned(),
             },
             is_shown: self.get("connect").is_none_or(Value::is_true),
         })
@@ -258,6 +262,15 @@ impl fmt::Debug for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Answer")
     }
+}
+
+/// Returns the value of `OPTION=VALUE` or `OPTION VALUE`.
+fn option_in<'a>(argv: &[&'a str], option: &str) -> Option<&'a str> {
+    let value_at = |(idx, word): (usize, &&'a str)| match word.strip_prefix(option)? {
+        "" => argv.get(idx + 1).copied(),
+        rest => rest.strip_prefix('='),
+    };
+    argv.iter().enumerate().find_map(value_at)
 }
 
 fn is_about_compression(key: &str) -> bool {

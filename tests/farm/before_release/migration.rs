@@ -90,7 +90,7 @@ fn packages_with_the_old_names_keep_the_new_broker() {
     assert!(list_sessions(&broker).unwrap().contains("name=Desktop\n"));
 }
 
-/// Logs alice in with X2Go Client, which knows no password of the server. Returns the ID of her session.
+/// Logs alice in with X2Go Client, which resumes only a session that the broker names. Returns the ID of her session.
 fn use_and_suspend(lab: &Lab, server: &Booted<'_>) -> String {
     let mut desktop = Desktop::log_in(lab, Login::new("alice", "Desktop")).unwrap();
     desktop.wait_until_seen("XTerm").unwrap();
@@ -127,11 +127,9 @@ const ORIGINAL_BROKER: &str = r"
     cd /etc/x2go/broker
     printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
     printf '%s\n' [desktop] name=Desktop 'host=s1 (192.0.2.1)' command=TERMINAL user=BROKER_USER sound=false print=false \
-        fstunnel=false broker-agent-query-mode=SSH broker-session-autologin=true >x2gobroker-sessionprofiles.conf
+        fstunnel=false broker-agent-query-mode=SSH usebrokerpass=true >x2gobroker-sessionprofiles.conf
     systemctl restart x2gobroker-authservice x2gobroker-daemon";
 
 const ORIGINAL_SERVER: &str = r"
     apt-get install --yes x2gobroker-agent
-    x2gobroker-pubkeyauthorizer --broker-url http://broker1:8080/pubkeys/
-    printf 'AuthorizedKeysFile .ssh/authorized_keys .x2go/authorized_keys\nPasswordAuthentication no\n' >/etc/ssh/sshd_config.d/keys.conf
-    systemctl reload ssh";
+    x2gobroker-pubkeyauthorizer --broker-url http://broker1:8080/pubkeys/";

@@ -89,7 +89,6 @@ fn started_session_has_its_name_and_ends_with_its_child() {
     let _client = screen.xpra("carol", &start);
     screen.wait_for_pixels(SESSION);
     let mut named = screen.xpra("carol", &["id", &format!("{url}desk")]);
-    println!("{}", site.script(SERVER, "pgrep -a xpra"));
     named.wait_for_log(&["session-name=desk"]).unwrap();
     site.script(SERVER, "pkill -u carol -x xterm");
     wait_until_no_xpra_runs(lab);

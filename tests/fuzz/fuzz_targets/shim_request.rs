@@ -121,10 +121,11 @@ fn check_request(request: &Request, content: &[u8]) {
             let allowed = [
                 "--start=",
                 "--start-child=",
-                "--exit-with-children=yes",
+                "--exit-with-children=",
                 "--session-name=",
             ];
             let is_allowed = |word: &String| allowed.iter().any(|start| word.starts_with(start));
+            assert_eq!(added.len(), commands.len());
             assert!(added.iter().all(is_allowed));
         }
         Task::ConnectXpra(display) | Task::TerminateXpra(display) => {

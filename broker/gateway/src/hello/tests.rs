@@ -44,6 +44,14 @@ fn requests_of_clients_are_read() {
         };
         assert_eq!(hello(packet).new_session(), Some(expected));
     }
+    let named = b"l5:hellod4:argvl14:--session-name4:desk20:--exit-with-childrene\
+        17:start-new-sessiond11:start-childl5:xtermeeee";
+    let named = Hello::parse(Encoding::Bencode, named).unwrap();
+    let operands = named.new_session().unwrap().options.operands().join(" ");
+    assert_eq!(
+        operands,
+        "--start-child=xterm --exit-with-children=yes --session-name=desk"
+    );
     let desktop = b"l5:hellod17:start-new-sessiond4:mode7:desktopeee";
     let desktop = Hello::parse(Encoding::Bencode, desktop).unwrap();
     assert!(!desktop.new_session().unwrap().is_seamless);
