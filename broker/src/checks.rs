@@ -11,6 +11,7 @@ pub(crate) mod programs;
 pub(crate) mod replicas;
 pub mod sessions;
 
+use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -71,10 +72,11 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 13] = [
+const CHECKS: [(&str, Check); 14] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("certificate of the gateway", gateway_certificate),
+    ("settings of the gateway", gateway_settings),
     ("web client of xpra", web_client),
     ("key of the web certificate", public_https_key),
     ("exposure of the web key", |host| {
@@ -176,7 +178,26 @@ fn gateway_certificate(host: &Host) -> Option<Problem> {
     let gateway = &host.config.gateway;
     let is_used = gateway.login.is_some();
     let files = gateway.tls.as_ref().filter(|_| is_used)?;
-    expiry(&files.certificate, &host.clock).ok()?
+    let path = &files.certificate;
+    // Another check reports a missing file.
+    File::open(path).ok()?;
+    expiry(path, &host.clock).unwrap_or_else(|error| {
+        let text = format!("the xpra gateway can't start: {}", chain_text(&error));
+        Some(
+            Problem::new(Code::WebCertificateUnusable, text)
+                .as_warning()
+                .in_file(path),
+        )
+    })
+}
+
+/// A note, because the gateway may have a file of its own.
+fn gateway_settings(host: &Host) -> Option<Problem> {
+    let text = format!(
+        "the xpra gateway can't start: {}",
+        host.config.gateway_conflict()?
+    );
+    Some(Problem::new(Code::SettingIgnored, text).in_file(&host.origin.config_file))
 }
 
 /// Returns the missing files of the gateway. Only the gateway's own account could tell whether it can read one that
@@ -482,6 +503,18 @@ mod tests {
                 let found = checks.filter_map(|(_, check)| check(&host));
                 assert_eq!(Vec::from_iter(found.map(|problem| problem.code)), expected);
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn settings_and_certificate_that_stop_the_gateway_are_reported() {
+        let certificate = tempfile::NamedTempFile::new().unwrap();
+        let path = certificate.path().display();
+        let host = host_with(&format!(
+            "[global]\nrequire-cookie=yes\n[gateway]\nlogin=broker\ncertificate={path}\nkey={path}\n"
+        ));
+        for check in [super::gateway_settings, super::gateway_certificate] {
+            assert!(check(&host).unwrap().text.contains("can't start"));
         }
     }
 

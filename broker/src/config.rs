@@ -122,6 +122,22 @@ pub struct LimitsConfig {
 }
 
 impl Config {
+    /// Returns why the gateway can't start with the broker's settings.
+    #[must_use]
+    pub fn gateway_conflict(&self) -> Option<&'static str> {
+        let auth = &self.auth.inifile;
+        if self.gateway.login != Some(GatewayLogin::Broker) {
+            None
+        } else if auth.mechanism == Mechanism::None {
+            Some("login = broker needs an auth-mech in [broker_inifile] that checks passwords")
+        } else {
+            auth.require_authid.then_some(
+                "login = broker would get around require-cookie, since xpra clients send no cookie; if a \
+                 password is enough for them, give the gateway a file without that key (--config-file)",
+            )
+        }
+    }
+
     /// Parses the texts of `x2gobroker.conf` and `defaults.conf`, and the environment. Returns all
     /// problems; after an error, the configuration has defaults in place of invalid values, and must
     /// not be used.

@@ -51,7 +51,7 @@ use broker::access::groups::GroupsHandle;
 use broker::auth::guard::Guard;
 use broker::auth::password::Passwords;
 use broker::config::load::Origin;
-use broker::config::{Config, GatewayConfig, GatewayLogin, Mechanism, SessionAddress, SessionUrl};
+use broker::config::{Config, GatewayConfig, GatewayLogin, SessionAddress, SessionUrl};
 use broker::frontend::status::StatusServer;
 use broker::net::connection_limits::ConnectionLimits;
 use broker::net::socket::Socket;
@@ -117,16 +117,8 @@ impl Gateway {
         let method = gateway.login.clone().ok_or(GatewayError::Setting(
             "login is not set; write users, broker or allow",
         ))?;
-        if method == GatewayLogin::Broker && config.auth.inifile.mechanism == Mechanism::None {
-            return Err(GatewayError::Setting(
-                "login = broker needs an auth-mech in [broker_inifile] that checks passwords",
-            ));
-        }
-        if method == GatewayLogin::Broker && config.auth.inifile.require_authid {
-            return Err(GatewayError::Setting(
-                "login = broker would get around require-cookie, since xpra clients send no cookie; if a \
-                 password is enough for them, give the gateway a file without that key (--config-file)",
-            ));
+        if let Some(conflict) = config.gateway_conflict() {
+            return Err(GatewayError::Setting(conflict));
         }
         if matches!(method, GatewayLogin::Users | GatewayLogin::Allow(_)) && gateway.tls.is_none() {
             warn!("without certificate and key in [gateway], sessions are not encrypted");
