@@ -18,7 +18,8 @@ impl LegacyNetwork for Socket {
         call: &Call,
     ) -> BoxFuture<'static, Result<String, CallError>> {
         let (broker, wires, call) = (self.host, Arc::clone(&self.wires), call.clone());
-        let server = wires.host_at(agent.server().unwrap().host.parse().unwrap());
+        let name = &agent.server().unwrap().host;
+        let server = HostName::server(name.strip_prefix('s').unwrap().parse().unwrap());
         Box::pin(async move {
             sleep(Duration::from_millis(fastrand::u64(300..800))).await;
             let conditions = wires.conditions.borrow().clone();

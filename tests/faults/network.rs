@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker::farm::network::{Endpoint, Network, Transport};
+use broker::farm::routes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use http::{Request, Response};
@@ -141,6 +142,12 @@ impl Network for Socket {
 
     fn to_replica(&self, replica: &Endpoint) -> Transport {
         self.transport(&[replica])
+    }
+
+    /// Knows no names, since a real resolver would make runs differ.
+    fn look_up(&self, route: routes::Route) -> BoxFuture<'_, Vec<SocketAddr>> {
+        let address = route.host.parse().map(|ip| SocketAddr::new(ip, route.port));
+        Box::pin(std::future::ready(Vec::from_iter(address)))
     }
 
     fn probe(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<()>> {

@@ -144,11 +144,7 @@ fn daemon_forks_when_ready_and_restricts_access_to_its_logs() {
     let error = run(&mut start).unwrap_err().to_string();
     let message = format!("belongs to a running daemon with process ID {}", daemon.pid);
     assert!(error.contains("exit status: 1"), "{error}");
-    assert!(
-        daemon.log("error.log").contains(&message),
-        "{}",
-        daemon.log("error.log")
-    );
+    assert!(error.contains(&message), "{error}");
 
     daemon.signal("TERM");
     wait_until(|| Progress::when(!daemon.pid_file.exists(), || daemon.log("broker.log")));

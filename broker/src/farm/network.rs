@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use futures_util::future::BoxFuture;
 use pki::{ChannelLimits, Expect, IdentityWatch, Role, mesh_channel, mesh_channel_over};
 use proto::NodeId;
+use tokio::net::lookup_host;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::Channel;
@@ -17,6 +18,7 @@ use tower::ServiceExt as _;
 use tower::util::BoxCloneSyncService;
 
 use super::relay;
+use super::routes::Route;
 use crate::net::probe::is_open;
 
 /// Carries gRPC calls to one member. It connects with the first call, and again after a failure.
@@ -40,6 +42,13 @@ pub trait Network: Debug + Send + Sync {
 
     /// Returns an error unless the port accepts connections. Never returns if the host does not answer.
     fn probe(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<()>>;
+
+    /// Returns the addresses of a route; none if its name does not resolve.
+    fn look_up(&self, Route { host, port }: Route) -> BoxFuture<'_, Vec<SocketAddr>> {
+        Box::pin(
+            async move { Vec::from_iter(lookup_host((host, port)).await.into_iter().flatten()) },
+        )
+    }
 }
 
 /// The real network: HTTP/2 over mutual TLS. The certificate of each member must have its role and name.

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
-use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
 use super::action::Probe;
@@ -58,8 +57,8 @@ pub(super) async fn accepts_ssh(
     routes: Routes,
     allowance: Duration,
 ) -> bool {
-    let is_open = |Route { host, port }| async move {
-        for address in lookup_host((host, port)).await.into_iter().flatten() {
+    let is_open = |route| async move {
+        for address in network.look_up(route).await {
             if network.probe(address).await.is_ok() {
                 return true;
             }
