@@ -167,6 +167,9 @@ pub async fn select_server(
         max_of_user: backend.accounts.max_sessions,
         key: services.key,
     };
+    if matches!(mode, AgentQueryMode::Local | AgentQueryMode::Ssh) {
+        wait_for_warm_up(services, profile).await;
+    }
     let (view, now) = (services.feed.view(), Instant::now());
     let hosts = legacy_hosts(
         profile,
@@ -212,6 +215,21 @@ pub async fn select_server(
             Cause::Contested => sleep(CONTEST_PAUSE).await,
             Cause::Unavailable | Cause::Limit => return Err(none),
         }
+    }
+}
+
+/// Waits until this broker can tell which hosts of a profile have legacy agents. Before, it would ask none of them, and
+/// miss the user's session there.
+async fn wait_for_warm_up(services: &FarmServices, profile: &SessionProfile) {
+    let is_unsure = || {
+        let (view, now) = (services.feed.view(), Instant::now());
+        let mut hosts = view.unknown_hosts(profile).into_iter();
+        hosts
+            .any(|host| view.never_had_agent(host) && !view.is_outside(host, services.warm_up, now))
+    };
+    let deadline = Instant::now() + services.warm_up;
+    while Instant::now() < deadline && is_unsure() {
+        sleep(WAIT_PAUSE).await;
     }
 }
 

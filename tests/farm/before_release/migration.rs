@@ -110,9 +110,9 @@ pub(super) fn legacy_system() -> String {
     debian("legacy-system", "bookworm", LEGACY_SYSTEM)
 }
 
-/// The packages of 0.0.4.3 are only downloaded.
+/// The packages of 0.0.4.3 are only downloaded. Their agent lists no sessions without sudo, but does not depend on it.
 const LEGACY_SYSTEM: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-extensions,libencode-locale-perl,openssl
+    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-extensions,libencode-locale-perl,openssl,sudo
     mmdebstrap --quiet --variant=important --dpkgopt=force-unsafe-io --aptopt='APT::Install-Recommends "false"' \
         --include=$packages,python3-paramiko,python3-setuptools "$1" "$2"
     cp /etc/resolv.conf "$2/etc"
