@@ -48,6 +48,8 @@ fn suspended_session_resumes_after_each_step() {
     install(&server, &packages, &["common", "agent"]);
     resumes("new agent");
     shell(&server, &join_command(&broker, "--node s1"));
+    let operator = join_command(&broker, "--role operator --node broker1");
+    shell(&broker, &operator);
     wait_until_ready(&broker, "s1");
     resumes("joined server");
 }
