@@ -126,7 +126,8 @@ impl Keys {
             tracing::warn!(%user, mark, "temporary key not added: the login gave up");
             return Addition::ended(KeyOutcome::Failed);
         }
-        let (shim, edit) = (&self.0.shim, key.edit.clone());
+        let shim = &self.0.shim;
+        let edit = key.edit.clone();
         let added = if holder.may_get_home {
             shim.add_key_or_create_home(edit).await
         } else {
