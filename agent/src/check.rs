@@ -8,10 +8,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use gossip::SeedCheck;
+use gossip::{SeedCheck, all_seeds};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
-use pki::{LEAF_KEY, Role, certificate_problem};
+use pki::{LEAF_KEY, Role, certificate_problem, seen_brokers};
 use proto::screen::BrowserSshd;
 use proto::{Code, Problem, StepResult, remedies};
 use runtime::distribution::selinux_enforces;
@@ -269,7 +269,9 @@ fn unusable_program(server: &Server) -> Option<Problem> {
 }
 
 fn brokers(server: &Server) -> Vec<Problem> {
-    if server.config.seeds.is_empty() {
+    let Config { seeds, file, .. } = &server.config;
+    if all_seeds(seeds, &file.identity).is_empty() && seen_brokers(&file.state_directory).is_empty()
+    {
         return vec![Problem::new(Code::BrokerUnknown, "no broker is known")];
     }
     server.runtime.block_on(server.seeds.run())

@@ -212,14 +212,9 @@ impl Replica {
             self.feed.views(),
             self.mesh.round,
         );
-        let farm_is_known = || {
-            wait_for_farm(
-                members.clone(),
-                views.clone(),
-                round,
-                !config.seeds.is_empty(),
-            )
-        };
+        let seeds = self.mesh.seeds.clone();
+        let farm_is_known =
+            || wait_for_farm(members.clone(), views.clone(), round, !seeds.is_empty());
         let (is_standalone, is_new, own_address) =
             (self.is_standalone, self.is_new, self.mesh.advertise);
         let first_look = async {
@@ -231,7 +226,7 @@ impl Replica {
             };
             let is_lost = is_new
                 && missing == Some(Missing::Members)
-                && names_other_broker(config, own_address).await;
+                && names_other_broker(&seeds, &config.node, own_address).await;
             if let Some(missing) = missing.filter(|_| !is_lost) {
                 warn!(%missing, "clients are served before the whole farm is known");
             }

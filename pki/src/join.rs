@@ -3,7 +3,6 @@
 pub mod cli;
 mod files;
 mod request;
-mod seeds;
 mod services;
 
 pub(crate) use request::{one_connection, resolve, with_name};

@@ -40,6 +40,7 @@ mod name;
 pub mod renewal;
 mod renewal_schedule;
 mod revocation;
+mod roster;
 mod signature;
 mod store;
 mod tls;
@@ -57,6 +58,7 @@ pub use identity::{
     load_identity_as_root, open_member,
 };
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
+pub use roster::{ListedBroker, listed_brokers, note_seen_brokers, seen_brokers};
 pub use signature::{
     SIGNATURE_BYTES, SignStatementError, Signers, TrustedLeaf, VerifyStatementError,
 };

@@ -28,6 +28,7 @@ use crate::join_token::{parse_address, root_hash};
 use crate::name::Role;
 use crate::renewal_schedule::{CHECK_INTERVAL, renewal_time, retry_interval};
 use crate::revocation::Revocations;
+use crate::roster::store_listed;
 use crate::signature::RENEWAL;
 use crate::store::{CA_ADDRESS, RENEWAL_PROBLEM};
 use crate::tls::{Expect, connect_pinned, mesh_connect};
@@ -198,7 +199,7 @@ impl Member {
         Ok(ca.renew(request).await.map_err(call_error)?.into_inner())
     }
 
-    /// Stores the list of revoked certificates after each change, until the connection to the CA
+    /// Stores the list of revoked certificates and the roster after each change, until the connection to the CA
     /// service ends.
     async fn follow_revocations(&self, is_current: &watch::Sender<bool>) -> anyhow::Result<()> {
         let identity = load_identity_as_root(&self.dir, &self.clock)?;
@@ -209,12 +210,18 @@ impl Member {
             .await
             .map_err(call_error)?
             .into_inner();
-        while let Some(RevocationList { serials }) = lists.message().await.map_err(call_error)? {
+        let mut stored_roster = None;
+        while let Some(list) = lists.message().await.map_err(call_error)? {
+            let RevocationList { serials, roster } = list;
             let revocations = Revocations::from_iter(serials).with_earlier(&stored);
             if revocations != stored {
                 revocations.write(&self.dir)?;
                 tracing::info!(dir = %self.dir.display(), "new list of revoked certificates");
                 stored = revocations;
+            }
+            if let Some(roster) = roster.filter(|roster| stored_roster.as_ref() != Some(roster)) {
+                store_listed(&self.dir, &roster.brokers, &self.ca_address()?).await?;
+                stored_roster = Some(roster);
             }
             self.store_problem("");
             is_current.send_replace(true);

@@ -104,9 +104,9 @@ codes! {
     /// The authservice started without a certificate, so it cannot sign login proofs.
     AuthserviceUnproven = "authservice-unproven", Error, stops_logins: false,
         Always("run: systemctl restart x2gobroker-authservice");
-    /// An agent has no seeds.
+    /// An agent knows no broker.
     BrokerUnknown = "broker-unknown", Error, stops_logins: false,
-        Always("write the name of one into the key seeds, and restart x2gobroker-agentd");
+        Always("let a broker join the farm, or write the name of one into the key seeds and restart x2gobroker-agentd");
     /// Servers of a browser profile lack something that browser desktops need.
     BrowsersUnserved = "browsers-unserved", Warning, stops_logins: false,
         General("install or enable what the message names on these servers");

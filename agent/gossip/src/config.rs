@@ -7,9 +7,11 @@ use std::time::Duration;
 use pki::{IdentityWatch, Role};
 use proto::{Advert, Generation, NodeId};
 use runtime::Clock;
+use tokio::sync::watch;
 
 use crate::address::Wildcard;
 use crate::cell::Cell;
+use crate::known_brokers::KnownBrokers;
 
 /// The identity of this member, and the addresses of others.
 #[derive(Debug, Clone)]
@@ -28,9 +30,8 @@ pub struct ClusterConfig {
     pub advertise: SocketAddr,
     /// Set if that is only the first address, and the gossip is to follow the routes of this host.
     pub wildcard: Option<Wildcard>,
-    /// Brokers, as `HOST:PORT`, where HOST is a DNS name or an IP address. All addresses of a name are
-    /// contacted: several brokers can share it, and some addresses may not be reachable.
-    pub seeds: Vec<String>,
+    /// The first contacts.
+    pub brokers: watch::Receiver<KnownBrokers>,
     /// What the other members learn about us.
     pub advert: Advert,
     pub settings: Settings,

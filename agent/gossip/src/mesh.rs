@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use crate::address::Wildcard;
 use crate::cluster::seeds::look_up;
 use crate::generation::{next_generation, rest_of_pause};
+use crate::known_brokers::Sources;
 use crate::{Cluster, ClusterConfig, Members, MtlsTransport, Settings};
 
 /// The settings of a member.
@@ -33,9 +34,9 @@ pub struct MeshSetup {
     /// The address that other members use. Port 0 stands for the port of `listen`. None: `listen`, or if that is a
     /// wildcard, the current address on the route to them.
     pub advertise: Option<SocketAddr>,
-    /// See [`ClusterConfig::seeds`].
+    /// The brokers in the configuration, as `HOST:PORT`.
     pub seeds: Vec<String>,
-    /// Directory for the last generation.
+    /// Directory for the last generation, and the brokers that were seen.
     pub state_directory: PathBuf,
     /// What the other members learn about us.
     pub advert: Advert,
@@ -55,6 +56,8 @@ pub struct Mesh {
     pub generation: Generation,
     /// The address that other members use at first.
     pub advertise: SocketAddr,
+    /// The brokers in the configuration and in the list of the CA, at the start.
+    pub seeds: Vec<String>,
     /// Time between two gossip rounds.
     pub round: Duration,
 }
@@ -80,8 +83,16 @@ impl Mesh {
             .context("the port for other members can't be opened")?;
         let bound = listener.local_addr();
         let wildcard = Wildcard::of(bound.ip()).filter(|_| setup.advertise.is_none());
+        let sources = Sources {
+            configured: setup.seeds,
+            identity: setup.identity,
+            state_directory: setup.state_directory.clone(),
+            own: (setup.role == Role::Broker).then(|| node.clone()),
+        };
+        let (known, brokers) = watch::channel(sources.read());
+        let seeds = brokers.borrow().seeds.clone();
         let mut advertise = match wildcard {
-            Some(wildcard) => first_address(wildcard, bound, &setup.seeds).await?,
+            Some(wildcard) => first_address(wildcard, bound, &seeds).await?,
             None => setup.advertise.unwrap_or(bound),
         };
         if advertise.port() == 0 {
@@ -98,19 +109,23 @@ impl Mesh {
             generation,
             advertise,
             wildcard,
-            seeds: setup.seeds,
+            brokers,
             advert: setup.advert,
             settings: setup.settings,
         };
         let transport = MtlsTransport::new(identity.clone());
         let (cluster, members) = Cluster::build(config, transport.clone());
         parts.add("gossip", cluster.run(parts.stop_token()));
+        let pause = round * ROUNDS_BETWEEN_LOOKS;
+        let following = sources.follow(members.clone(), known, pause, parts.stop_token());
+        parts.add("known brokers", following);
         let mesh = Self {
             node,
             identity,
             members,
             generation,
             advertise,
+            seeds,
             round,
         };
         Ok((mesh, listener, transport))
@@ -142,5 +157,7 @@ async fn first_address(
 
 /// An agent that crashes again and again must not fill the lists of members.
 const ROUNDS_BETWEEN_STARTS: u32 = 5;
+/// A look at the known brokers reads two small files.
+const ROUNDS_BETWEEN_LOOKS: u32 = 5;
 /// Users wait for an agent that restarts, also while DNS is down.
 const FIRST_LOOKUP_LIMIT: Duration = Duration::from_secs(1);

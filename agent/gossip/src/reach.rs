@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use pki::{Expect, HandshakeFailure, IdentityPublisher, IdentityWatch, Role};
+use pki::{
+    Expect, HandshakeFailure, IdentityPublisher, IdentityWatch, ListedBroker, Role, listed_brokers,
+};
 use proto::{Code, Problem, Subject};
 use runtime::Clock;
 use tokio::net::TcpStream;
@@ -39,9 +41,33 @@ impl SeedCheck {
         }
     }
 
+    /// Returns a problem for each seed in the configuration that fails, unless it is no longer a broker of the farm.
+    /// Without such seeds, checks the brokers that the CA lists.
+    pub async fn run(&self) -> Vec<Problem> {
+        let listed = listed_brokers(&self.identity);
+        let listed_seeds = Vec::from_iter(listed.iter().map(ListedBroker::seed));
+        if self.seeds.is_empty() {
+            return self.check(&listed_seeds).await;
+        }
+        let problems = self.check(&self.seeds).await;
+        // The list of the CA counts only if it is of any use on this host.
+        if problems.is_empty() || self.check(&listed_seeds).await.len() == listed.len() {
+            return problems;
+        }
+        let mut current = Vec::new();
+        for problem in problems {
+            if let Some(Subject::Seed(seed)) = &problem.subject
+                && is_listed(seed, &listed).await
+            {
+                current.push(problem);
+            }
+        }
+        current
+    }
+
     /// Connects to all seeds at once, and completes a TLS handshake with each. Returns a problem for each that fails, in
     /// the order of their names.
-    pub async fn run(&self) -> Vec<Problem> {
+    async fn check(&self, seeds: &[String]) -> Vec<Problem> {
         let passed_at = || {
             self.passed_at
                 .lock()
@@ -51,8 +77,7 @@ impl SeedCheck {
         let loaded = is_due.then(|| pki::load_identity_as_root(&self.identity, &self.clock).ok());
         let published = loaded.flatten().map(IdentityPublisher::new);
         let identity = published.as_ref().map(|(_, identity)| identity);
-        let checks: JoinSet<_> = self
-            .seeds
+        let checks: JoinSet<_> = seeds
             .iter()
             .map(|seed| problem(seed.clone(), identity.cloned()))
             .collect();
@@ -61,11 +86,18 @@ impl SeedCheck {
         let has_failed = problems
             .iter()
             .any(|problem| matches!(problem.code, Code::HandshakeFails | Code::HandshakeStalls));
-        if identity.is_some() && !has_failed && problems.len() < self.seeds.len() {
+        if identity.is_some() && !has_failed && problems.len() < seeds.len() {
             *passed_at() = Some(Instant::now());
         }
         problems
     }
+}
+
+async fn is_listed(seed: &str, listed: &[ListedBroker]) -> bool {
+    let addresses = look_up(seed).await.unwrap_or_default();
+    listed.iter().any(|broker| {
+        broker.seed() == seed || addresses.iter().any(|found| found.ip() == broker.address)
+    })
 }
 
 /// A name can have several addresses, of which one is enough.

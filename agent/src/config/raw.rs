@@ -65,8 +65,9 @@ keys! {
     /// which case the agent follows address changes without a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String> = None,
-    /// Brokers of the farm, each as `HOST` or `HOST:PORT`. The default port is 7465. If a DNS name
-    /// has several addresses, all of them are used.
+    /// Brokers of the farm, each as `HOST` or `HOST:PORT`, in addition to those that the CA lists and
+    /// those that this server has seen. The default port is 7465. If a DNS name has several
+    /// addresses, all of them are used.
     pub seeds: Vec<String> = Vec::new(),
     /// Additional names by which session profiles refer to this server.
     pub names: Vec<String> = Vec::new(),

@@ -1,5 +1,6 @@
 //! Requests to the replicas.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -9,8 +10,9 @@ use broker::config::{HostAndPort, MESH_PORT};
 use broker::operator_service::ServerState;
 use broker::operator_service::events::{ANSWER_LIMIT, Events, ReplicaClients, SeenEvents, events};
 use clap::Args;
-use futures_util::future::join_all;
-use pki::IdentityWatch;
+use futures_util::future::{join_all, select_ok};
+use gossip::all_seeds;
+use pki::{IdentityWatch, note_seen_brokers, seen_brokers};
 use proto::operator::operator_client::OperatorClient;
 use proto::operator::{
     EventsRequest, ForgetRequest, Replica, Server, Session, SessionsRequest, StatusRequest,
@@ -18,7 +20,9 @@ use proto::operator::{
 };
 use proto::{LabelCondition, LabelError, Problem};
 use serde::Serialize;
-use tokio::time::timeout;
+use tokio::net::TcpStream;
+use tokio::sync::OnceCell;
+use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
@@ -29,6 +33,9 @@ use crate::agent::explain;
 pub(crate) struct Replicas {
     pub(crate) clients: ReplicaClients,
     hosts: Vec<HostAndPort>,
+    /// The directory for the brokers that were seen. None if the operator has named the brokers.
+    remembered_in: Option<PathBuf>,
+    nearest: OnceCell<Option<HostAndPort>>,
 }
 
 pub(crate) type Client = OperatorClient<Channel>;
@@ -86,34 +93,39 @@ pub(crate) struct ReplicaStatus {
 }
 
 impl Replicas {
-    /// Takes the replicas from `--broker`, or else from the configuration of this host.
-    pub(crate) fn new(named: &[String], identity: &IdentityWatch) -> Result<Self> {
+    /// Takes the replicas from `--broker`, or else those that this host knows. `directory` has the certificate.
+    pub(crate) fn new(
+        named: &[String],
+        identity: &IdentityWatch,
+        directory: &Path,
+    ) -> Result<Self> {
+        let parse = |host: &String| {
+            HostAndPort::parse(host, MESH_PORT)
+                .with_context(|| format!("--broker: {host:?} is not a host with or without a port"))
+        };
         let hosts = if named.is_empty() {
-            let mesh = configuration(&SourceOptions::default())
-                .context("no broker is known; set --broker HOST")?
-                .mesh;
-            let this_host = HostAndPort {
-                host: match mesh.listen.ip() {
-                    ip if ip.is_unspecified() => "localhost".to_owned(),
-                    ip => ip.to_string(),
-                },
-                port: mesh.listen.port(),
-            };
-            std::iter::once(this_host).chain(mesh.seeds).collect()
+            known_brokers(directory)?
         } else {
-            named
-                .iter()
-                .map(|host| {
-                    HostAndPort::parse(host, MESH_PORT).with_context(|| {
-                        format!("--broker: {host:?} is not a host with or without a port")
-                    })
-                })
-                .collect::<Result<_>>()?
+            named.iter().map(parse).collect::<Result<_>>()?
         };
         Ok(Self {
             clients: ReplicaClients::new(identity.clone()),
             hosts,
+            remembered_in: named.is_empty().then(|| directory.to_owned()),
+            nearest: OnceCell::new(),
         })
+    }
+
+    /// Returns the hosts in the order in which they are asked. Of those that nobody has named, some may be gone for
+    /// good, and must not use up the time of the command.
+    async fn in_order(&self) -> impl Iterator<Item = &HostAndPort> {
+        let find = async || {
+            self.remembered_in.as_ref()?;
+            first_to_accept(&self.hosts).await
+        };
+        let nearest = self.nearest.get_or_init(find).await.as_ref();
+        let others = self.hosts.iter().filter(move |host| Some(*host) != nearest);
+        nearest.into_iter().chain(others)
     }
 
     /// Returns the selected servers, or all.
@@ -122,8 +134,16 @@ impl Replicas {
             servers: selection.servers.clone(),
             labels: selection.labels.join(" "),
         };
-        self.ask(async |mut replica: Client| replica.status(request.clone()).await)
-            .await
+        let status = self
+            .ask(async |mut replica: Client| replica.status(request.clone()).await)
+            .await?;
+        if let Some(directory) = &self.remembered_in {
+            let live = status.replicas.iter().filter(|replica| replica.live);
+            let live = Vec::from_iter(live.filter_map(|replica| replica.address.parse().ok()));
+            // An operator need not be allowed to write there.
+            let _stored_or_not = note_seen_brokers(directory, &live);
+        }
+        Ok(status)
     }
 
     pub(crate) async fn sessions(&self, request: SessionsRequest) -> Result<Vec<Session>> {
@@ -228,7 +248,7 @@ impl Replicas {
         call: impl AsyncFn(Client) -> Result<Response<T>, Status>,
     ) -> Result<T> {
         let mut failures = Vec::new();
-        for host in &self.hosts {
+        for host in self.in_order().await {
             let addresses = match tokio::net::lookup_host((host.host.as_str(), host.port)).await {
                 Ok(addresses) => addresses,
                 Err(error) => {
@@ -254,6 +274,49 @@ impl Replicas {
     }
 }
 
+/// Returns the broker on this host, the seeds in its configuration, and the brokers that are stored in the directory of
+/// a certificate.
+fn known_brokers(directory: &Path) -> Result<Vec<HostAndPort>> {
+    let mesh = configuration(&SourceOptions::default())
+        .context("no broker is known; set --broker HOST")?
+        .mesh;
+    let configured = Vec::from_iter(mesh.seeds.iter().map(ToString::to_string));
+    let mut known = all_seeds(&configured, directory);
+    known.extend(seen_brokers(directory).iter().map(ToString::to_string));
+    let known = known.iter();
+    let mut hosts = Vec::from_iter(known.filter_map(|host| HostAndPort::parse(host, MESH_PORT)));
+    let this_host = HostAndPort {
+        host: match mesh.listen.ip() {
+            ip if ip.is_unspecified() => "localhost".to_owned(),
+            ip => ip.to_string(),
+        },
+        port: mesh.listen.port(),
+    };
+    if mesh.identity.exists() || hosts.is_empty() {
+        hosts.insert(0, this_host);
+    }
+    Ok(hosts)
+}
+
+/// Returns the first host that accepts a connection. Earlier hosts get a head start.
+async fn first_to_accept(hosts: &[HostAndPort]) -> Option<HostAndPort> {
+    if hosts.len() < 2 {
+        return None;
+    }
+    let attempts = hosts.iter().zip(0..).map(|(host, place)| {
+        Box::pin(async move {
+            sleep(HEAD_START * place).await;
+            let connected = TcpStream::connect((host.host.as_str(), host.port)).await;
+            connected.map(|_stream| host.clone())
+        })
+    });
+    let (host, _slower) = timeout(ANSWER_LIMIT, select_ok(attempts))
+        .await
+        .ok()?
+        .ok()?;
+    Some(host)
+}
+
 /// Returns what a replica sees; None if it does not answer.
 async fn status_of(mut replica: Client) -> Option<StatusResponse> {
     let answer = timeout(ANSWER_LIMIT, replica.status(StatusRequest::default())).await;
@@ -269,5 +332,7 @@ fn another_may_answer(status: &Status) -> bool {
     )
 }
 
+/// Longer than a broker in the same network needs to accept a connection.
+const HEAD_START: Duration = Duration::from_millis(50);
 /// Addresses of one host that are tried.
 const MAX_ADDRESSES: usize = 4;

@@ -27,7 +27,8 @@ pub(crate) struct MemberOptions {
     pub(crate) identity: PathBuf,
 
     /// Comma-separated list of brokers to query. The first broker that responds is used. --replica is
-    /// another name for this option [default: this host, then the seeds in x2gobroker.conf].
+    /// another name for this option [default: this host, the seeds in x2gobroker.conf, and the brokers
+    /// that this host has learned of].
     #[arg(
         long = "broker",
         alias = "replica",
@@ -110,7 +111,7 @@ impl MemberOptions {
             "only a broker can answer this; leave out --node"
         );
         ensure!(self.address.is_none(), "--address needs --node");
-        Replicas::new(&self.replica, identity)
+        Replicas::new(&self.replica, identity, &self.identity)
     }
 }
 

@@ -4,14 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{Code, Problem, Readiness};
+use proto::{Code, NodeId, Problem, Readiness};
 use runtime::Board;
 use runtime::network::is_own_address;
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::config::MeshConfig;
 use crate::farm::peers::{PeerStatus, Peers};
 use crate::farm::remembered::REMEMBERED_FOR;
 use crate::farm::view::feed::FeedHandle;
@@ -50,7 +49,7 @@ impl CutOff {
     /// Reports that this replica waits for its first contact with the farm.
     pub(super) fn report_lone_start(&self) {
         let text = "this new broker refuses clients until another member of the farm has answered";
-        let remedy = "check its network and its firewall; if it is the only broker so far, remove the others from [mesh] seeds";
+        let remedy = "check its network and its firewall; if it is the only broker, revoke the others, and remove them from [mesh] seeds";
         let problem = Problem::new(Code::ReplicaCutOff, text).with_remedy(remedy);
         self.board.report("cut off", vec![problem]);
     }
@@ -84,16 +83,13 @@ impl CutOff {
 }
 
 /// Returns whether a seed is not this replica. A name that does not resolve is probably another host's.
-pub(super) async fn names_other_broker(config: &MeshConfig, own: SocketAddr) -> bool {
+pub(super) async fn names_other_broker(seeds: &[String], node: &NodeId, own: SocketAddr) -> bool {
     let is_own = |address: SocketAddr| {
         address == own || (address.port() == own.port() && is_own_address(address.ip()))
     };
-    for seed in config
-        .seeds
-        .iter()
-        .filter(|seed| seed.host != config.node.as_str())
-    {
-        let found = timeout(LOOKUP_LIMIT, lookup_host((seed.host.as_str(), seed.port))).await;
+    let own_name = format!("{node}:");
+    for seed in seeds.iter().filter(|seed| !seed.starts_with(&own_name)) {
+        let found = timeout(LOOKUP_LIMIT, lookup_host(seed)).await;
         if !found.is_ok_and(|found| found.is_ok_and(|mut addresses| addresses.all(is_own))) {
             return true;
         }

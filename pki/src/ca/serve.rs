@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use proto::v1::certificate_authority_server::CertificateAuthorityServer;
 use runtime::process::notify_ready;
 use runtime::{Clock, LogLimit, rfc3339};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::authority::{IssueRequest, SERVICE};
@@ -55,7 +55,9 @@ pub(crate) async fn serve(
         leaf_validity: options.leaf_validity,
         refusals: Arc::new(LogLimit::new(WARN_PERIOD)),
         calls: Arc::new(Semaphore::new(CONCURRENT_CALLS)),
+        roster: watch::Sender::default(),
     };
+    let following = ca.clone().follow_revocations();
     let service = CertificateAuthorityServer::new(ca).max_decoding_message_size(MAX_REQUEST_BYTES);
     let server = mesh_server(ChannelLimits::default())
         .timeout(CALL_LIMIT)
@@ -70,7 +72,8 @@ pub(crate) async fn serve(
     tokio::select! {
         result = serving => result.context("the gRPC server has failed"),
         () = shutdown_limit => Ok(()),
-        // These two never end.
+        // These never end.
+        () = following => Ok(()),
         () = reloader.run(CancellationToken::new()) => Ok(()),
         () = keep_own_certificate(options, clock, &identity) => Ok(()),
     }

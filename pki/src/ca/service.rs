@@ -11,11 +11,11 @@ use anyhow::{Context as _, bail, ensure};
 use proto::v1::certificate_authority_server::CertificateAuthority;
 use proto::v1::{
     BrokerHost, CertificateRequest, IssuedCertificates, JoinRequest, RenewRequest, RevocationList,
-    WatchRevocationsRequest,
+    Roster, WatchRevocationsRequest,
 };
 use rcgen::PublicKey;
 use runtime::{Clock, LogLimit, after, rfc3339};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_stream::wrappers::WatchStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
@@ -65,6 +65,8 @@ pub(super) struct CaService {
     pub(super) refusals: Arc<LogLimit<IpAddr>>,
     /// Limits the calls that run at once. One that times out before it runs delays no others.
     pub(super) calls: Arc<Semaphore>,
+    /// The roster of the whole farm, as of the last call or revocation.
+    pub(super) roster: watch::Sender<Roster>,
 }
 
 #[tonic::async_trait]
@@ -76,13 +78,19 @@ impl CertificateAuthority for CaService {
         &self,
         request: Request<WatchRevocationsRequest>,
     ) -> Result<Response<Self::WatchRevocationsStream>, Status> {
+        let caller = request.extensions().get::<Caller>();
+        let member = caller.and_then(|caller| Some(caller.member.as_ref()?.subject.clone()));
         // The identity gets new revocations within a second, but a member that starts must know all.
         let first = self
             .run("list of revocations", request, Self::revocation_list)
             .await?
             .into_inner();
-        let later = WatchStream::new(self.identity.clone()).map(|identity| RevocationList {
-            serials: identity.revocations().iter().cloned().collect(),
+        let changes = WatchStream::new(self.identity.clone()).map(drop);
+        let changes = changes.merge(WatchStream::from_changes(self.roster.subscribe()).map(drop));
+        let service = self.clone();
+        let later = changes.map(move |()| RevocationList {
+            serials: Vec::from_iter(service.identity.borrow().revocations().iter().cloned()),
+            roster: member.as_ref().map(|member| service.roster_for(member)),
         });
         let lists = tokio_stream::once(first).chain(later).map(Ok);
         Ok(Response::new(Box::pin(lists)))
@@ -144,6 +152,38 @@ impl CaService {
         Authority::open(&self.dir, self.clock.now())
     }
 
+    /// Updates the roster after each revocation, which another process makes. Never returns.
+    pub(super) async fn follow_revocations(self) {
+        let mut changes = WatchStream::new(self.identity.clone());
+        while changes.next().await.is_some() {
+            let service = self.clone();
+            let update = move || service.open().map(|authority| service.publish(&authority));
+            // Calls report a CA that can't be opened.
+            let _updated_or_not = tokio::task::spawn_blocking(update).await;
+        }
+        std::future::pending().await
+    }
+
+    fn publish(&self, authority: &Authority) {
+        let next = Roster {
+            brokers: brokers(authority),
+        };
+        self.roster.send_if_modified(|roster| {
+            let is_new = *roster != next;
+            *roster = next;
+            is_new
+        });
+    }
+
+    fn roster_for(&self, member: &Subject) -> Roster {
+        let mut roster = self.roster.borrow().clone();
+        if member.role == Role::Broker {
+            let own = member.node.as_str();
+            roster.brokers.retain(|broker| broker.node != own);
+        }
+        roster
+    }
+
     fn revocation_list(
         &self,
         caller: &Caller,
@@ -155,8 +195,13 @@ impl CaService {
         if !request.secret.is_empty() && !is_renewable(&authority, member) {
             adopt(&mut authority, member, &request.secret)?;
         }
+        if member.subject.role == Role::Broker {
+            note_address(&mut authority, member)?;
+        }
+        self.publish(&authority);
         Ok(RevocationList {
             serials: authority.revoked_serials(),
+            roster: Some(self.roster_for(&member.subject)),
         })
     }
 
@@ -246,10 +291,13 @@ impl CaService {
             );
             certificates.push(certificate);
         }
+        self.publish(authority);
         let is_broker = requests.iter().any(|(role, _)| *role == Role::Broker);
+        let mut brokers = brokers(authority);
+        brokers.retain(|broker| !is_broker || broker.node != node.as_str());
         Ok(IssuedCertificates {
             certificates,
-            brokers: brokers(authority, is_broker.then_some(node)),
+            brokers,
             ca_host: own_name().map_or_else(|_unusable| String::new(), |name| name.to_string()),
         })
     }
@@ -313,6 +361,21 @@ fn adopt(authority: &mut Authority, member: &PeerIdentity, secret: &[u8]) -> any
         leaf.address = Some(member.address.ip().to_canonical());
     }
     Ok(authority.save()?)
+}
+
+/// Notes that a member calls from another address than before, so that others find it there.
+fn note_address(authority: &mut Authority, member: &PeerIdentity) -> anyhow::Result<()> {
+    let current = member.address.ip().to_canonical();
+    let mut leaves = authority.leaves.iter_mut();
+    let leaf = leaves.find(|leaf| leaf.serial == member.serial);
+    // A certificate without an address was issued by hand, and has to stay recognisable.
+    if let Some(known) = leaf.and_then(|leaf| leaf.address.as_mut())
+        && *known != current
+    {
+        *known = current;
+        authority.save()?;
+    }
+    Ok(())
 }
 
 /// Revokes the valid certificates that a joining host has had in these roles, unless it repeats its request.
@@ -393,12 +456,12 @@ fn check_last(
     Ok(())
 }
 
-/// Returns the addresses of the brokers, except one that calls. New hosts find the other members with them.
-fn brokers(authority: &Authority, caller: Option<&NodeName>) -> Vec<BrokerHost> {
+/// Returns the addresses of the brokers. Hosts find the other members with them.
+fn brokers(authority: &Authority) -> Vec<BrokerHost> {
     // The last certificate has the current address.
     let last: BTreeMap<_, _> = authority
         .usable()
-        .filter(|leaf| leaf.role == Role::Broker && Some(&leaf.node) != caller)
+        .filter(|leaf| leaf.role == Role::Broker)
         .filter_map(|leaf| Some((&leaf.node, leaf.address?)))
         .collect();
     last.into_iter()

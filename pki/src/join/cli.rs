@@ -10,7 +10,7 @@ use clap::{CommandFactory as _, Parser};
 use proto::v1::{CertificateRequest, JoinRequest};
 use runtime::{Clock, hex, process, sha256};
 
-use super::files::{MemberDir, has_no_seeds, write_seeds};
+use super::files::{MemberDir, create_agent_config};
 use super::request::{self, Temporary};
 use super::services;
 use crate::ca::{own_name, roles_of_host};
@@ -89,13 +89,10 @@ async fn join(cli: &Cli, token: &JoinToken, clock: &Clock) -> anyhow::Result<Str
         }
         format!("{node} is already a member with the role {role}\n")
     } else {
-        get_certificates(cli, token, &node, &directories, clock).await?
+        get_certificates(token, &node, &directories, clock).await?
     };
-    if role == Role::Agent && has_no_seeds(&cli.root) {
-        report.push_str(
-            "No broker has joined yet. When one has, write its name into the key seeds of \
-             /etc/x2go/x2gobroker-agentd.toml, and restart x2gobroker-agentd\n",
-        );
+    if role == Role::Agent {
+        create_agent_config(&cli.root)?;
     }
     if cli.root == Path::new("/") && services::has_systemd() {
         let has_new_files = !is_member;
@@ -122,10 +119,8 @@ async fn start_services(role: Role, has_new_files: bool) -> anyhow::Result<Strin
     Ok(report)
 }
 
-/// Gets a certificate for each directory, and writes the addresses of the brokers into the configuration.
-/// Returns a report for the operator.
+/// Gets a certificate for each directory. Returns a report for the operator.
 async fn get_certificates(
-    cli: &Cli,
     token: &JoinToken,
     node: &NodeName,
     directories: &[MemberDir],
@@ -158,17 +153,14 @@ async fn get_certificates(
     );
     let address = request::with_name(&token.address, &issued.ca_host).await;
     for ((dir, certificate), key) in directories.iter().zip(&issued.certificates).zip(&keys) {
+        dir.set_brokers(&issued.brokers, &token.address).await?;
         dir.write(certificate, key)?;
         dir.set_ca(&address)?;
     }
     let role = token.role;
     let mut report = format!("{node} joined the farm {farm} with the role {role}\n");
-    let changed_file = write_seeds(&cli.root, role, &issued.brokers, token)?;
-    if let Some(path) = changed_file
-        && !issued.brokers.is_empty()
-    {
-        let path = path.display();
-        report += &format!("Wrote the addresses of the brokers to {path}\n");
+    if issued.brokers.is_empty() && [Role::Agent, Role::Operator].contains(&role) {
+        report += "The farm has no broker yet. This host learns of each one that joins.\n";
     }
     Ok(report)
 }

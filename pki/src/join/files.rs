@@ -1,9 +1,8 @@
-//! The files of a joined host: certificates, and seeds in the configuration.
+//! The files of a joined host: certificates, the addresses of the CA and the brokers, and the configuration of an agent.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -13,11 +12,11 @@ use rcgen::KeyPair;
 use runtime::Clock;
 use runtime::files::{self, FileError, PUBLIC};
 
-use super::seeds;
 use crate::ca::{next_key, write_member};
 use crate::identity::{Identity, load_identity_as_root};
 use crate::join_token::{JoinToken, parse_address, root_hash};
 use crate::name::{NodeName, Role};
+use crate::roster::store_listed;
 use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR};
 
 /// The directory with the certificate of a role on this host.
@@ -89,6 +88,15 @@ impl MemberDir {
         write_member(&self.path, issued, key)
     }
 
+    /// Stores the brokers that the CA service at `ca` has listed.
+    pub(super) async fn set_brokers(
+        &self,
+        brokers: &[BrokerHost],
+        ca: &str,
+    ) -> Result<(), FileError> {
+        store_listed(&self.path, brokers, ca).await
+    }
+
     /// Returns the name or address of the CA host that is stored. Empty if there is none.
     pub(super) fn ca_host(&self) -> String {
         let stored = files::read_text(&self.path.join(CA_ADDRESS)).unwrap_or_default();
@@ -120,96 +128,21 @@ fn owner_of(role: Role) -> anyhow::Result<(u32, u32)> {
     Ok((user.uid.as_raw(), user.gid.as_raw()))
 }
 
-/// Adds the brokers to the configuration of this role, if that has none. Returns the changed file. An
-/// agent needs the file even if there is no broker yet.
-pub(super) fn write_seeds(
-    root: &Path,
-    role: Role,
-    brokers: &[BrokerHost],
-    token: &JoinToken,
-) -> Result<Option<PathBuf>, FileError> {
-    let path = root.join(match role {
-        Role::Agent => "etc/x2go/x2gobroker-agentd.toml",
-        // x2gobrokerctl reads it, too.
-        Role::Broker | Role::Operator => "etc/x2go/x2gobroker.conf",
-        Role::Gateway | Role::Auth | Role::Ca => return Ok(None),
-    });
-    // Replaces the file behind a link, not the link: the new file would get the link's group instead of the
-    // file's, and the broker could not read it.
-    let path = path.canonicalize().unwrap_or(path);
-    let hosts: Vec<String> = brokers
-        .iter()
-        .map(|broker| host_of(broker, token))
-        .collect();
-    if hosts.is_empty() && role != Role::Agent {
-        return Ok(None);
+/// Creates the configuration of an agent, which does not start without one, unless it exists.
+pub(super) fn create_agent_config(root: &Path) -> Result<(), FileError> {
+    let path = root.join("etc/x2go/x2gobroker-agentd.toml");
+    if path.symlink_metadata().is_ok() {
+        return Ok(());
     }
-    let old = if files::exists(&path)? {
-        files::read(&path, |_| Ok(()))?.to_vec()
-    } else {
-        Vec::new()
-    };
-    let new = match role {
-        // Rust's debug format of these texts is a list in TOML.
-        Role::Agent => seeds::add(old, "", &format!("{hosts:?}")),
-        _ => seeds::add(old, "mesh", &hosts.join(", ")),
-    };
-    let Some(new) = new else {
-        return Ok(None);
-    };
-    let mode = fs::metadata(&path).map_or(PUBLIC, |old| old.mode() & 0o7777);
-    files::write_file(&path, new, mode)?;
-    Ok(Some(path))
-}
-
-/// Returns the name of a broker if this host can resolve it, else its address.
-fn host_of(broker: &BrokerHost, token: &JoinToken) -> String {
-    let Ok(address) = broker.address.parse::<IpAddr>() else {
-        // The broker is on the CA host, whose address is in the token.
-        let (host, _port) = token.address.rsplit_once(':').unwrap_or_default();
-        return host.trim_matches(['[', ']']).to_owned();
-    };
-    let resolved = (broker.node.as_str(), 0).to_socket_addrs();
-    if resolved.is_ok_and(|mut addresses| addresses.any(|found| found.ip() == address)) {
-        broker.node.clone()
-    } else {
-        address.to_string()
-    }
-}
-
-/// Returns whether the configuration of an agent names no broker.
-pub(super) fn has_no_seeds(root: &Path) -> bool {
-    let file = fs::read(root.join("etc/x2go/x2gobroker-agentd.toml")).unwrap_or_default();
-    // Seeds can only be added where there are none.
-    seeds::add(file, "", "").is_some()
+    files::write_file(&path, "# See x2gobroker-agentd.toml(5).\n", PUBLIC)
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::{PermissionsExt as _, symlink};
+    use std::os::unix::fs::PermissionsExt as _;
 
-    use super::{
-        BrokerHost, DEFAULT_NODE_DIR, JoinToken, MemberDir, Role, has_no_seeds, write_seeds,
-    };
-
-    #[test]
-    fn seeds_are_written_to_the_file_behind_a_link() {
-        let here = tempfile::tempdir().unwrap();
-        let folder = here.path().join("etc/x2go");
-        let file = here.path().join("site.conf");
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(&file, "").unwrap();
-        symlink(&file, folder.join("x2gobroker.conf")).unwrap();
-        let token = JoinToken {
-            role: Role::Broker,
-            address: "ca:7467".to_owned(),
-            root: [0; 32],
-            secret: [0; 16],
-        };
-        write_seeds(here.path(), Role::Broker, &[BrokerHost::default()], &token).unwrap();
-        assert_eq!(fs::read_to_string(file).unwrap(), "\n[mesh]\nseeds = ca\n");
-    }
+    use super::{DEFAULT_NODE_DIR, MemberDir, Role, create_agent_config};
 
     #[test]
     fn services_reach_their_files_below_a_directory_that_a_umask_has_closed() {
@@ -236,13 +169,14 @@ mod tests {
     }
 
     #[test]
-    fn agent_that_joins_before_the_brokers_gets_its_configuration() {
+    fn agent_gets_a_configuration_only_if_it_has_none() {
         let here = tempfile::tempdir().unwrap();
         MemberDir::create(here.path(), Role::Agent).unwrap();
-        let token = format!("agent@ca:7467/{}/{}", "0".repeat(64), "0".repeat(32));
-        write_seeds(here.path(), Role::Agent, &[], &token.parse().unwrap()).unwrap();
         let file = here.path().join("etc/x2go/x2gobroker-agentd.toml");
-        assert_eq!(fs::read_to_string(file).unwrap(), "seeds = []\n");
-        assert!(has_no_seeds(here.path()));
+        create_agent_config(here.path()).unwrap();
+        assert!(file.exists());
+        fs::write(&file, "max_sessions = 3\n").unwrap();
+        create_agent_config(here.path()).unwrap();
+        assert_eq!(fs::read_to_string(file).unwrap(), "max_sessions = 3\n");
     }
 }

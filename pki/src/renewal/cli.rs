@@ -20,8 +20,8 @@ use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR};
 /// Renew this host's farm certificates.
 ///
 /// This service renews the host's certificates before they expire, with a new key each time, and
-/// fetches the certificate revocation list from the CA service. The other services load the new
-/// files without a restart. A certificate that expired while the host was shut down can still be
+/// fetches the certificate revocation list and the addresses of the brokers from the CA service. The
+/// other services load the new files without a restart. A certificate that expired while the host was shut down can still be
 /// renewed for 90 days after its expiry.
 ///
 /// x2gobroker-join starts this service. Certificates that were copied to the host manually are not

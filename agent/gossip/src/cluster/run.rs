@@ -78,18 +78,12 @@ pub(super) async fn run(
     let config = chitchat_config(&shared.config, generation, address);
     // Starts without values. The first round adds our advert.
     let chitchat = chitchat::spawn_chitchat(config, Vec::new(), &tap).await?;
-    // In a cell of agents, a replica calls the replicas that it has found in its own cell.
-    let seeds: &[String] = if shared.is_guest() {
-        &[]
-    } else {
-        &shared.config.seeds
-    };
     let shows_previous = !shared.members.borrow().is_empty();
     let mut run = Run {
         address,
         relocation: Relocation::new(shows_previous),
         chitchat,
-        seeds: Seeds::new(seeds),
+        seeds: Seeds::default(),
         contacts,
         duplicates: DuplicateLog::default(),
         seen: Vec::new(),
@@ -99,6 +93,7 @@ pub(super) async fn run(
         shows_previous,
         shared,
     };
+    run.update_seeds();
     let result = run.gossip_until(&stop).await;
     run.close().await;
     result
@@ -150,7 +145,7 @@ impl Run {
         }
         self.publish_members().await;
         let lookup_rounds = if self.is_alone { 5 } else { 60 };
-        if self.n_rounds.is_multiple_of(lookup_rounds) {
+        if self.update_seeds() || self.n_rounds.is_multiple_of(lookup_rounds) {
             self.seeds.look_up();
         }
         self.n_rounds = self.n_rounds.saturating_add(1);
@@ -158,6 +153,12 @@ impl Run {
         self.share_replicas();
         self.call_contacts();
         Ok(())
+    }
+
+    /// Returns whether there is a new seed.
+    fn update_seeds(&mut self) -> bool {
+        // In a cell of agents, a replica calls the replicas that it has found in its own cell.
+        !self.shared.is_guest() && self.seeds.set(&self.shared.config.brokers.borrow().seeds)
     }
 
     fn check_address(&mut self) {
@@ -267,6 +268,9 @@ impl Run {
 
     fn replicas_and_seeds(&self) -> BTreeSet<SocketAddr> {
         let mut addresses = self.live_replicas();
+        if addresses.is_empty() {
+            addresses.extend(&self.shared.config.brokers.borrow().seen);
+        }
         addresses.extend(self.seeds.addresses());
         // This member can be a seed, too.
         addresses.remove(&self.address);

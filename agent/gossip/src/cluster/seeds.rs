@@ -1,4 +1,4 @@
-//! The seeds: replicas in the configuration, through which a new member finds the others. Their names are
+//! The seeds: the brokers through which a new member finds the others. Their names are
 //! resolved periodically. After a failure, the last known addresses stay in use.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The seeds with their last known addresses, and the running lookups.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Seeds {
     addresses: BTreeMap<String, Vec<SocketAddr>>,
     failing: BTreeSet<String>,
@@ -18,21 +18,19 @@ pub(super) struct Seeds {
 }
 
 impl Seeds {
-    pub(super) fn new(seeds: &[String]) -> Self {
-        let mut addresses = BTreeMap::new();
+    /// Replaces the seeds, but keeps what is known about them. Returns whether there is a new one.
+    pub(super) fn set(&mut self, seeds: &[String]) -> bool {
+        self.addresses.retain(|seed, _| seeds.contains(seed));
+        self.failing.retain(|seed| seeds.contains(seed));
+        let n_before = self.addresses.len();
         for seed in seeds {
-            // A seed with an IP address needs no lookup.
-            let known = match seed.parse::<SocketAddr>() {
-                Ok(address) => vec![address],
-                Err(_) => Vec::new(),
-            };
-            addresses.insert(seed.clone(), known);
+            if !self.addresses.contains_key(seed) {
+                // A seed with an IP address needs no lookup.
+                let known = Vec::from_iter(seed.parse::<SocketAddr>());
+                self.addresses.insert(seed.clone(), known);
+            }
         }
-        Self {
-            addresses,
-            failing: BTreeSet::new(),
-            lookups: JoinSet::new(),
-        }
+        self.addresses.len() > n_before
     }
 
     /// Starts to resolve all names, unless previous lookups are still running.
@@ -77,6 +75,9 @@ impl Seeds {
     }
 
     fn record(&mut self, seed: String, found: io::Result<Vec<SocketAddr>>) {
+        if !self.addresses.contains_key(&seed) {
+            return;
+        }
         match found {
             Ok(addresses) => {
                 if self.failing.remove(&seed) {
@@ -116,7 +117,8 @@ mod tests {
     #[tokio::test]
     async fn failing_seed_keeps_its_addresses() {
         let address: SocketAddr = "192.0.2.1:7403".parse().unwrap();
-        let mut seeds = Seeds::new(&["localhost:7403".to_owned(), address.to_string()]);
+        let mut seeds = Seeds::default();
+        seeds.set(&["localhost:7403".to_owned(), address.to_string()]);
         assert_eq!(seeds.addresses(), BTreeSet::from([address]));
         seeds.look_up();
         seeds.lookup_finished().await;

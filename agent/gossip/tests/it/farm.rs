@@ -163,7 +163,11 @@ impl Farm {
             generation: Generation(generation),
             advertise: address,
             wildcard: None,
-            seeds: seeds.to_vec(),
+            brokers: watch::channel(gossip::KnownBrokers {
+                seeds: seeds.to_vec(),
+                ..Default::default()
+            })
+            .1,
             settings: self.settings.clone(),
         };
         if self.is_over_tls {

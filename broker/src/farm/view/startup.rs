@@ -108,7 +108,7 @@ impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |nodes: &[NodeId]| first_names(nodes.iter().map(NodeId::as_str));
         match self {
-            Self::Members => f.write_str("no other member has answered; check [mesh] seeds"),
+            Self::Members => f.write_str("no other member has answered"),
             Self::Silent(nodes) if nodes.is_empty() => f.write_str("no X2Go server is known"),
             Self::Silent(nodes) => write!(f, "no heartbeat yet from {}", list(nodes)),
             Self::Sessions(nodes) => write!(f, "the sessions of {} are unknown", list(nodes)),

@@ -11,7 +11,7 @@ use rcgen::KeyPair;
 use runtime::{Clock, DAY, LogLimit};
 use rustls_pki_types::UnixTime;
 use tempfile::TempDir;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use super::{CaService, Caller, MAX_LEAVES};
 use crate::ca::{
@@ -58,6 +58,7 @@ fn service_by_hand() -> (TempDir, CaService, Issued) {
         leaf_validity: Duration::from_secs(3600),
         refusals: Arc::new(LogLimit::new(Duration::ZERO)),
         calls: Arc::new(Semaphore::new(1)),
+        roster: watch::Sender::default(),
         dir,
         clock,
     };

@@ -1,0 +1,160 @@
+//! The brokers that a host knows without any setting: those that the CA lists, and those that the host has seen.
+//!
+//! Both files are only hints. A connection still checks the certificate at the other end.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use proto::v1::BrokerHost;
+use runtime::files::{self, FileError, PUBLIC};
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+
+/// A broker that the CA lists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedBroker {
+    /// Its name if that leads to its address on this host, so that the address can change. Otherwise, the address.
+    host: String,
+    /// The address from which it calls the CA.
+    pub address: IpAddr,
+}
+
+impl ListedBroker {
+    /// Returns `HOST:PORT`, with the default port of brokers. The CA knows no other.
+    pub fn seed(&self) -> String {
+        match self.host.parse() {
+            Ok(address) => SocketAddr::new(address, BROKER_PORT).to_string(),
+            Err(_) => format!("{}:{BROKER_PORT}", self.host),
+        }
+    }
+
+    /// `ca` is the `HOST:PORT` at which this host reaches the CA service.
+    async fn new(broker: &BrokerHost, ca: &str) -> Option<Self> {
+        let address = match broker.address.parse() {
+            Ok(address) => address,
+            // The broker is on the CA host.
+            Err(_) => lookup_host(ca).await.ok()?.min()?.ip(),
+        };
+        let found = timeout(LOOKUP_LIMIT, lookup_host((broker.node.as_str(), 0))).await;
+        let mut found = found.into_iter().flatten().flatten();
+        let is_named = found.any(|found| found.ip() == address);
+        let host = if is_named {
+            broker.node.clone()
+        } else {
+            address.to_string()
+        };
+        Some(Self { host, address })
+    }
+}
+
+/// Returns the brokers that the CA has last listed for the member with this certificate directory.
+pub fn listed_brokers(identity: &Path) -> Vec<ListedBroker> {
+    let parse = |line: &str| {
+        let mut words = line.split_whitespace();
+        Some(ListedBroker {
+            host: words.next()?.to_owned(),
+            address: words.next()?.parse().ok()?,
+        })
+    };
+    let text = files::read_optional(&identity.join(LISTED)).unwrap_or_default();
+    text.lines().filter_map(parse).take(MAX_BROKERS).collect()
+}
+
+/// Stores the brokers in an answer of the CA service at `ca`.
+pub(crate) async fn store_listed(
+    identity: &Path,
+    brokers: &[BrokerHost],
+    ca: &str,
+) -> Result<(), FileError> {
+    let mut text = String::new();
+    for broker in brokers.iter().take(MAX_BROKERS) {
+        if let Some(ListedBroker { host, address }) = ListedBroker::new(broker, ca).await {
+            text += &format!("{host} {address}\n");
+        }
+    }
+    replace(&identity.join(LISTED), &text)
+}
+
+/// Returns the addresses at which brokers were seen, the most recent ones first.
+pub fn seen_brokers(directory: &Path) -> Vec<SocketAddr> {
+    let text = files::read_optional(&directory.join(SEEN)).unwrap_or_default();
+    let addresses = text.lines().filter_map(|line| line.parse().ok());
+    addresses.take(MAX_BROKERS).collect()
+}
+
+/// Adds the addresses of live brokers. These displace the ones that were seen longest ago.
+pub fn note_seen_brokers(directory: &Path, live: &[SocketAddr]) -> Result<(), FileError> {
+    let mut earlier = seen_brokers(directory);
+    earlier.retain(|address| !live.contains(address));
+    let all = live.iter().chain(&earlier).take(MAX_BROKERS);
+    let text: String = all.map(|address| format!("{address}\n")).collect();
+    replace(&directory.join(SEEN), &text)
+}
+
+/// Writes a file only if it changes.
+fn replace(path: &Path, text: &str) -> Result<(), FileError> {
+    if files::read_optional(path).is_ok_and(|stored| stored == text) {
+        return Ok(());
+    }
+    files::write_file(path, text, PUBLIC)
+}
+
+/// A line `HOST ADDRESS` for each broker.
+const LISTED: &str = "brokers";
+/// A line `ADDRESS:PORT` for each broker.
+const SEEN: &str = "brokers-seen";
+/// The next revocation waits for these lookups.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
+const BROKER_PORT: u16 = 7465;
+/// Farms have fewer.
+const MAX_BROKERS: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use proto::v1::BrokerHost;
+
+    use super::{
+        ListedBroker, MAX_BROKERS, listed_brokers, note_seen_brokers, seen_brokers, store_listed,
+    };
+
+    #[tokio::test]
+    async fn broker_is_listed_by_name_only_if_that_leads_to_it() {
+        let here = tempfile::tempdir().unwrap();
+        let brokers = [
+            ("localhost", "127.0.0.1"),
+            ("localhost", "192.0.2.1"),
+            ("localhost", "2001:db8::1"),
+            ("localhost", ""),
+        ];
+        let brokers = brokers.map(|(node, address)| BrokerHost {
+            node: node.to_owned(),
+            address: address.to_owned(),
+        });
+        store_listed(here.path(), &brokers, "192.0.2.9:7467")
+            .await
+            .unwrap();
+        let seeds = Vec::from_iter(listed_brokers(here.path()).iter().map(ListedBroker::seed));
+        let expected = [
+            "localhost:7465",
+            "192.0.2.1:7465",
+            "[2001:db8::1]:7465",
+            "192.0.2.9:7465",
+        ];
+        assert_eq!(seeds, expected);
+    }
+
+    #[test]
+    fn broker_that_was_seen_longest_ago_is_forgotten_first() {
+        let here = tempfile::tempdir().unwrap();
+        let broker = |port: usize| SocketAddr::from(([10, 0, 0, 1], port.try_into().unwrap()));
+        for port in 1..=MAX_BROKERS {
+            note_seen_brokers(here.path(), &[broker(0), broker(port)]).unwrap();
+        }
+        note_seen_brokers(here.path(), &[]).unwrap();
+        let expected = [0].into_iter().chain((2..=MAX_BROKERS).rev()).map(broker);
+        assert_eq!(seen_brokers(here.path()), Vec::from_iter(expected));
+    }
+}
