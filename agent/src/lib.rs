@@ -29,6 +29,7 @@ pub mod expiry;
 pub mod host;
 pub mod inventory;
 pub mod keys;
+mod leave;
 pub mod notices;
 pub mod operations;
 mod queue;

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status};
 
-use crate::access::authorise::{Rpc, authorise};
+use crate::access::authorise::{Rpc, authorise, authorise_with_own};
 use crate::access::login_proof::LoginProofs;
 use crate::inventory::{self, Inventory, Refusal, Verdict};
 use crate::keys::Keys;
@@ -208,7 +208,7 @@ impl AgentService {
         &self,
         request: &Request<v1::StatusRequest>,
     ) -> Result<v1::StatusResponse, ServiceError> {
-        authorise(request.extensions(), Rpc::Status)?;
+        authorise_with_own(request.extensions(), Rpc::Status, &self.node)?;
         // Operators expect to see the effect of changes they just made.
         self.inventory.refresh().await;
         let snapshot = self.inventory.snapshot();

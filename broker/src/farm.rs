@@ -2,6 +2,7 @@
 //! their agents and to the other brokers.
 
 pub mod agents;
+pub(crate) mod departed;
 pub(crate) mod ended_logins;
 pub mod failed_starts;
 pub mod history;

@@ -40,7 +40,7 @@ pub(crate) use member_files::{next_key, write_member};
 pub(crate) use rotation::rotate;
 pub(crate) use serve::{ServeOptions, serve};
 pub use this_host::has_own_ca;
-pub(crate) use tokens::{TokenRequest, create_token, roles_of_host};
+pub(crate) use tokens::{StoredToken, TokenRequest, create_token, roles_of_host};
 
 /// Returns the last valid certificate of each member and role.
 pub(crate) fn members(dir: &Path, clock: &Clock) -> Result<Vec<IssuedLeaf>> {
@@ -87,17 +87,24 @@ pub fn init_ca(dir: &Path, farm: &FarmName, clock: &Clock) -> Result<()> {
     write_ca(dir, farm, clock.now())
 }
 
+/// What the revocation of a host has made invalid.
+#[derive(Debug)]
+pub(crate) struct Revoked {
+    pub(crate) leaves: Vec<IssuedLeaf>,
+    pub(crate) tokens: Vec<StoredToken>,
+}
+
 /// Revokes all certificates of a host, and removes the tokens that it could use. Its next certificates,
 /// after it has joined again, are valid.
 ///
-/// Returns the revoked certificates in the list. If there are none, the name is probably wrong, and the call
+/// If the list has no certificate of the host, the name is probably wrong, and the call
 /// fails. With `may_be_unknown`, it succeeds: the list of a restored CA can lack all certificates of a host.
 pub(crate) fn revoke(
     dir: &Path,
     node: &NodeName,
     may_be_unknown: bool,
     clock: &Clock,
-) -> Result<Vec<IssuedLeaf>> {
+) -> Result<Revoked> {
     let mut authority = Authority::open(dir, clock.now())?;
     let mut revoked = Vec::new();
     for leaf in &mut authority.leaves {
@@ -125,6 +132,9 @@ pub(crate) fn revoke(
     // If the tokens can't be removed, the certificates are revoked nevertheless.
     let removed = tokens::remove_for(&authority, node);
     authority.save()?;
-    removed.context("the certificates were revoked, but the tokens can't be removed")?;
-    Ok(revoked)
+    Ok(Revoked {
+        leaves: revoked,
+        tokens: removed
+            .context("the certificates were revoked, but the tokens can't be removed")?,
+    })
 }

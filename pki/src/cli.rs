@@ -82,11 +82,12 @@ enum Command {
     ///
     /// Members that can reach the CA service reject the revoked certificates within 10 seconds and
     /// close existing connections. Hosts with manually installed certificates receive no
-    /// revocations. All join tokens that the host could use are deleted too; create a new token to
-    /// let the host rejoin.
+    /// revocations. All join tokens that the host could use are deleted and listed, even if the host
+    /// has left the farm; create a new token to let the host rejoin.
     ///
-    /// Always revoke the certificates of a retired host. Otherwise its key can be used to rejoin
-    /// the farm for up to 90 days after the certificate expires.
+    /// Revoke the certificates of a retired host, unless it has given them up with `x2gobroker-agentd
+    /// --leave`. Otherwise its key can be used to rejoin the farm for up to 90 days after the
+    /// certificate expires.
     Revoke {
         /// Host name of the member.
         #[arg(value_name = "NAME", value_parser = NodeName::parse)]
@@ -124,6 +125,10 @@ struct TokenArgs {
     #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "node",
           value_parser = clap::value_parser!(u16).range(1..))]
     uses: u16,
+    /// With --any-node, also allow the names of X2Go servers that have left the farm with
+    /// `x2gobroker-agentd --leave`. Use this for the token in a server image.
+    #[arg(long, conflicts_with = "node")]
+    reuse_names: bool,
     /// Token lifetime: a number followed by s, m, h or d.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]
     valid: Duration,
@@ -171,6 +176,10 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             report::init(&farm, &dir)
         }
         Command::Token(arguments) => {
+            ensure!(
+                !arguments.reuse_names || arguments.role == Role::Agent,
+                "--reuse-names is for X2Go servers, since no other host can leave the farm"
+            );
             let address = match arguments.address {
                 Some(address) => address,
                 None => with_port(&own_address().context(NO_ADDRESS)?.to_string()),
@@ -178,6 +187,7 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             let request = TokenRequest {
                 role: arguments.role,
                 node: arguments.hosts.node,
+                reuses_names: arguments.reuse_names,
                 uses: arguments.uses,
                 validity: arguments.valid,
                 address,

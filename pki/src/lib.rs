@@ -58,7 +58,7 @@ pub use identity::{
     load_identity_as_root, open_member,
 };
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
-pub use roster::{ListedBroker, listed_brokers, note_seen_brokers, seen_brokers};
+pub use roster::{ListedBroker, departed_servers, listed_brokers, note_seen_brokers, seen_brokers};
 pub use signature::{
     SIGNATURE_BYTES, SignStatementError, Signers, TrustedLeaf, VerifyStatementError,
 };

@@ -2,13 +2,14 @@
 
 pub mod cli;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use proto::v1::certificate_authority_client::CertificateAuthorityClient;
 use proto::v1::{
-    IssuedCertificate, IssuedCertificates, RenewRequest, RevocationList, WatchRevocationsRequest,
+    IssuedCertificate, IssuedCertificates, LeaveRequest, RenewRequest, RevocationList,
+    WatchRevocationsRequest,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -28,11 +29,11 @@ use crate::join_token::{parse_address, root_hash};
 use crate::name::Role;
 use crate::renewal_schedule::{CHECK_INTERVAL, renewal_time, retry_interval};
 use crate::revocation::Revocations;
-use crate::roster::store_listed;
+use crate::roster::{store_departed, store_listed};
 use crate::signature::RENEWAL;
-use crate::store::{CA_ADDRESS, RENEWAL_PROBLEM};
+use crate::store::{CA_ADDRESS, LEAF_CERTIFICATE, LEAF_KEY, RENEWAL_PROBLEM};
 use crate::tls::{Expect, connect_pinned, mesh_connect};
-use runtime::files::{self, PUBLIC};
+use runtime::files::{self, PUBLIC, cannot};
 use runtime::{Clock, rfc3339};
 
 /// A directory with the certificate of a service on this host.
@@ -43,6 +44,42 @@ struct Member {
 }
 
 type CaClient = CertificateAuthorityClient<Channel>;
+
+/// Fails unless the member with this certificate directory reaches its CA service.
+pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
+    connect_member(dir, clock).await.map(drop)
+}
+
+/// Has the certificate in a directory revoked, and removes it. The agent with this certificate leaves its farm.
+pub async fn give_up_certificate(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
+    let mut request = tonic::Request::new(LeaveRequest {});
+    request.set_timeout(CALL_LIMIT);
+    match connect_member(dir, clock).await?.leave(request).await {
+        Err(status) if status.code() == tonic::Code::Unimplemented => {
+            bail!("the CA service is too old for this; update x2gobroker-ca")
+        }
+        answer => answer.map_err(call_error)?,
+    };
+    // The address first, so that x2gobroker-renew does not look after this directory again.
+    for name in [CA_ADDRESS, LEAF_KEY, LEAF_CERTIFICATE] {
+        let path = dir.join(name);
+        std::fs::remove_file(&path).map_err(cannot("remove", &path))?;
+    }
+    Ok(())
+}
+
+async fn connect_member(dir: &Path, clock: &Clock) -> anyhow::Result<CaClient> {
+    ensure!(
+        files::exists(&dir.join(CA_ADDRESS))?,
+        "the certificate of this host was copied by hand, so the host knows no CA service; revoke it with \
+         x2gobroker-ca revoke"
+    );
+    let member = Member {
+        dir: dir.to_owned(),
+        clock: clock.clone(),
+    };
+    member.connect(load_identity_as_root(dir, clock)?).await
+}
 
 impl Member {
     /// Keeps the files of the member up to date. `is_current` is true while the CA service sends changes
@@ -220,6 +257,7 @@ impl Member {
                 stored = revocations;
             }
             if let Some(roster) = roster.filter(|roster| stored_roster.as_ref() != Some(roster)) {
+                store_departed(&self.dir, &roster.departed)?;
                 store_listed(&self.dir, &roster.brokers, &self.ca_address()?).await?;
                 stored_roster = Some(roster);
             }

@@ -1,7 +1,9 @@
-//! The brokers that a host knows without any setting: those that the CA lists, and those that the host has seen.
+//! What a host knows about other hosts without any setting: the brokers that the CA lists, the brokers that the host
+//! has seen, and the servers that have left the farm.
 //!
-//! Both files are only hints. A connection still checks the certificate at the other end.
+//! These files are only hints. A connection still checks the certificate at the other end.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -92,6 +94,17 @@ pub fn note_seen_brokers(directory: &Path, live: &[SocketAddr]) -> Result<(), Fi
     replace(&directory.join(SEEN), &text)
 }
 
+/// Returns the X2Go servers that have lately left the farm. The CA tells only brokers.
+pub fn departed_servers(identity: &Path) -> BTreeSet<String> {
+    let text = files::read_optional(&identity.join(DEPARTED)).unwrap_or_default();
+    text.lines().map(str::to_owned).collect()
+}
+
+pub(crate) fn store_departed(identity: &Path, servers: &[String]) -> Result<(), FileError> {
+    let text: String = servers.iter().map(|node| format!("{node}\n")).collect();
+    replace(&identity.join(DEPARTED), &text)
+}
+
 /// Writes a file only if it changes.
 fn replace(path: &Path, text: &str) -> Result<(), FileError> {
     if files::read_optional(path).is_ok_and(|stored| stored == text) {
@@ -104,6 +117,8 @@ fn replace(path: &Path, text: &str) -> Result<(), FileError> {
 const LISTED: &str = "brokers";
 /// A line `ADDRESS:PORT` for each broker.
 const SEEN: &str = "brokers-seen";
+/// A line with the name of each server.
+const DEPARTED: &str = "departed";
 /// The next revocation waits for these lookups.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
 const BROKER_PORT: u16 = 7465;

@@ -135,6 +135,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "service/farm_sessions",
             "screen",
             "check",
+            "leave",
             "app",
             "cli",
             "cli/authorized_keys",

@@ -1,8 +1,9 @@
 //! Access control for the gRPC interface.
 //!
-//! Each handler calls [`authorise`] first. Only the role in the caller's certificate counts.
+//! Each handler calls [`authorise`] first. Only the caller's certificate counts.
 
 use pki::{PeerIdentity, Role, Subject};
+use proto::NodeId;
 
 /// A method of the agent's gRPC service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +50,20 @@ pub fn authorise(extensions: &tonic::Extensions, rpc: Rpc) -> Result<Subject, De
     Ok(caller.clone())
 }
 
+/// Like [`authorise`], but also admits the certificate of this agent, which root uses to leave the farm.
+pub fn authorise_with_own(
+    extensions: &tonic::Extensions,
+    rpc: Rpc,
+    own: &NodeId,
+) -> Result<Subject, Denied> {
+    match extensions.get::<PeerIdentity>().map(|peer| &peer.subject) {
+        Some(caller) if caller.role == Role::Agent && caller.node.as_str() == own.as_str() => {
+            Ok(caller.clone())
+        }
+        _ => authorise(extensions, rpc),
+    }
+}
+
 /// Access rules as documented in `agent.proto`.
 fn is_allowed(role: Role, rpc: Rpc) -> bool {
     let allowed: &[Role] = match rpc {
@@ -79,7 +94,7 @@ mod tests {
     use pki::{FarmName, NodeName, PeerIdentity, Role, Subject};
     use runtime::UnixTime;
 
-    use super::{Denied, Rpc, authorise};
+    use super::{Denied, NodeId, Rpc, authorise, authorise_with_own};
 
     fn extensions(role: Role) -> tonic::Extensions {
         let mut extensions = tonic::Extensions::new();
@@ -95,6 +110,20 @@ mod tests {
             address: "10.0.0.1:1".parse().unwrap(),
         });
         extensions
+    }
+
+    #[test]
+    fn own_certificate_is_that_of_the_agent_with_the_same_name() {
+        for (role, own, is_admitted) in [
+            (Role::Agent, "b1", true),
+            (Role::Agent, "b1.example.org", false),
+            (Role::Agent, "b2", false),
+            (Role::Gateway, "b1", false),
+        ] {
+            let own = NodeId::parse(own).unwrap();
+            let answer = authorise_with_own(&extensions(role), Rpc::SetDrain, &own);
+            assert_eq!(answer.is_ok(), is_admitted, "{role} {own}");
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::app::App;
 use crate::check::{self, Server};
 use crate::config::{Config, ConfigError, HostDefaults, RawConfig};
 use crate::keys::sshd_settings;
+use crate::leave::leave;
 use crate::shim_client::{self, ShimClient};
 
 /// X2Go session broker agent.
@@ -57,6 +58,15 @@ pub struct Cli {
     /// x2gobroker-sshd-settings.service whenever the settings change.
     #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
     follow_sshd: bool,
+    /// Take this server out of the farm, and exit: drain it, wait until it has no running or
+    /// suspended session, have its certificate revoked, and disable the agent. Brokers then forget the
+    /// server. Join tokens stay valid. If the command is interrupted, the server stays drained.
+    #[arg(long, conflicts_with_all = ["check", "set_up_sshd", "follow_sshd", "show_config", "run_task"])]
+    leave: bool,
+    /// With --leave, warn the users, and terminate the sessions that remain after this time, such
+    /// as 90s, 30m or 2h [default: wait for all sessions].
+    #[arg(long, value_name = "DURATION", requires = "leave", value_parser = duration)]
+    deadline: Option<Duration>,
     /// Print the effective configuration, including defaults that do not depend on the host, and
     /// exit.
     #[arg(long, conflicts_with = "check")]
@@ -94,6 +104,10 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
         let (raw, _warnings) = RawConfig::read(&cli.config)?;
         return process::block_on(sshd_settings::follow(raw.keys));
     }
+    if cli.leave {
+        let (config, _warnings) = read_config(cli)?;
+        return process::block_on(leave(&config, cli.deadline, &Clock::system()));
+    }
     if cli.json {
         print_json(&check(cli).unwrap_or_else(|error| unchecked(&error)))?;
     } else if cli.check {
@@ -108,6 +122,11 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
         })??;
     }
     Ok(String::new())
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    proto::parse_duration(text)
+        .ok_or_else(|| format!("{text:?} is not a duration such as 90s, 30m or 2h"))
 }
 
 /// Returns the configuration and its warnings.

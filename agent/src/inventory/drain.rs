@@ -54,6 +54,11 @@ pub(super) fn store(path: &Path, drain: Option<&Drain>) -> Result<(), FileError>
     }
 }
 
+/// Removes the drain from the state directory of an agent that has stopped. Blocks.
+pub(crate) fn end_stored_drain(state_directory: &Path) -> Result<(), FileError> {
+    store(&state_directory.join(FILE), None)
+}
+
 fn to_text(drain: &Drain) -> String {
     let mut text = format!("{}\n", drain.reason);
     if let Some(Deadline { at, action }) = drain.deadline {
@@ -88,6 +93,9 @@ fn parse(text: &str) -> Option<Drain> {
     }
     Some(Drain { deadline, ..drain })
 }
+
+/// The name of the file in the state directory.
+pub(super) const FILE: &str = "drain";
 
 #[cfg(test)]
 mod tests {

@@ -61,7 +61,7 @@ impl Inventory {
         polls: SyncSender<PollRequest>,
     ) -> Self {
         let clock = Clocks::new(clock);
-        let drain_file = state_directory.join("drain");
+        let drain_file = state_directory.join(drain::FILE);
         let profiles_file = state_directory.join("profiles");
         let saved = profiles::load(&profiles_file);
         let drain = drain::load(&drain_file);

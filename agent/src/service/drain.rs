@@ -9,7 +9,7 @@ use tonic::Request;
 
 use super::AgentService;
 use super::status::ServiceError;
-use crate::access::authorise::{Rpc, authorise};
+use crate::access::authorise::{Rpc, authorise_with_own};
 use crate::access::login_proof::ProofError;
 use crate::host;
 
@@ -18,9 +18,12 @@ impl AgentService {
         &self,
         request: Request<v1::SetDrainRequest>,
     ) -> Result<v1::SetDrainResponse, ServiceError> {
-        let caller = authorise(request.extensions(), Rpc::SetDrain)?;
+        let caller = authorise_with_own(request.extensions(), Rpc::SetDrain, &self.node)?;
         let request = request.into_inner();
-        let operator = self.operator(&caller, request.proof.as_ref()).await?;
+        let operator = match caller.role {
+            Role::Agent => "this server".to_owned(),
+            _ => self.operator(&caller, request.proof.as_ref()).await?,
+        };
         let drain = Drain::from_wire(request)?;
         let deadline = drain.as_ref().and_then(|drain| drain.deadline);
         if let Some(deadline) = deadline {

@@ -24,6 +24,7 @@ use crate::checks::replicas::Replicas;
 use crate::checks::{self, Host, clocks};
 use crate::config::Config;
 use crate::config::load::Origin;
+use crate::farm::departed;
 use crate::farm::ended_logins::tell_agents;
 use crate::farm::failed_starts;
 use crate::farm::history::History;
@@ -88,6 +89,9 @@ impl Builder<'_> {
             let members = self.mesh.members.clone();
             let keeping = remembered.keep(feed.clone(), members, self.parts.stop_token());
             self.parts.add("remembered servers", keeping);
+            let (identity, stop) = (config.identity.clone(), self.parts.stop_token());
+            let forgetting = departed::forget(feed.clone(), identity, self.mesh.round, stop);
+            self.parts.add("departed servers", forgetting);
         }
         let running = farm_view.run(self.parts.stop_token());
         self.parts.add("farm view", running);

@@ -1,6 +1,6 @@
 //! A CA that is open for changes: it signs leaves, and lists them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -91,6 +91,15 @@ impl Authority {
     pub(super) fn usable(&self) -> impl Iterator<Item = &IssuedLeaf> {
         let is_usable = |leaf: &&IssuedLeaf| !leaf.is_revoked && self.now <= leaf.not_after;
         self.leaves.iter().filter(is_usable)
+    }
+
+    /// Returns the last certificates of the X2Go servers that have left the farm, and have not joined again.
+    pub(super) fn departed(&self) -> impl Iterator<Item = &IssuedLeaf> {
+        let is_of_agent =
+            |leaf: &&IssuedLeaf| leaf.role == Role::Agent && !leaf.is_host_revocation();
+        let of_agents = self.leaves.iter().filter(is_of_agent);
+        let last: BTreeMap<_, _> = of_agents.map(|leaf| (&leaf.node, leaf)).collect();
+        last.into_values().filter(|leaf| leaf.has_left)
     }
 
     /// Returns the entries of [`Revocations`], also those from lines that are not understood.
@@ -190,6 +199,7 @@ impl Authority {
             address,
             is_revoked: false,
             is_by_hand: address.is_none() && subject.role != Role::Ca,
+            has_left: false,
             others: Vec::new(),
         };
         // The CA service uses only its last leaf. Its restarts must not fill the list.

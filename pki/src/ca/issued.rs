@@ -1,5 +1,5 @@
 //! The list of issued leaves: a line for each, with serial number, role, node and end. The address of
-//! the host, the words `revoked` and `by-hand`, and words of later versions can follow.
+//! the host, the words `revoked`, `by-hand` and `left`, and words of later versions can follow.
 //!
 //! The list of a CA that was restored from a backup lacks the newest leaves. So the revocation of a host adds
 //! a line of its own, which revokes all leaves that the host has got before.
@@ -27,6 +27,8 @@ pub(crate) struct IssuedLeaf {
     pub(crate) is_revoked: bool,
     /// Whether `x2gobroker-ca issue` created it, and its host has not joined with a token since.
     pub(super) is_by_hand: bool,
+    /// Whether its host has given it up.
+    pub(super) has_left: bool,
     /// Words of later versions.
     pub(super) others: Vec<String>,
 }
@@ -43,6 +45,7 @@ impl IssuedLeaf {
             address: None,
             is_revoked: true,
             is_by_hand: false,
+            has_left: false,
             others: Vec::new(),
         }
     }
@@ -64,6 +67,7 @@ impl Entry for IssuedLeaf {
             address: None,
             is_revoked: false,
             is_by_hand: false,
+            has_left: false,
             others: Vec::new(),
         };
         for word in words {
@@ -74,6 +78,8 @@ impl Entry for IssuedLeaf {
                 leaf.is_revoked = true;
             } else if word == BY_HAND {
                 leaf.is_by_hand = true;
+            } else if word == LEFT {
+                leaf.has_left = true;
             } else {
                 leaf.others.push(word.to_owned());
             }
@@ -96,6 +102,9 @@ impl fmt::Display for IssuedLeaf {
         if self.is_by_hand {
             write!(f, " {BY_HAND}")?;
         }
+        if self.has_left {
+            write!(f, " {LEFT}")?;
+        }
         if self.is_revoked {
             write!(f, " {REVOKED}")?;
         }
@@ -104,6 +113,7 @@ impl fmt::Display for IssuedLeaf {
 }
 
 const BY_HAND: &str = "by-hand";
+const LEFT: &str = "left";
 
 pub(super) const REVOKED: &str = "revoked";
 /// Stands for the serial numbers of all leaves that the revocation of a host applies to.
@@ -122,6 +132,7 @@ mod tests {
             " revoked",
             " fd77::1 revoked",
             " revoked new",
+            " 10.0.0.1 left revoked",
         ] {
             let line = format!("4f agent s1 2026-11-22T07:29:59Z{rest}");
             assert_eq!(IssuedLeaf::parse(&line).unwrap().to_string(), line);

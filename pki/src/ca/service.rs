@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use proto::v1::certificate_authority_server::CertificateAuthority;
 use proto::v1::{
-    BrokerHost, CertificateRequest, IssuedCertificates, JoinRequest, RenewRequest, RevocationList,
-    Roster, WatchRevocationsRequest,
+    BrokerHost, CertificateRequest, IssuedCertificates, JoinRequest, LeaveRequest, LeaveResponse,
+    RenewRequest, RevocationList, Roster, WatchRevocationsRequest,
 };
 use rcgen::PublicKey;
 use runtime::{Clock, LogLimit, after, rfc3339};
@@ -109,6 +109,16 @@ impl CertificateAuthority for CaService {
     ) -> Result<Response<IssuedCertificates>, Status> {
         self.run("renewal", request, Self::issue_next).await
     }
+
+    async fn leave(
+        &self,
+        request: Request<LeaveRequest>,
+    ) -> Result<Response<LeaveResponse>, Status> {
+        self.run("departure", request, |service, caller, _| {
+            service.give_up(caller)
+        })
+        .await
+    }
 }
 
 impl CaService {
@@ -161,12 +171,15 @@ impl CaService {
             // Calls report a CA that can't be opened.
             let _updated_or_not = tokio::task::spawn_blocking(update).await;
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     fn publish(&self, authority: &Authority) {
+        let is_recent = |leaf: &&IssuedLeaf| authority.now <= after(leaf.not_after, ANNOUNCED_FOR);
+        let departed = authority.departed().filter(is_recent);
         let next = Roster {
             brokers: brokers(authority),
+            departed: departed.map(|leaf| leaf.node.to_string()).collect(),
         };
         self.roster.send_if_modified(|roster| {
             let is_new = *roster != next;
@@ -180,6 +193,8 @@ impl CaService {
         if member.role == Role::Broker {
             let own = member.node.as_str();
             roster.brokers.retain(|broker| broker.node != own);
+        } else {
+            roster.departed.clear();
         }
         roster
     }
@@ -252,13 +267,33 @@ impl CaService {
             .leaves
             .iter()
             .filter(|leaf| leaf.role == *role && leaf.node == *node)
-            .filter(|leaf| authority.now <= leaf.not_after)
+            .filter(|leaf| authority.now <= leaf.not_after && !leaf.has_left)
             .count();
         ensure!(
             n_valid < MAX_LEAVES,
             "the caller has {MAX_LEAVES} valid certificates already"
         );
         self.certify(&mut authority, node, &requests, caller.address.ip())
+    }
+
+    /// Revokes the certificates of the agent that calls.
+    fn give_up(&self, caller: &Caller) -> anyhow::Result<LeaveResponse> {
+        let member = caller.member()?;
+        let Subject { role, node, .. } = &member.subject;
+        ensure!(*role == Role::Agent, "only X2Go servers can leave the farm");
+        let mut authority = self.open()?;
+        check_member(&mut authority, member)?;
+        for leaf in &mut authority.leaves {
+            if leaf.role == *role && leaf.node == *node && !leaf.is_host_revocation() {
+                leaf.is_revoked = true;
+                leaf.has_left = true;
+            }
+        }
+        authority.note_revocation(node);
+        authority.save()?;
+        self.publish(&authority);
+        tracing::info!(%node, "a server has left the farm");
+        Ok(LeaveResponse {})
     }
 
     /// Issues a certificate for each requested role and key.
@@ -425,6 +460,7 @@ fn add_missing(
             .filter(|_| member.subject.role != Role::Operator),
         is_revoked,
         is_by_hand: false,
+        has_left: false,
         others: Vec::new(),
     });
     authority.save()?;
@@ -491,6 +527,8 @@ fn parse_key(request: &[u8]) -> anyhow::Result<PublicKey> {
     requested_key(request).context("a certificate request is not usable")
 }
 
+/// Brokers remember a server that is down for a week.
+const ANNOUNCED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 /// A broker host needs two certificates.
 const MAX_REQUESTS: usize = 4;
 /// Valid certificates of a member. Usually there are two; each failed renewal can add one. Without a

@@ -1,8 +1,8 @@
 //! Tokens that allow new hosts to join the farm.
 //!
 //! The CA keeps a line for each: a digest, which does not reveal the secret, the role, the node or `*`,
-//! the number of remaining uses, and the end of its validity. Digests of the requests that have used it
-//! follow.
+//! the number of remaining uses, and the end of its validity. The word `reuse-names` and digests of the
+//! requests that have used it can follow.
 
 use std::fmt;
 use std::path::Path;
@@ -28,6 +28,8 @@ pub(crate) struct TokenRequest {
     pub(crate) role: Role,
     /// The only host that can use the token. None for any host that is not a member yet.
     pub(crate) node: Option<NodeName>,
+    /// Whether any host can take the name of a server that has left the farm.
+    pub(crate) reuses_names: bool,
     /// The number of hosts that can join with it.
     pub(crate) uses: u16,
     /// How long it can be used.
@@ -50,6 +52,7 @@ pub(crate) fn create_token(
         digest: digest(&secret),
         role: request.role,
         node: request.node.clone(),
+        reuses_names: request.reuses_names,
         uses: request.uses,
         // A later end would be useless, and a year after 9999 unreadable.
         end: after(authority.now, request.validity).min(authority.cas.leaf_limit()),
@@ -110,6 +113,9 @@ pub(super) fn redeem(
     ensure!(token.uses > 0, UNUSABLE);
     if token.node.is_none() {
         refuse_member(authority, node, requests)?;
+        if token.role == Role::Agent && !token.reuses_names {
+            refuse_departed(authority, node)?;
+        }
     }
     token.uses -= 1;
     token.used_by.truncate(MAX_REPEATABLE - 1);
@@ -163,6 +169,19 @@ fn refuse_member(
     Ok(())
 }
 
+/// Refuses a host with the name of a server that has left. Session profiles may still send their users to this name.
+fn refuse_departed(authority: &Authority, node: &NodeName) -> anyhow::Result<()> {
+    let mut departed = authority.departed();
+    match departed.find(|leaf| is_same_host(&leaf.node, node)) {
+        Some(leaf) => bail!(
+            "a server named {} has left the farm, and this token can't use its name again; create one with --node \
+             {node}, or with --any-node --reuse-names",
+            leaf.node
+        ),
+        None => Ok(()),
+    }
+}
+
 /// Returns whether two names are equal, or one is the short form of the other. Session profiles can use
 /// both for the same host.
 fn is_same_host(one: &NodeName, other: &NodeName) -> bool {
@@ -186,21 +205,24 @@ pub(crate) fn roles_of_host(role: Role) -> &'static [Role] {
     }
 }
 
-struct StoredToken {
+/// A token as the CA keeps it.
+#[derive(Debug)]
+pub(crate) struct StoredToken {
     /// The digest of the secret.
     digest: String,
-    role: Role,
-    node: Option<NodeName>,
+    pub(crate) role: Role,
+    pub(crate) node: Option<NodeName>,
+    reuses_names: bool,
     /// The number of hosts that can still join with it.
-    uses: u16,
-    end: UnixTime,
+    pub(crate) uses: u16,
+    pub(crate) end: UnixTime,
     /// Digests of the last requests that have used it, the newest first.
     used_by: Vec<String>,
 }
 
 impl Entry for StoredToken {
     fn parse(line: &str) -> Option<Self> {
-        let mut words = line.split_whitespace();
+        let mut words = line.split_whitespace().peekable();
         Some(Self {
             digest: words.next()?.to_owned(),
             role: Role::parse(words.next()?).ok()?,
@@ -210,6 +232,7 @@ impl Entry for StoredToken {
             },
             uses: words.next()?.parse().ok()?,
             end: parse_rfc3339(words.next()?)?,
+            reuses_names: words.next_if_eq(&REUSE_NAMES).is_some(),
             used_by: words.map(str::to_owned).collect(),
         })
     }
@@ -224,6 +247,9 @@ impl fmt::Display for StoredToken {
             "{} {} {node} {} {end}",
             self.digest, self.role, self.uses
         )?;
+        if self.reuses_names {
+            write!(f, " {REUSE_NAMES}")?;
+        }
         self.used_by
             .iter()
             .try_for_each(|request| write!(f, " {request}"))
@@ -243,21 +269,30 @@ fn write(dir: &Path, tokens: &List<StoredToken>) -> Result<(), FileError> {
 }
 
 /// Removes all tokens that `node` could use, also under the short or full form of its name. Only those for a
-/// single other host stay.
-pub(super) fn remove_for(authority: &Authority, node: &NodeName) -> Result<(), FileError> {
-    let mut tokens = read(&authority.dir)?;
-    tokens.entries.retain(|token| match &token.node {
-        Some(only) => !is_same_host(only, node),
-        None => false,
-    });
-    tokens.unclear.clear();
-    write(&authority.dir, &tokens)
+/// single other host stay. Returns the removed tokens with which a host could still have joined.
+pub(super) fn remove_for(
+    authority: &Authority,
+    node: &NodeName,
+) -> Result<Vec<StoredToken>, FileError> {
+    let is_for_other = |token: &StoredToken| {
+        token
+            .node
+            .as_ref()
+            .is_some_and(|only| !is_same_host(only, node))
+    };
+    let tokens = read(&authority.dir)?.entries.into_iter();
+    let (kept, mut removed): (Vec<_>, Vec<_>) = tokens.partition(is_for_other);
+    write_lines(&authority.dir.join(TOKENS), &kept, &[])?;
+    removed.retain(|token| token.uses > 0 && authority.now <= token.end);
+    Ok(removed)
 }
 
 pub(super) const UNUSABLE: &str =
     "the token is unknown, used up or expired; create a new one with x2gobroker-ca token";
 const TOKENS: &str = "tokens";
 const ANY_NODE: &str = "*";
+/// Earlier versions take this word for the digest of a request, and keep it.
+const REUSE_NAMES: &str = "reuse-names";
 /// For how many requests of a token a repetition is recognised. Limits the size of the file.
 const MAX_REPEATABLE: usize = 1000;
 
@@ -280,6 +315,7 @@ mod tests {
         TokenRequest {
             role,
             node: node.map(|node| NodeName::parse(node).unwrap()),
+            reuses_names: false,
             uses,
             validity: HOUR,
             address: "ca.example.org:7467".to_owned(),
@@ -318,7 +354,7 @@ mod tests {
         let full = token(Some("s1.example.org"));
         let any = token(None);
         let other = token(Some("s2"));
-        revoke(dir, &s1, false, &clock).unwrap();
+        assert_eq!(revoke(dir, &s1, false, &clock).unwrap().tokens.len(), 3);
         for (token, node, joins) in [
             (own, "s1", false),
             (full, "s1.example.org", false),

@@ -5,7 +5,7 @@ use std::path::Path;
 use runtime::{after, rfc3339};
 use rustls_pki_types::UnixTime;
 
-use crate::ca::{Issued, IssuedLeaf, TokenRequest};
+use crate::ca::{Issued, IssuedLeaf, Revoked, StoredToken, TokenRequest};
 use crate::join_token::JoinToken;
 use crate::name::{FarmName, NodeName, Role, Subject};
 use crate::renewal_schedule::RENEWABLE_FOR;
@@ -70,17 +70,29 @@ that the {service} runs as, the key with mode 0600; then remove them here:
     )
 }
 
-pub(super) fn revoke(node: &NodeName, revoked: &[IssuedLeaf]) -> String {
-    if revoked.is_empty() {
-        return format!(
+pub(super) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
+    let mut text = String::new();
+    for token in &revoked.tokens {
+        let StoredToken { role, uses, .. } = token;
+        let hosts = match &token.node {
+            Some(only) => format!("{role} {only}"),
+            None => format!("any {role}"),
+        };
+        let end = rfc3339(token.end);
+        text += &format!(
+            "Deleted the token for {hosts}, which {node} could have used (uses left: {uses}, valid until {end})\n"
+        );
+    }
+    for leaf in &revoked.leaves {
+        text += &format!("Revoked {} {node}, serial {}\n", leaf.role, leaf.serial);
+    }
+    if revoked.leaves.is_empty() {
+        text += &format!(
             "The CA knows no certificate of {node}, and will refuse any that exists. Check that the \
              name is right.\n"
         );
     }
-    revoked
-        .iter()
-        .map(|leaf| format!("Revoked {} {node}, serial {}\n", leaf.role, leaf.serial))
-        .collect()
+    text
 }
 
 /// `begin` is when the new CA begins to sign.

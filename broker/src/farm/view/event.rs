@@ -55,7 +55,7 @@ pub(crate) enum FarmEvent {
     UserServed(NodeId, Username),
     /// Asks to be told when the earlier events are in the published view.
     Flush(oneshot::Sender<()>),
-    /// An operator says that a server is gone.
+    /// An operator or the CA says that a server is gone.
     Forget(NodeId),
 }
 

@@ -184,7 +184,9 @@ fn revoked_member_gets_no_certificate_over_an_open_connection() {
 fn certificates_that_are_missing_in_a_restored_log_can_be_revoked() {
     let (_here, service, s1) = service();
     renew(&service, &s1, "4001").unwrap();
-    let revoked = revoke(&service.dir, &s1.subject.node, false, &service.clock).unwrap();
+    let revoked = revoke(&service.dir, &s1.subject.node, false, &service.clock)
+        .unwrap()
+        .leaves;
     assert!(revoked.iter().any(|leaf| leaf.serial == "4001"));
     // Another one, which the host did not use before its revocation.
     let refused = renew(&service, &s1, "4002").unwrap_err();
@@ -201,7 +203,7 @@ fn host_that_is_missing_in_a_restored_log_can_be_revoked() {
     let revoke = |unknown| revoke(&dir, &s2.subject.node, unknown, &clock);
     let refused = revoke(false).unwrap_err().to_string();
     assert!(refused.contains("s2 has no valid certificate"), "{refused}");
-    assert!(revoke(true).unwrap().is_empty());
+    assert!(revoke(true).unwrap().leaves.is_empty());
     let refused = renew(&service, &s2, "4001").unwrap_err();
     assert!(refused.to_string().contains("was revoked"), "{refused}");
     // After the host has joined again, a restored list lacks its new certificate.
@@ -282,6 +284,7 @@ fn member_can_not_fill_the_log() {
 /// Returns the secret of a new token for an agent.
 fn token(service: &CaService, node: &str) -> Vec<u8> {
     let request = TokenRequest {
+        reuses_names: false,
         role: Role::Agent,
         node: NodeName::parse(node).ok(),
         uses: 1,
@@ -343,6 +346,7 @@ fn server_learns_of_the_broker_on_its_own_host() {
     let (_here, service, s1) = service();
     let brokers_for = |role: Role| {
         let token = TokenRequest {
+            reuses_names: false,
             role,
             node: None,
             uses: 1,

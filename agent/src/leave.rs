@@ -1,0 +1,188 @@
+//! `x2gobroker-agentd --leave`: takes this server out of its farm for good.
+
+use std::io::{self, Write as _};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use pki::renewal::{give_up_certificate, reach_ca};
+use pki::{ChannelLimits, Expect, IdentityPublisher, LEAF_CERTIFICATE, Role};
+use proto::v1::StatusRequest;
+use proto::v1::agent_client::AgentClient;
+use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness};
+use runtime::{Clock, files, program};
+use tokio::time::{sleep, timeout};
+use tonic::transport::Channel;
+
+use crate::config::Config;
+use crate::inventory::end_stored_drain;
+
+/// Drains this server, waits until it has no session, gives up its certificate, and stops its agent. Sessions that
+/// remain after `patience` are terminated. Returns what was done.
+pub(crate) async fn leave(
+    config: &Config,
+    patience: Option<Duration>,
+    clock: &Clock,
+) -> Result<String> {
+    let (node, identity) = (&config.node, &config.file.identity);
+    let was_member = files::exists(&identity.join(LEAF_CERTIFICATE))?;
+    if was_member {
+        // Nobody should be sent away, and wait for hours, for a step that can't succeed.
+        reach_ca(identity, clock).await?;
+        drain(config, patience, clock).await?;
+        wait_until_empty(config, clock).await?;
+        give_up_certificate(identity, clock).await.context(
+            "this server is empty and drained, but still a member; run this command again",
+        )?;
+    }
+    if Path::new("/run/systemd/system").is_dir() && identity.starts_with("/etc/x2go/pki") {
+        systemctl(&["disable", "--quiet", "--now", "x2gobroker-agentd"]).await?;
+        systemctl(&["try-restart", "x2gobroker-renew"]).await?;
+    }
+    // The next member with this disk starts without it.
+    end_stored_drain(&config.file.state_directory)?;
+    Ok(if was_member {
+        format!("{node} has left the farm\n")
+    } else {
+        format!("{node} is not a member of a farm\n")
+    })
+}
+
+async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Result<()> {
+    let mut drain = Drain::new("leaving the farm");
+    let now = clock.since_epoch();
+    if let Some(patience) = patience {
+        let deadline = Deadline {
+            at: now.saturating_add(patience).as_secs().saturating_add(1),
+            action: AtDeadline::Terminate,
+        };
+        drain.deadline = Some(deadline.check(now)?);
+    }
+    let mut agent = own_agent(config, clock)?;
+    let answer = timeout(
+        CALL_LIMIT,
+        agent.set_drain(proto::v1::SetDrainRequest::from(drain)),
+    )
+    .await;
+    answer
+        .context("it does not answer")
+        .and_then(|answer| answer.map_err(|status| anyhow!("{}", status.message())))
+        .context("the agent can't be asked for the sessions; start x2gobroker-agentd")?;
+    let node = &config.node;
+    say(&format!(
+        "{node} accepts no new sessions. To keep it in the farm, run: x2gobrokerctl undrain {node}"
+    ))
+}
+
+/// Prints a line whenever the reason to wait changes.
+async fn wait_until_empty(config: &Config, clock: &Clock) -> Result<()> {
+    let mut last = String::new();
+    while let Some(reason) = reason_to_wait(own_state(config, clock).await.as_ref())? {
+        if reason != last {
+            say(&format!("Waiting: {reason}"))?;
+        }
+        last = reason;
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Returns None if the server is certainly empty. Fails if its drain has ended.
+fn reason_to_wait(state: Option<&NodeState>) -> Result<Option<String>> {
+    let Some(NodeState {
+        counts, readiness, ..
+    }) = state
+    else {
+        return Ok(Some("the agent does not answer".to_owned()));
+    };
+    match readiness {
+        Readiness::Ready | Readiness::Full => {
+            bail!("an operator has ended the drain, so this server stays in the farm")
+        }
+        // The agent may not know the sessions, and report none.
+        Readiness::NotReady { .. } | Readiness::Leaving => Ok(Some(readiness.to_string())),
+        Readiness::Draining(_) => {
+            let (running, suspended, starting) = (counts.active, counts.suspended, counts.reserved);
+            let text = format!("{running} running, {suspended} suspended, {starting} starting");
+            Ok((running + suspended + starting > 0).then_some(text))
+        }
+    }
+}
+
+async fn own_state(config: &Config, clock: &Clock) -> Option<NodeState> {
+    let mut agent = own_agent(config, clock).ok()?;
+    let answer = timeout(CALL_LIMIT, agent.status(StatusRequest {})).await;
+    answer.ok()?.ok()?.into_inner().state?.try_into().ok()
+}
+
+/// Returns a client with the current certificate, which can be renewed during a long wait.
+fn own_agent(config: &Config, clock: &Clock) -> Result<AgentClient<Channel>> {
+    let identity = pki::load_identity_as_root(&config.file.identity, clock)?;
+    let expect = Expect::Node {
+        role: Role::Agent,
+        node: identity.subject().node.clone(),
+    };
+    let mut address = config.listen;
+    ensure!(address.port() != 0, "the agent listens on a random port");
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let (_publisher, identity) = IdentityPublisher::new(identity);
+    let channel = pki::mesh_channel(address, expect, identity, ChannelLimits::default());
+    Ok(AgentClient::new(channel))
+}
+
+async fn systemctl(arguments: &[&str]) -> Result<()> {
+    let done = program::run("systemctl", arguments, Stdio::null(), STOP_LIMIT).await;
+    done.with_context(|| format!("\"systemctl {}\" failed", arguments.join(" ")))?;
+    Ok(())
+}
+
+fn say(line: &str) -> Result<()> {
+    writeln!(io::stdout(), "{line}").context("standard output")
+}
+
+/// The agent is on this host, but that may be busy.
+const CALL_LIMIT: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_secs(2);
+/// Longer than systemd waits for a service to stop.
+const STOP_LIMIT: Duration = Duration::from_secs(200);
+
+#[cfg(test)]
+mod tests {
+    use proto::{Counts, Drain, Generation, NodeState, Readiness, Version};
+
+    use super::reason_to_wait;
+
+    #[test]
+    fn only_a_drained_server_without_any_session_is_empty() {
+        let draining = || Readiness::Draining(Drain::default());
+        let reason = "locked".to_owned();
+        for (readiness, [active, suspended, reserved], is_empty) in [
+            (draining(), [0, 0, 0], Some(true)),
+            (draining(), [1, 0, 0], Some(false)),
+            (draining(), [0, 1, 0], Some(false)),
+            (draining(), [0, 0, 1], Some(false)),
+            (Readiness::NotReady { reason }, [0, 0, 0], Some(false)),
+            (Readiness::Ready, [0, 0, 0], None),
+        ] {
+            let state = NodeState {
+                generation: Generation(1),
+                version: Version(1),
+                counts: Counts {
+                    active,
+                    suspended,
+                    reserved,
+                    ..Counts::default()
+                },
+                load: None,
+                readiness,
+            };
+            let found = reason_to_wait(Some(&state)).ok();
+            assert_eq!(found.map(|reason| reason.is_none()), is_empty, "{state:?}");
+        }
+        assert!(reason_to_wait(None).unwrap().is_some());
+    }
+}
