@@ -128,7 +128,8 @@ impl App {
             Some(keys.clone()),
             Handle::current(),
         );
-        let (found_sshd, browser_sshd) = tokio::sync::watch::channel(None);
+        let unchecked = Err("the agent has only just started".to_owned());
+        let (found_sshd, browser_sshd) = tokio::sync::watch::channel(unchecked);
         let checks = check::of_agent(&server, steps.clone(), found_sshd);
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());
         rest.add("checks", checking);

@@ -12,7 +12,7 @@ use gossip::{SeedCheck, all_seeds};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem, seen_brokers};
-use proto::screen::BrowserSshd;
+use proto::screen::BrowserAccess;
 use proto::{Code, Problem, StepResult, remedies};
 use runtime::distribution::selinux_enforces;
 use runtime::{
@@ -87,7 +87,7 @@ const CHECKS: [(&str, Check); 8] = [
 pub(crate) fn of_agent(
     server: &Server,
     steps: Steps,
-    browser_sshd: watch::Sender<Option<BrowserSshd>>,
+    browser_sshd: watch::Sender<BrowserAccess>,
 ) -> Checks {
     let mut checks = Checks::default();
     checks.add("browsers", Schedule::INSTANT, move || {

@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 
 use gossip::Members;
 use pki::Subject;
-use proto::screen::BrowserSshd;
+use proto::screen::BrowserAccess;
 use proto::{BrokerUser, FailedStart, NodeId, SessionProfileId, SessionRecord, Username, v1};
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Semaphore, mpsc};
@@ -57,8 +57,8 @@ pub struct AgentService {
     pub(crate) limited_profiles: Vec<String>,
     /// Temporary keys.
     pub(crate) keys: Keys,
-    /// The key of sshd, while this server can show desktops in browsers.
-    pub(crate) browser_sshd: Receiver<Option<BrowserSshd>>,
+    /// Whether and how this server can show desktops in browsers.
+    pub(crate) browser_sshd: Receiver<BrowserAccess>,
     /// The members of the farm.
     pub(crate) members: Receiver<Arc<Members>>,
     /// What is wrong with this server.

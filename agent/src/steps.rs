@@ -21,6 +21,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nix::unistd::User;
+use proto::screen::BrowserAccess;
 use proto::{Code, NodeId, Step, StepResult, Username};
 use runtime::{NameService, locked};
 use shim::folder_state::FolderState;
@@ -123,14 +124,14 @@ impl Steps {
         failure.is_some_and(|failure| failure.has_code(&Code::SshdRefuses))
     }
 
-    /// Returns whether sshd is known to accept the temporary keys of no user. Blocks briefly.
-    pub(crate) fn sshd_ignores_keys(&self) -> bool {
-        !self.0.skipped.contains(&Step::Keys) && self.0.sshd.ignores_keys()
-    }
-
-    /// Returns the ports in the settings of sshd; none if those are unknown.
-    pub(crate) fn sshd_ports(&self) -> Vec<u16> {
-        self.0.sshd.ports().into_iter().collect()
+    /// Returns how brokers log in to sshd for browsers, or why they can't. Blocks briefly.
+    pub(crate) fn sshd_for_browsers(&self) -> BrowserAccess {
+        if !self.0.skipped.contains(&Step::Keys) && self.0.sshd.ignores_keys() {
+            return Err(
+                "sshd accepts no temporary keys; run x2gobrokerctl doctor there".to_owned(),
+            );
+        }
+        self.0.sshd.for_browsers()
     }
 
     /// Runs all steps for one user, in their order.

@@ -11,6 +11,7 @@ mod pool;
 
 pub use missing::MissingKeys;
 pub(crate) use missing::NoKey;
+pub(crate) use pair::ecdsa_key;
 pub use pair::{KeyPair, PairError};
 pub use plan::Plan;
 pub use pool::{KEY_WAIT, KeyPairs, KeyPairsOwner, NoKeyPair};

@@ -2,34 +2,38 @@
 //!
 //! sshd decides as it does for X2Go Client, so its access rules, PAM and logind apply. See [`proto::screen`].
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::screen::{PROGRAM, Report, SILENCE_LIMIT, ScreenRequest};
+use proto::screen::{
+    ByKeyType, CIPHERS, KEY_EXCHANGES, LoginKeyType, PROGRAM, Report, SILENCE_LIMIT, ScreenRequest,
+};
 use proto::{PublicKey, Username};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use russh::client::{Config, Handle, Handler, Msg};
 use russh::keys::ssh_key::private::Ed25519Keypair;
-use russh::keys::{PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
-use russh::{Channel, ChannelMsg, Sig, cipher};
+use russh::keys::{Algorithm, PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
+use russh::{Channel, ChannelMsg, Sig, cipher, kex};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
+use crate::autologin::ecdsa_key;
 use crate::farm::routes::Routes;
 
-/// A key pair for one login. It exists only in the memory of this replica.
-pub(crate) struct LoginKey {
-    private: PrivateKey,
-    pub(crate) public: PublicKey,
+/// The keys for one login. They exist only in the memory of this replica. The server is not chosen yet, so there is
+/// one of each type.
+pub(crate) struct LoginKeys {
+    private: ByKeyType<PrivateKey>,
+    pub(crate) public: ByKeyType<PublicKey>,
 }
 
 /// How to reach and recognise the sshd of a server.
 pub(crate) struct Sshd {
     pub(crate) routes: Routes,
     pub(crate) host_key: PublicKey,
+    pub(crate) login_key: LoginKeyType,
 }
 
 /// A login to a server, in which the program runs. Dropping it ends both, but the desktop waits for another login.
@@ -61,14 +65,23 @@ pub(crate) enum ScreenError {
 
 struct KnownHost(PublicKey);
 
-impl LoginKey {
+impl LoginKeys {
     /// Returns None if the system has no random numbers.
     pub(crate) fn generate() -> Option<Self> {
         let mut seed = Zeroizing::new([0; 32]);
         SystemRandom::new().fill(seed.as_mut()).ok()?;
-        let private = PrivateKey::from(Ed25519Keypair::from_seed(&seed));
-        let public = PublicKey::parse(&private.public_key().to_openssh().ok()?).ok()?;
-        Some(Self { private, public })
+        let private = ByKeyType {
+            ed25519: PrivateKey::from(Ed25519Keypair::from_seed(&seed)),
+            ecdsa: ecdsa_key().ok()?,
+        };
+        let public = |key: &PrivateKey| PublicKey::parse(&key.public_key().to_openssh().ok()?).ok();
+        Some(Self {
+            public: ByKeyType {
+                ed25519: public(&private.ed25519)?,
+                ecdsa: public(&private.ecdsa)?,
+            },
+            private,
+        })
     }
 }
 
@@ -76,13 +89,15 @@ impl Screen {
     pub(crate) async fn log_in(
         sshd: &Sshd,
         account: &Username,
-        key: LoginKey,
+        keys: LoginKeys,
     ) -> Result<Self, ScreenError> {
         let login = async {
             let stream = sshd.connect().await.map_err(russh::Error::from)?;
             let known = KnownHost(sshd.host_key.clone());
-            let mut connection = russh::client::connect_stream(config(), stream, known).await?;
-            let key = PrivateKeyWithHashAlg::new(Arc::new(key.private), None);
+            let mut connection =
+                russh::client::connect_stream(config(&sshd.host_key), stream, known).await?;
+            let key = Arc::new(keys.private.take(sshd.login_key));
+            let key = PrivateKeyWithHashAlg::new(key, None);
             let login = connection
                 .authenticate_publickey(account.as_str(), key)
                 .await;
@@ -248,15 +263,19 @@ impl From<russh::Error> for ScreenError {
     }
 }
 
-fn config() -> Arc<Config> {
-    // Processors have instructions for AES, so it needs the least time.
-    let ciphers = &[
-        cipher::AES_128_GCM,
-        cipher::AES_256_GCM,
-        cipher::CHACHA20_POLY1305,
-    ];
+/// Asks only for the type of the known host key, since sshd has several.
+fn config(host_key: &PublicKey) -> Arc<Config> {
+    let key_type = host_key.as_str().split(' ').next().unwrap_or_default();
     let mut config = Config::default();
-    config.preferred.cipher = Cow::Borrowed(ciphers);
+    let preferred = &mut config.preferred;
+    preferred.key = Algorithm::new(key_type).into_iter().collect();
+    // The default has no ECDH, but the names that announce extensions.
+    let exchanges = KEY_EXCHANGES.into_iter().flat_map(kex::Name::try_from);
+    let mut exchanges = Vec::from_iter(exchanges.filter(|name| !preferred.kex.contains(name)));
+    exchanges.splice(..0, preferred.kex.iter().copied());
+    preferred.kex = exchanges.into();
+    let ciphers = CIPHERS.into_iter().flat_map(cipher::Name::try_from);
+    preferred.cipher = ciphers.collect();
     config.maximum_packet_size = MAX_PACKET_BYTES;
     config.channel_buffer_size = MAX_QUEUED_PACKETS;
     config.window_size = WINDOW_BYTES;
@@ -298,7 +317,22 @@ const MAX_ERROR_BYTES: usize = 1024;
 
 #[cfg(test)]
 mod tests {
-    use super::split_report;
+    use super::{CIPHERS, KEY_EXCHANGES, LoginKeys, config, split_report};
+
+    #[test]
+    fn broker_offers_the_algorithms_that_agents_expect() {
+        let preferred = &config(&LoginKeys::generate().unwrap().public.ecdsa).preferred;
+        let exchanges = Vec::from_iter(preferred.kex.iter().map(AsRef::<str>::as_ref));
+        assert!(
+            KEY_EXCHANGES.iter().all(|name| exchanges.contains(name)),
+            "{exchanges:?}"
+        );
+        assert_eq!(
+            Vec::from_iter(preferred.cipher.iter().map(AsRef::<str>::as_ref)),
+            CIPHERS
+        );
+        assert_eq!(preferred.key[0].as_str(), "ecdsa-sha2-nistp256");
+    }
 
     #[test]
     fn report_is_found_after_the_output_of_a_shell() {

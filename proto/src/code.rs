@@ -248,9 +248,9 @@ codes! {
     /// The program that displays notices has failed.
     NoticeProgramFails = "notice-program-fails", Warning, stops_logins: false,
         Always("correct the program; the next notice shows whether it works");
-    /// Browser desktops are enabled, but noVNC is not installed on the broker.
+    /// Browser desktops are enabled, but the broker has no noVNC 1.3 or later.
     NovncMissing = "novnc-missing", Error, stops_logins: false,
-        Always("install the package novnc, or set novnc-directory in [http]");
+        Always("install a package of the broker that includes noVNC, or set novnc-directory in [http]");
     /// A member presents a certificate from another CA.
     OtherFarm = "other-farm", Error, stops_logins: false,
         General("let this host join again, with a new token from x2gobroker-ca token");

@@ -28,22 +28,107 @@ pub const HEARTBEAT: Duration = Duration::from_secs(5);
 /// After this time without a sign of life, a browser or replica counts as gone. Wireless networks pause for seconds.
 pub const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 
+/// The key exchanges that brokers offer to sshd.
+pub const KEY_EXCHANGES: [&str; 5] = [
+    "curve25519-sha256",
+    "curve25519-sha256@libssh.org",
+    "ecdh-sha2-nistp256",
+    "ecdh-sha2-nistp384",
+    "ecdh-sha2-nistp521",
+];
+/// The ciphers that brokers offer, the fastest first: processors have instructions for AES.
+pub const CIPHERS: [&str; 3] = [
+    "aes128-gcm@openssh.com",
+    "aes256-gcm@openssh.com",
+    "chacha20-poly1305@openssh.com",
+];
+/// The types of host keys that brokers can verify, the preferred one first.
+pub const HOST_KEY_TYPES: [&str; 4] = [
+    "ssh-ed25519",
+    "ecdsa-sha2-nistp256",
+    "ecdsa-sha2-nistp384",
+    "ecdsa-sha2-nistp521",
+];
+
+/// How browsers reach the desktops of a server, or why they can't.
+pub type BrowserAccess = Result<BrowserSshd, String>;
+
 /// The sshd of a server that can show desktops in browsers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrowserSshd {
     pub host_key: PublicKey,
+    pub login_key: LoginKeyType,
     /// Empty if they are unknown.
     pub ports: Vec<u16>,
 }
 
+/// The type of the key with which a broker logs in for a browser.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LoginKeyType {
+    #[default]
+    Ed25519,
+    /// With the curve P-256.
+    Ecdsa,
+}
+
+/// A value for each type of login key.
+#[derive(Clone, Debug)]
+pub struct ByKeyType<T> {
+    pub ed25519: T,
+    pub ecdsa: T,
+}
+
+impl<T> ByKeyType<T> {
+    pub fn take(self, key_type: LoginKeyType) -> T {
+        match key_type {
+            LoginKeyType::Ed25519 => self.ed25519,
+            LoginKeyType::Ecdsa => self.ecdsa,
+        }
+    }
+}
+
 impl BrowserSshd {
-    /// Returns None if the server shows no desktops in browsers.
-    pub fn from_wire(host_key: &str, ports: &[u32]) -> Option<Self> {
-        let ports = ports.iter().filter_map(|port| u16::try_from(*port).ok());
-        Some(Self {
-            host_key: PublicKey::parse(host_key).ok()?,
+    /// Returns what an event of an agent says about browsers.
+    pub fn from_wire(event: &v1::WatchEvent) -> BrowserAccess {
+        let Ok(host_key) = PublicKey::parse(&event.browser_host_key) else {
+            return Err(crate::reason_line(&event.browser_obstacle));
+        };
+        let ports = event.sshd_ports.iter();
+        let ports = ports.filter_map(|port| u16::try_from(*port).ok());
+        Ok(Self {
+            host_key,
+            login_key: if event.sshd_needs_ecdsa {
+                LoginKeyType::Ecdsa
+            } else {
+                LoginKeyType::Ed25519
+            },
             ports: ports.take(MAX_PORTS).collect(),
         })
+    }
+
+    /// Returns an event that has only the fields about browsers.
+    pub fn to_wire(access: &BrowserAccess) -> v1::WatchEvent {
+        match access {
+            Ok(sshd) => v1::WatchEvent {
+                browser_host_key: sshd.host_key.as_str().to_owned(),
+                sshd_needs_ecdsa: sshd.login_key == LoginKeyType::Ecdsa,
+                sshd_ports: sshd.ports.iter().copied().map(u32::from).collect(),
+                ..v1::WatchEvent::default()
+            },
+            Err(obstacle) => v1::WatchEvent {
+                browser_obstacle: obstacle.clone(),
+                ..v1::WatchEvent::default()
+            },
+        }
+    }
+
+    /// Returns an sshd with the default settings.
+    pub fn with_host_key(host_key: PublicKey) -> Self {
+        Self {
+            host_key,
+            login_key: LoginKeyType::default(),
+            ports: Vec::new(),
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use agent::inventory::{self, Inventory, Refusal, SessionDatabase, Verdict};
 use agent::keys::KeysState;
 use agent::service::{verdict_to_wire, watch as stream};
-use proto::screen::BrowserSshd;
+use proto::screen::{BrowserAccess, BrowserSshd};
 use proto::v1::agent_server::{Agent, AgentServer};
 use proto::{Code, FailedStart, Generation, Load, Problem, SessionProfileId, Username, v1};
 use runtime::{Board, Clock, milliseconds};
@@ -29,7 +29,7 @@ struct Service {
     host: HostName,
     inventory: Inventory,
     wires: Arc<Wires>,
-    browser_sshd: Option<BrowserSshd>,
+    browser_sshd: BrowserAccess,
     keys: watch::Sender<KeysState>,
     board: Board,
     clock: Clock,
@@ -72,7 +72,8 @@ pub(crate) fn start(
         wires: Arc::clone(wires),
         browser_sshd: schedule
             .serves_browsers(host)
-            .then(|| BrowserSshd::from_wire(HOST_KEY, &[]).unwrap()),
+            .then(|| BrowserSshd::with_host_key(proto::PublicKey::parse(HOST_KEY).unwrap()))
+            .ok_or_else(String::new),
         keys: watch::Sender::new(KeysState {
             installs: true,
             n_keys: 0,
@@ -210,6 +211,13 @@ impl Agent for Service {
     }
 
     async fn end_logins(&self, _: Request<v1::EndLoginsRequest>) -> Answer<v1::EndLoginsResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
+    async fn measure_users(
+        &self,
+        _: Request<v1::MeasureUsersRequest>,
+    ) -> Answer<v1::MeasureUsersResponse> {
         Err(Status::unimplemented("logins do not call this"))
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use proto::notice::{Kind, Notice};
-use proto::screen::BrowserSshd;
+use proto::screen::{BrowserAccess, BrowserSshd};
 use proto::v1::watch_event::What;
 use proto::{FailedStart, Problem, Session, SessionId, Username, v1};
 use runtime::{Clock, milliseconds};
@@ -22,7 +22,7 @@ use crate::keys::KeysState;
 pub struct Sources {
     pub snapshots: watch::Receiver<Arc<Snapshot>>,
     pub keys: watch::Receiver<KeysState>,
-    pub browser_sshd: watch::Receiver<Option<BrowserSshd>>,
+    pub browser_sshd: watch::Receiver<BrowserAccess>,
     pub problems: watch::Receiver<Arc<[Problem]>>,
     pub clock: Clock,
 }
@@ -57,7 +57,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
         let has_new_problems = current_problems != sent_problems;
         let snapshot = Arc::clone(&snapshots.borrow_and_update());
         let installs_keys = keys.borrow().installs;
-        let sshd = browser_sshd.borrow_and_update().clone();
+        let for_browsers = BrowserSshd::to_wire(&browser_sshd.borrow_and_update());
         let event = v1::WatchEvent {
             state: Some(snapshot.state.clone().into()),
             what: Some(match &last {
@@ -70,12 +70,6 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
             profiles: profiles_to_wire(&snapshot),
             installs_keys,
             max_sessions: snapshot.max_sessions,
-            browser_host_key: sshd.iter().map(|sshd| sshd.host_key.as_str()).collect(),
-            sshd_ports: sshd
-                .into_iter()
-                .flat_map(|sshd| sshd.ports)
-                .map(u32::from)
-                .collect(),
             problems: (last.is_none() || has_new_problems)
                 .then(|| problems_to_wire(&current_problems)),
             failed_starts: last
@@ -94,6 +88,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
                 .flat_map(|last| last.notices.keys().copied())
                 .filter(|id| !snapshot.notices.contains_key(id))
                 .collect(),
+            ..for_browsers
         };
         sent_problems = current_problems;
         let is_behind = to_subscriber.capacity() == 0;
@@ -249,7 +244,7 @@ mod tests {
         let sources = Sources {
             snapshots,
             keys,
-            browser_sshd: watch::channel(None).1,
+            browser_sshd: watch::channel(Err(String::new())).1,
             problems,
             clock: Clock::system(),
         };
@@ -296,7 +291,7 @@ mod tests {
         let sources = Sources {
             snapshots,
             keys,
-            browser_sshd: watch::channel(None).1,
+            browser_sshd: watch::channel(Err(String::new())).1,
             problems,
             clock: Clock::system(),
         };

@@ -1,5 +1,6 @@
 //! The steps [`Step::Sshd`] and [`Step::Keys`], from the settings that `sshd -T` prints.
 
+mod algorithms;
 mod rules;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use nix::unistd::{Group, User, getgrouplist};
 use pki::LEAF_KEY;
+use proto::screen::BrowserAccess;
 use proto::{Code, KeyFile, Step, StepResult, Username};
 use runtime::locked;
 use tokio::sync::Semaphore;
@@ -85,6 +87,12 @@ impl Sshd {
             .known()
             .and_then(|known| known.general.as_ref().map(Rules::ports));
         ports.unwrap_or_default()
+    }
+
+    /// Assumes the defaults of sshd while its settings are unknown. Blocks briefly.
+    pub(super) fn for_browsers(&self) -> BrowserAccess {
+        let rules = self.known().and_then(|known| known.general.clone());
+        algorithms::for_browsers(&rules.unwrap_or_else(|| Rules::new("")), &self.own_key)
     }
 
     pub(super) fn of_all_users(&self) -> StepResult {

@@ -51,14 +51,7 @@ impl KeyPair {
     /// only for those lines, and saves them with their content. libssh 0.9.1 or later then finds the OpenSSH key
     /// anywhere in that file.
     pub fn generate_ecdsa() -> Result<Self, PairError> {
-        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).or(Err(PairError))?;
-        let scalar = pair.private_key().as_be_bytes().or(Err(PairError))?;
-        let scalar: [u8; 32] = scalar.as_ref().try_into().or(Err(PairError))?;
-        let data = KeypairData::Ecdsa(EcdsaKeypair::NistP256 {
-            public: EncodedPoint::from_bytes(pair.public_key()).or(Err(PairError))?,
-            private: scalar.into(),
-        });
-        let key = PrivateKey::new(data, "").or(Err(PairError))?;
+        let key = ecdsa_key()?;
         let openssh = key.to_openssh(LineEnding::LF).or(Err(PairError))?;
         Ok(Self {
             public: public_key(key.public_key().key_data().clone())?,
@@ -66,6 +59,18 @@ impl KeyPair {
             private: Secret::new([BEGIN, &openssh, END].concat()),
         })
     }
+}
+
+/// Creates an ECDSA key on the curve P-256.
+pub(crate) fn ecdsa_key() -> Result<PrivateKey, PairError> {
+    let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).or(Err(PairError))?;
+    let scalar = pair.private_key().as_be_bytes().or(Err(PairError))?;
+    let scalar: [u8; 32] = scalar.as_ref().try_into().or(Err(PairError))?;
+    let data = KeypairData::Ecdsa(EcdsaKeypair::NistP256 {
+        public: EncodedPoint::from_bytes(pair.public_key()).or(Err(PairError))?,
+        private: scalar.into(),
+    });
+    PrivateKey::new(data, "").or(Err(PairError))
 }
 
 fn public_key(data: KeyData) -> Result<PublicKey, PairError> {

@@ -1,6 +1,8 @@
 //! What the farm lacks to show desktops in browsers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 
 use proto::{Code, Problem};
 
@@ -13,38 +15,72 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let Some(novnc) = &settings.frontends.novnc else {
         return Vec::new();
     };
-    let mut problems = Vec::new();
-    let viewer = novnc.join("core/rfb.js");
-    if !viewer.exists() {
-        let text = "this is missing, so browsers show no desktops";
-        problems.push(Problem::new(Code::NovncMissing, text).in_file(&viewer));
-    }
     let profiles = settings.profiles().into_iter().flat_map(|all| all.iter());
-    let servers: Vec<&NodeView> = profiles
+    let servers = profiles
         .filter(|profile| profile.browser.is_some())
         .flat_map(|profile| profile.hosts.iter())
         .filter_map(|host| view.node(view.hosts().resolve(host)?))
-        .filter(|server| server.reachability.is_streaming())
-        .map(AsRef::as_ref)
-        .collect();
-    let mut report = |lacks: fn(&NodeView) -> bool, what: &str, remedy: &str| {
-        let lacking = servers.iter().filter(|server| lacks(server));
-        let names: BTreeSet<&str> = lacking.map(|server| server.node.as_str()).collect();
-        if !names.is_empty() {
-            let names = first_names(names.into_iter());
-            let text = format!("browsers get no desktops on servers without {what}: {names}");
-            problems.push(Problem::new(Code::BrowsersUnserved, text).with_remedy(remedy));
-        }
+        .filter(|server| server.reachability.is_streaming());
+    let unserved = unserved(servers.map(AsRef::as_ref));
+    viewer(novnc).into_iter().chain(unserved).collect()
+}
+
+/// Checks that noVNC takes an open socket, as it does from 1.3 on. Distributions don't install a file with its version.
+fn viewer(novnc: &Path) -> Option<Problem> {
+    let path = novnc.join("core/rfb.js");
+    let text = match fs::read_to_string(&path) {
+        Ok(source) if source.contains("urlOrChannel") => return None,
+        Ok(_) => "this noVNC is older than 1.3, so browsers show no desktops",
+        Err(_) => "this is missing, so browsers show no desktops",
     };
-    report(
-        |server| server.browser_sshd.is_none(),
-        "TigerVNC, nxproxy, an Ed25519 host key, or a current agent",
-        "update the agent there, install nxproxy and TigerVNC (Debian: tigervnc-standalone-server), and run ssh-keygen -A",
-    );
-    report(
-        |server| !server.installs_keys,
-        "temporary keys",
-        "set keys in their /etc/x2go/x2gobroker-agentd.toml, and run x2gobrokerctl doctor there",
-    );
-    problems
+    Some(Problem::new(Code::NovncMissing, text).in_file(&path))
+}
+
+fn unserved<'a>(servers: impl Iterator<Item = &'a NodeView>) -> Option<Problem> {
+    let mut by_obstacle: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for server in servers {
+        let obstacle = match &server.browser_sshd {
+            Ok(_) if server.installs_keys => continue,
+            Ok(_) => "temporary keys are off or fail; run x2gobrokerctl doctor there",
+            Err(obstacle) if obstacle.is_empty() => {
+                "update the agent, and install x2gobroker-browser"
+            }
+            Err(obstacle) => obstacle,
+        };
+        let names = by_obstacle.entry(obstacle).or_default();
+        names.insert(server.node.as_str());
+    }
+    let parts = by_obstacle.into_iter().take(MAX_OBSTACLES);
+    let parts = parts
+        .map(|(obstacle, names)| format!("on {} ({obstacle})", first_names(names.into_iter())));
+    let parts = Vec::from_iter(parts);
+    let text = format!("browsers get no desktops {}", parts.join(", and "));
+    (!parts.is_empty()).then(|| Problem::new(Code::BrowsersUnserved, text))
+}
+
+/// More would not be read.
+const MAX_OBSTACLES: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::viewer;
+
+    #[test]
+    fn missing_or_old_novnc_is_reported() {
+        let novnc = tempfile::tempdir().unwrap();
+        assert!(viewer(novnc.path()).unwrap().text.contains("missing"));
+        fs::create_dir(novnc.path().join("core")).unwrap();
+        let file = novnc.path().join("core/rfb.js");
+        fs::write(&file, "export default function RFB(target, url, options) {").unwrap();
+        assert!(
+            viewer(novnc.path())
+                .unwrap()
+                .text
+                .contains("older than 1.3")
+        );
+        fs::write(&file, "constructor(target, urlOrChannel, options) {").unwrap();
+        assert_eq!(viewer(novnc.path()), None);
+    }
 }

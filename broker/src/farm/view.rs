@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use gossip::Member;
 use proto::notice::Notices;
-use proto::screen::BrowserSshd;
+use proto::screen::BrowserAccess;
 use proto::v1::LoginTarget;
 use proto::{
     NodeId, NodeState, Problem, Readiness, Session, SessionProfileId, SessionState, StartReport,
@@ -83,7 +83,7 @@ pub struct NodeView {
     /// Whether its agent installs temporary keys.
     pub installs_keys: bool,
     /// Its sshd, if it has the programs to show desktops in browsers.
-    pub browser_sshd: Option<BrowserSshd>,
+    pub browser_sshd: BrowserAccess,
     /// What is wrong, as its agent reports.
     pub problems: Arc<[Problem]>,
     /// The difference between its clock and this broker's, in milliseconds.
@@ -96,7 +96,7 @@ impl NodeView {
     /// Returns whether a broker can log in there for a user, and show a desktop in a browser.
     #[must_use]
     pub fn serves_browsers(&self) -> bool {
-        self.installs_keys && self.browser_sshd.is_some()
+        self.installs_keys && self.browser_sshd.is_ok()
     }
 
     /// Returns how many more sessions its limit allows. None if it has none.

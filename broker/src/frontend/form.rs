@@ -83,6 +83,7 @@ impl Fields {
             },
             sid,
             pubkey: public_key(&word("pubkey")),
+            browser_keys: None,
             needs_rsa: protocol == Protocol::Json,
             new_password: Secret::new(new_password),
             event: EventFields {

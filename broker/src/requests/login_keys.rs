@@ -81,11 +81,15 @@ pub(super) async fn give_key(
     };
     let view = services.feed.view();
     let proof = login.proof.as_ref();
-    if let (Some(_), Some(key)) = (&request.browser, &request.pubkey) {
-        let Some(agent) = &selected.agent else {
+    if let Some(keys) = request.browser_keys.clone() {
+        let Some(agent @ SelectedAgent::Mesh(node)) = &selected.agent else {
             return GivenKey::Nothing;
         };
-        let grant = Plan::grant_for_browser(profile, &backend.autologin, key.clone());
+        let sshd = view
+            .node(node)
+            .and_then(|server| server.browser_sshd.as_ref().ok());
+        let key = keys.take(sshd.map(|sshd| sshd.login_key).unwrap_or_default());
+        let grant = Plan::grant_for_browser(profile, &backend.autologin, key);
         let installed = install_key(services, &view, agent, user, grant, proof).await;
         return installed.map_or(GivenKey::Nothing, |()| GivenKey::OfClient);
     }

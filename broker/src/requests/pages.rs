@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::screen::ByKeyType;
 use proto::v1::LoginProof;
 use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Username};
 use tracing::{info, warn};
@@ -216,13 +217,13 @@ impl PageGate {
         credentials: Credentials,
         client: IpAddr,
         (profile, wanted): (&str, &WantedDesktop),
-        key: PublicKey,
+        keys: ByKeyType<PublicKey>,
     ) -> Result<Desktop, NoDesktop> {
         let backend = self.backend(&self.settings())?;
         let request = Request {
             task: Task::SelectSession,
             sid: profile.to_owned(),
-            pubkey: Some(key),
+            browser_keys: Some(keys),
             browser: Some(wanted.clone()),
             ..Request::log_in("selectsession", credentials)
         };

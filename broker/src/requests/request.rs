@@ -1,5 +1,6 @@
 //! Requests of clients, independent of the front end.
 
+use proto::screen::ByKeyType;
 use proto::{PublicKey, Secret};
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,8 @@ pub struct Request {
     pub event: EventFields,
     /// Set if the page for users selects a session for a browser.
     pub browser: Option<WantedDesktop>,
+    /// The keys with which this broker can log in for that browser.
+    pub browser_keys: Option<ByKeyType<PublicKey>>,
 }
 
 /// Fields of a `clientevent`, as sent. Each may be empty.

@@ -97,7 +97,10 @@ fn browsers_get_only_what_x2go_client_would_get() {
 
     site.script(SERVER, "rm /usr/bin/Xtigervnc; rm -f /usr/bin/Xvnc");
     wait_until(|| {
-        let problems = site.logged(BROKER, &["browsers get no desktops", "s1", "tigervnc"]);
+        let problems = site.logged(
+            BROKER,
+            &["browsers get no desktops", "s1", "x2gobroker-browser"],
+        );
         Progress::when(
             !problems.is_empty() && n_changes() == before + 3,
             String::new,

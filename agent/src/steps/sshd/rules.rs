@@ -104,7 +104,7 @@ impl Rules {
     }
 
     /// sshd prints a line for each entry of a list.
-    fn values(&self, keyword: &str) -> impl Iterator<Item = &str> {
+    pub(super) fn values(&self, keyword: &str) -> impl Iterator<Item = &str> {
         let lines = self.0.lines().filter_map(|line| line.split_once(' '));
         lines
             .filter(move |(found, _)| found.eq_ignore_ascii_case(keyword))

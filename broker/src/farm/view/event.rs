@@ -100,7 +100,7 @@ pub(crate) struct WatchUpdate {
     pub(crate) max_sessions: Option<u32>,
     /// Whether the agent installs temporary keys.
     pub(crate) installs_keys: bool,
-    pub(crate) browser_sshd: Option<proto::screen::BrowserSshd>,
+    pub(crate) browser_sshd: proto::screen::BrowserAccess,
     /// All current problems of the server; None if they have not changed.
     pub(crate) problems: Option<Arc<[Problem]>>,
     /// The difference between the clocks of the server and of this broker, in milliseconds.

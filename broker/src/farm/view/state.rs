@@ -433,7 +433,7 @@ impl NodeView {
             placed: 0,
             max_sessions: None,
             installs_keys: false,
-            browser_sshd: None,
+            browser_sshd: Err(String::new()),
             problems: Arc::default(),
             clock_difference: 0,
             notices: Arc::default(),

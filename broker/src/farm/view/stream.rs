@@ -106,6 +106,7 @@ pub(in crate::farm) fn read_event(
     node: &NodeId,
     event: WatchEvent,
 ) -> (Option<WatchUpdate>, usize) {
+    let browser_sshd = BrowserSshd::from_wire(&event);
     let (is_snapshot, changes) = match event.what {
         None => (false, v1::Changes::default()),
         Some(WireWhat::Changes(changes)) => (false, changes),
@@ -155,7 +156,7 @@ pub(in crate::farm) fn read_event(
         profiles: profiles.into_iter().collect(),
         max_sessions: event.max_sessions,
         installs_keys: event.installs_keys,
-        browser_sshd: BrowserSshd::from_wire(&event.browser_host_key, &event.sshd_ports),
+        browser_sshd,
         problems: event.problems.map(|all| {
             let problems = all.problems.into_iter().take(MAX_PROBLEMS);
             problems

@@ -119,7 +119,7 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
         profiles: BTreeMap::new(),
         max_sessions: None,
         installs_keys: false,
-        browser_sshd: None,
+        browser_sshd: Err(String::new()),
         problems: None,
         failed_starts: Vec::new(),
         starts: None,

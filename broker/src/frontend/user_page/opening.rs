@@ -20,7 +20,7 @@ use crate::farm::agents::{Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::requests::{Desktop, NoDesktop, WantedDesktop};
-use crate::screen::{LoginKey, Screen, ScreenError, Sshd};
+use crate::screen::{LoginKeys, Screen, ScreenError, Sshd};
 
 /// What a browser asks for.
 pub(super) struct Visit {
@@ -37,7 +37,7 @@ pub(super) struct Visit {
 pub(super) struct Choice {
     pub(super) desktop: Desktop,
     /// Taken by the login.
-    key: Option<LoginKey>,
+    key: Option<LoginKeys>,
     /// The user's sessions on the server that the selection has counted.
     known: Vec<SessionId>,
     made_at: Instant,
@@ -67,7 +67,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             ..
         } = self.visit;
         let credentials = credentials.clone().ok_or(NoDesktop::LoggedOut)?;
-        let key = LoginKey::generate().ok_or(NoDesktop::Unchecked)?;
+        let key = LoginKeys::generate().ok_or(NoDesktop::Unchecked)?;
         let view = self.page.feed.view();
         let gate = &self.page.gate;
         let selection =
@@ -301,10 +301,11 @@ fn purpose_of<'a>(view: &FarmView, desktop: &Desktop, profile: &'a str) -> Purpo
 
 fn sshd_of(view: &FarmView, desktop: &Desktop) -> Option<Sshd> {
     let agent = view.link(&desktop.node)?.address().ip();
-    let sshd = view.node(&desktop.node)?.browser_sshd.as_ref()?;
+    let sshd = view.node(&desktop.node)?.browser_sshd.as_ref().ok()?;
     Some(Sshd {
         routes: Routes::by_agent(agent, &sshd.ports, desktop.server.clone()),
         host_key: sshd.host_key.clone(),
+        login_key: sshd.login_key,
     })
 }
 

@@ -99,6 +99,7 @@ fn sessions_are_found_by_user_server_and_id() {
     let (view, ..) = farm();
     let find = |user: &str, server: &str, id: &str| {
         let wanted = SessionsRequest {
+            with_load: false,
             user: user.to_owned(),
             server: server.to_owned(),
             id: id.to_owned(),

@@ -305,7 +305,8 @@ fn mesh_server(words: &[&str]) -> TestServer {
         .profiles
         .insert(of_profile, n_slots.try_into().unwrap());
     snapshot.installs_keys = !has("no-browsers");
-    snapshot.browser_sshd = proto::screen::BrowserSshd::from_wire(HOST_KEY, &[]);
+    let host_key = proto::PublicKey::parse(HOST_KEY).unwrap();
+    snapshot.browser_sshd = Ok(proto::screen::BrowserSshd::with_host_key(host_key));
     if has("draining") || has("closed") {
         let deadline = Deadline {
             at: if has("closed") { 999 } else { 1060 },

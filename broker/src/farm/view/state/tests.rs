@@ -308,7 +308,7 @@ fn kinds_of_the_hosts_of_a_profile_follow_the_servers() {
     assert_eq!(kinds(&farm), "s1 s3 s8");
     let with_keys = WatchUpdate {
         installs_keys: true,
-        browser_sshd: None,
+        browser_sshd: Err(String::new()),
         ..snapshot(1, 1, vec![])
     };
     farm.watched(&node("s2"), with_keys, now);
