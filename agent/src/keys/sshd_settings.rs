@@ -17,7 +17,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use nix::unistd::{User, geteuid};
 use proto::{Code, KeyFile, Problem};
-use runtime::files::{PUBLIC, directory_of, read_optional, write_file};
+use runtime::files::{FileState, PUBLIC, directory_of, file_state, read_optional, write_file};
 use runtime::program::run;
 
 use super::KeysMode;
@@ -40,6 +40,7 @@ pub(crate) async fn follow(mode: KeysMode) -> anyhow::Result<String> {
     let mut outcome = Ok(String::new());
     // systemd does not report a change during this run.
     for _ in 0..MAX_ROUNDS {
+        let before = Revision::read();
         let written = Written::read(Path::new(OWN_FILE));
         if written.hidden().is_some() {
             let edited = written.paths().filter_map(changed_at).max();
@@ -49,7 +50,7 @@ pub(crate) async fn follow(mode: KeysMode) -> anyhow::Result<String> {
             outcome = update_own_file(mode, Vec::new(), was_reloaded).await;
         }
         saved::store().await?;
-        if Written::read(Path::new(OWN_FILE)).all_text() == written.all_text() {
+        if Revision::read() == before {
             break;
         }
     }
@@ -242,11 +243,26 @@ pub(crate) fn unreadable() -> Option<String> {
     ))
 }
 
-/// Returns the content of the files of sshd. What root has saved stands for those that this process can't read.
-pub(crate) fn as_written() -> String {
-    let written = Written::read(Path::new(OWN_FILE));
-    let saved = written.forbidden().and_then(|_| saved::read());
-    written.all_text() + &saved.unwrap_or_default()
+/// The files of sshd at one moment.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Revision {
+    /// Their content. What root has saved stands for those that this process can't read.
+    pub(crate) text: String,
+    /// A set-up withdraws our file for a moment. What sshd says meanwhile is wrong, although the text ends up the same.
+    folder: Option<FileState>,
+}
+
+impl Revision {
+    pub(crate) fn read() -> Self {
+        let own = Path::new(OWN_FILE);
+        let folder = file_state(directory_of(own));
+        let written = Written::read(own);
+        let saved = written.forbidden().and_then(|_| saved::read());
+        Self {
+            text: written.all_text() + &saved.unwrap_or_default(),
+            folder,
+        }
+    }
 }
 
 /// Returns a problem if sshd does not find the requested keys with the settings that it has printed.

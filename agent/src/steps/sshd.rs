@@ -21,6 +21,7 @@ use super::limit::STEP_LIMIT;
 use crate::config::Config;
 use crate::host;
 use crate::keys::requested::requested_files;
+use crate::keys::sshd_settings::Revision;
 use crate::keys::{KeysMode, sshd_settings};
 use rules::{Conditions, Rules};
 
@@ -37,8 +38,7 @@ pub(super) struct Sshd {
 
 #[derive(Debug)]
 struct Known {
-    /// The content of the files.
-    written: String,
+    written: Revision,
     read_at: Instant,
     conditions: Conditions,
     /// None if sshd does not tell them, for example because only root can read a file.
@@ -57,7 +57,7 @@ impl Sshd {
     }
 
     pub(super) async fn refresh(&self) {
-        let written = sshd_settings::as_written();
+        let written = Revision::read();
         let is_current = self.known().is_some_and(|known| {
             let max_age = if known.general.is_some() {
                 MAX_AGE
@@ -70,7 +70,7 @@ impl Sshd {
             return;
         }
         let known = Known {
-            conditions: Conditions::of(&written),
+            conditions: Conditions::of(&written.text),
             general: self.ask(None).await,
             read_at: Instant::now(),
             written,
