@@ -335,7 +335,7 @@ fn parse_advertise(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Adds the default port to `HOST`. Keeps the port of `HOST:PORT` and `[ADDRESS]:PORT`.
-fn with_port(seed: &str) -> Result<String, String> {
+pub(crate) fn with_port(seed: &str) -> Result<String, String> {
     let wrong = || format!("{seed:?} is not HOST or HOST:PORT");
     if let Ok(address) = seed.parse::<SocketAddr>() {
         return Ok(address.to_string());

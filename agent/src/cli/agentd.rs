@@ -14,8 +14,8 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::app::App;
 use crate::check::{self, Server};
-use crate::config::{Config, ConfigError, HostDefaults, RawConfig};
-use crate::keys::sshd_settings;
+use crate::config::{Config, ConfigError, HostDefaults, RawConfig, with_port};
+use crate::keys::sshd_settings::SshdSetup;
 use crate::leave::leave;
 use crate::shim_client::{self, ShimClient};
 
@@ -51,11 +51,12 @@ pub struct Cli {
     times: u32,
     /// Configure sshd to accept temporary keys, and exit. Writes
     /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; existing keys remain valid. If sshd
-    /// rejects the new configuration, nothing is changed.
+    /// rejects the new configuration, nothing is changed. With OpenSSH 9.8 or later, also writes
+    /// 01-x2gobroker-brokers.conf, which adds the brokers to your `PerSourcePenaltyExemptList`.
     #[arg(long, conflicts_with = "check")]
     set_up_sshd: bool,
-    /// Adapt that file to the current sshd settings, save these for the agent, and exit. Used by
-    /// x2gobroker-sshd-settings.service whenever the settings change.
+    /// Adapt those files to the current sshd settings and brokers, save the settings for the agent, and
+    /// exit. Used by x2gobroker-sshd-settings.service after each change.
     #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
     follow_sshd: bool,
     /// Take this server out of the farm, and exit: drain it, wait until it has no running or
@@ -97,12 +98,10 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
         return toml::to_string(&raw).context("the configuration can't be written");
     }
     if cli.set_up_sshd {
-        let (raw, _warnings) = RawConfig::read(&cli.config)?;
-        return process::block_on(sshd_settings::set_up(raw.keys, &raw.state_directory));
+        return process::block_on(sshd_setup(&cli.config)?.set_up());
     }
     if cli.follow_sshd {
-        let (raw, _warnings) = RawConfig::read(&cli.config)?;
-        return process::block_on(sshd_settings::follow(raw.keys));
+        return process::block_on(sshd_setup(&cli.config)?.follow());
     }
     if cli.leave {
         let (config, _warnings) = read_config(cli)?;
@@ -122,6 +121,17 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
         })??;
     }
     Ok(String::new())
+}
+
+/// Needs only a few keys, so that sshd can be set up before the others are right.
+fn sshd_setup(config: &Path) -> anyhow::Result<SshdSetup> {
+    let (raw, _warnings) = RawConfig::read(config)?;
+    Ok(SshdSetup {
+        mode: raw.keys,
+        seeds: raw.seeds.iter().flat_map(|seed| with_port(seed)).collect(),
+        state_directory: raw.state_directory,
+        identity: raw.identity,
+    })
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

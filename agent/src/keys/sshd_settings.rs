@@ -5,13 +5,14 @@
 //! which FreeIPA uses for the keys in its directory. In both cases, the agent installs keys, but users
 //! still type their passwords.
 
+mod penalties;
 mod printed;
 mod saved;
 mod written;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -28,33 +29,71 @@ use printed::{
 };
 use written::Written;
 
-/// Makes sshd find temporary keys in addition to those of the operator's present settings. Returns what was done, for
-/// the operator. If sshd does not accept the result, nothing changes.
-pub(crate) async fn set_up(mode: KeysMode, state_directory: &Path) -> anyhow::Result<String> {
-    update_own_file(mode, requested_files(state_directory), || true).await
+/// What sshd is set up for.
+#[derive(Debug)]
+pub(crate) struct SshdSetup {
+    pub(crate) mode: KeysMode,
+    pub(crate) state_directory: PathBuf,
+    /// The directory with the agent's certificate, and with the brokers that the CA lists.
+    pub(crate) identity: PathBuf,
+    /// The brokers in the configuration, as `HOST:PORT`.
+    pub(crate) seeds: Vec<String>,
 }
 
-/// Runs as root whenever the files of sshd change. Keeps our file in line with the operator's settings, and saves all
-/// settings for the agent. Returns what was done.
-pub(crate) async fn follow(mode: KeysMode) -> anyhow::Result<String> {
-    let mut outcome = Ok(String::new());
-    // systemd does not report a change during this run.
-    for _ in 0..MAX_ROUNDS {
-        let before = Revision::read();
-        let written = Written::read(Path::new(OWN_FILE));
-        if written.hidden().is_some() {
+impl SshdSetup {
+    /// Makes sshd find temporary keys in addition to those of the operator's present settings, and exempts the brokers
+    /// from its penalties. Returns what was done, for the operator. If sshd does not accept the result, nothing changes.
+    pub(crate) async fn set_up(&self) -> anyhow::Result<String> {
+        let requested = requested_files(&self.state_directory);
+        let mut report = update_own_file(self.mode, requested, || true).await?;
+        if self.mode != KeysMode::Off {
+            let exempted = self.exempt_brokers(|| true).await;
+            report += &exempted.unwrap_or_else(|error| format!("Note: {error:#}\n"));
+        }
+        Ok(report)
+    }
+
+    /// Runs as root whenever the files of sshd or the brokers change. Keeps our files in line with them, and saves all
+    /// settings for the agent. Returns what was done.
+    pub(crate) async fn follow(&self) -> anyhow::Result<String> {
+        let mut outcome = Ok(String::new());
+        // systemd does not report a change during this run.
+        for _ in 0..MAX_ROUNDS {
+            let before = Revision::read();
+            let written = Written::read(Path::new(OWN_FILE));
             let edited = written.paths().filter_map(changed_at).max();
             // The operator decides when sshd gets the change, but may have been faster than this unit.
             let was_reloaded = || changed_at(Path::new(PID_FILE)) >= edited;
-            // Without the files that the agent names: it must not choose where sshd looks for keys.
-            outcome = update_own_file(mode, Vec::new(), was_reloaded).await;
+            if written.hidden().is_some() {
+                // Without the files that the agent names: it must not choose where sshd looks for keys.
+                outcome = update_own_file(self.mode, Vec::new(), was_reloaded).await;
+            }
+            if penalties::is_set_up() {
+                let exempted = self.exempt_brokers(was_reloaded).await;
+                outcome = outcome.and_then(|report| Ok(report + &exempted?));
+            }
+            saved::store().await?;
+            if Revision::read() == before {
+                break;
+            }
         }
-        saved::store().await?;
-        if Revision::read() == before {
-            break;
-        }
+        outcome
     }
-    outcome
+
+    async fn exempt_brokers(&self, needs_reload: impl FnOnce() -> bool) -> anyhow::Result<String> {
+        let brokers = penalties::brokers(&self.identity, &self.seeds).await;
+        create_run_directory();
+        if !penalties::exempt(&brokers).await? {
+            return Ok(String::new());
+        }
+        if needs_reload() {
+            reload().await?;
+        }
+        let file = penalties::FILE;
+        Ok(format!(
+            "Wrote {file}, so that sshd never locks out a broker\n"
+        ))
+    }
 }
 
 fn changed_at(path: &Path) -> Option<(i64, i64)> {
@@ -163,7 +202,7 @@ async fn reload() -> anyhow::Result<()> {
     }
     ensure!(
         is_reloaded,
-        "wrote {OWN_FILE}, but sshd can't be reloaded; do it now"
+        "the settings of sshd have changed, but it can't be reloaded; do it now"
     );
     Ok(())
 }

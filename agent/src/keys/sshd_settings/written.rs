@@ -109,7 +109,7 @@ impl Written {
     }
 
     /// Returns the line with this keyword that would be in force without our file.
-    fn of_operator(&self, keyword: &str) -> Option<(&Path, &str)> {
+    pub(super) fn of_operator(&self, keyword: &str) -> Option<(&Path, &str)> {
         self.general()
             .find(|(path, line)| *path != self.own && value_of(line, keyword).is_some())
     }
