@@ -101,6 +101,7 @@ sh -e rpm/file-lists.sh
 rm -r %{buildroot}/usr/lib/pam.d
 install -m 644 -t %{buildroot}/etc/pam.d rpm/pam.d/*
 install -D -m 644 -t %{buildroot}/usr/lib/firewalld/services rpm/firewalld/*
+install -D -m 644 -t %{buildroot}/usr/share/selinux/packages rpm/x2gobroker-keys-command.cil
 for package in daemon agent common ca; do
     install -D -m 644 -t %{buildroot}/usr/share/licenses/x2gobroker-$package LICENSE
 done
@@ -184,6 +185,10 @@ if [ $1 -eq 0 ] && [ -e $settings ]; then
     mv $settings $settings.removed
     systemctl try-reload-or-restart sshd || :
 fi
+if [ $1 -eq 0 ]; then
+    rm -f /etc/ssh/sshd_config.d/01-x2gobroker-brokers.conf
+    semodule --remove x2gobroker-keys-command >/dev/null 2>&1 || :
+fi
 
 %post common
 %restart_units x2gobroker-renew.service
@@ -218,6 +223,9 @@ fi
 %dir /usr/lib/x2gobroker
 %dir /usr/share/doc/x2gobroker-agent
 %dir /usr/share/doc/x2gobroker-agent/examples
+%dir /usr/share/selinux
+%dir /usr/share/selinux/packages
+/usr/share/selinux/packages/x2gobroker-keys-command.cil
 
 %files common -f x2gobroker-common.files
 %license /usr/share/licenses/x2gobroker-common

@@ -8,9 +8,10 @@ pub(super) fn notes(keys: KeysMode, starts_xpra: bool) -> impl Iterator<Item = S
         KeysMode::Files => Some(
             "keep sshd from reading temporary keys in homes on NFS; then run: setsebool -P use_nfs_home_dirs on",
         ),
-        KeysMode::Command => {
-            Some("keep sshd from asking the agent for temporary keys; then use keys = \"files\"")
-        }
+        KeysMode::Command => Some(
+            "keep sshd from asking the agent for temporary keys, unless you have run: semodule --install \
+                  /usr/share/selinux/packages/x2gobroker-keys-command.cil",
+        ),
         KeysMode::Off => None,
     };
     let of_xpra = starts_xpra.then_some("give xpra sessions the wrong context, unless the PAM service x2gobroker-xpra has pam_selinux");
