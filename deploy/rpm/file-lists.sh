@@ -19,3 +19,4 @@ grep '^x2go' files.txt | while read -r package mode owner group source folder; d
         echo "$kind %attr($mode, $owner, $group) $path" >>"$package.files"
     done
 done
+[ ! -d programs/novnc ] || echo /usr/share/x2gobroker-daemon >>x2gobroker-daemon.files

@@ -52,7 +52,7 @@ Summary: X2Go session broker
 Requires: x2gobroker-common >= %{version}-%{release}
 Requires(pre): systemd
 Recommends: openssh-clients
-Suggests: js-jquery, novnc, systemd-pam, xpra
+Suggests: js-jquery, systemd-pam, xpra
 Provides: x2gobroker = %{version}, x2gobroker-authservice = %{version}
 Provides: x2gobroker-loadchecker = %{version}, x2gobroker-ssh = %{version}, x2gobroker-wsgi = %{version}
 Obsoletes: x2gobroker < 0.1, x2gobroker-authservice < 0.1, x2gobroker-loadchecker < 0.1, x2gobroker-ssh < 0.1, x2gobroker-wsgi < 0.1
@@ -66,7 +66,7 @@ Summary: X2Go session broker: agent of an X2Go server
 Requires: x2gobroker-common >= %{version}-%{release}, x2goserver
 Requires(pre): systemd, x2goserver
 Recommends: libnotify, systemd-pam, xorg-x11-utils, xterm
-Suggests: nxproxy, tigervnc-server-minimal
+Suggests: x2gobroker-browser
 
 %description agent
 Reports the sessions and the load of an X2Go server to the brokers of its farm,
@@ -75,6 +75,14 @@ and decides who may start a session there.
 The package contains a setuid program, x2gobroker-agent. Only root and the
 user x2gobroker may run it, to suspend and terminate sessions and to install
 temporary SSH keys.
+
+%package browser
+Summary: X2Go session broker: desktops in a browser
+Requires: x2gobroker-agent >= %{version}-%{release}, nxproxy, tigervnc-server-minimal
+
+%description browser
+Install this on each X2Go server whose desktops users should be able to open
+in a web browser. It depends on the agent and the programs that this needs.
 
 %package common
 Summary: X2Go session broker: tools for all hosts
@@ -226,6 +234,8 @@ fi
 %dir /usr/share/selinux
 %dir /usr/share/selinux/packages
 /usr/share/selinux/packages/x2gobroker-keys-command.cil
+
+%files browser
 
 %files common -f x2gobroker-common.files
 %license /usr/share/licenses/x2gobroker-common

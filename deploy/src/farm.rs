@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cargo::programs;
 use crate::machine;
+use crate::package::fetch_novnc;
 use crate::steps::{root, run};
 
 /// Checks that this machine can build everything, create the systems and install the linters. Installs the packages that
@@ -45,7 +46,7 @@ pub(crate) fn create_systems() -> Result<()> {
         create.args(["-e", &format!("tests/farm/{script}")]);
         run(name, create.arg(programs()?.join(folder)))?;
     }
-    Ok(())
+    fetch_novnc(&programs()?)
 }
 
 /// Checks that programs built on this machine start in the system of the tests.

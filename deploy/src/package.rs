@@ -23,6 +23,9 @@ pub(crate) struct Options {
     /// The kind of packages [default: deb on Debian and Ubuntu, otherwise rpm].
     #[arg(long)]
     format: Option<Format>,
+    /// Don't fetch and include noVNC. Brokers then use the copy of their system.
+    #[arg(long)]
+    without_novnc: bool,
     #[command(flatten)]
     signing: Option<Signing>,
 }
@@ -84,6 +87,12 @@ pub(crate) fn package(options: &Options) -> Result<()> {
             .with_context(|| format!("there is no directory {}", programs.display()))?,
         None => build(&options.profile)?,
     };
+    if !options.without_novnc {
+        fetch_novnc(&programs).context("to build without it, add --without-novnc")?;
+    } else if programs.join(NOVNC).exists() {
+        fs::remove_dir_all(programs.join(NOVNC))
+            .context("can't remove an earlier copy of noVNC")?;
+    }
     let folder = programs.with_file_name("package");
     empty_folder(&folder)?;
 
@@ -101,6 +110,13 @@ pub(crate) fn package(options: &Options) -> Result<()> {
     }
     say(&format!("The packages are in {}", folder.display()));
     Ok(())
+}
+
+/// Puts noVNC beside the programs, where the scripts that build packages find it. They need no network.
+pub(crate) fn fetch_novnc(programs: &Path) -> Result<()> {
+    let mut fetch = Command::new("sh");
+    fetch.args(["-e", "deploy/novnc.sh"]);
+    run("noVNC", fetch.arg(programs.join(NOVNC)))
 }
 
 /// Builds the programs with a profile of Cargo. Returns their folder.
@@ -130,6 +146,8 @@ pub(crate) fn install(programs: &Path, root: &Path) -> Result<()> {
     say(&format!("The files are in {}", root.display()));
     Ok(())
 }
+
+const NOVNC: &str = "novnc";
 
 #[cfg(test)]
 mod tests;

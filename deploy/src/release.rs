@@ -212,6 +212,7 @@ impl Build {
             run(&format!("{name} for {cpu}"), shell.args(arguments))
         };
         let programs = format!("target/{cpu}-unknown-linux-gnu/release");
+        crate::package::fetch_novnc(&self.folder().join(&programs))?;
         step("programs", "deploy/release/compile.sh", &[])?;
         step(
             "start with glibc 2.28",
@@ -234,9 +235,11 @@ impl Build {
         let write = |name: &str, text: String| {
             fs::write(repository.join(name), text).with_context(|| format!("can't write {name}"))
         };
+        let novnc = format!("target/{}-unknown-linux-gnu/release/novnc/VERSION", CPUS[0]);
+        let novnc = fs::read_to_string(self.folder().join(novnc)).context("noVNC is missing")?;
         write(
             "x2gobroker.cdx.json",
-            materials::bill(&self.version(), &crates),
+            materials::bill(&self.version(), &crates, novnc.trim()),
         )?;
         write(
             "third-party-licences.txt",

@@ -71,7 +71,7 @@ impl FrontendConfig {
             raw.warn(backend, text);
         }
         let has_desktops = raw.flag("http", "browser-desktops");
-        let novnc = raw.text("http", "novnc-directory");
+        let novnc = raw.path("http", "novnc-directory");
         Self {
             plain: raw.flag("global", "enable-plain-output"),
             json: raw.flag("global", "enable-json-output"),
@@ -81,12 +81,22 @@ impl FrontendConfig {
             allow_get,
             anonymous_testcon: raw.flag("http", "anonymous-testcon"),
             user_page: raw.flag("http", "user-page") || has_desktops,
-            novnc: has_desktops.then(|| novnc.into()),
+            novnc: has_desktops.then(|| novnc.unwrap_or_else(installed_novnc)),
             public_keys: PublicKeysConfig {
                 directory: legacy_agents.ssh_directory.clone(),
                 agent_command: legacy_agents.command.clone(),
                 owner: format!("{}@{}", process.user, raw.origin.host_name),
             },
         }
+    }
+}
+
+/// Packages can be built without noVNC.
+fn installed_novnc() -> PathBuf {
+    let own = PathBuf::from("/usr/share/x2gobroker-daemon/novnc");
+    if own.exists() {
+        own
+    } else {
+        "/usr/share/novnc".into()
     }
 }

@@ -61,7 +61,7 @@ pub(super) fn shipped_crates(cpus: &[&str]) -> Result<BTreeSet<Crate>> {
 }
 
 /// Returns a document in the format CycloneDX 1.5. It has no time and no serial number, which would differ between builds.
-pub(super) fn bill(version: &str, crates: &BTreeSet<Crate>) -> String {
+pub(super) fn bill(version: &str, crates: &BTreeSet<Crate>, novnc: &str) -> String {
     let components = crates.iter().map(
         |Crate {
              name,
@@ -77,6 +77,13 @@ pub(super) fn bill(version: &str, crates: &BTreeSet<Crate>) -> String {
             })
         },
     );
+    let novnc = json!({
+        "type": "library",
+        "name": "@novnc/novnc",
+        "version": novnc,
+        "purl": format!("pkg:npm/%40novnc/novnc@{novnc}"),
+        "licenses": [{ "expression": "MPL-2.0" }],
+    });
     let product = json!({
         "type": "application",
         "name": "x2gobroker",
@@ -88,7 +95,7 @@ pub(super) fn bill(version: &str, crates: &BTreeSet<Crate>) -> String {
         "specVersion": "1.5",
         "version": 1,
         "metadata": { "component": product },
-        "components": Vec::from_iter(components),
+        "components": Vec::from_iter(components.chain([novnc])),
     });
     format!("{bill:#}\n")
 }
@@ -137,7 +144,8 @@ mod tests {
     #[test]
     fn bill_names_the_crates_of_the_programs_and_no_others() {
         let bill: Value =
-            serde_json::from_str(&bill("1", &shipped_crates(&["x86_64"]).unwrap())).unwrap();
+            serde_json::from_str(&bill("1", &shipped_crates(&["x86_64"]).unwrap(), "1.7.0"))
+                .unwrap();
         let components = bill["components"].as_array().unwrap();
         let find = |name: &str| {
             components
