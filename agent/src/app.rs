@@ -47,6 +47,7 @@ use crate::service::xpra::{XpraStarter, report_sessions};
 use crate::service::{AgentService, MAX_WATCHES};
 use crate::shim_client::ShimClient;
 use crate::steps::Steps;
+use crate::usage::UsageLog;
 use crate::{host, keys};
 
 /// An agent that is ready to run.
@@ -96,6 +97,11 @@ impl App {
             let _ended_or_panicked = spawn_blocking(move || poller.run(&stop)).await;
         });
         rest.add("inventory", inventory.clone().run(rest.stop_token()));
+        let usage = UsageLog::open(node.clone(), &config.file.state_directory, clock.clone());
+        rest.add(
+            "usage records",
+            usage.run(inventory.clone(), rest.stop_token()),
+        );
         let reader = LoadReader::new(PathBuf::from("/"), config.file.capacity_mhz);
         rest.add(
             "load",

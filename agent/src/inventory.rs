@@ -35,7 +35,7 @@ pub(crate) use processes::has_process;
 pub use reading::{Owner, Reading, Skip};
 pub use sqlite::{DatabaseError, Locker, SessionDatabase};
 pub use state::admission::{LoginStage, Refusal, Request, Verdict};
-pub use state::{ActiveSession, Blame, Culprit, Snapshot};
+pub use state::{ActiveSession, Blame, Culprit, KnownKinds, Snapshot};
 
 impl Inventory {
     /// Creates the inventory, and the poller of `database`. `max_sessions` includes suspended

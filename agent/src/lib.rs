@@ -39,3 +39,4 @@ pub mod shim_client;
 mod steps;
 #[cfg(test)]
 mod testing;
+mod usage;

@@ -136,6 +136,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "screen",
             "check",
             "leave",
+            "usage",
             "app",
             "cli",
             "cli/authorized_keys",

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::logins::Host;
 use super::reading::{Owner, Reading};
 use super::state::admission::{LoginStage, Request, Verdict};
-use super::state::{ActiveSession, Now, Snapshot, State};
+use super::state::{ActiveSession, KnownKinds, Now, Snapshot, State};
 use super::{drain, profiles};
 
 /// The sessions, reservations, load and drain of this server. Cheap to clone.
@@ -230,6 +230,11 @@ impl Inventory {
     pub fn active_sessions(&self) -> Vec<ActiveSession> {
         let (state, now) = self.lock();
         state.active_sessions(now.instant)
+    }
+
+    /// Returns the kinds of sessions that are known.
+    pub(crate) fn known_kinds(&self) -> KnownKinds {
+        locked(&self.0.state).known_kinds()
     }
 
     /// Sets the xpra sessions that run on this server.

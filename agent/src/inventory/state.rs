@@ -58,6 +58,8 @@ pub(super) struct State {
     pub(super) drain: Option<Drain>,
     /// Whether the session database was read at least once.
     was_read: bool,
+    /// Whether the xpra sessions were set at least once.
+    has_xpra_list: bool,
     /// Why the session database can't be read. The sessions that were read last are kept.
     pub(super) read_error: Option<String>,
     /// The file that keeps users from logging in, if there is one.
@@ -131,6 +133,23 @@ pub struct Snapshot {
     pub max_sessions: Option<u32>,
     /// What users are told.
     pub notices: Notices,
+}
+
+/// The kinds of sessions of which a snapshot has the current ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KnownKinds {
+    pub x2go: bool,
+    pub xpra: bool,
+}
+
+impl KnownKinds {
+    pub fn include(self, session: &SessionId) -> bool {
+        if session.is_xpra() {
+            self.xpra
+        } else {
+            self.x2go
+        }
+    }
 }
 
 /// A running session, as input for the prediction of CPU demand.
@@ -263,6 +282,7 @@ impl State {
 
     /// Sets the running xpra sessions. They count like running X2Go sessions.
     pub(super) fn set_xpra_sessions(&mut self, sessions: Vec<Session>, now: Instant) {
+        self.has_xpra_list = true;
         let mut previous = mem::take(&mut self.xpra);
         for session in sessions {
             let since = if let Some((_, since)) = previous.remove(&session.id) {
@@ -401,6 +421,13 @@ impl State {
             *counts.entry(profile.clone()).or_default() += 1;
         }
         counts
+    }
+
+    pub(super) fn known_kinds(&self) -> KnownKinds {
+        KnownKinds {
+            x2go: self.was_read && self.read_error.is_none(),
+            xpra: self.has_xpra_list,
+        }
     }
 
     /// Returns the running sessions.

@@ -1,0 +1,105 @@
+//! Writes a line of JSON to standard output, and so to the journal, for each start, suspension, resume and end of a
+//! session.
+
+mod ledger;
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use proto::NodeId;
+use runtime::files::{PRIVATE, read_optional, write_file};
+use runtime::{Clock, LogLimit, UnixTime, chain_text, rfc3339};
+use serde_json::json;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::inventory::Inventory;
+use ledger::{Ledger, Record};
+
+/// Follows the sessions of the inventory. A file keeps what was recorded, for the next agent process.
+#[derive(Debug)]
+pub(crate) struct UsageLog {
+    node: NodeId,
+    path: PathBuf,
+    clock: Clock,
+    ledger: Ledger,
+    /// In seconds since 1970.
+    saved_at: u64,
+}
+
+impl UsageLog {
+    /// Reads the file. Blocks briefly.
+    pub(crate) fn open(node: NodeId, state_directory: &Path, clock: Clock) -> Self {
+        let path = state_directory.join("usage");
+        let text = read_optional(&path).unwrap_or_else(|error| {
+            let error = chain_text(&error);
+            warn!(error, "sessions are recorded as if they started now");
+            String::new()
+        });
+        Self {
+            ledger: Ledger::parse(&text),
+            saved_at: 0,
+            node,
+            path,
+            clock,
+        }
+    }
+
+    pub(crate) async fn run(mut self, inventory: Inventory, stop: CancellationToken) {
+        let mut is_last = false;
+        while !is_last {
+            is_last = stop.run_until_cancelled(sleep(PAUSE)).await.is_none();
+            let now = self.clock.since_epoch().as_secs();
+            let known = inventory.known_kinds();
+            let snapshot = inventory.snapshot();
+            let records = self.ledger.apply(&snapshot.sessions, known, now);
+            let is_due = is_last || now.abs_diff(self.saved_at) >= SAVE_EVERY;
+            if !records.is_empty() || (is_due && !self.ledger.is_empty()) {
+                self.saved_at = now;
+                self.write(&records).await;
+            }
+        }
+    }
+
+    /// The records come first, so that a crash repeats them instead of losing them.
+    async fn write(&self, records: &[Record]) {
+        static WARNINGS: LogLimit<()> = LogLimit::new(Duration::from_secs(3600));
+        let lines: String = records.iter().map(|record| self.line(record)).collect();
+        let (path, text) = (self.path.clone(), self.ledger.to_text());
+        let writing = spawn_blocking(move || -> anyhow::Result<()> {
+            io::stdout().write_all(lines.as_bytes())?;
+            Ok(write_file(&path, text, PRIVATE)?)
+        });
+        if let Ok(Err(error)) = writing.await
+            && WARNINGS.record(()).is_some()
+        {
+            let error = format!("{error:#}");
+            warn!(error, "usage records may be missing or repeated");
+        }
+    }
+
+    fn line(&self, record: &Record) -> String {
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(record.time));
+        let line = json!({
+            "record": "usage",
+            "event": record.event,
+            "time": rfc3339(time),
+            "server": self.node.as_str(),
+            "user": record.user,
+            "profile": record.profile,
+            "session": record.session,
+            "running_seconds": record.running_seconds,
+            "age_seconds": record.age_seconds,
+            "is_estimate": record.is_estimate,
+        });
+        format!("{line}\n")
+    }
+}
+
+/// Also limits the records that a user can cause by changing the session database.
+const PAUSE: Duration = Duration::from_secs(1);
+/// After a power failure, a session is recorded as at most this many seconds too short.
+const SAVE_EVERY: u64 = 60;
