@@ -1,9 +1,11 @@
 //! The metrics of a replica. They contain names of servers and replicas, but no users.
 
+use std::collections::BTreeMap;
+
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
-use proto::Problem;
 use proto::operator::{Replica, Server};
+use proto::{Problem, SessionProfileId, SessionState};
 
 use super::StatusSources;
 use crate::operator_service::ServerState;
@@ -11,6 +13,15 @@ use crate::telemetry::metrics::{Exposition, Metric, RequestMetrics};
 
 type Labels = Vec<(&'static str, String)>;
 type Gauges = Family<Labels, Gauge>;
+/// The running and the suspended sessions of each profile.
+type SessionCounts = BTreeMap<String, [i64; 2]>;
+
+/// What this broker says about itself.
+#[derive(Clone, Copy)]
+struct OwnState {
+    gossip_percent: usize,
+    has_old_settings: bool,
+}
 
 impl StatusSources {
     /// Returns all metrics in the text format of OpenMetrics.
@@ -20,12 +31,39 @@ impl StatusSources {
             &farm.all_servers(),
             &farm.replicas(),
             &farm.problems(),
+            &self.sessions_by_profile(),
             &self.requests,
-            farm.members().list_percent(),
-            self.settings
-                .iter()
-                .any(|settings| settings.borrow().are_old),
+            OwnState {
+                gossip_percent: farm.members().list_percent(),
+                has_old_settings: self
+                    .settings
+                    .iter()
+                    .any(|settings| settings.borrow().are_old),
+            },
         )
+    }
+
+    /// Only profiles in the files get a time series, since agents could report any number of names.
+    fn sessions_by_profile(&self) -> SessionCounts {
+        let mut counts = SessionCounts::from([(String::new(), [0; 2])]);
+        for settings in &self.settings {
+            let profiles = settings.borrow().profiles().cloned();
+            let profiles = profiles.iter().flat_map(|all| all.iter());
+            counts.extend(profiles.map(|profile| (profile.id.to_string(), [0; 2])));
+        }
+        let view = self.farm.feed.view();
+        let live = view.nodes().filter(|server| server.reachability.is_live());
+        for session in live.flat_map(|server| server.occupancy.sessions()) {
+            let profile = session.profile.as_ref().map(SessionProfileId::as_str);
+            let profile = profile.filter(|profile| counts.contains_key(*profile));
+            if let Some([running, suspended]) = counts.get_mut(profile.unwrap_or_default()) {
+                match session.state {
+                    SessionState::Running => *running += 1,
+                    SessionState::Suspended => *suspended += 1,
+                }
+            }
+        }
+        counts
     }
 }
 
@@ -33,17 +71,17 @@ fn text(
     servers: &[Server],
     replicas: &[Replica],
     problems: &[Problem],
+    by_profile: &SessionCounts,
     requests: &RequestMetrics,
-    gossip_percent: usize,
-    has_old_settings: bool,
+    own: OwnState,
 ) -> String {
     let mut exposition = Exposition::default();
     requests.add_to(&mut exposition);
-    let gossip_percent = i64::try_from(gossip_percent).unwrap_or(i64::MAX);
+    let gossip_percent = i64::try_from(own.gossip_percent).unwrap_or(i64::MAX);
     exposition.add(Metric::GossipPercent, ConstGauge::new(gossip_percent));
     exposition.add(
         Metric::SettingsOld,
-        ConstGauge::new(i64::from(has_old_settings)),
+        ConstGauge::new(i64::from(own.has_old_settings)),
     );
     let mut gauges = |metric| {
         let gauges = Gauges::default();
@@ -104,8 +142,18 @@ fn text(
         ];
         with_problems.get_or_create(&labels).set(1);
     }
+    set_profiles(&gauges(Metric::ProfileSessions), by_profile);
     set_builds(&gauges(Metric::BuildInfo), servers, replicas);
     exposition.to_text()
+}
+
+fn set_profiles(gauges: &Gauges, counts: &SessionCounts) {
+    for (profile, counts) in counts {
+        for (state, count) in ["running", "suspended"].into_iter().zip(counts) {
+            let labels = vec![("profile", profile.clone()), ("state", state.to_owned())];
+            gauges.get_or_create(&labels).set(*count);
+        }
+    }
 }
 
 fn set_builds(gauges: &Gauges, servers: &[Server], replicas: &[Replica]) {
@@ -150,7 +198,7 @@ mod tests {
     use proto::Problem;
     use proto::operator::{Replica, Server};
 
-    use super::text;
+    use super::{OwnState, text};
     use crate::telemetry::metrics::{Metric, RequestMetrics};
 
     /// Fails unless the text has each metric of a broker, with the type and the labels that the manual states.
@@ -203,7 +251,18 @@ mod tests {
         let problem = Problem::new(proto::Code::DiskFull, "the disk is full")
             .as_warning()
             .on_host("s1");
-        let text = text(&servers, &[replica], &[problem], &requests, 7, true);
+        let by_profile = [("CAD \"new\"".to_owned(), [2, 1])].into();
+        let text = text(
+            &servers,
+            &[replica],
+            &[problem],
+            &by_profile,
+            &requests,
+            OwnState {
+                gossip_percent: 7,
+                has_old_settings: true,
+            },
+        );
         for line in [
             "x2gobroker_requests_total{task=\"selectsession\",answer=\"granted\"} 1",
             "x2gobroker_requests_total{task=\"selectsession\",answer=\"no server\"} 0",
@@ -219,6 +278,7 @@ mod tests {
             "x2gobroker_logins_without_key_total{reason=\"no key pair\"} 0",
             "x2gobroker_ecdsa_fallbacks_total 1",
             "x2gobroker_gossip_percent 7",
+            r#"x2gobroker_profile_sessions{profile="CAD \"new\"",state="suspended"} 1"#,
             r#"x2gobroker_build_info{role="agent",node="s1",version="0.1.0",commit=""} 1"#,
             r#"x2gobroker_build_info{role="broker",node="broker1",version="0.2.0",commit="0b986489"} 1"#,
             "x2gobroker_settings_old 1",

@@ -57,6 +57,8 @@ metrics! {
     Servers = "x2gobroker_servers", Gauge, ["state"];
     /// Running and suspended sessions on live X2Go servers
     Sessions = "x2gobroker_sessions", Gauge, ["node", "state"];
+    /// The same by session profile, which is empty if it is unknown
+    ProfileSessions = "x2gobroker_profile_sessions", Gauge, ["profile", "state"];
     /// CPU or memory usage of an X2Go server, in percent
     LoadPercent = "x2gobroker_load_percent", Gauge, ["node", "resource"];
     /// 0 if an X2Go server went down unannounced
