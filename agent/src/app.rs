@@ -32,6 +32,7 @@ use crate::check::{self, Server};
 use crate::config::{Config, Expiry};
 use crate::expiry::forgotten::Forgotten;
 use crate::expiry::{drain_warnings, evacuation};
+use crate::host::load::users::UserMeter;
 use crate::host::load::{self, LoadReader};
 use crate::inventory::{Inventory, SessionDatabase};
 use crate::keys::socket::answer_sshd;
@@ -209,6 +210,7 @@ impl App {
             operators: config.file.operators.clone(),
             xpra,
             clock: clock.clone(),
+            meter: UserMeter::default(),
             watches: Arc::new(Semaphore::new(MAX_WATCHES)),
             tasks: TaskTracker::new(),
             stop: serving.stop_token(),

@@ -32,6 +32,7 @@ use tonic::{Request, Response, Status};
 
 use crate::access::authorise::{Rpc, authorise, authorise_with_own};
 use crate::access::login_proof::LoginProofs;
+use crate::host::load::users::UserMeter;
 use crate::inventory::{self, Inventory, Refusal, Verdict};
 use crate::keys::Keys;
 use crate::notices::desktops::Desktops;
@@ -69,6 +70,7 @@ pub struct AgentService {
     pub(crate) operators: String,
     pub(crate) xpra: XpraStarter,
     pub(crate) clock: Clock,
+    pub(crate) meter: UserMeter,
     /// Permits for Watch streams.
     pub(crate) watches: Arc<Semaphore>,
     /// Streams, and operations that finish even if the caller leaves.
@@ -360,6 +362,28 @@ impl v1::agent_server::Agent for AgentService {
     ) -> Result<Response<v1::PingResponse>, Status> {
         authorise(request.extensions(), Rpc::Ping).map_err(ServiceError::from)?;
         Ok(Response::new(v1::PingResponse {}))
+    }
+
+    async fn measure_users(
+        &self,
+        request: Request<v1::MeasureUsersRequest>,
+    ) -> Result<Response<v1::MeasureUsersResponse>, Status> {
+        authorise(request.extensions(), Rpc::MeasureUsers).map_err(ServiceError::from)?;
+        let by_uid = self.meter.measure().await;
+        let users = self
+            .inventory
+            .users()
+            .into_iter()
+            .filter_map(|(user, uid)| {
+                let load = by_uid.get(&uid)?;
+                Some(v1::UserLoad {
+                    user: user.to_string(),
+                    memory_mb: load.memory_mb,
+                    cpu_percent: load.cpu_percent,
+                })
+            });
+        let users = users.collect();
+        Ok(Response::new(v1::MeasureUsersResponse { users }))
     }
 
     async fn status(

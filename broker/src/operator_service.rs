@@ -115,7 +115,10 @@ impl Operator for OperatorService {
         self.check(&request, &[Role::Operator])?;
         let mut wanted = request.into_inner();
         self.spell_as_account(&mut wanted.user).await;
-        let sessions = self.farm.sessions(&wanted)?;
+        let mut sessions = self.farm.sessions(&wanted)?;
+        if wanted.with_load {
+            self.farm.add_load(&mut sessions).await;
+        }
         Ok(Response::new(SessionsResponse { sessions }))
     }
 

@@ -131,7 +131,7 @@ pub(crate) fn masked(line: &str) -> String {
         let units = words.iter().skip(1).chain([&""]);
         let masked = words.iter().zip(units).map(|(word, unit)| match *word {
             "second" | "seconds" | "minutes" => "seconds",
-            _ if matches!(*unit, "%" | "second" | "seconds" | "minutes") => "N",
+            _ if matches!(*unit, "%" | "MB" | "second" | "seconds" | "minutes") => "N",
             _ if *word == runtime::version() => "V",
             _ if word.starts_with("(20") => "(DATE",
             _ if *unit == "UTC)" => "TIME",

@@ -24,6 +24,7 @@ pub enum Rpc {
     CheckLogin,
     ExplainStarts,
     EndLogins,
+    MeasureUsers,
     Ping,
     Status,
 }
@@ -76,6 +77,7 @@ fn is_allowed(role: Role, rpc: Rpc) -> bool {
         | Rpc::CheckLogin
         | Rpc::ExplainStarts
         | Rpc::EndLogins
+        | Rpc::MeasureUsers
         | Rpc::Ping => &[Role::Broker],
         Rpc::ShowMessage => &[Role::Operator],
         Rpc::Watch
@@ -147,6 +149,7 @@ mod tests {
             (Rpc::MissingPrograms, BROKER),
             (Rpc::ExplainStarts, BROKER),
             (Rpc::EndLogins, BROKER),
+            (Rpc::MeasureUsers, BROKER),
             (Rpc::Ping, BROKER),
             (Rpc::Status, BOTH),
         ];

@@ -6,6 +6,7 @@
 mod cgroup;
 mod cpu;
 mod procfs;
+pub mod users;
 
 use std::collections::BTreeMap;
 use std::fs;

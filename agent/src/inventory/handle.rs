@@ -264,6 +264,19 @@ impl Inventory {
         self.lock().0.history.owners()
     }
 
+    /// Returns the users who have sessions here, with their user IDs.
+    pub(crate) fn users(&self) -> BTreeMap<Username, u32> {
+        let owners = self.owners().into_values();
+        let snapshot = self.snapshot();
+        let sessions = snapshot.sessions.values();
+        let of_xpra =
+            sessions.filter_map(|session| Some((session.user.clone(), session.id.xpra_uid()?)));
+        owners
+            .map(|Owner { uid, user }| (user, uid))
+            .chain(of_xpra)
+            .collect()
+    }
+
     /// Returns for how long this agent, or an earlier one, has seen that a session is suspended.
     pub(crate) fn suspended_for(&self, session: &SessionId) -> Option<Duration> {
         let (state, now) = self.lock();

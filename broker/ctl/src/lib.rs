@@ -89,6 +89,9 @@ enum Command {
     /// Show the servers and brokers of the farm, or one server in detail with --node.
     Status(Selection),
     /// List sessions, including the last known sessions of servers that are down.
+    ///
+    /// MEMORY and CPU are what all processes of the session's user take on that server: resident
+    /// memory without cached files, and the share of one core during the last seconds.
     Sessions(report::SessionsOptions),
     /// Show a user's sessions and recent logins, and explain each server selection.
     ///

@@ -1,10 +1,11 @@
 //! The farm as text for operators.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
-use broker::operator_service::text::{ago, by_hosts, details, remaining};
+use broker::operator_service::text::{ago, by_hosts, details, remaining, user_load};
 use broker::operator_service::{ServerState, live_state};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use proto::Readiness;
 use proto::operator::{Server, Session, SessionsRequest};
 
@@ -26,6 +27,16 @@ pub(crate) struct SessionsOptions {
     /// 1d.
     #[arg(long, value_name = "DURATION", value_parser = when::duration)]
     idle: Option<Duration>,
+
+    /// List the sessions of the users who take most of this first [default: by server and user].
+    #[arg(long, value_name = "RESOURCE", value_enum)]
+    sort: Option<Resource>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Resource {
+    Memory,
+    Cpu,
 }
 
 impl SessionsOptions {
@@ -41,10 +52,11 @@ impl SessionsOptions {
             user: self.user.clone().unwrap_or_default(),
             server: self.server.clone().unwrap_or_default(),
             id: String::new(),
+            with_load: true,
         }
     }
 
-    /// Applies `--idle`, which replicas do not know.
+    /// Applies `--idle` and `--sort`, which replicas do not know.
     pub(crate) fn select(&self, mut sessions: Vec<Session>, now: Duration) -> Vec<Session> {
         if let Some(idle) = self.idle {
             let latest = now.saturating_sub(idle).as_secs();
@@ -52,6 +64,11 @@ impl SessionsOptions {
                 let has_time = session.since != 0;
                 session.state == "suspended" && has_time && session.since <= latest
             });
+        }
+        match self.sort {
+            Some(Resource::Memory) => sessions.sort_by_key(|session| Reverse(session.memory_mb)),
+            Some(Resource::Cpu) => sessions.sort_by_key(|session| Reverse(session.cpu_percent)),
+            None => {}
         }
         sessions
     }
@@ -97,18 +114,23 @@ pub(crate) fn sessions(sessions: &[Session], now: Duration) -> String {
     if sessions.is_empty() {
         return "no sessions\n".to_owned();
     }
-    let heading = ["USER", "SERVER", "STATE", "SINCE", "SESSION"];
+    let heading = [
+        "USER", "SERVER", "STATE", "SINCE", "MEMORY", "CPU", "SESSION",
+    ];
     let rows = sessions.iter().map(|session| {
         let server = if session.server_down {
             format!("{} (down)", session.node)
         } else {
             session.node.clone()
         };
+        let [memory, cpu] = user_load(session);
         [
             session.user.clone(),
             server,
             session.state.clone(),
             ago(session.since, now.as_secs()),
+            memory,
+            cpu,
             session.id.clone(),
         ]
     });
@@ -268,6 +290,8 @@ mod tests {
             state: state.to_owned(),
             since: NOW - since,
             server_down: node == "s2",
+            memory_mb: (node == "s1").then_some(31_700),
+            cpu_percent: (node == "s1").then_some(180),
             ..Session::default()
         };
         let all = vec![
@@ -277,10 +301,10 @@ mod tests {
         ];
         let now = Duration::from_secs(NOW);
         expect![[r#"
-            USER   SERVER     STATE      SINCE       SESSION
-            alice  s1         running    3 hours     alice-50-1795886231_stDMATE_dp24
-            bob    s2 (down)  suspended  50 seconds  bob-50-1795886231_stDMATE_dp24
-            carol  s2 (down)  suspended  3 hours     carol-50-1795886231_stDMATE_dp24
+            USER   SERVER     STATE      SINCE       MEMORY  CPU    SESSION
+            alice  s1         running    3 hours     31 GB   180 %  alice-50-1795886231_stDMATE_dp24
+            bob    s2 (down)  suspended  50 seconds  -       -      bob-50-1795886231_stDMATE_dp24
+            carol  s2 (down)  suspended  3 hours     -       -      carol-50-1795886231_stDMATE_dp24
         "#]]
         .assert_eq(&sessions(&all, now));
         let idle = SessionsOptions {

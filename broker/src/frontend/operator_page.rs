@@ -160,10 +160,12 @@ async fn server(
     };
     let (events, mut problems) = tokio::join!(page.events(wanted), page.problems());
     problems.retain(|problem| problem.host == node);
-    let sessions = page.sessions(&SessionsRequest {
-        server: node,
-        ..SessionsRequest::default()
-    });
+    let sessions = page
+        .sessions_with_load(&SessionsRequest {
+            server: node,
+            ..SessionsRequest::default()
+        })
+        .await;
     render(&ServerPage {
         frame: page.frame(&operator),
         server,
@@ -191,10 +193,12 @@ async fn user(
             ..EventsRequest::default()
         })
         .await;
-    let sessions = page.sessions(&SessionsRequest {
-        user: name.clone(),
-        ..SessionsRequest::default()
-    });
+    let sessions = page
+        .sessions_with_load(&SessionsRequest {
+            user: name.clone(),
+            ..SessionsRequest::default()
+        })
+        .await;
     render(&UserPage {
         frame: page.frame(&operator),
         name,

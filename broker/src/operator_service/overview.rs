@@ -1,7 +1,9 @@
 //! What a replica knows of the whole farm.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use gossip::Members;
 use proto::operator::{EventsRequest, Replica, Server, Session, SessionsRequest, StatusRequest};
 use proto::{NodeId, Problem};
@@ -50,6 +52,29 @@ impl Overview {
     /// Returns the sessions that fulfil all conditions, also those of servers that are down.
     pub(crate) fn sessions(&self, wanted: &SessionsRequest) -> Result<Vec<Session>, UnknownServer> {
         report::sessions(&self.feed.view(), wanted)
+    }
+
+    /// Adds what the users of these sessions take on their servers, as far as the agents tell it.
+    pub(crate) async fn add_load(&self, sessions: &mut [Session]) {
+        let view = self.feed.view();
+        let wanted = HashSet::<&str>::from_iter(sessions.iter().map(|session| &*session.node));
+        let servers = view.nodes().filter(|server| {
+            server.reachability.is_streaming() && wanted.contains(server.node.as_str())
+        });
+        let asked = servers.filter_map(|server| view.link(&server.node));
+        let asked = asked.map(|agent| async move {
+            // Agents of earlier versions don't know the call.
+            let users = agent.measure_users().await.unwrap_or_default();
+            (agent.node().to_string(), users)
+        });
+        let by_server = HashMap::<_, _>::from_iter(join_all(Vec::from_iter(asked)).await);
+        for session in sessions {
+            let mut users = by_server.get(&session.node).into_iter().flatten();
+            if let Some(load) = users.find(|load| load.user == session.user) {
+                session.memory_mb = Some(load.memory_mb);
+                session.cpu_percent = Some(load.cpu_percent);
+            }
+        }
     }
 
     /// Returns all problems that this replica knows.

@@ -224,6 +224,8 @@ fn session(node: &NodeView, session: &proto::Session) -> Session {
         state: state.to_owned(),
         since: session.last_used,
         server_down: !node.reachability.is_live(),
+        memory_mb: None,
+        cpu_percent: None,
     }
 }
 

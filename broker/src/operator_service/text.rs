@@ -103,6 +103,16 @@ pub fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
     listed
 }
 
+/// Returns the memory and the CPU share that the user of a session takes.
+pub fn user_load(session: &proto::operator::Session) -> [String; 2] {
+    let memory = session.memory_mb.map(|megabytes| match megabytes {
+        ..10_000 => format!("{megabytes} MB"),
+        _ => format!("{} GB", megabytes / 1000),
+    });
+    let cpu = session.cpu_percent.map(|percent| format!("{percent} %"));
+    [memory, cpu].map(|value| value.unwrap_or_else(|| "-".to_owned()))
+}
+
 /// Returns a number of seconds in its largest unit.
 pub(crate) fn span(seconds: u64) -> String {
     let (count, unit) = match seconds {

@@ -36,6 +36,12 @@ impl SessionId {
         self.0.starts_with(XPRA)
     }
 
+    /// Returns the user ID in the ID of an xpra session.
+    pub fn xpra_uid(&self) -> Option<u32> {
+        let (_, uid) = self.as_str().rsplit_once(':').filter(|_| self.is_xpra())?;
+        uid.parse().ok()
+    }
+
     /// The ID as text.
     pub fn as_str(&self) -> &str {
         &self.0

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::v1::agent_client::AgentClient;
-use proto::v1::{PingRequest, WatchEvent, WatchRequest};
+use proto::v1::{MeasureUsersRequest, PingRequest, UserLoad, WatchEvent, WatchRequest};
 use proto::{NodeId, WireError};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -121,6 +121,13 @@ impl AgentLink {
             Ok(_) | Err(AskError::Failed { .. }) => Some(begun.elapsed()),
             Err(_) => None,
         }
+    }
+
+    /// Returns what the users of the server take of its memory and processors.
+    pub(crate) async fn measure_users(&self) -> Result<Vec<UserLoad>, AskError> {
+        let mut client = self.client();
+        let call = client.measure_users(MeasureUsersRequest {});
+        Ok(self.answer(LONGEST_TIMEOUT, call).await?.users)
     }
 
     pub(super) fn client(&self) -> AgentClient<Transport> {

@@ -7,7 +7,7 @@ use proto::Problem;
 use proto::operator::{CheckLoginResponse, Replica, Server, Session};
 
 use crate::operator_service::events::Events;
-use crate::operator_service::text::{ago, by_hosts, details, remaining};
+use crate::operator_service::text::{ago, by_hosts, details, remaining, user_load};
 use crate::operator_service::{ServerState, conclusion, step_rows};
 
 /// What all pages show.

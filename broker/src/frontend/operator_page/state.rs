@@ -47,6 +47,14 @@ impl Page {
         self.sources.farm.sessions(wanted).unwrap_or_default()
     }
 
+    /// Returns sessions with the load of their users, the one with most memory first.
+    pub(super) async fn sessions_with_load(&self, wanted: &SessionsRequest) -> Vec<Session> {
+        let mut sessions = self.sessions(wanted);
+        self.sources.farm.add_load(&mut sessions).await;
+        sessions.sort_by_key(|session| std::cmp::Reverse(session.memory_mb));
+        sessions
+    }
+
     /// Returns the session with this ID on a server, if that is up. xpra sessions on several servers can have
     /// the same ID.
     pub(super) fn session(&self, node: &str, id: &str) -> Option<Session> {

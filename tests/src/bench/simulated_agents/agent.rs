@@ -328,6 +328,13 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn measure_users(
+        &self,
+        _request: Request<v1::MeasureUsersRequest>,
+    ) -> Result<Response<v1::MeasureUsersResponse>, Status> {
+        Ok(Response::new(v1::MeasureUsersResponse::default()))
+    }
+
     async fn ping(
         &self,
         _request: Request<v1::PingRequest>,
