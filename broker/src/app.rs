@@ -63,6 +63,7 @@ struct Replica {
     /// The settings of all brokers.
     settings: Vec<SettingsWatch>,
     profile_files: ProfileFiles,
+    origin: Origin,
     /// Whether it belongs to no farm.
     is_standalone: bool,
     /// Whether no earlier run has known another member.
@@ -146,6 +147,7 @@ impl Replica {
             authenticator,
             settings: brokers.settings,
             profile_files,
+            origin: origin.clone(),
             is_standalone,
             is_new: has_peers_for.is_none(),
         };
@@ -169,6 +171,7 @@ impl Replica {
             key: broker.placement_key(),
             accounts,
             profiles: self.profile_files.clone(),
+            settings: Arc::new(self.origin.clone()),
             ended_logins: self.authenticator.shared().ended.clone(),
             audit: self.authenticator.audit().clone(),
             logins: Arc::new(broker.clone()),

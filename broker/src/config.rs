@@ -25,6 +25,7 @@ mod origin;
 mod process;
 mod raw;
 mod scripts;
+mod shared;
 mod ssh;
 mod zeroconf;
 
@@ -47,6 +48,7 @@ pub use http::{HttpConfig, HttpsConfig, Location, UnixSocketConfig};
 pub use mesh::{GossipTiming, MESH_PORT, MeshConfig};
 pub use operators::OperatorsConfig;
 pub use process::ProcessConfig;
+pub use shared::PAM_FILE;
 pub use ssh::SshConfig;
 pub use zeroconf::ZeroconfConfig;
 

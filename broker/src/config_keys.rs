@@ -211,6 +211,19 @@ const SCRIPTS: &[KeyDoc] = &[
     key("deadline", "seconds", "5", "Maximum run time of a hook script."),
 ];
 
+/// The keys with the name and the addresses of one broker, as section and key.
+pub const OWN_KEYS: [(&str, &str); 9] = [
+    ("mesh", "node"),
+    ("mesh", "advertise"),
+    ("mesh", "listen"),
+    (ENV, "DAEMON_BIND_ADDRESS"),
+    ("http", "https-bind"),
+    ("status", "bind"),
+    ("operators", "bind"),
+    ("gateway", "listen"),
+    ("gateway", "status"),
+];
+
 /// Default socket for x2gobroker-ssh, which uses it, too.
 pub const SSH_SOCKET: &str = "/run/x2gobroker-ssh/socket";
 
@@ -218,7 +231,7 @@ pub const SSH_SOCKET: &str = "/run/x2gobroker-ssh/socket";
 pub(crate) const DEFAULT_IDENTITY: &str = "/etc/x2go/pki/broker";
 
 /// Stands for the section of the [`SETTINGS`], which are no keys of `x2gobroker.conf`.
-pub(crate) const ENV: &str = "";
+pub const ENV: &str = "";
 
 /// Returns the keys of a section, or the [`SETTINGS`] for [`ENV`].
 pub(crate) fn keys_of(section: &str) -> &'static [KeyDoc] {

@@ -38,7 +38,7 @@ use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::telemetry::audit::{Audit, Field, Record};
 pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows};
-use health::ProfileFiles;
+use health::{ProfileFiles, SharedSettings};
 pub use overview::Overview;
 pub use problems::problems_in;
 use report::UnknownServer;
@@ -53,6 +53,7 @@ pub(crate) struct OperatorService {
     pub(crate) key: PlacementKey,
     pub(crate) accounts: Accounts,
     pub(crate) profiles: ProfileFiles,
+    pub(crate) settings: Arc<dyn SharedSettings>,
     pub(crate) ended_logins: LoginEnds,
     pub(crate) audit: Audit,
     pub(crate) logins: Arc<dyn LoginChecker>,
@@ -139,14 +140,16 @@ impl Operator for OperatorService {
         request: Request<HealthRequest>,
     ) -> Result<Response<HealthResponse>, Status> {
         authorise(&request, &[Role::Broker])?;
-        let files = self.profiles.clone();
-        let digest = tokio::task::spawn_blocking(move || files.digest()).await;
+        let (files, settings) = (self.profiles.clone(), Arc::clone(&self.settings));
+        let digests = tokio::task::spawn_blocking(move || (files.digest(), settings.digests()));
+        // Like files that can't be read.
+        let (profiles, settings) = digests.await.unwrap_or_default();
         let problems = self.farm.board.watch().borrow().to_vec();
         Ok(Response::new(HealthResponse {
             problems: problems.into_iter().map(Into::into).collect(),
             time: runtime::milliseconds(self.farm.clock.since_epoch()),
-            // Like files that can't be read.
-            profiles: digest.unwrap_or_default(),
+            profiles,
+            settings,
         }))
     }
 

@@ -274,7 +274,7 @@ codes! {
         Always("write the name of its section in the session profiles");
     /// Two brokers have had different session profiles for ten minutes.
     ProfilesDiffer = "profiles-differ", Warning, stops_logins: false,
-        Always("copy the file with the right ones to both hosts");
+        Always("on the broker with the wrong ones, run: x2gobroker-setup --from OTHER-BROKER");
     /// The program that a profile starts is not installed on a server.
     ProgramMissing = "program-missing", Error, stops_logins: true,
         Always("install them, or correct command or host of these profiles");
@@ -342,6 +342,9 @@ codes! {
     /// A setting is invalid, or a configuration file cannot be used.
     SettingWrong = "setting-wrong", Error, stops_logins: false,
         General("correct the file as the message describes");
+    /// Two brokers have had different settings, hook scripts or PAM files for ten minutes.
+    SettingsDiffer = "settings-differ", Warning, stops_logins: false,
+        Always("on the broker with the wrong ones, run: x2gobroker-setup --from OTHER-BROKER");
     /// An agent cannot run the setuid helper.
     SetuidProgramUnusable = "setuid-program-unusable", Error, stops_logins: false,
         General("check that this program is installed with owner root:x2gobroker and mode 4750");

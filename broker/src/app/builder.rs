@@ -250,6 +250,7 @@ impl Builder<'_> {
         let replicas = Arc::new(Replicas {
             farm: Arc::clone(farm),
             profiles: profile_files.clone(),
+            settings: self.origin.clone(),
         });
         replicas.add_to(&mut checks);
         let feed = farm.feed.clone();

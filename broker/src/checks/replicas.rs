@@ -1,4 +1,4 @@
-//! Whether this replica can reach the others, and whether they agree about the time and the session profiles.
+//! Whether this replica can reach the others, and whether they agree about the time, the settings and the session profiles.
 
 use std::sync::Arc;
 
@@ -8,8 +8,9 @@ use runtime::{Checks, Schedule, milliseconds};
 use tokio::runtime::Handle;
 use tonic::Status;
 
+use crate::config::load::Origin;
 use crate::operator_service::Overview;
-use crate::operator_service::health::{Health, ProfileFiles};
+use crate::operator_service::health::{ProfileFiles, SharedSettings as _, differing};
 use crate::operator_service::text::span;
 
 /// What the checks need to know.
@@ -17,6 +18,7 @@ use crate::operator_service::text::span;
 pub(crate) struct Replicas {
     pub(crate) farm: Arc<Overview>,
     pub(crate) profiles: ProfileFiles,
+    pub(crate) settings: Origin,
 }
 
 impl Replicas {
@@ -30,9 +32,9 @@ impl Replicas {
         let runtime = Handle::current();
         let replicas = Arc::clone(self);
         checks.add(
-            "profiles of brokers",
+            "files of brokers",
             Schedule::NORMAL.report_after(ROLLOUT),
-            move || runtime.block_on(replicas.with_other_profiles()),
+            move || runtime.block_on(replicas.differences()),
         );
     }
 
@@ -66,22 +68,24 @@ impl Replicas {
         problems
     }
 
-    /// Returns a warning for each replica with other session profiles.
-    async fn with_other_profiles(&self) -> Vec<Problem> {
-        let own = self.profiles.digest();
-        let answers = self.farm.ask_others().await;
-        let differ = |answer: &Health| {
-            !own.is_empty() && !answer.profiles.is_empty() && answer.profiles != own
-        };
-        answers
-            .into_iter()
-            .filter(|(_, answer)| answer.as_ref().is_ok_and(differ))
-            .map(|(node, _)| {
-                let [first, second] = sorted(&self.farm.replica, &node);
+    /// Returns a warning for each replica with other session profiles, and for each with other settings.
+    async fn differences(&self) -> Vec<Problem> {
+        let (profiles, settings) = (self.profiles.digest(), self.settings.digests());
+        let mut problems = Vec::new();
+        for (node, answer) in self.farm.ask_others().await {
+            let Ok(answer) = answer else { continue };
+            let [first, second] = sorted(&self.farm.replica, &node);
+            if !profiles.is_empty() && !answer.profiles.is_empty() && answer.profiles != profiles {
                 let text = format!("the session profiles of {first} and {second} differ");
-                Problem::new(Code::ProfilesDiffer, text).on_host(node.as_str())
-            })
-            .collect()
+                problems.push(Problem::new(Code::ProfilesDiffer, text).on_host(node.as_str()));
+            }
+            let names = differing(&settings, &answer.settings).join(", ");
+            if !names.is_empty() {
+                let text = format!("these settings of {first} and {second} differ: {names}");
+                problems.push(Problem::new(Code::SettingsDiffer, text).on_host(node.as_str()));
+            }
+        }
+        problems
     }
 }
 
@@ -113,7 +117,7 @@ fn sorted<'a>(one: &'a NodeId, other: &'a NodeId) -> [&'a NodeId; 2] {
     }
 }
 
-/// Operators copy new profiles to one host after the other. In rounds of gossip: ten minutes.
+/// Operators copy new files to one host after the other. In rounds of gossip: ten minutes.
 const ROLLOUT: u32 = 600;
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! What the replicas of the farm say about themselves when this one asks them.
 
+use std::collections::HashMap;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -51,6 +53,26 @@ pub(crate) struct Health {
     pub(crate) time: u64,
     /// A digest of its session profiles; empty if they can't be read.
     pub(crate) profiles: Vec<u8>,
+    pub(crate) settings: SettingDigests,
+}
+
+/// A digest of each setting that brokers should share, by its name.
+pub(crate) type SettingDigests = HashMap<String, Vec<u8>>;
+
+/// The source of this broker's settings.
+pub(crate) trait SharedSettings: fmt::Debug + Send + Sync {
+    /// Returns nothing if the files can't be used. Blocks.
+    fn digests(&self) -> SettingDigests;
+}
+
+/// Returns the names of the settings that both brokers know, and that differ.
+pub(crate) fn differing<'a>(own: &'a SettingDigests, other: &SettingDigests) -> Vec<&'a str> {
+    let differs = |(name, digest): &(&String, &Vec<u8>)| {
+        other.get(*name).is_some_and(|theirs| theirs != *digest)
+    };
+    let mut names = Vec::from_iter(own.iter().filter(differs).map(|(name, _)| name.as_str()));
+    names.sort_unstable();
+    names
 }
 
 impl From<HealthResponse> for Health {
@@ -63,6 +85,7 @@ impl From<HealthResponse> for Health {
                 .collect(),
             time: wire.time,
             profiles: wire.profiles,
+            settings: wire.settings,
         }
     }
 }

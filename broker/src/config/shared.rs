@@ -1,0 +1,194 @@
+//! What all brokers of a farm should have in common: settings, and the files that these name.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use runtime::distribution::Distribution;
+use runtime::sha256;
+
+use super::Config;
+use super::load::{Origin, read_if_exists};
+use super::raw::RawConfig;
+use crate::config_keys::{ENV, OWN_KEYS, SECTIONS, SETTINGS, has_free_names};
+use crate::ini::{Ini, flag};
+use crate::operator_service::health::{SettingDigests, SharedSettings};
+
+/// The broker's PAM service.
+pub const PAM_FILE: &str = "/etc/pam.d/x2gobroker";
+
+impl SharedSettings for Origin {
+    fn digests(&self) -> SettingDigests {
+        let mut values = BTreeMap::new();
+        for (name, origin, config) in self.all_brokers() {
+            let scripts = scripts(&config).map(|path| {
+                let name = path.file_name().unwrap_or_default().to_string_lossy();
+                (format!("the hook script {name}"), without_comments(&path))
+            });
+            for (setting, value) in origin.values().into_iter().chain(scripts) {
+                values.insert(format!("{setting}{name}"), value);
+            }
+        }
+        if !values.is_empty() {
+            // Each family of distributions has its own form of this file.
+            let name = format!("{PAM_FILE} for {:?}", Distribution::of_this_host());
+            values.insert(name, without_comments(Path::new(PAM_FILE)));
+        }
+        let digest =
+            |(name, value): (String, String)| (name, sha256::<8>(value.as_bytes()).to_vec());
+        values.into_iter().map(digest).collect()
+    }
+}
+
+impl Origin {
+    /// Returns the files that brokers read because their settings name them, without those of an xpra gateway.
+    pub fn named_files(&self) -> Vec<PathBuf> {
+        let mut files = Vec::new();
+        for (_, origin, config) in self.all_brokers() {
+            files.extend(scripts(&config));
+            files.push(origin.config_file);
+            files.push(config.inifile.session_profiles);
+            files.extend(config.auth.inifile.authid.preset_file);
+            let https = config.http.https.into_iter();
+            files.extend(https.flat_map(|https| [https.certificate, https.key]));
+        }
+        files
+    }
+
+    /// Returns the main broker and those in `[brokers]`, as far as their files can be used, with a suffix for messages.
+    fn all_brokers(&self) -> Vec<(String, Self, Config)> {
+        let Ok((main, _warnings)) = self.read() else {
+            return Vec::new();
+        };
+        let named = main.brokers.iter().filter_map(|named| {
+            let origin = Self {
+                config_file: named.config_file.clone(),
+                ..self.clone()
+            };
+            let (config, _warnings) = origin.read().ok()?;
+            Some((format!(" of the broker {}", named.name), origin, config))
+        });
+        let mut all = Vec::from_iter(named);
+        all.push((String::new(), self.clone(), main));
+        all
+    }
+
+    /// Returns the value or the default of each shared setting, by its name.
+    fn values(&self) -> Vec<(String, String)> {
+        let parse = |path: &PathBuf| {
+            let text = read_if_exists(path).unwrap_or_default().text;
+            Ini::parse_settings(path, &text).0
+        };
+        let (config, defaults) = (parse(&self.config_file), parse(&self.defaults_file));
+        let raw = RawConfig::new(self, &config, &defaults);
+        let mut values = Vec::new();
+        for &(section, keys) in SECTIONS.iter().chain(&[(ENV, SETTINGS)]) {
+            if has_free_names(section) {
+                let entries = raw.keys_of(section).into_iter();
+                let lines =
+                    entries.map(|key| format!("{} {}\n", key.name(), normalised(key.value())));
+                values.push((format!("[{section}]"), lines.collect()));
+                continue;
+            }
+            for key in keys {
+                let place = (section, key.name);
+                if OWN_KEYS.contains(&place) || MAY_DIFFER.contains(&place) {
+                    continue;
+                }
+                let name = match section {
+                    ENV => key.name.to_owned(),
+                    _ => format!("[{section}] {}", key.name),
+                };
+                let value = raw.text(section, key.name);
+                // Each host has its own layout.
+                let value = match key.kind {
+                    "path" => (!value.is_empty()).to_string(),
+                    _ => normalised(value),
+                };
+                values.push((name, value));
+            }
+        }
+        values
+    }
+}
+
+fn scripts(config: &Config) -> impl Iterator<Item = PathBuf> {
+    let names = config.scripts.names.values().flatten();
+    names.map(|name| config.scripts.directory.join(name))
+}
+
+/// Removes the differences between the usual spellings of a value.
+fn normalised(value: &str) -> String {
+    if let Some(is_on) = flag(value) {
+        return u8::from(is_on).to_string();
+    }
+    if let Some(duration) = proto::parse_seconds(value) {
+        return duration.as_secs().to_string();
+    }
+    let items = value.split([',', '\n']).map(str::trim);
+    Vec::from_iter(items.filter(|item| !item.is_empty())).join(",")
+}
+
+/// A file that can't be read is like an empty one.
+fn without_comments(path: &Path) -> String {
+    let bytes = fs::read(path).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let lines = text.lines().map(str::trim);
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    Vec::from_iter(lines).join("\n")
+}
+
+/// Keys that can contain the name of one broker.
+const MAY_DIFFER: [(&str, &str); 3] = [
+    ("mesh", "seeds"),
+    ("http", "host-names"),
+    ("global", "my-uccs-url-base"),
+];
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::{Origin, SharedSettings as _};
+    use crate::operator_service::health::differing;
+
+    #[test]
+    fn only_settings_that_brokers_should_share_can_differ() {
+        let here = tempfile::tempdir().unwrap();
+        let origin = Origin {
+            config_file: here.path().join("x2gobroker.conf"),
+            defaults_file: here.path().join("defaults.conf"),
+            ..Origin::for_test()
+        };
+        let digests = |config: &str, script: &str| {
+            let scripts = format!("[scripts]\ndirectory={}\n", here.path().display());
+            let config = format!("{scripts}[global]\npre_auth_scripts=first\n{config}\n");
+            fs::write(&origin.config_file, config).unwrap();
+            fs::write(here.path().join("first"), script).unwrap();
+            origin.digests()
+        };
+        let usual = digests("", "exit 0");
+        for (config, script, expected) in [
+            ("verify-ip = True\nauth-timeout = 10h", "# mine\nexit 0", ""),
+            (
+                "[mesh]\nnode=b2\nseeds=b1\nstate-directory=/srv\n[status]\nbind=off",
+                "exit 0",
+                "",
+            ),
+            (
+                "my-cookie=s3cret\nverify-ip=no",
+                "exit 0",
+                "[global] my-cookie, [global] verify-ip",
+            ),
+            (
+                "[logins]\nann=kiosk",
+                "exit 1",
+                "[logins], the hook script first",
+            ),
+            ("verify-ip = maybe", "exit 0", ""),
+        ] {
+            let other = digests(config, script);
+            assert_eq!(differing(&usual, &other).join(", "), expected, "{config}");
+        }
+    }
+}
