@@ -72,9 +72,14 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 14] = [
+const CHECKS: [(&str, Check); 15] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
+    ("chain of the web certificate", |host| {
+        let certificate = &host.config.http.https.as_ref()?.certificate;
+        let note = Problem::new(Code::SettingIgnored, pki::https_chain_note(certificate)?);
+        Some(note.in_file(certificate).with_remedy(""))
+    }),
     ("certificate of the gateway", gateway_certificate),
     ("settings of the gateway", gateway_settings),
     ("web client of xpra", web_client),

@@ -140,6 +140,26 @@ impl Config {
         }
     }
 
+    /// Returns the differences to a new configuration that a running broker does not apply.
+    pub fn changes_for_a_restart(&self, new: &Self) -> impl Iterator<Item = &'static str> + use<> {
+        let authservice = self.authservice_socket != new.authservice_socket;
+        let differing = [
+            ("X2GOBROKER_DEBUG", self.process.debug != new.process.debug),
+            ("[mesh]", self.mesh != new.mesh),
+            ("[limits]", self.limits != new.limits),
+            ("where clients connect", self.http != new.http),
+            ("[brokers]", self.brokers != new.brokers),
+            ("[ssh]", self.ssh != new.ssh),
+            ("[status]", self.status != new.status),
+            ("[operators]", self.operators != new.operators),
+            ("audit-log", self.audit != new.audit),
+            ("X2GOBROKER_AUTHSERVICE_SOCKET", authservice),
+        ];
+        differing
+            .into_iter()
+            .filter_map(|(what, differs)| differs.then_some(what))
+    }
+
     /// Parses the texts of `x2gobroker.conf` and `defaults.conf`, and the environment. Returns all
     /// problems; after an error, the configuration has defaults in place of invalid values, and must
     /// not be used.

@@ -39,7 +39,7 @@ pub use lines::MAX_ISSUED_BYTES;
 pub(crate) use member_files::{next_key, write_member};
 pub(crate) use rotation::rotate;
 pub(crate) use serve::{ServeOptions, serve};
-pub use this_host::has_own_ca;
+pub use this_host::{CaLocation, member_directory};
 pub(crate) use tokens::{StoredToken, TokenRequest, create_token, roles_of_host};
 
 /// Returns the last valid certificate of each member and role.

@@ -245,7 +245,7 @@ fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses the address of the CA service like new hosts do, which would refuse a token with a wrong one.
-fn host_and_port(text: &str) -> Result<String, String> {
+pub fn host_and_port(text: &str) -> Result<String, String> {
     let wrong = || format!("{text:?} is not of the form HOST or HOST:PORT");
     parse_address(&with_port(text)).ok_or_else(wrong)
 }

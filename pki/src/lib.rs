@@ -46,7 +46,10 @@ mod store;
 mod tls;
 mod tls_config;
 
-pub use ca::{IssueRequest, Issued, MAX_ISSUED_BYTES, absent_member, has_own_ca, init_ca, issue};
+pub use ca::{
+    CaLocation, IssueRequest, Issued, MAX_ISSUED_BYTES, absent_member, init_ca, issue,
+    member_directory,
+};
 pub use certificate::FactsError;
 pub use certificate::create::{MEMBER_DNS_NAME, WebCertificate, requested_key};
 pub use exposed_keys::{
@@ -66,7 +69,7 @@ pub use store::{LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
 pub use tls::{
     ChannelLimits, ConnectError, Expect, HandshakeFailure, ListenerLimits, MeshIncoming,
     MeshListener, MeshStream, PeerIdentity, channel_binding_client_config, connect_until_accepted,
-    https_certificate_names, https_certificate_pem, https_certificate_validity,
+    https_certificate_names, https_certificate_pem, https_certificate_validity, https_chain_note,
     https_client_config, https_server_config, keep_alive, mesh_channel, mesh_channel_over,
     mesh_connect, mesh_server,
 };

@@ -181,7 +181,9 @@ impl SettingsReloader {
         self.read_states = Some(before);
         problems.extend(found.problems);
         self.report(problems);
-        warn_of_restart(&self.config, &config);
+        for what in self.config.changes_for_a_restart(&config) {
+            warn!(what, "this change needs a restart of x2gobroker-daemon");
+        }
         match &found.text {
             Some(text) if found.are_old => {
                 self.last_good
@@ -376,28 +378,6 @@ fn has_lost_header(text: &str, problems: &[Problem], is_missing: impl Fn(&str) -
         let line = idx.and_then(|idx| lines.get(idx as usize));
         line.is_some_and(|line| is_missing(line.trim().trim_end_matches(']')))
     })
-}
-
-/// Warns about changes that need a restart.
-fn warn_of_restart(old: &Config, new: &Config) {
-    let authservice = old.authservice_socket != new.authservice_socket;
-    let differing = [
-        ("X2GOBROKER_DEBUG", old.process.debug != new.process.debug),
-        ("[mesh]", old.mesh != new.mesh),
-        ("[limits]", old.limits != new.limits),
-        ("where clients connect", old.http != new.http),
-        ("[brokers]", old.brokers != new.brokers),
-        ("[ssh]", old.ssh != new.ssh),
-        ("[status]", old.status != new.status),
-        ("[operators]", old.operators != new.operators),
-        ("audit-log", old.audit != new.audit),
-        ("X2GOBROKER_AUTHSERVICE_SOCKET", authservice),
-    ];
-    for (what, differs) in differing {
-        if differs {
-            warn!(what, "this change needs a restart of x2gobroker-daemon");
-        }
-    }
 }
 
 /// The original reads the file for each request, so operators expect changes to take effect soon.

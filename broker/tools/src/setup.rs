@@ -1,59 +1,68 @@
-//! `x2gobroker-setup`: makes this host the first one of a farm.
+//! `x2gobroker-setup`: makes this host the first broker of a farm, or a further one.
 //!
-//! It runs the programs that an operator would run. Each step does nothing if it is done already, so a second run
-//! completes an interrupted one.
+//! Each step does nothing if it is done already, so a second run completes an interrupted one.
 
+mod bundle;
+mod copy;
+mod edit;
 mod https;
+mod memory;
+mod services;
+mod source;
 
-use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::options::SourceOptions;
 use broker::cli::program::end_tool;
-use broker::cli::sources::{configuration, host_name};
+use broker::cli::sources::{configuration, host_name, origin};
 use broker::cli::terminal::{note, print};
-use broker::config::HttpsConfig;
+use broker::config::{Config, PAM_FILE, load};
 use clap::Parser;
-use nix::unistd::{Gid, Group, User, geteuid, getgrouplist};
-use pki::{FarmName, NodeName, Role};
+use nix::unistd::geteuid;
+use pki::{CaLocation, FarmName, NodeName, Role, load_identity_as_root, member_directory};
+use runtime::files::MAX_FILE_BYTES;
 use runtime::{Clock, process, program};
+use tempfile::NamedTempFile;
 
-use https::{Account, Folder, Plan, Wanted};
+use bundle::Bundle;
+use https::{BROKER_FOLDER, Folder, Wanted};
+use memory::Memory;
+use services::{CA, JOIN, RESTART, ROLES, create_token, require, run, token_arguments};
 
-/// Set up the first host of an X2Go farm.
+/// Set up a broker of an X2Go farm.
 ///
-/// Configures this host as the farm's CA, its first broker and an operator host for x2gobrokerctl.
-/// Run it as root after installing the x2gobroker-ca and x2gobroker-daemon packages. If the
-/// x2gobroker-agent package is installed, the host also becomes an X2Go server.
+/// Without --from, configures this host as the farm's CA, its first broker and an operator host for
+/// x2gobrokerctl. Run it as root after installing the x2gobroker-ca and x2gobroker-daemon packages.
+/// With --from, configures a further broker and operator host, which needs only x2gobroker-daemon.
+/// If the x2gobroker-agent package is installed, the host also becomes an X2Go server.
 ///
-/// By default, the broker serves HTTPS on port 8443, with a self-signed certificate unless you
+/// By default, the first broker serves HTTPS on port 8443, with a self-signed certificate unless you
 /// provide a certificate. The output ends with the broker URL for clients and the join command for
-/// the next X2Go server. A run that only replaces the certificate prints no join command, because
-/// its output often goes to a log.
+/// the next X2Go server.
 ///
 /// It is safe to run this program again: it preserves the CA, the certificates and your settings,
-/// and does not restart working services. It never modifies an existing
-/// /etc/x2go/broker/defaults.conf, and refuses to run on a host that belongs to another farm.
+/// and never brings back a role that was revoked, given up or disabled. Except with --from, it never
+/// modifies an existing /etc/x2go/broker/defaults.conf.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version())]
 pub(crate) struct Setup {
-    /// Name of the new farm. Allowed characters are a-z, 0-9, dot and hyphen.
-    #[arg(long, value_name = "NAME", value_parser = FarmName::parse, default_value = "x2go")]
-    farm: FarmName,
+    /// Name of the new farm. Allowed characters are a-z, 0-9, dot and hyphen [default: x2go].
+    #[arg(long, value_name = "NAME", value_parser = FarmName::parse)]
+    farm: Option<FarmName>,
 
-    /// Host name or IPv4 address that clients use to reach this broker. Repeat the option to add
+    /// Host name or IPv4 address that clients use to reach the brokers. Repeat the option to add
     /// more names to a new self-signed certificate [default: this host's names, or the names in the
     /// certificate].
     #[arg(long, value_name = "HOST", value_parser = NodeName::parse)]
     name: Vec<NodeName>,
 
-    /// HTTPS certificate and its chain, in PEM format. The certificates in the file, and nothing
-    /// else, are copied to /etc/x2go/broker/ssl and replace those there. Run the command again
-    /// after each renewal.
+    /// HTTPS certificate and its chain, in PEM format; - for standard input. The certificates in the
+    /// file, and nothing else, are copied to /etc/x2go/broker/ssl. On any broker that is already set
+    /// up, only the certificate and its key are replaced, without a restart, and no token is printed.
     #[arg(long, value_name = "FILE", requires = "key")]
     certificate: Option<PathBuf>,
 
@@ -61,31 +70,358 @@ pub(crate) struct Setup {
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
 
-    /// Name or address that other farm hosts use to reach this host [default: this host's address
-    /// on the default route, or its only address].
-    #[arg(long, value_name = "HOST")]
+    /// Let users open their desktops in a browser. X2Go servers need the x2gobroker-browser package.
+    #[arg(long)]
+    browser_desktops: bool,
+
+    /// Name or address that other farm hosts use to reach the CA on this host. Later runs remember it
+    /// [default: this host's address on the default route, or its only address].
+    #[arg(long, value_name = "HOST", value_parser = pki::cli::host_and_port)]
     address: Option<String>,
+
+    /// Join the farm of another broker, and copy its files; see FURTHER BROKERS. Run the command
+    /// again to bring this broker up to date. BROKER is a destination for ssh, or - to read the
+    /// output of --export from standard input.
+    #[arg(long, value_name = "BROKER",
+          conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address"])]
+    from: Option<String>,
+
+    /// With --from, the destination for ssh of the CA host, if that is not the other broker.
+    #[arg(long, value_name = "HOST", requires = "from")]
+    ca: Option<String>,
+
+    /// With --from, only show what would change.
+    #[arg(long, requires = "from")]
+    dry_run: bool,
+
+    /// Print the files of this broker, including its HTTPS key, for --from on another host. On the CA
+    /// host, NODE adds the tokens with which the host of that name can join within ten minutes.
+    #[arg(long, value_name = "NODE", value_parser = NodeName::parse, exclusive = true)]
+    #[expect(clippy::option_option, reason = "an option with an optional value")]
+    export: Option<Option<NodeName>>,
 
     /// Only withdraw access to a private key in the certificate file, for the package scripts.
     #[arg(long, exclusive = true, hide = true)]
     withdraw_exposed_key: bool,
 }
 
+/// This host, before a run changes it.
+struct Host {
+    node: NodeName,
+    config: Config,
+    memory: Memory,
+    missing_roles: Vec<Role>,
+}
+
 pub fn setup() -> ExitCode {
     let options = Setup::parse();
-    let done = if options.withdraw_exposed_key {
-        withdraw_exposed_key()
-    } else {
-        process::block_on(options.run())
-    };
+    let done = process::block_on(options.run());
     end_tool(PROGRAM, done.map(|()| ExitCode::SUCCESS))
 }
 
-fn withdraw_exposed_key() -> Result<()> {
-    let folder = broker_folder()?;
-    folder.withdraw_exposed_key()?;
-    warn_of_exposure(&folder, &folder.certificate());
+impl Setup {
+    async fn run(&self) -> Result<()> {
+        if self.withdraw_exposed_key {
+            let folder = Folder::of_this_host()?;
+            folder.withdraw_exposed_key()?;
+            warn_of_exposure(&folder, &folder.certificate());
+            return Ok(());
+        }
+        ensure!(geteuid().is_root(), "run this as root");
+        if let Some(node) = &self.export {
+            return export(node.as_ref()).await;
+        }
+        let host = Host::read()?;
+        match &self.from {
+            Some(source) => self.copy(source, &host).await,
+            None => self.set_up(&host).await,
+        }
+    }
+
+    /// Sets up the first host, or changes what the options name on any broker.
+    async fn set_up(&self, host: &Host) -> Result<()> {
+        // First all that can refuse, so that such a host stays as it is.
+        let ca = CaLocation::of_this_host()?;
+        let is_broker = !host.missing_roles.contains(&Role::Broker);
+        let only_changes = if self.certificate.is_some() {
+            // A broker outside of any farm has a certificate to renew, too.
+            is_broker || !Path::new(CA).exists()
+        } else {
+            is_broker && self.browser_desktops && ca != CaLocation::Here
+        };
+        match &ca {
+            _ if only_changes => {}
+            CaLocation::Elsewhere(member) => bail!(
+                "this host is a member of a farm whose CA is elsewhere; to copy another broker, add --from BROKER; \
+                 to leave that farm, remove {}",
+                member.display()
+            ),
+            CaLocation::Nowhere | CaLocation::Here => require(CA, "x2gobroker-ca")?,
+        }
+        ensure!(
+            self.address.is_none() || !matches!(ca, CaLocation::Elsewhere(_)),
+            "--address is for the host of the CA"
+        );
+        let folder = Folder::of_this_host()?;
+        let plan = self.plan_https(&folder, &host.config, &host.node).await?;
+
+        if ca == CaLocation::Nowhere {
+            let farm = self.farm.as_ref().map_or("x2go", FarmName::as_str);
+            run(CA, &["init", "--farm", farm]).await?;
+            print(&format!("Created the CA of the farm {farm}\n"))?;
+        }
+        if (is_broker || only_changes) && plan.enables_https() {
+            host.memory.begin(RESTART)?;
+        }
+        print(&plan.apply(&folder)?)?;
+        if self.browser_desktops && host.config.frontends.novnc.is_none() {
+            let file = origin(&SourceOptions::default(), None, false)?.config_file;
+            edit::set_in_file(&file, ("http", "browser-desktops"), "yes")?;
+            print(&format!("Set browser-desktops in {}\n", file.display()))?;
+        }
+        if let Some(address) = &self.address {
+            host.memory.set_address(address)?;
+        }
+        let address = host.memory.address()?;
+        if !only_changes {
+            join_own_ca(host, address.as_deref()).await?;
+        }
+        self.warn_of_other_farm();
+        let config = configuration(&SourceOptions::default())?;
+        services::restart_if_needed(config.http.https.as_ref(), &host.memory).await?;
+        tell_clients(&folder, &plan, &config)?;
+        if only_changes && !is_broker {
+            return print(
+                "This broker is in no farm. To create one, install x2gobroker-ca, and run this program again\n",
+            );
+        } else if only_changes {
+            return Ok(());
+        }
+        print(&services::idle_roles(&host.node).await)?;
+        if !services::is_active("x2gobroker-ca").await {
+            return print("No host can join, because x2gobroker-ca is off on this host\n");
+        }
+        let token = create_token(
+            &["token", "--role", "agent", "--any-node"],
+            address.as_deref(),
+        )
+        .await?;
+        print(&format!("To add an X2Go server within an hour:\n{token}"))
+    }
+
+    /// Makes this host a copy of another broker.
+    async fn copy(&self, source: &str, host: &Host) -> Result<()> {
+        let joins = !host.missing_roles.is_empty() && !self.dry_run;
+        let asks_for_tokens = joins && self.ca.is_none();
+        let bundle = source::fetch(source, asks_for_tokens.then_some(&host.node))?;
+        let defaults_file = origin(&SourceOptions::default(), None, false)?.defaults_file;
+        let plan = copy::Plan::new(&bundle, &defaults_file, Path::new("/"))?;
+        if self.dry_run {
+            return print(&(plan.describe() + "Nothing was changed, because of --dry-run\n"));
+        }
+        let tokens = self.tokens(&bundle, host)?;
+        print(&plan.describe())?;
+        replace_files(&plan, host).await?;
+        for (role, token) in tokens {
+            services::join(role, &token, &host.memory).await?;
+        }
+        if host.missing_roles.contains(&Role::Broker) {
+            // Joining has restarted it.
+            host.memory.finish(RESTART)?;
+        }
+        let folder = Folder::of_this_host()?;
+        let config = configuration(&SourceOptions::default())?;
+        services::restart_if_needed(config.http.https.as_ref(), &host.memory).await?;
+        if config.http.https.is_some() {
+            let https = self.plan_https(&folder, &config, &host.node).await?;
+            tell_clients(&folder, &https, &config)?;
+        }
+        if host.missing_roles.contains(&Role::Broker) {
+            print("Add the address of this host to the name that clients use\n")?;
+        }
+        Ok(())
+    }
+
+    /// Returns a token for each missing role. Only a broker can't do without one.
+    fn tokens(&self, bundle: &Bundle, host: &Host) -> Result<Vec<(Role, String)>> {
+        let mut tokens = Vec::new();
+        for &role in &host.missing_roles {
+            let token = match &self.ca {
+                Some(ca) => Some(source::fetch_token(ca, role, &host.node)?),
+                None => bundle.tokens.get(role.as_str()).cloned(),
+            };
+            ensure!(
+                token.is_some() || role != Role::Broker,
+                "the other broker has sent no token; name the host of the CA with --ca, or run --export {} there",
+                host.node
+            );
+            tokens.extend(token.map(|token| (role, token)));
+        }
+        Ok(tokens)
+    }
+
+    async fn plan_https(
+        &self,
+        folder: &Folder,
+        config: &Config,
+        node: &NodeName,
+    ) -> Result<https::Plan> {
+        let given = self.certificate.as_deref().zip(self.key.as_deref());
+        let is_input = |path: &Path| path == Path::new("-");
+        let reads_input =
+            given.is_some_and(|(certificate, key)| is_input(certificate) || is_input(key));
+        let input = reads_input.then(standard_input).transpose()?;
+        let files = given.map(|(certificate, key)| {
+            [certificate, key].map(|path| {
+                input
+                    .as_ref()
+                    .filter(|_| is_input(path))
+                    .map_or(path, NamedTempFile::path)
+            })
+        });
+        let wanted = Wanted {
+            files: files.map(Into::into),
+            names: &self.name,
+            own_names: own_names(node).await,
+        };
+        https::Plan::new(
+            folder,
+            config.http.https.as_ref(),
+            &wanted,
+            &Clock::system(),
+        )
+    }
+
+    fn warn_of_other_farm(&self) {
+        if let Some(wanted) = &self.farm
+            && let Ok(identity) =
+                load_identity_as_root(&member_directory(Role::Broker), &Clock::system())
+            && identity.subject().farm != *wanted
+        {
+            let farm = &identity.subject().farm;
+            let text = format!(
+                "warning: --farm has no effect: this farm is called {farm}, and can't be renamed"
+            );
+            note(PROGRAM, &text);
+        }
+    }
+}
+
+impl Host {
+    fn read() -> Result<Self> {
+        ensure!(
+            Path::new("/run/systemd/system").is_dir(),
+            "this needs systemd; without it, use x2gobroker-ca and x2gobroker-join"
+        );
+        require(JOIN, "x2gobroker-common")?;
+        let memory = Memory::of_this_host();
+        Ok(Self {
+            node: NodeName::parse(&host_name()?).context("the name of this host is not usable")?,
+            config: configuration(&SourceOptions::default())?,
+            missing_roles: services::missing_roles(&memory)?,
+            memory,
+        })
+    }
+}
+
+async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
+    // Later, the operator may have moved the CA.
+    if host.missing_roles.contains(&Role::Broker) {
+        run(
+            "systemctl",
+            &["enable", "--quiet", "--now", "x2gobroker-ca"],
+        )
+        .await?;
+    }
+    for &role in &host.missing_roles {
+        let token = create_token(&token_arguments(role, &host.node), address).await?;
+        services::join(role, &token, &host.memory).await?;
+    }
     Ok(())
+}
+
+/// Prints the files of this broker, and with `node` its tokens if the CA is here.
+async fn export(node: Option<&NodeName>) -> Result<()> {
+    ensure!(
+        !io::stdout().is_terminal(),
+        "the output contains private keys; pipe it to x2gobroker-setup --from - on the other host"
+    );
+    let config = configuration(&SourceOptions::default())?;
+    let has_errors = load::session_profiles(&config.inifile).map_or(true, |(_, problems)| {
+        problems.iter().any(proto::Problem::is_error)
+    });
+    ensure!(
+        !has_errors,
+        "the session profiles of this broker have errors; see x2gobroker check-config"
+    );
+    let origin = origin(&SourceOptions::default(), None, false)?;
+    let others = [origin.named_files(), vec![PAM_FILE.into()]].concat();
+    let mut bundle = Bundle::collect(&origin.config_file, Path::new(BROKER_FOLDER), others)?;
+    if let Some(node) = node
+        && CaLocation::of_this_host()? == CaLocation::Here
+        && services::is_active("x2gobroker-ca").await
+    {
+        let address = Memory::of_this_host().address()?;
+        for role in ROLES {
+            let token = create_token(&token_arguments(role, node), address.as_deref()).await?;
+            bundle.tokens.insert(role.to_string(), token);
+        }
+    }
+    io::stdout()
+        .write_all(bundle.to_line()?.as_bytes())
+        .context("standard output")
+}
+
+/// Writes the files of another broker, unless this one could not start with them.
+async fn replace_files(plan: &copy::Plan, host: &Host) -> Result<()> {
+    if plan.is_empty() {
+        return Ok(());
+    }
+    let previous = host.memory.previous_files();
+    let apply = async {
+        plan.apply(&previous)?;
+        run("/usr/bin/x2gobroker", &["check-config", "--start-only"]).await?;
+        configuration(&SourceOptions::default())
+    };
+    let config = match apply.await {
+        Ok(config) => config,
+        Err(error) => {
+            plan.undo().with_context(|| {
+                format!("{error:#}; the earlier files are in {}", previous.display())
+            })?;
+            return Err(error.context("this broker keeps its earlier files"));
+        }
+    };
+    if host.config.changes_for_a_restart(&config).next().is_some() {
+        host.memory.begin(RESTART)?;
+    }
+    if plan.replaces_files() {
+        print(&format!(
+            "The earlier files are in {}\n",
+            previous.display()
+        ))?;
+    }
+    Ok(())
+}
+
+/// Says how clients connect, and what may keep them from it.
+fn tell_clients(folder: &Folder, plan: &https::Plan, config: &Config) -> Result<()> {
+    let Some(https) = &config.http.https else {
+        return print(&format!("\n{}\n", folder.advice()));
+    };
+    warn_of_exposure(folder, &https.certificate);
+    if let Some(text) = pki::https_chain_note(&https.certificate) {
+        note(PROGRAM, &format!("note: {text}"));
+    }
+    let base_path = &config.http.location.base_path;
+    let mut text = plan.for_clients(https, base_path)?;
+    if config.frontends.novnc.is_some() {
+        let url = plan.url(https, base_path);
+        text += &format!(
+            "Browsers open {url}/ and get desktops on the servers that have x2gobroker-browser\n"
+        );
+    }
+    print(&format!("\n{text}\n"))
 }
 
 fn warn_of_exposure(folder: &Folder, certificate: &Path) {
@@ -94,124 +430,13 @@ fn warn_of_exposure(folder: &Folder, certificate: &Path) {
     }
 }
 
-impl Setup {
-    async fn run(&self) -> Result<()> {
-        // First all that can refuse, so that such a host stays as it is.
-        check_host()?;
-        let node = NodeName::parse(&host_name()?).context("the name of this host is not usable")?;
-        let has_ca = pki::has_own_ca()?;
-        let folder = broker_folder()?;
-        let wanted = Wanted {
-            files: self.certificate.as_deref().zip(self.key.as_deref()),
-            names: &self.name,
-            own_names: own_names(&node).await,
-        };
-        let config = configuration(&SourceOptions::default())?;
-        let plan = Plan::new(
-            &folder,
-            config.http.https.as_ref(),
-            &wanted,
-            &Clock::system(),
-        )?;
-        let is_renewal = has_ca && self.certificate.is_some() && config.http.https.is_some();
-
-        if !has_ca {
-            run(CA, &["init", "--farm", self.farm.as_str()]).await?;
-            print(&format!("Created the CA of the farm {}\n", self.farm))?;
-        }
-        run(
-            "systemctl",
-            &["enable", "--quiet", "--now", "x2gobroker-ca"],
-        )
-        .await?;
-        print(&plan.apply(&folder)?)?;
-        self.join(Role::Broker, &node).await?;
-        self.join(Role::Operator, &node).await?;
-        if Path::new(AGENT).exists() {
-            self.join(Role::Agent, &node).await?;
-        } else if Path::new(X2GOSERVER).exists() {
-            print(
-                "For sessions on this host, install x2gobroker-agent, and run this command again\n",
-            )?;
-        }
-
-        let config = configuration(&SourceOptions::default())?;
-        let for_clients = match &config.http.https {
-            Some(https) => {
-                warn_of_exposure(&folder, &https.certificate);
-                make_listen(https).await?;
-                plan.for_clients(https, &config.http.location.base_path)?
-            }
-            None => folder.advice(),
-        };
-        print(&format!("\n{for_clients}\n"))?;
-        if is_renewal {
-            return print(
-                "To add an X2Go server, run this command without --certificate and --key\n",
-            );
-        }
-        let token = self.token(&["--role", "agent", "--any-node"]).await?;
-        print(&format!("To add an X2Go server within an hour:\n{token}"))
-    }
-
-    async fn join(&self, role: Role, node: &NodeName) -> Result<()> {
-        let options = [
-            "--role",
-            role.as_str(),
-            "--node",
-            node.as_str(),
-            "--valid",
-            "10m",
-        ];
-        let token = self.token(&options).await?;
-        // Not as an argument, which all users can see. It is far smaller than the buffer of a pipe.
-        let (input, mut writer) = io::pipe()?;
-        writer.write_all(token.as_bytes())?;
-        drop(writer);
-        let report = program::run(JOIN, &["-"], input.into(), RUN_LIMIT).await;
-        print(&report.with_context(|| format!("this host can't join with the role {role}"))?)
-    }
-
-    /// Returns the output of `x2gobroker-ca token`, which contains a secret.
-    async fn token(&self, options: &[&str]) -> Result<String> {
-        let mut arguments = [&["token"], options].concat();
-        arguments.extend(self.address.iter().flat_map(|host| ["--address", host]));
-        run(CA, &arguments).await
-    }
-}
-
-fn check_host() -> Result<()> {
-    ensure!(geteuid().is_root(), "run this as root");
-    ensure!(
-        Path::new("/run/systemd/system").is_dir(),
-        "this needs systemd; without it, use x2gobroker-ca and x2gobroker-join"
-    );
-    for (program, package) in [(CA, "x2gobroker-ca"), (JOIN, "x2gobroker-common")] {
-        ensure!(
-            Path::new(program).exists(),
-            "{program} is missing; install the package {package}"
-        );
-    }
-    Ok(())
-}
-
-fn broker_folder() -> Result<Folder> {
-    let user = User::from_name("x2gobroker")
-        .context("can't look up the user x2gobroker")?
-        .context("there is no user x2gobroker; run: systemd-sysusers")?;
-    let group = Group::from_name("x2gobroker")
-        .context("can't look up the group x2gobroker")?
-        .context("there is no group x2gobroker; run: systemd-sysusers")?;
-    let groups = getgrouplist(c"x2gobroker", group.gid)
-        .context("can't look up the groups of the user x2gobroker")?;
-    Ok(Folder {
-        path: PathBuf::from(BROKER_FOLDER),
-        daemon: Account {
-            user: user.uid.as_raw(),
-            group: group.gid.as_raw(),
-            groups: groups.into_iter().map(Gid::as_raw).collect(),
-        },
-    })
+/// Returns a file in memory that only root can read.
+fn standard_input() -> Result<NamedTempFile> {
+    let mut file =
+        NamedTempFile::with_prefix_in("standard-input.", "/run").context("can't write in /run")?;
+    let mut input = io::stdin().lock().take(MAX_FILE_BYTES as u64 + 1);
+    io::copy(&mut input, &mut file).context("standard input")?;
+    Ok(file)
 }
 
 /// Returns the full name of this host, if it has one, and its short name.
@@ -226,40 +451,5 @@ async fn own_names(node: &NodeName) -> Vec<NodeName> {
     full.into_iter().chain([node.clone()]).collect()
 }
 
-/// Restarts the broker if it has started before HTTPS was configured.
-async fn make_listen(https: &HttpsConfig) -> Result<()> {
-    let mut address: SocketAddr = https.bind;
-    if address.ip().is_unspecified() {
-        address.set_ip(Ipv4Addr::LOCALHOST.into());
-    }
-    let connect = || TcpStream::connect_timeout(&address, LOOKUP_LIMIT);
-    // The addresses of this optional unit replace those in the configuration.
-    let has_socket_unit = run("systemctl", &["is-active", "x2gobroker-daemon.socket"])
-        .await
-        .is_ok();
-    if !has_socket_unit && connect().is_err() {
-        run("systemctl", &["restart", "x2gobroker-daemon"]).await?;
-        connect().with_context(|| {
-            format!("the broker does not answer at {address} (see journalctl -u x2gobroker-daemon)")
-        })?;
-        print("Restarted x2gobroker-daemon.service\n")?;
-    }
-    Ok(())
-}
-
-async fn run(name: &str, arguments: &[&str]) -> Result<String> {
-    let output = program::run(name, arguments, Stdio::null(), RUN_LIMIT).await;
-    output.with_context(|| format!("\"{name} {}\" failed", arguments.join(" ")))
-}
-
 const PROGRAM: &str = "x2gobroker-setup";
-const BROKER_FOLDER: &str = "/etc/x2go/broker";
-const CA: &str = "/usr/sbin/x2gobroker-ca";
-const JOIN: &str = "/usr/sbin/x2gobroker-join";
-const AGENT: &str = "/usr/sbin/x2gobroker-agentd";
-const X2GOSERVER: &str = "/usr/bin/x2gostartagent";
-
-/// Longer than x2gobroker-join waits for systemd.
-const RUN_LIMIT: Duration = Duration::from_secs(600);
-/// For the name of this host, and for a connection to it.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(10);

@@ -85,6 +85,7 @@ fn each_file_is_in_one_package() {
         .collect();
     files.push("debian/x2gobroker-daemon-debug".to_owned());
     for folder in [
+        "certbot",
         "examples",
         "fail2ban",
         "man",

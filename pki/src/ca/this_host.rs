@@ -1,8 +1,8 @@
 //! The CA on this host, and whether the host's certificates are from it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use runtime::files;
 
 use super::trusted::successors;
@@ -11,12 +11,28 @@ use crate::store::{
     self, DEFAULT_NODE_DIR, ISSUING_CERTIFICATE, LEAF_CERTIFICATE, ROOT_CERTIFICATE, ROOTS,
 };
 
-/// Returns whether this host has a CA. Fails if the host has a certificate from another one, also an expired one.
-pub fn has_own_ca() -> Result<bool> {
-    has_ca_of(store::ca_dir(), Path::new(DEFAULT_NODE_DIR))
+/// Where the CA of this host's farm is.
+#[derive(Debug, PartialEq, Eq)]
+pub enum CaLocation {
+    /// This host has neither a CA nor a certificate.
+    Nowhere,
+    Here,
+    /// This directory has a certificate from another CA, perhaps an expired one.
+    Elsewhere(PathBuf),
 }
 
-fn has_ca_of(ca: &Path, members: &Path) -> Result<bool> {
+impl CaLocation {
+    pub fn of_this_host() -> Result<Self> {
+        locate(store::ca_dir(), Path::new(DEFAULT_NODE_DIR))
+    }
+}
+
+/// Returns the directory in which this host keeps its certificate for a role.
+pub fn member_directory(role: Role) -> PathBuf {
+    Path::new(DEFAULT_NODE_DIR).join(role.as_str())
+}
+
+fn locate(ca: &Path, members: &Path) -> Result<CaLocation> {
     let has_ca = files::exists(&ca.join(ISSUING_CERTIFICATE))?;
     let mut roots = Vec::new();
     if has_ca {
@@ -27,21 +43,23 @@ fn has_ca_of(ca: &Path, members: &Path) -> Result<bool> {
     for member in Role::ALL.map(|role| members.join(role.as_str())) {
         if files::exists(&member.join(LEAF_CERTIFICATE))? {
             let trusted = store::read_certificates(&member.join(ROOTS))?;
-            ensure!(
-                trusted.iter().any(|root| roots.contains(root)),
-                "this host is a member of a farm whose CA is elsewhere; to leave that farm, remove {}",
-                member.display()
-            );
+            if !trusted.iter().any(|root| roots.contains(root)) {
+                return Ok(CaLocation::Elsewhere(member));
+            }
         }
     }
-    Ok(has_ca)
+    Ok(if has_ca {
+        CaLocation::Here
+    } else {
+        CaLocation::Nowhere
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use runtime::Clock;
 
-    use super::has_ca_of;
+    use super::{CaLocation, locate};
     use crate::ca::{IssueRequest, init_ca, issue, rotate};
     use crate::name::{FarmName, NodeName, Role};
 
@@ -51,17 +69,17 @@ mod tests {
         let [own, other, missing, members] =
             ["own", "other", "missing", "pki"].map(|name| here.path().join(name));
         let clock = Clock::system();
-        assert!(!has_ca_of(&own, &members).unwrap());
+        assert_eq!(locate(&own, &members).unwrap(), CaLocation::Nowhere);
         for ca in [&own, &other] {
             init_ca(ca, &FarmName::parse("office").unwrap(), &clock).unwrap();
         }
         rotate(&own, &clock).unwrap();
         let request = IssueRequest::new(Role::Agent, NodeName::parse("s1").unwrap());
         issue(&own, &request, &members.join("agent"), &clock).unwrap();
-        assert!(has_ca_of(&own, &members).unwrap());
+        assert_eq!(locate(&own, &members).unwrap(), CaLocation::Here);
         for ca in [other, missing] {
-            let error = has_ca_of(&ca, &members).unwrap_err().to_string();
-            assert!(error.contains("CA is elsewhere"), "{error}");
+            let expected = CaLocation::Elsewhere(members.join("agent"));
+            assert_eq!(locate(&ca, &members).unwrap(), expected);
         }
     }
 }

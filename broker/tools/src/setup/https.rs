@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::HttpsConfig;
+use nix::unistd::{Gid, Group, User, getgrouplist};
 use pki::{NodeName, WebCertificate};
 use proto::Problem;
 use runtime::Clock;
 use runtime::files::{self, FileError, PRIVATE, PUBLIC, cannot, directory_of, write_file};
 
-/// `/etc/x2go/broker`.
+/// [`BROKER_FOLDER`].
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) daemon: Account,
@@ -46,6 +47,25 @@ pub(super) struct Plan {
 }
 
 impl Folder {
+    pub(super) fn of_this_host() -> Result<Self> {
+        let user = User::from_name("x2gobroker")
+            .context("can't look up the user x2gobroker")?
+            .context("there is no user x2gobroker; run: systemd-sysusers")?;
+        let group = Group::from_name("x2gobroker")
+            .context("can't look up the group x2gobroker")?
+            .context("there is no group x2gobroker; run: systemd-sysusers")?;
+        let groups = getgrouplist(c"x2gobroker", group.gid)
+            .context("can't look up the groups of the user x2gobroker")?;
+        Ok(Self {
+            path: PathBuf::from(BROKER_FOLDER),
+            daemon: Account {
+                user: user.uid.as_raw(),
+                group: group.gid.as_raw(),
+                groups: groups.into_iter().map(Gid::as_raw).collect(),
+            },
+        })
+    }
+
     /// Says how to add HTTPS to an existing `defaults.conf`.
     pub(super) fn advice(&self) -> String {
         format!(
@@ -154,7 +174,9 @@ impl Plan {
                     certificate: pki::https_certificate_pem(certificate)?.into_bytes(),
                     key: files::read(key, |_| Ok(()))?,
                 };
-                (Some(copy), names)
+                let has = |path, new: &[u8]| fs::read(path).is_ok_and(|old| old == new);
+                let is_installed = has(&own.0, &copy.certificate) && has(&own.1, &copy.key);
+                ((!is_installed).then_some(copy), names)
             }
             (Some(_), _) => bail!(
                 "{} does not use {}; name your certificate there, or remove that file",
@@ -226,10 +248,19 @@ impl Plan {
         Ok(report)
     }
 
+    /// Returns whether the broker gets HTTPS with this plan, and so needs a restart.
+    pub(super) fn enables_https(&self) -> bool {
+        self.writes_defaults
+    }
+
+    /// Returns the URL of the broker, without a slash at its end.
+    pub(super) fn url(&self, https: &HttpsConfig, base_path: &str) -> String {
+        format!("https://{}:{}{base_path}", self.name, https.bind.port())
+    }
+
     /// Says how clients connect.
     pub(super) fn for_clients(&self, https: &HttpsConfig, base_path: &str) -> Result<String> {
-        let name = &self.name;
-        let port = https.bind.port();
+        let url = self.url(https, base_path);
         let path = https.certificate.display();
         let public = if pki::contains_private_key(&https.certificate)? {
             format!(
@@ -239,7 +270,7 @@ impl Plan {
             path.to_string()
         };
         Ok(format!(
-            "Clients connect with:\n  x2goclient --broker-url=https://{name}:{port}{base_path}/plain/\n\
+            "Clients connect with:\n  x2goclient --broker-url={url}/plain/\n\
              If the certificate is self-signed, copy {public} to them, and add --broker-cacertfile=FILE\n"
         ))
     }
@@ -286,11 +317,11 @@ fn name_for_clients(certified: &[String], wanted: &Wanted<'_>) -> Result<String>
         .map(String::as_str)
         .find(|name| !name.starts_with('*'));
     let name = names.next().or(own).or(other);
-    name.map(str::to_owned).with_context(|| {
-        format!("the certificate is for {listed}; give the name of this broker with --name")
-    })
+    let pattern = || certified.first().map(|name| name.replace('*', "NAME"));
+    Ok(name.map(str::to_owned).or_else(pattern).unwrap_or_default())
 }
 
+pub(super) const BROKER_FOLDER: &str = "/etc/x2go/broker";
 /// The mode of a file with a private key.
 const FOR_DAEMON: u32 = 0o640;
 

@@ -242,7 +242,7 @@ fn exposed_key_of_another_certificate_is_recorded_and_the_target_of_a_link_stays
 #[test]
 fn broker_reads_the_list_that_setup_writes() {
     let folder = Folder {
-        path: super::super::BROKER_FOLDER.into(),
+        path: super::BROKER_FOLDER.into(),
         ..Host::new().folder
     };
     assert_eq!(folder.exposed_keys(), Path::new(pki::EXPOSED_KEYS));
@@ -305,7 +305,7 @@ fn clients_get_a_name_that_the_certificate_covers() {
         ("www b1", "", Some("b1")),
         ("*.lab.test", "", Some("b1.lab.test")),
         ("*.example.org example.org", "", Some("example.org")),
-        ("*.example.org", "", None),
+        ("*.example.org", "", Some("NAME.example.org")),
         (
             "*.example.org",
             "x2go.example.org",

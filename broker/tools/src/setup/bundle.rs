@@ -1,0 +1,165 @@
+//! The files of a broker on their way to another one: what `--export` prints, and `--from` reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use nix::unistd::{Gid, Group, geteuid};
+use runtime::distribution::Distribution;
+use runtime::files::{self, cannot};
+use runtime::untrusted_part;
+use serde::{Deserialize, Serialize};
+
+/// One line of JSON. It contains private keys and tokens.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Bundle {
+    /// The version of the format. Its name also marks the line among what a login shell prints.
+    #[serde(rename = "x2gobroker-setup")]
+    version: u32,
+    /// The family of distributions for which the PAM file is written.
+    pub(super) distribution: String,
+    /// The main configuration file among `files`.
+    pub(super) config_file: PathBuf,
+    pub(super) files: Vec<File>,
+    /// The output of `x2gobroker-ca token`, by role.
+    pub(super) tokens: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct File {
+    pub(super) path: PathBuf,
+    pub(super) mode: u32,
+    /// By name, since each host has its own numbers.
+    pub(super) group: String,
+    /// In Base64.
+    content: String,
+}
+
+impl Bundle {
+    /// Reads all files below `folder`, and those of the `others` that exist.
+    pub(super) fn collect(config_file: &Path, folder: &Path, others: Vec<PathBuf>) -> Result<Self> {
+        let mut paths = BTreeSet::from_iter(others.into_iter().filter(|path| path.exists()));
+        add_files_below(folder, &mut paths)?;
+        Ok(Self {
+            version: VERSION,
+            distribution: distribution(),
+            config_file: config_file.to_owned(),
+            files: paths.into_iter().map(File::read).collect::<Result<_>>()?,
+            tokens: BTreeMap::new(),
+        })
+    }
+
+    pub(super) fn to_line(&self) -> Result<String> {
+        let line = serde_json::to_string(self).context("a file name is not UTF-8")? + "\n";
+        ensure!(
+            line.len() <= MAX_BYTES,
+            "the files are larger than {} MB",
+            MAX_BYTES >> 20
+        );
+        Ok(line)
+    }
+
+    /// Finds a bundle in the output of a command.
+    pub(super) fn parse(output: &str) -> Result<Self> {
+        let line = output
+            .lines()
+            .find_map(|line| line.get(line.find(START)?..));
+        let line = line.context("the input is not from x2gobroker-setup --export")?;
+        // The error of the parser could quote a secret.
+        let Ok(bundle) = serde_json::from_str::<Self>(line) else {
+            bail!("the input is incomplete, or from a later version of x2gobroker-setup");
+        };
+        ensure!(
+            bundle.version == VERSION,
+            "the other broker has a later version; update this one"
+        );
+        for File { path, .. } in &bundle.files {
+            let is_plain =
+                path.is_absolute() && !path.components().any(|part| part == Component::ParentDir);
+            ensure!(
+                is_plain && !path.starts_with("/etc/x2go/pki"),
+                "{} can't be copied; name the file by a plain path outside of /etc/x2go/pki",
+                path.display()
+            );
+        }
+        Ok(bundle)
+    }
+}
+
+impl File {
+    fn read(path: PathBuf) -> Result<Self> {
+        ensure_only_root_writes(&path)?;
+        let metadata = fs::metadata(&path).map_err(cannot("read", &path))?;
+        let group = Group::from_gid(Gid::from_raw(metadata.gid()))
+            .ok()
+            .flatten();
+        let group =
+            group.with_context(|| format!("the group of {} has no name", path.display()))?;
+        Ok(Self {
+            content: STANDARD.encode(files::read(&path, |_| Ok(()))?),
+            mode: metadata.mode() & 0o777,
+            group: group.name,
+            path,
+        })
+    }
+
+    pub(super) fn content(&self) -> Result<Vec<u8>> {
+        let content = STANDARD.decode(&self.content).ok();
+        content.with_context(|| format!("the content of {} is damaged", self.path.display()))
+    }
+}
+
+pub(super) fn distribution() -> String {
+    format!("{:?}", Distribution::of_this_host())
+}
+
+/// Otherwise, a broker process could choose what root reads on one host, and writes on another.
+pub(super) fn ensure_only_root_writes(path: &Path) -> Result<()> {
+    let trusted = [0, geteuid().as_raw()];
+    match untrusted_part(path, &trusted).map_err(cannot("read", path))? {
+        None => Ok(()),
+        Some(part) => bail!(
+            "other accounts than root can change {}; run: chown root {1} && chmod go-w {1}",
+            path.display(),
+            part.display()
+        ),
+    }
+}
+
+/// Leaves out hidden files, and the copies that editors and package managers make.
+fn add_files_below(folder: &Path, paths: &mut BTreeSet<PathBuf>) -> Result<()> {
+    for entry in fs::read_dir(folder).map_err(cannot("read", folder))? {
+        let entry = entry.map_err(cannot("read", folder))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with('.')
+            || ["~", ".dpkg-", ".rpmnew", ".rpmsave"]
+                .iter()
+                .any(|mark| name.contains(mark))
+        {
+            continue;
+        }
+        // The kernel ends a loop of links after 40 levels.
+        let path = entry.path();
+        if path.is_dir() {
+            add_files_below(&path, paths)?;
+        } else if path.is_file() {
+            paths.insert(path);
+        }
+        ensure!(
+            paths.len() <= MAX_FILES,
+            "{} has more than {MAX_FILES} files",
+            folder.display()
+        );
+    }
+    Ok(())
+}
+
+const VERSION: u32 = 1;
+const START: &str = "{\"x2gobroker-setup\":";
+/// A broker has about ten files, of a few kilobytes.
+const MAX_FILES: usize = 1000;
+pub(super) const MAX_BYTES: usize = 64 << 20;

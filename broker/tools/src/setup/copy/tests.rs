@@ -1,0 +1,182 @@
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+
+use super::{Bundle, Plan};
+
+/// The files of the source are in one folder, and those of this broker at the same path below another one.
+struct Brokers {
+    source: TempDir,
+    root: TempDir,
+}
+
+impl Brokers {
+    fn new() -> Self {
+        let folder = || {
+            tempfile::Builder::new()
+                .permissions(Permissions::from_mode(0o700))
+                .tempdir()
+                .unwrap()
+        };
+        Self {
+            source: folder(),
+            root: folder(),
+        }
+    }
+
+    fn theirs(&self, name: &str) -> PathBuf {
+        self.source.path().join(name)
+    }
+
+    fn own(&self, name: &str) -> PathBuf {
+        self.root
+            .path()
+            .join(self.theirs(name).strip_prefix("/").unwrap())
+    }
+
+    fn export(&self) -> anyhow::Result<String> {
+        Bundle::collect(&self.theirs("main.conf"), self.source.path(), Vec::new())?.to_line()
+    }
+
+    fn plan(&self) -> Plan {
+        let output = format!("Welcome\nno line break{}Bye\n", self.export().unwrap());
+        let bundle = Bundle::parse(&output).unwrap();
+        Plan::new(&bundle, &self.theirs("defaults.conf"), self.root.path()).unwrap()
+    }
+
+    fn copy(&self) -> String {
+        let plan = self.plan();
+        plan.apply(&self.root.path().join("previous")).unwrap();
+        plan.describe()
+            .replace(&format!("{}", self.own("").display()), "")
+    }
+}
+
+fn write(path: &Path, text: &str, mode: u32) {
+    let mut folders = fs::DirBuilder::new();
+    std::os::unix::fs::DirBuilderExt::mode(&mut folders, 0o755);
+    folders
+        .recursive(true)
+        .create(path.parent().unwrap())
+        .unwrap();
+    fs::write(path, text).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap()
+}
+
+#[test]
+fn broker_gets_all_but_the_name_and_addresses_and_is_told_no_value() {
+    let brokers = Brokers::new();
+    let theirs = "[global]\nmy-cookie = s3cret\n[mesh]\nnode = b1\nadvertise = 192.0.2.1\n[status]\nbind = [::]:1\n";
+    write(&brokers.theirs("main.conf"), theirs, 0o640);
+    write(
+        &brokers.theirs("defaults.conf"),
+        "[daemon]\nDAEMON_BIND_ADDRESS=192.0.2.1:443\n",
+        0o644,
+    );
+    write(&brokers.theirs("scripts/first"), "exit 0", 0o755);
+    write(&brokers.theirs("scripts/first~"), "exit 1", 0o755);
+    write(
+        &brokers.own("main.conf"),
+        "[mesh]\nnode = b2\n[status]\nbind = 127.0.0.1:2\n",
+        0o644,
+    );
+    write(
+        &brokers.own("defaults.conf"),
+        "[common]\nDAEMON_BIND_ADDRESS=192.0.2.2:443\n",
+        0o644,
+    );
+    let said = brokers.copy();
+    assert!(
+        said.contains("Change in /main.conf: [status] bind, [global] my-cookie\n"),
+        "{said}"
+    );
+    assert!(
+        said.contains("Change in /scripts/first: new\n") && !said.contains("s3cret"),
+        "{said}"
+    );
+    assert_eq!(
+        read(&brokers.own("main.conf")),
+        "[global]\nmy-cookie = s3cret\n[mesh]\nnode = b2\n[status]\nbind = [::]:1\n"
+    );
+    assert_eq!(
+        read(&brokers.own("defaults.conf")),
+        "[daemon]\nDAEMON_BIND_ADDRESS = 192.0.2.2:443\n"
+    );
+    let modes = ["main.conf", "scripts", "scripts/first"]
+        .map(|name| brokers.own(name).metadata().unwrap().mode() & 0o777);
+    assert_eq!(modes, [0o640, 0o755, 0o755]);
+    assert!(!brokers.own("scripts/first~").exists());
+    assert!(brokers.plan().is_empty());
+}
+
+#[test]
+fn replaced_files_are_saved_and_can_be_restored_and_links_stay() {
+    let brokers = Brokers::new();
+    for name in ["changed", "new", "linked"] {
+        write(&brokers.theirs(name), "theirs", 0o644);
+    }
+    write(&brokers.own("changed"), "own", 0o600);
+    write(&brokers.own("target"), "own", 0o600);
+    symlink("target", brokers.own("linked")).unwrap();
+    let plan = brokers.plan();
+    let previous = brokers.root.path().join("previous");
+    plan.apply(&previous).unwrap();
+    assert_eq!(
+        ["changed", "new", "linked"].map(|name| read(&brokers.own(name))),
+        ["theirs", "theirs", "own"]
+    );
+    assert_eq!(
+        read(&previous.join(brokers.own("changed").strip_prefix("/").unwrap())),
+        "own"
+    );
+    plan.undo().unwrap();
+    assert_eq!(read(&brokers.own("changed")), "own");
+    assert!(!brokers.own("new").exists());
+}
+
+#[test]
+fn file_that_a_broker_process_could_change_is_not_exported() {
+    let brokers = Brokers::new();
+    write(&brokers.theirs("scripts/first"), "exit 0", 0o775);
+    assert!(
+        brokers
+            .export()
+            .unwrap_err()
+            .to_string()
+            .contains("chmod go-w")
+    );
+    write(&brokers.theirs("scripts/first"), "exit 0", 0o755);
+    brokers.export().unwrap();
+    fs::set_permissions(brokers.theirs("scripts"), Permissions::from_mode(0o775)).unwrap();
+    brokers.export().unwrap_err();
+}
+
+#[test]
+fn damaged_input_is_refused() {
+    let brokers = Brokers::new();
+    write(&brokers.theirs("key"), "s3cret", 0o600);
+    let line = brokers.export().unwrap();
+    let key = brokers.theirs("key").display().to_string();
+    for (input, expected) in [
+        (String::new(), "is not from"),
+        (line[..line.len() - 9].to_owned(), "is incomplete"),
+        (line.replacen(":1,", ":2,", 1), "a later version"),
+        (
+            line.replace(&key, "/etc/x2go/pki/broker/leaf.key"),
+            "can't be copied",
+        ),
+        (
+            line.replace(&key, "/etc/x2go/broker/../pki/x"),
+            "can't be copied",
+        ),
+    ] {
+        let error = Bundle::parse(&input).err().unwrap().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
