@@ -178,9 +178,11 @@ fn up_with_settings(
     prepare: impl Fn(&Lab),
 ) -> LabSite {
     let ca = WebCa::new("Own web CA").unwrap();
+    let novnc = format!("{}/novnc", Lab::TOOLS);
     let for_browsers = [
         ("http", "https-bind", "0.0.0.0:8443"),
         ("http", "browser-desktops", "yes"),
+        ("http", "novnc-directory", &novnc),
         ("global", "default-session-autologin", "true"),
     ];
     let setup = Setup {

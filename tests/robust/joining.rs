@@ -136,9 +136,9 @@ struct JoinedFarm {
 }
 
 impl JoinedFarm {
-    fn up() -> Self {
+    fn with_certificates(options: &[&str]) -> Self {
         let site = LoopbackSite::create();
-        let ca = Ca::start(&site, "127.0.0.1:0", SHORT_LIFE);
+        let ca = Ca::start(&site, "127.0.0.1:0", options);
         let mut renewals = Vec::new();
         let mut join = |role: &str, node: &str| {
             let token = ca.token(&["--role", role, "--node", node]);
@@ -162,8 +162,6 @@ impl JoinedFarm {
                 ..Plan::ONE_SERVER
             },
         );
-        farm.wait_for_server("first", None);
-        farm.wait_for_server("second", None);
         Self { renewals, ca, farm }
     }
 }
@@ -175,7 +173,9 @@ fn users_log_in_while_cas_and_servers_are_replaced() {
         mut renewals,
         mut ca,
         mut farm,
-    } = JoinedFarm::up();
+    } = JoinedFarm::with_certificates(SHORT_LIFE);
+    farm.wait_for_server("first", None);
+    farm.wait_for_server("second", None);
     let logins = Logins::start(farm.http);
 
     // A new root and issuing CA. They sign when the present certificates have expired.
@@ -256,6 +256,99 @@ fn start_clone(farm: &SmallFarm) -> Process {
         .set("sessions_socket", state.join("sessions.sock"))
         .set("state_directory", state);
     site.start("clone", &mut site.agentd("clone", &clone))
+}
+
+#[test]
+fn hosts_that_join_first_learn_which_brokers_come_and_go() {
+    let site = LoopbackSite::create();
+    let ca = Ca::start(&site, "127.0.0.1:0", &[]);
+    let join =
+        |role, node| run(&mut ca.join(node, &ca.token(&["--role", role, "--node", node]))).unwrap();
+    let early = [("agent", "s1"), ("operator", "desk"), ("broker", "b1")];
+    let _renewals = early.map(|(role, node)| {
+        join(role, node);
+        ca.renew(node, "renew")
+    });
+    let wait_for = |expected: [usize; 3]| {
+        wait_until(|| {
+            let known = early.map(|(role, node)| {
+                pki::listed_brokers(&site.path(node).join("etc/x2go/pki").join(role)).len()
+            });
+            Progress::when(known == expected, || format!("{known:?}"))
+        });
+    };
+    wait_for([1, 1, 0]);
+    join("broker", "b2");
+    wait_for([2, 2, 1]);
+    ca.run("revoke", &["b2"]);
+    wait_for([1, 1, 0]);
+}
+
+/// The brokers have ports of their own here, so the list of the CA is of no use.
+#[test]
+fn server_finds_the_farm_after_its_only_seed_was_replaced() {
+    let mut farm = SmallFarm::up(Plan::ONE_SERVER);
+    let second = farm.start_replica("broker2", &[]);
+    let state = farm.site.path("s1-state");
+    wait_until(|| {
+        let seen = pki::seen_brokers(&state);
+        Progress::when(seen.contains(&second.mesh), || format!("{seen:?}"))
+    });
+    farm.daemon.kill().unwrap();
+    farm.agents.remove(0).kill().unwrap();
+    // On another port, so that the broker can't find it by itself.
+    let (_agent, address) = farm.site.start_agent("s1", &farm.agent_config("s1"));
+    let mut status = farm.site.ctl(&[second.mesh]);
+    status.args(["status", "--json"]);
+    wait_until(|| {
+        let status = run(&mut status).unwrap_or_default();
+        Progress::when(status.contains(&format!("\"{address}\"")), || status)
+    });
+}
+
+#[test]
+fn server_leaves_and_takes_its_name_again_only_with_a_token_that_allows_it() {
+    let joined = JoinedFarm::with_certificates(&[]);
+    let (ca, farm) = (&joined.ca, &joined.farm);
+    let plain = ca.token(&["--any-node", "--uses", "9"]);
+    let image = ca.token(&["--any-node", "--uses", "9", "--reuse-names"]);
+    symlink(
+        farm.site.path("s3/etc/x2go/pki/agent"),
+        farm.site.path("agent-s3"),
+    )
+    .unwrap();
+    let wait_for_status = |expected: &str| {
+        wait_until(|| {
+            let answer = format!(
+                "{:?}",
+                run(farm.site.ctl(&[farm.seed]).args(["status", "s3"]))
+            );
+            Progress::when(answer.contains(expected), || answer)
+        });
+    };
+    for _round in 0..3 {
+        run(&mut ca.join("s3", &image)).unwrap();
+        let refusal = ca.refusal("s3.example.org", &image);
+        assert!(refusal.contains("is already a member"), "{refusal}");
+        let config = farm.agent_config("s3");
+        let server = farm.site.start_server("s3", &config);
+        wait_for_status(" ready ");
+
+        let config = config.set("listen", server.mesh.to_string());
+        let said = run(farm.site.agentd("leave", &config).arg("--leave")).unwrap();
+        assert!(said.ends_with("s3 has left the farm\n"), "{said}");
+        drop(server);
+        std::fs::remove_file(farm.site.session_database("s3")).unwrap();
+        wait_for_status("no server is called s3");
+        assert!(ca.refusal("s3", &plain).contains("--reuse-names"));
+    }
+    let revoked = ca.run("revoke", &["s3"]);
+    assert_eq!(
+        revoked.matches("Deleted the token for any agent").count(),
+        2,
+        "{revoked}"
+    );
+    assert!(ca.refusal("s3", &image).contains("the token is unknown"));
 }
 
 /// The host was off, so it does not know that its certificate was revoked.

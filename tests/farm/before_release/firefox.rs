@@ -12,7 +12,7 @@ use crate::versions::build;
 fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     let lab = up(1, 1);
     let packages = share(&lab, "new", &build());
-    let system = debian("firefox-system", "trixie", WITH_MATE_AND_FIREFOX);
+    let system = system();
     let broker = boot(&lab, HostName::broker(1), &system);
     let server = boot(&lab, HostName::server(1), &system);
     let client = lab.boot_system(CLIENT_HOST, &system).unwrap();
@@ -60,6 +60,11 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     user.picture("phone-desktop");
 }
 
+/// Returns a Debian 13 with MATE and Firefox, and with what our packages need.
+pub(super) fn system() -> String {
+    debian("firefox-system", "trixie", WITH_MATE_AND_FIREFOX)
+}
+
 #[track_caller]
 fn wait_until_typed(server: &Booted<'_>, expected: &str) {
     wait_until(|| {
@@ -87,7 +92,7 @@ const OPEN_A_TERMINAL_AT_THE_START: &str = r#"
 const WITH_MATE_AND_FIREFOX: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
     packages=$packages,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
-    packages=$packages,mate-desktop-environment-core,tigervnc-standalone-server,nxproxy,novnc,nginx-light,openssl
-    packages=$packages,firefox-esr,xvfb,xdotool,xclip,python3
+    packages=$packages,mate-desktop-environment-core,tigervnc-standalone-server,nxproxy,nginx-light,openssl
+    packages=$packages,firefox-esr,xvfb,xdotool,xclip,python3,certbot,pebble,jq
     mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
         --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

@@ -53,7 +53,8 @@ fn one_host_becomes_a_farm_and_further_runs_change_only_what_is_asked() {
 
     let state = || shell(first, &format!("{PROCESSES}; {FILES}"));
     let before = state();
-    let again = shell(first, "x2gobroker-setup --farm other");
+    let again = shell(first, "x2gobroker-setup --farm other 2>&1");
+    assert!(again.contains("--farm has no effect"), "{again}");
     assert_eq!(state(), before, "{again}");
     assert_eq!(url(&again), url(&printed));
 
@@ -64,6 +65,19 @@ fn one_host_becomes_a_farm_and_further_runs_change_only_what_is_asked() {
     shell(second, "test ! -e /var/lib/x2gobroker-ca/issuing.crt");
 
     check_given_certificate(lab, first);
+
+    shell(
+        first,
+        "x2gobroker-setup --address s1; x2gobroker-agentd --leave --deadline 1s",
+    );
+    let again = shell(
+        first,
+        "x2gobroker-setup; ! systemctl is-active x2gobroker-agentd",
+    );
+    assert!(
+        again.contains("role agent is off") && again.contains("agent@s1:"),
+        "{again}"
+    );
 
     // The broker of a farm that was set up by hand has no HTTPS.
     shell(
@@ -83,8 +97,9 @@ fn check_given_certificate(lab: &Lab, first: &Booted<'_>) {
     let before = shell(first, PROCESSES);
     let printed = shell(
         first,
-        &format!("{write}; x2gobroker-setup --certificate new.crt --key new.key"),
+        &format!("{write}; x2gobroker-setup --certificate new.crt --key new.key 2>&1"),
     );
+    assert!(printed.contains("the chain lacks the issuer"), "{printed}");
     assert_eq!(shell(first, PROCESSES), before);
     assert_eq!(
         shell(first, "stat -c '%U %G %a' /etc/x2go/broker/ssl/broker.key"),

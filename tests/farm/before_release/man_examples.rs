@@ -93,8 +93,13 @@ const IN_USE: &[Step] = &[
     (Broker, "gateway --drain", PLAIN),
 ];
 
-/// `shared_database` and `ssh_broker` run these, with PostgreSQL and with X2Go Client.
-const ELSEWHERE: [&str; 2] = ["move-sessions --dry-run", "--broker-url=ssh://"];
+/// `shared_database`, `ssh_broker` and `growing_farm` run these, with PostgreSQL, X2Go Client and a second broker.
+const ELSEWHERE: [&str; 4] = [
+    "move-sessions --dry-run",
+    "--broker-url=ssh://",
+    "--from broker1",
+    "--export",
+];
 
 #[test]
 #[ignore = "creates a Debian system"]
