@@ -19,15 +19,6 @@ all:
             [global]
             ignore-primary-group-memberships = no
             autologin-key-type = ecdsa
-            [broker_inifile]
-            enable = true
-            [mesh]
-            seeds = {{ groups.brokers | join(', ') }}
-          broker/defaults.conf: |
-            [daemon]
-            DAEMON_BIND_ADDRESS=0.0.0.0:8443
-            X2GOBROKER_SSL_CERTFILE=/etc/x2go/broker/ssl/broker.crt
-            X2GOBROKER_SSL_KEYFILE=/etc/x2go/broker/ssl/broker.key
           broker/x2gobroker-sessionprofiles.conf: |
             [DEFAULT]
             user=BROKER_USER
@@ -39,7 +30,3 @@ all:
     servers:
       hosts:
         s[1:300]:
-      vars:
-        x2gobroker_agent_files:
-          x2gobroker-agentd.toml: |
-            seeds = {{ groups.brokers | to_json }}

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use tests::lab::{Booted, CLIENT_HOST, HostName, Lab};
+use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, WebCa};
 use tests::process::{command, run};
-use tests::wait::now;
+use tests::wait::{Progress, now, wait_until};
 
 use super::enterprise_linux;
 use super::logins::Users;
@@ -24,9 +24,14 @@ fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
     let hosts = Vec::from_iter(hosts.iter().map(|name| boot(&lab, *name, &system)));
     shell(&hosts[0], "! python3 -c 'import apt'");
     allow_ssh(&lab, &hosts);
-    // With the variables that earlier versions of the role had.
-    let earlier = [("_broker_files", "_files"), ("_agent_files", "_files")];
-    write_playbook(&lab, &[&earlier[..], &[("s[1:300]", "s[1:3]")]].concat());
+    // With the variables that earlier versions of the role had, and clients that don't use HTTPS.
+    let without_https = "_files:\n          broker/defaults.conf: \"[daemon]\\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\\n\"";
+    let changes = [
+        ("_broker_files:", without_https),
+        ("x2gobroker_https:", "#"),
+        ("s[1:300]", "s[1:3]"),
+    ];
+    write_playbook(&lab, &changes);
 
     let begun = now();
     play(
@@ -56,6 +61,26 @@ fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
     let changed = "grep --count wrong /etc/x2go/x2gobroker-agentd.toml || :";
     let changed = hosts[2..].iter().map(|server| shell(server, changed));
     assert_eq!(changed.collect::<String>(), "1\n0\n0\n");
+}
+
+#[test]
+#[ignore = "needs ansible-core"]
+fn example_gives_two_brokers_with_https_and_a_server() {
+    let lab = up(2, 1);
+    let _web_server = repository::serve(&lab, &repository::of_these_programs());
+    let system = ready_system();
+    let hosts = [lab.brokers(), lab.servers()].concat();
+    let hosts = Vec::from_iter(hosts.iter().map(|name| boot(&lab, *name, &system)));
+    allow_ssh(&lab, &hosts);
+    write_playbook(&lab, &[("s[1:300]", "s1")]);
+    play(&lab, "").unwrap();
+    for broker in &hosts[..2] {
+        let select = "curl -sS --insecure -d 'task=selectsession&sid=farm&user=bob&password=pw-bob' https://localhost:8443/plain/";
+        wait_until(|| {
+            Progress::retry(broker.exec(&["sh", "-ec", &format!("{select} | grep SERVER:s1")]))
+        });
+    }
+    assert_eq!(n_unchanged(&lab, ""), 3);
 }
 
 #[test]
@@ -89,7 +114,7 @@ fn brokers_of_both_families_are_servers_too_and_a_check_changes_nothing() {
         wait_until_ready(&hosts[0], shell(host, "hostname").trim());
         shell(
             host,
-            "grep 8080 /etc/x2go/broker/defaults.conf; grep broker2 /etc/x2go/x2gobroker-agentd.toml",
+            "curl -sS --insecure https://localhost:8443/; grep broker2 /etc/x2go/pki/agent/brokers",
         );
     }
     assert_eq!(n_unchanged(&lab, "--check"), 2);
@@ -125,21 +150,18 @@ fn allow_ssh(lab: &Lab, hosts: &[Booted<'_>]) {
     }
 }
 
-/// Copies the playbook with its example, for this farm, whose clients don't use HTTPS.
+/// Copies the playbook with its example, for this farm.
 fn write_playbook(lab: &Lab, changes: &[(&str, &str)]) {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/ansible");
     let copy = lab.shared().join("ansible");
     run(command("cp").arg("-r").arg(source).arg(&copy)).unwrap();
+    let issued = WebCa::new("Own web CA").unwrap().issue("brokers").unwrap();
+    fs::create_dir(copy.join("https")).unwrap();
+    fs::write(copy.join("https/broker.crt"), issued.certificate).unwrap();
+    fs::write(copy.join("https/broker.key"), issued.key).unwrap();
     let path = copy.join("hosts.yml");
     let mut text = fs::read_to_string(&path).unwrap();
-    let for_the_lab = [
-        (EXAMPLE_URL, URL),
-        ("0.0.0.0:8443", "0.0.0.0:8080"),
-        ("x2gobroker_https:", "#"),
-        ("X2GOBROKER_SSL_CERTFILE=", "#"),
-        ("X2GOBROKER_SSL_KEYFILE=", "#"),
-        ("command=MATE", "command=TERMINAL"),
-    ];
+    let for_the_lab = [(EXAMPLE_URL, URL), ("command=MATE", "command=TERMINAL")];
     for (old, new) in for_the_lab.iter().chain(changes) {
         assert!(text.contains(old), "{old}");
         text = text.replace(old, new);

@@ -1,10 +1,8 @@
-- name: Wait until the service runs
-  ansible.builtin.command: systemctl is-active {{ x2gobroker_service_of[x2gobroker_role] }}
-  changed_when: false
-  register: x2gobroker_active
-  until: x2gobroker_active is success
-  retries: 10
-  delay: 3
+# systemd waits until the service is ready.
+- name: Let the service use its configuration
+  ansible.builtin.systemd:
+    name: "{{ x2gobroker_service_of[x2gobroker_role] }}"
+    state: "{{ 'restarted' if x2gobroker_written is changed else 'started' }}"
 
 - name: Wait until the server is ready
   ansible.builtin.command: x2gobrokerctl status --json {{ x2gobroker_node }}

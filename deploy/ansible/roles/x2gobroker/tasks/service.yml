@@ -1,13 +1,3 @@
-- name: Copy the certificate for HTTPS, and its key
-  ansible.builtin.copy:
-    src: "{{ x2gobroker_https }}/{{ item }}"
-    dest: /etc/x2go/broker/ssl/
-    owner: root
-    group: x2gobroker
-    mode: "0640"
-  loop: [broker.crt, broker.key]
-  when: x2gobroker_role == 'broker' and x2gobroker_https != ''
-
 - name: Write the configuration
   ansible.builtin.copy:
     content: "{{ item.value }}"
@@ -20,9 +10,12 @@
     label: "{{ item.key }}"
   register: x2gobroker_written
 
-- name: Use it
-  ansible.builtin.systemd:
-    name: "{{ x2gobroker_service_of[x2gobroker_role] }}"
-    state: restarted
-  # A new host starts its service when it joins.
-  when: x2gobroker_written is changed and x2gobroker_certificate.stat.exists
+- name: Install the certificate for HTTPS, and its key
+  ansible.builtin.command: x2gobroker-setup --certificate - --key -
+  args:
+    stdin: "{{ query('file', x2gobroker_https + '/broker.crt', x2gobroker_https + '/broker.key') | join('\n') }}"
+  # Otherwise, the journal of the host would contain the key.
+  vars: {ansible_no_target_syslog: true}
+  register: x2gobroker_setup
+  changed_when: "'Wrote' in x2gobroker_setup.stdout"
+  when: x2gobroker_role == 'broker' and x2gobroker_https != ''
