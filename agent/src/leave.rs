@@ -30,7 +30,13 @@ pub(crate) async fn leave(
     let was_member = files::exists(&identity.join(LEAF_CERTIFICATE))?;
     if was_member {
         // Nobody should be sent away, and wait for hours, for a step that can't succeed.
-        reach_ca(identity, clock).await?;
+        reach_ca(identity, clock).await.map_err(|error| {
+            let certificate = identity.join(LEAF_CERTIFICATE);
+            anyhow!(
+                "{error:#}\nIf x2gobroker-ca has already revoked {node}, remove {}, and run this command again",
+                certificate.display()
+            )
+        })?;
         drain(config, patience, clock).await?;
         wait_until_empty(config, clock).await?;
         give_up_certificate(identity, clock).await.context(

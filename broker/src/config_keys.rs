@@ -138,7 +138,7 @@ const HTTP: &[KeyDoc] = &[
     key("refusal", "401 or login-form", "login-form", "Response from /plain/ to a wrong password."),
     key("anonymous-testcon", "yes or no", "yes", "Respond to connectivity tests at /plain/ without authentication."),
     key("user-page", "yes or no", "no", "Serve the user page at /sessions/, where users log in with their password to view, suspend and terminate their own sessions. Requires auth-mech = pam or https_get. ACLs and hook scripts apply. With require-cookie, the page also asks for the value of my-cookie."),
-    key("browser-desktops", "yes or no", "no", "Let users open their desktops in a browser from the user page. This enables the page regardless of user-page, and logins to the page then last for auth-timeout instead of 30 minutes. The broker connects to the servers over SSH with temporary keys. The servers need x2gobroker-agentd, TigerVNC, nxproxy and an Ed25519 host key."),
+    key("browser-desktops", "yes or no", "no", "Let users open their desktops in a browser from the user page. This enables the page regardless of user-page, and logins to the page then last for auth-timeout instead of 30 minutes. The broker connects to the servers over SSH with temporary keys. The servers need the x2gobroker-browser package."),
     key("novnc-directory", "path", "the copy in the broker's package, or else /usr/share/novnc", "Installation directory of noVNC 1.3 or later, for browser-desktops."),
     key("public-keys-directory", "path", "/var/lib/x2gobroker/.ssh", "Directory containing the SSH keys for legacy agents."),
 ];
@@ -222,6 +222,13 @@ pub const OWN_KEYS: [(&str, &str); 9] = [
     ("operators", "bind"),
     ("gateway", "listen"),
     ("gateway", "status"),
+];
+
+/// The keys that can contain the name of one broker, or of all.
+pub const MAY_DIFFER: [(&str, &str); 3] = [
+    ("mesh", "seeds"),
+    ("http", "host-names"),
+    ("global", "my-uccs-url-base"),
 ];
 
 /// Default socket for x2gobroker-ssh, which uses it, too.

@@ -5,7 +5,7 @@ pub mod cli;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use proto::v1::certificate_authority_client::CertificateAuthorityClient;
 use proto::v1::{
     IssuedCertificate, IssuedCertificates, LeaveRequest, RenewRequest, RevocationList,
@@ -45,21 +45,33 @@ struct Member {
 
 type CaClient = CertificateAuthorityClient<Channel>;
 
-/// Fails unless the member with this certificate directory reaches its CA service.
+/// Fails unless the member with this certificate directory reaches a CA service that lets members leave.
 pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
-    connect_member(dir, clock).await.map(drop)
+    let mut ca = connect_member(dir, clock).await?;
+    let first_list = async {
+        let lists = ca
+            .watch_revocations(WatchRevocationsRequest::default())
+            .await?;
+        lists.into_inner().message().await
+    };
+    let list = timeout(CALL_LIMIT, first_list).await;
+    let list = list
+        .context("the CA service does not answer")?
+        .map_err(call_error)?;
+    // Both came with the same version.
+    ensure!(
+        list.is_some_and(|list| list.roster.is_some()),
+        "the CA service is too old for this; update x2gobroker-ca"
+    );
+    Ok(())
 }
 
 /// Has the certificate in a directory revoked, and removes it. The agent with this certificate leaves its farm.
 pub async fn give_up_certificate(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
     let mut request = tonic::Request::new(LeaveRequest {});
     request.set_timeout(CALL_LIMIT);
-    match connect_member(dir, clock).await?.leave(request).await {
-        Err(status) if status.code() == tonic::Code::Unimplemented => {
-            bail!("the CA service is too old for this; update x2gobroker-ca")
-        }
-        answer => answer.map_err(call_error)?,
-    };
+    let mut ca = connect_member(dir, clock).await?;
+    ca.leave(request).await.map_err(call_error)?;
     // The address first, so that x2gobroker-renew does not look after this directory again.
     for name in [CA_ADDRESS, LEAF_KEY, LEAF_CERTIFICATE] {
         let path = dir.join(name);

@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use proto::v1::BrokerHost;
 use runtime::files::{self, FileError, PUBLIC};
 use tokio::net::lookup_host;
@@ -32,11 +33,16 @@ impl ListedBroker {
     }
 
     /// `ca` is the `HOST:PORT` at which this host reaches the CA service.
-    async fn new(broker: &BrokerHost, ca: &str) -> Option<Self> {
+    async fn new(broker: &BrokerHost, ca: &str) -> anyhow::Result<Self> {
         let address = match broker.address.parse() {
             Ok(address) => address,
             // The broker is on the CA host.
-            Err(_) => lookup_host(ca).await.ok()?.min()?.ip(),
+            Err(_) => {
+                let found = lookup_host(ca).await.ok().and_then(Iterator::min);
+                found
+                    .with_context(|| format!("{ca} can't be resolved"))?
+                    .ip()
+            }
         };
         let found = timeout(LOOKUP_LIMIT, lookup_host((broker.node.as_str(), 0))).await;
         let mut found = found.into_iter().flatten().flatten();
@@ -46,7 +52,7 @@ impl ListedBroker {
         } else {
             address.to_string()
         };
-        Some(Self { host, address })
+        Ok(Self { host, address })
     }
 }
 
@@ -68,14 +74,13 @@ pub(crate) async fn store_listed(
     identity: &Path,
     brokers: &[BrokerHost],
     ca: &str,
-) -> Result<(), FileError> {
+) -> anyhow::Result<()> {
     let mut text = String::new();
     for broker in brokers.iter().take(MAX_BROKERS) {
-        if let Some(ListedBroker { host, address }) = ListedBroker::new(broker, ca).await {
-            text += &format!("{host} {address}\n");
-        }
+        let ListedBroker { host, address } = ListedBroker::new(broker, ca).await?;
+        text += &format!("{host} {address}\n");
     }
-    replace(&identity.join(LISTED), &text)
+    Ok(replace(&identity.join(LISTED), &text)?)
 }
 
 /// Returns the addresses at which brokers were seen, the most recent ones first.

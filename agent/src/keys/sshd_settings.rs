@@ -61,7 +61,7 @@ impl SshdSetup {
         for _ in 0..MAX_ROUNDS {
             let before = Revision::read();
             let written = Written::read(Path::new(OWN_FILE));
-            let edited = written.paths().filter_map(changed_at).max();
+            let edited = edited_at(&written);
             // The operator decides when sshd gets the change, but may have been faster than this unit.
             let was_reloaded = || changed_at(Path::new(PID_FILE)) >= edited;
             if written.hidden().is_some() {
@@ -96,6 +96,10 @@ impl SshdSetup {
     }
 }
 
+fn edited_at(written: &Written) -> Option<(i64, i64)> {
+    written.paths().filter_map(changed_at).max()
+}
+
 fn changed_at(path: &Path) -> Option<(i64, i64)> {
     let metadata = path.metadata().ok()?;
     Some((metadata.ctime(), metadata.ctime_nsec()))
@@ -107,6 +111,8 @@ async fn update_own_file(
     needs_reload: impl FnOnce() -> bool,
 ) -> anyhow::Result<String> {
     let before = read_optional(Path::new(OWN_FILE))?;
+    let was_current =
+        changed_at(Path::new(PID_FILE)) >= edited_at(&Written::read(Path::new(OWN_FILE)));
     // The list of requested files begins anew when the agent starts.
     let mut files: Vec<KeyFile> = added_files(&before).flat_map(KeyFile::parse).collect();
     for file in requested.into_iter().chain([KeyFile::default()]) {
@@ -132,6 +138,9 @@ async fn update_own_file(
         } else {
             format!("Wrote {OWN_FILE}, so that users can log in with temporary keys\n")
         };
+    } else if was_current && !after.is_empty() {
+        // Our file was withdrawn for a moment. That would look like an edit that the operator holds back.
+        let _nothing_has_changed = reload().await;
     }
     let problem = match unnamed.first() {
         Some(file) if mode == KeysMode::Files => Some(anyhow!("{:#}", unnamed_file(file))),

@@ -110,7 +110,16 @@ impl Ledger {
         let is_own = |session: &&Session| session.is_resumable() || session.id.is_xpra();
         for session in current.values().filter(is_own) {
             if known.include(&session.id) {
-                self.see(session, now, &mut records);
+                // At the first reading, sessions can have any age.
+                let looked_at = self.read_at.unwrap_or(if known.x2go { 0 } else { now });
+                self.see(
+                    session,
+                    Gap {
+                        from: looked_at,
+                        now,
+                    },
+                    &mut records,
+                );
             }
         }
         if known.x2go {
@@ -119,14 +128,16 @@ impl Ledger {
         records
     }
 
-    fn see(&mut self, session: &Session, now: u64, records: &mut Vec<Record>) {
+    /// `unread` is the time since the last reading.
+    fn see(&mut self, session: &Session, unread: Gap, records: &mut Vec<Record>) {
+        let now = unread.now;
         let id = session.id.as_str();
         let is_running = session.state == SessionState::Running;
         let is_new = !self.sessions.contains_key(id);
         let entry = self.sessions.entry(id.to_owned()).or_insert_with(|| Entry {
             user: session.user.to_string(),
             last_used: session.last_used,
-            seen_at: self.read_at.unwrap_or(now),
+            seen_at: unread.from,
             ..Entry::default()
         });
         if let Some(profile) = &session.profile {
@@ -253,25 +264,28 @@ mod tests {
                 "99: 101:R100 104:S104 105:S104 107:R107 112:",
                 "Start 101 ran 0, Suspend 104 ran 3, Resume 107 ran 0, End 112 ran 5",
             ),
-            ("101:R100 900:R100", "Start 101 ran 0"),
-            ("101:R100 109:R100 900:", "Start 101 ran 0, End ~109 ran 8"),
+            ("99: 101:R100 900:R100", "Start 101 ran 0"),
             (
-                "101:R100 900:S500 902:",
+                "99: 101:R100 109:R100 900:",
+                "Start 101 ran 0, End ~109 ran 8",
+            ),
+            (
+                "99: 101:R100 900:S500 902:",
                 "Start 101 ran 0, Suspend ~500 ran 399, End 902 ran 0",
             ),
             ("50: 900:S500", "Start ~100 ran 0, Suspend ~500 ran 400"),
             (
-                "101:R100 900:R500",
+                "99: 101:R100 900:R500",
                 "Start 101 ran 0, Suspend ~101 ran 0, Resume ~500 ran 0",
             ),
             // A session from before the first record, forged times, and a clock that was set back.
-            ("900:S500", "Start 900 ran 0, Suspend 900 ran 0"),
+            ("900:S500", "Start ~100 ran 0, Suspend ~500 ran 400"),
             (
-                "101:R100 900:S5000",
+                "99: 101:R100 900:S5000",
                 "Start 101 ran 0, Suspend ~900 ran 799",
             ),
-            ("101:R100 900:S1", "Start 101 ran 0, Suspend ~101 ran 0"),
-            ("101:R100 50:", "Start 101 ran 0, End 50 ran 0"),
+            ("99: 101:R100 900:S1", "Start 101 ran 0, Suspend ~101 ran 0"),
+            ("99: 101:R100 50:", "Start 101 ran 0, End 50 ran 0"),
         ] {
             assert_eq!(records(looks), expected, "{looks}");
         }

@@ -10,7 +10,7 @@ use runtime::sha256;
 use super::Config;
 use super::load::{Origin, read_if_exists};
 use super::raw::RawConfig;
-use crate::config_keys::{ENV, OWN_KEYS, SECTIONS, SETTINGS, has_free_names};
+use crate::config_keys::{ENV, MAY_DIFFER, OWN_KEYS, SECTIONS, SETTINGS, has_free_names};
 use crate::ini::{Ini, flag};
 use crate::operator_service::health::{SettingDigests, SharedSettings};
 
@@ -136,59 +136,4 @@ fn without_comments(path: &Path) -> String {
     let lines = text.lines().map(str::trim);
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     Vec::from_iter(lines).join("\n")
-}
-
-/// Keys that can contain the name of one broker.
-const MAY_DIFFER: [(&str, &str); 3] = [
-    ("mesh", "seeds"),
-    ("http", "host-names"),
-    ("global", "my-uccs-url-base"),
-];
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::{Origin, SharedSettings as _};
-    use crate::operator_service::health::differing;
-
-    #[test]
-    fn only_settings_that_brokers_should_share_can_differ() {
-        let here = tempfile::tempdir().unwrap();
-        let origin = Origin {
-            config_file: here.path().join("x2gobroker.conf"),
-            defaults_file: here.path().join("defaults.conf"),
-            ..Origin::for_test()
-        };
-        let digests = |config: &str, script: &str| {
-            let scripts = format!("[scripts]\ndirectory={}\n", here.path().display());
-            let config = format!("{scripts}[global]\npre_auth_scripts=first\n{config}\n");
-            fs::write(&origin.config_file, config).unwrap();
-            fs::write(here.path().join("first"), script).unwrap();
-            origin.digests()
-        };
-        let usual = digests("", "exit 0");
-        for (config, script, expected) in [
-            ("verify-ip = True\nauth-timeout = 10h", "# mine\nexit 0", ""),
-            (
-                "[mesh]\nnode=b2\nseeds=b1\nstate-directory=/srv\n[status]\nbind=off",
-                "exit 0",
-                "",
-            ),
-            (
-                "my-cookie=s3cret\nverify-ip=no",
-                "exit 0",
-                "[global] my-cookie, [global] verify-ip",
-            ),
-            (
-                "[logins]\nann=kiosk",
-                "exit 1",
-                "[logins], the hook script first",
-            ),
-            ("verify-ip = maybe", "exit 0", ""),
-        ] {
-            let other = digests(config, script);
-            assert_eq!(differing(&usual, &other).join(", "), expected, "{config}");
-        }
-    }
 }

@@ -23,8 +23,8 @@ use broker::cli::terminal::{note, print};
 use broker::config::{Config, PAM_FILE, load};
 use clap::Parser;
 use nix::unistd::geteuid;
-use pki::{CaLocation, FarmName, NodeName, Role, load_identity_as_root, member_directory};
-use runtime::files::MAX_FILE_BYTES;
+use pki::{CaLocation, FarmName, NodeName, ROOTS, Role, load_identity_as_root, member_directory};
+use runtime::files::{MAX_FILE_BYTES, read_optional};
 use runtime::{Clock, process, program};
 use tempfile::NamedTempFile;
 
@@ -94,11 +94,13 @@ pub(crate) struct Setup {
     #[arg(long, requires = "from")]
     dry_run: bool,
 
-    /// Print the files of this broker, including its HTTPS key, for --from on another host. On the CA
-    /// host, NODE adds the tokens with which the host of that name can join within ten minutes.
-    #[arg(long, value_name = "NODE", value_parser = NodeName::parse, exclusive = true)]
-    #[expect(clippy::option_option, reason = "an option with an optional value")]
-    export: Option<Option<NodeName>>,
+    /// Print the files of this broker, including its HTTPS key, for --from on another host.
+    #[arg(long, conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address", "from"])]
+    export: bool,
+
+    /// With --export on the CA host, add the tokens with which one new broker can join within ten minutes.
+    #[arg(long, requires = "export")]
+    with_tokens: bool,
 
     /// Only withdraw access to a private key in the certificate file, for the package scripts.
     #[arg(long, exclusive = true, hide = true)]
@@ -128,8 +130,8 @@ impl Setup {
             return Ok(());
         }
         ensure!(geteuid().is_root(), "run this as root");
-        if let Some(node) = &self.export {
-            return export(node.as_ref()).await;
+        if self.export {
+            return export(self.with_tokens).await;
         }
         let host = Host::read()?;
         match &self.from {
@@ -147,7 +149,8 @@ impl Setup {
             // A broker outside of any farm has a certificate to renew, too.
             is_broker || !Path::new(CA).exists()
         } else {
-            is_broker && self.browser_desktops && ca != CaLocation::Here
+            let is_complete = host.missing_roles.is_empty() || ca != CaLocation::Here;
+            is_broker && self.browser_desktops && is_complete
         };
         match &ca {
             _ if only_changes => {}
@@ -163,7 +166,18 @@ impl Setup {
             "--address is for the host of the CA"
         );
         let folder = Folder::of_this_host()?;
-        let plan = self.plan_https(&folder, &host.config, &host.node).await?;
+        // A proxy may provide HTTPS.
+        let stays_plain =
+            only_changes && self.certificate.is_none() && host.config.http.https.is_none();
+        ensure!(
+            !stays_plain || self.name.is_empty(),
+            "--name is for a certificate, and this broker serves no HTTPS"
+        );
+        let plan = if stays_plain {
+            https::Plan::default()
+        } else {
+            self.plan_https(&folder, &host.config, &host.node).await?
+        };
 
         if ca == CaLocation::Nowhere {
             let farm = self.farm.as_ref().map_or("x2go", FarmName::as_str);
@@ -189,7 +203,9 @@ impl Setup {
         self.warn_of_other_farm();
         let config = configuration(&SourceOptions::default())?;
         services::restart_if_needed(config.http.https.as_ref(), &host.memory).await?;
-        tell_clients(&folder, &plan, &config)?;
+        if !stays_plain {
+            tell_clients(&folder, &plan, &config)?;
+        }
         if only_changes && !is_broker {
             return print(
                 "This broker is in no farm. To create one, install x2gobroker-ca, and run this program again\n",
@@ -211,17 +227,30 @@ impl Setup {
 
     /// Makes this host a copy of another broker.
     async fn copy(&self, source: &str, host: &Host) -> Result<()> {
-        let joins = !host.missing_roles.is_empty() && !self.dry_run;
-        let asks_for_tokens = joins && self.ca.is_none();
-        let bundle = source::fetch(source, asks_for_tokens.then_some(&host.node))?;
+        let roles = host.roles_to_join()?;
+        let asks_for_tokens = !roles.is_empty() && !self.dry_run && self.ca.is_none();
+        let bundle = source::fetch(source, asks_for_tokens)?;
+        let own_roots = member_directory(Role::Broker).join(ROOTS);
+        ensure!(
+            bundle.fits_roots(&read_optional(&own_roots)?),
+            "this broker is in another farm than the other one; to leave it, stop its services, and remove \
+             /etc/x2go/pki"
+        );
         let defaults_file = origin(&SourceOptions::default(), None, false)?.defaults_file;
         let plan = copy::Plan::new(&bundle, &defaults_file, Path::new("/"))?;
         if self.dry_run {
-            return print(&(plan.describe() + "Nothing was changed, because of --dry-run\n"));
+            let joins = roles
+                .iter()
+                .map(|role| format!("Join with the role {role}\n"));
+            let changes = plan.describe() + &String::from_iter(joins);
+            return print(&(changes + "Nothing was changed, because of --dry-run\n"));
         }
-        let tokens = self.tokens(&bundle, host)?;
+        let tokens = self.tokens(&bundle, &roles)?;
         print(&plan.describe())?;
         replace_files(&plan, host).await?;
+        for (role, _) in &tokens {
+            host.memory.begin(role.as_str())?;
+        }
         for (role, token) in tokens {
             services::join(role, &token, &host.memory).await?;
         }
@@ -242,18 +271,17 @@ impl Setup {
         Ok(())
     }
 
-    /// Returns a token for each missing role. Only a broker can't do without one.
-    fn tokens(&self, bundle: &Bundle, host: &Host) -> Result<Vec<(Role, String)>> {
+    /// Returns a token for each role. Only a broker can't do without one.
+    fn tokens(&self, bundle: &Bundle, roles: &[Role]) -> Result<Vec<(Role, String)>> {
         let mut tokens = Vec::new();
-        for &role in &host.missing_roles {
+        for &role in roles {
             let token = match &self.ca {
-                Some(ca) => Some(source::fetch_token(ca, role, &host.node)?),
+                Some(ca) => Some(source::fetch_token(ca, role)?),
                 None => bundle.tokens.get(role.as_str()).cloned(),
             };
             ensure!(
                 token.is_some() || role != Role::Broker,
-                "the other broker has sent no token; name the host of the CA with --ca, or run --export {} there",
-                host.node
+                "the other broker has sent no token; name the host of the CA with --ca, or add --with-tokens there"
             );
             tokens.extend(token.map(|token| (role, token)));
         }
@@ -322,6 +350,18 @@ impl Host {
             memory,
         })
     }
+
+    /// Returns the roles that `--from` adds. A broker that only gets up to date gets no further one.
+    fn roles_to_join(&self) -> Result<Vec<Role>> {
+        let is_new = self.missing_roles.contains(&Role::Broker);
+        let mut roles = Vec::new();
+        for &role in &self.missing_roles {
+            if is_new || self.memory.is_unfinished(role.as_str())? {
+                roles.push(role);
+            }
+        }
+        Ok(roles)
+    }
 }
 
 async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
@@ -334,14 +374,14 @@ async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
         .await?;
     }
     for &role in &host.missing_roles {
-        let token = create_token(&token_arguments(role, &host.node), address).await?;
+        let token = create_token(&token_arguments(role, Some(&host.node)), address).await?;
         services::join(role, &token, &host.memory).await?;
     }
     Ok(())
 }
 
-/// Prints the files of this broker, and with `node` its tokens if the CA is here.
-async fn export(node: Option<&NodeName>) -> Result<()> {
+/// Prints the files of this broker, and on request tokens if the CA is here.
+async fn export(with_tokens: bool) -> Result<()> {
     ensure!(
         !io::stdout().is_terminal(),
         "the output contains private keys; pipe it to x2gobroker-setup --from - on the other host"
@@ -357,13 +397,14 @@ async fn export(node: Option<&NodeName>) -> Result<()> {
     let origin = origin(&SourceOptions::default(), None, false)?;
     let others = [origin.named_files(), vec![PAM_FILE.into()]].concat();
     let mut bundle = Bundle::collect(&origin.config_file, Path::new(BROKER_FOLDER), others)?;
-    if let Some(node) = node
+    bundle.roots = read_optional(&member_directory(Role::Broker).join(ROOTS))?;
+    if with_tokens
         && CaLocation::of_this_host()? == CaLocation::Here
         && services::is_active("x2gobroker-ca").await
     {
         let address = Memory::of_this_host().address()?;
         for role in ROLES {
-            let token = create_token(&token_arguments(role, node), address.as_deref()).await?;
+            let token = create_token(&token_arguments(role, None), address.as_deref()).await?;
             bundle.tokens.insert(role.to_string(), token);
         }
     }

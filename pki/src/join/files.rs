@@ -89,11 +89,7 @@ impl MemberDir {
     }
 
     /// Stores the brokers that the CA service at `ca` has listed.
-    pub(super) async fn set_brokers(
-        &self,
-        brokers: &[BrokerHost],
-        ca: &str,
-    ) -> Result<(), FileError> {
+    pub(super) async fn set_brokers(&self, brokers: &[BrokerHost], ca: &str) -> anyhow::Result<()> {
         store_listed(&self.path, brokers, ca).await
     }
 

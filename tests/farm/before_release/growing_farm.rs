@@ -95,7 +95,7 @@ fn check_updates(first: &Booted<'_>, second: &Booted<'_>) {
         (second, "x2gobroker-setup --from broker1 --dry-run"),
         (
             first,
-            "x2gobroker-setup --export broker2 | ssh broker2 x2gobroker-setup --from -",
+            "x2gobroker-setup --export | ssh broker2 x2gobroker-setup --from -",
         ),
     ] {
         let said = shell(host, command);

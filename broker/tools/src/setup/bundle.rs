@@ -25,6 +25,8 @@ pub(super) struct Bundle {
     /// The main configuration file among `files`.
     pub(super) config_file: PathBuf,
     pub(super) files: Vec<File>,
+    /// The root certificates of the farm in PEM format; empty if the broker is in none.
+    pub(super) roots: String,
     /// The output of `x2gobroker-ca token`, by role.
     pub(super) tokens: BTreeMap<String, String>,
 }
@@ -49,8 +51,16 @@ impl Bundle {
             distribution: distribution(),
             config_file: config_file.to_owned(),
             files: paths.into_iter().map(File::read).collect::<Result<_>>()?,
-            tokens: BTreeMap::new(),
+            ..Self::default()
         })
+    }
+
+    /// Returns false if a broker with these roots is in another farm. While a CA is replaced, hosts have two.
+    pub(super) fn fits_roots(&self, own: &str) -> bool {
+        let mut theirs = self.roots.split_inclusive("-----END CERTIFICATE-----");
+        own.is_empty()
+            || self.roots.is_empty()
+            || theirs.any(|root| root.contains("BEGIN") && own.contains(root.trim()))
     }
 
     pub(super) fn to_line(&self) -> Result<String> {
@@ -94,14 +104,25 @@ impl File {
     fn read(path: PathBuf) -> Result<Self> {
         ensure_only_root_writes(&path)?;
         let metadata = fs::metadata(&path).map_err(cannot("read", &path))?;
-        let group = Group::from_gid(Gid::from_raw(metadata.gid()))
-            .ok()
-            .flatten();
+        let (mut mode, mut gid) = (metadata.mode() & 0o777, metadata.gid());
+        // Folders do not travel, so the file itself gets their protection.
+        let real = fs::canonicalize(&path).map_err(cannot("read", &path))?;
+        for folder in real.ancestors().skip(1) {
+            let folder = fs::metadata(folder).map_err(cannot("read", folder))?;
+            match (folder.mode() & 0o011, mode & 0o007) {
+                (0, _) => mode &= 0o700,
+                (0o010, of_others @ 1..) => {
+                    (mode, gid) = (mode & 0o700 | of_others << 3, folder.gid())
+                }
+                _ => {}
+            }
+        }
+        let group = Group::from_gid(Gid::from_raw(gid)).ok().flatten();
         let group =
             group.with_context(|| format!("the group of {} has no name", path.display()))?;
         Ok(Self {
             content: STANDARD.encode(files::read(&path, |_| Ok(()))?),
-            mode: metadata.mode() & 0o777,
+            mode,
             group: group.name,
             path,
         })
@@ -123,7 +144,8 @@ pub(super) fn ensure_only_root_writes(path: &Path) -> Result<()> {
     match untrusted_part(path, &trusted).map_err(cannot("read", path))? {
         None => Ok(()),
         Some(part) => bail!(
-            "other accounts than root can change {}; run: chown root {1} && chmod go-w {1}",
+            "other accounts than root can change {}; run: chown root {1} && chmod go-w {1}. The broker must still be able \
+             to read it, for example through its group",
             path.display(),
             part.display()
         ),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use broker::config::PAM_FILE;
-use broker::config_keys::{ENV, OWN_KEYS};
+use broker::config_keys::{ENV, MAY_DIFFER, OWN_KEYS};
 use nix::unistd::Group;
 use runtime::files::{self, FileError, PRIVATE, cannot, directory_of, make_directory, write_file};
 use runtime::network::address_on_route;
@@ -68,6 +68,7 @@ impl Plan {
                 );
                 let keys = OWN_KEYS
                     .into_iter()
+                    .chain(MAY_DIFFER)
                     .filter(|(section, _)| (*section == ENV) == is_defaults);
                 content = plan.with_own_keys(Settings(content), &own, keys)?.0;
             }
@@ -104,10 +105,14 @@ impl Plan {
                 |settings: &Settings| settings.get(key).filter(|value| is_of_one_host(key, value));
             let value = match (of_host(own), of_host(&theirs)) {
                 (Some(value), _) => Some(value),
+                (None, _) if MAY_DIFFER.contains(&key) => continue,
                 (None, Some(_)) if is_name(key) => None,
                 (None, Some(address)) => Some(in_same_network(&address)?),
                 (None, None) => continue,
             };
+            if MAY_DIFFER.contains(&key) && theirs.get(key) == value {
+                continue;
+            }
             theirs.set(key, value.as_deref())?;
             let (section, name) = key;
             let place = if section == ENV {
@@ -242,7 +247,9 @@ fn is_name(key: Key<'_>) -> bool {
 
 /// Wildcard and loopback addresses fit every host.
 fn is_of_one_host(key: Key<'_>, value: &str) -> bool {
-    is_name(key) || ip_in(value).is_some_and(|ip| !ip.is_unspecified() && !ip.is_loopback())
+    is_name(key)
+        || MAY_DIFFER.contains(&key)
+        || ip_in(value).is_some_and(|ip| !ip.is_unspecified() && !ip.is_loopback())
 }
 
 fn ip_in(address: &str) -> Option<IpAddr> {

@@ -237,7 +237,7 @@ impl Plan {
         }
         if self.writes_defaults {
             let settings = format!(
-                "# Written by x2gobroker-setup, which never changes it again.\n[daemon]\n\
+                "# Written by x2gobroker-setup, which changes it again only with --from.\n[daemon]\n\
                  DAEMON_BIND_ADDRESS=[::]:8443\nX2GOBROKER_SSL_CERTFILE={}\nX2GOBROKER_SSL_KEYFILE={}\n",
                 certificate.display(),
                 key.display()

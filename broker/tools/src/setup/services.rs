@@ -69,17 +69,15 @@ pub(super) async fn idle_roles(node: &NodeName) -> String {
     text
 }
 
-/// Returns the arguments of x2gobroker-ca for a token with which a host joins at once.
-pub(super) fn token_arguments(role: Role, node: &NodeName) -> [&str; 7] {
-    [
-        "token",
-        "--role",
-        role.as_str(),
-        "--node",
-        node.as_str(),
-        "--valid",
-        "10m",
-    ]
+/// Returns the arguments of x2gobroker-ca for a token with which a host joins at once. Only one with a `node` can replace
+/// a member.
+pub(super) fn token_arguments(role: Role, node: Option<&NodeName>) -> Vec<&str> {
+    let mut arguments = vec!["token", "--role", role.as_str(), "--valid", "10m"];
+    match node {
+        Some(node) => arguments.extend(["--node", node.as_str()]),
+        None => arguments.push("--any-node"),
+    }
+    arguments
 }
 
 /// Returns the output of `x2gobroker-ca token`, which contains a secret.

@@ -4,25 +4,24 @@ use std::io::{self, Read};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use pki::{NodeName, Role};
+use pki::Role;
 
 use super::bundle::{Bundle, MAX_BYTES};
 use super::services::{CA, token_arguments};
 
-/// Returns the files of the broker at an SSH destination, or on standard input for `-`. With `node`, also asks for
-/// tokens.
-pub(super) fn fetch(source: &str, node: Option<&NodeName>) -> Result<Bundle> {
+/// Returns the files of the broker at an SSH destination, or on standard input for `-`.
+pub(super) fn fetch(source: &str, with_tokens: bool) -> Result<Bundle> {
     if source == "-" {
         return Bundle::parse(&read_limited(io::stdin().lock())?);
     }
     let mut command = vec!["/usr/sbin/x2gobroker-setup", "--export"];
-    command.extend(node.map(NodeName::as_str));
+    command.extend(with_tokens.then_some("--with-tokens"));
     Bundle::parse(&run_on(source, &command)?)
 }
 
 /// Returns a token from the CA at an SSH destination.
-pub(super) fn fetch_token(ca: &str, role: Role, node: &NodeName) -> Result<String> {
-    let output = run_on(ca, &[&[CA][..], &token_arguments(role, node)].concat())?;
+pub(super) fn fetch_token(ca: &str, role: Role) -> Result<String> {
+    let output = run_on(ca, &[&[CA][..], &token_arguments(role, None)].concat())?;
     // Without what a login shell prints.
     let line = output
         .lines()

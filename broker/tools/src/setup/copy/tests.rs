@@ -16,7 +16,7 @@ impl Brokers {
     fn new() -> Self {
         let folder = || {
             tempfile::Builder::new()
-                .permissions(Permissions::from_mode(0o700))
+                .permissions(Permissions::from_mode(0o755))
                 .tempdir()
                 .unwrap()
         };
@@ -52,6 +52,55 @@ impl Brokers {
         plan.describe()
             .replace(&format!("{}", self.own("").display()), "")
     }
+}
+
+#[test]
+fn file_in_a_closed_folder_stays_closed() {
+    let brokers = Brokers::new();
+    for (name, of_folder, expected) in [
+        ("a", 0o750, 0o640),
+        ("b", 0o700, 0o600),
+        ("c", 0o751, 0o644),
+    ] {
+        let key = format!("{name}/key");
+        write(&brokers.theirs(&key), "s3cret", 0o644);
+        fs::set_permissions(brokers.theirs(name), Permissions::from_mode(of_folder)).unwrap();
+        brokers.copy();
+        assert_eq!(
+            brokers.own(&key).metadata().unwrap().mode() & 0o777,
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn broker_keeps_its_own_names_and_gets_those_that_it_lacks() {
+    let brokers = Brokers::new();
+    write(
+        &brokers.theirs("main.conf"),
+        "[http]\nhost-names = one\n[mesh]\nseeds = two:7465\n",
+        0o644,
+    );
+    write(
+        &brokers.own("main.conf"),
+        "[http]\nhost-names = two\n",
+        0o644,
+    );
+    brokers.copy();
+    assert_eq!(
+        read(&brokers.own("main.conf")),
+        "[http]\nhost-names = two\n[mesh]\nseeds = two:7465\n"
+    );
+}
+
+#[test]
+fn broker_of_another_farm_is_recognised() {
+    let root = |name| format!("-----BEGIN CERTIFICATE-----\n{name}\n-----END CERTIFICATE-----\n");
+    let mut bundle = Bundle::default();
+    bundle.roots = root("old") + &root("new");
+    let fits = [root("new"), String::new(), root("other")].map(|own| bundle.fits_roots(&own));
+    assert_eq!(fits, [true, true, false]);
 }
 
 fn write(path: &Path, text: &str, mode: u32) {

@@ -1,3 +1,14 @@
+# After the join. Before it, this command would set up a whole farm on the host of the CA.
+- name: Install the certificate for HTTPS, and its key
+  ansible.builtin.command: x2gobroker-setup --certificate - --key -
+  args:
+    stdin: "{{ query('file', x2gobroker_https + '/broker.crt', x2gobroker_https + '/broker.key') | join('\n') }}"
+  # Otherwise, the journal of the host would contain the key.
+  vars: {ansible_no_target_syslog: true}
+  register: x2gobroker_setup
+  changed_when: "'Wrote' in x2gobroker_setup.stdout"
+  when: x2gobroker_role == 'broker' and x2gobroker_https != ''
+
 # systemd waits until the service is ready.
 - name: Let the service use its configuration
   ansible.builtin.systemd:

@@ -9,13 +9,3 @@
   loop_control:
     label: "{{ item.key }}"
   register: x2gobroker_written
-
-- name: Install the certificate for HTTPS, and its key
-  ansible.builtin.command: x2gobroker-setup --certificate - --key -
-  args:
-    stdin: "{{ query('file', x2gobroker_https + '/broker.crt', x2gobroker_https + '/broker.key') | join('\n') }}"
-  # Otherwise, the journal of the host would contain the key.
-  vars: {ansible_no_target_syslog: true}
-  register: x2gobroker_setup
-  changed_when: "'Wrote' in x2gobroker_setup.stdout"
-  when: x2gobroker_role == 'broker' and x2gobroker_https != ''
