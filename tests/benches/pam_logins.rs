@@ -93,10 +93,10 @@ fn compare_with_pam(
     let mut of_pam = Duration::ZERO;
     for _ in 0..N_TURNS {
         let before = broker.cpu()?;
-        let n_logins = u32::try_from(broker.logins(N_AT_ONCE)?.count())?;
+        let n_logins = u32::try_from(broker.logins(N_AT_ONCE, TURN)?.count())?;
         of_login += (broker.cpu()? - before) / (n_logins * N_TURNS);
         let before = own_cpu()? + own_cpu_of_children()?;
-        let checks = repeat(N_AT_ONCE, |user, password| {
+        let checks = repeat(N_AT_ONCE, TURN, |user, password| {
             move || {
                 let status = command(only_pam).args([&user, &password]).status()?;
                 ensure!(status.success(), "PAM has refused {user}");
@@ -112,17 +112,18 @@ fn compare_with_pam(
     Ok(())
 }
 
-/// Runs clients with different users, which log in repeatedly for [`ROUND`]. `client` gets name and password, and
+/// Runs clients with different users, which log in repeatedly for a `time`. `client` gets name and password, and
 /// returns the function for one login.
 fn repeat<F: FnMut() -> anyhow::Result<()>>(
     n_clients: u32,
+    time: Duration,
     client: impl Fn(String, String) -> F + Sync,
 ) -> anyhow::Result<Answers> {
     let begun = now();
     let run_client = |user: String| {
         let mut log_in = client(user.clone(), password(&user));
         let mut took = Vec::new();
-        while begun.elapsed() < ROUND {
+        while begun.elapsed() < time {
             let sent = now();
             log_in()?;
             took.push(sent.elapsed());
@@ -143,13 +144,13 @@ fn repeat<F: FnMut() -> anyhow::Result<()>>(
     Ok(Answers::of(latencies, begun.elapsed()))
 }
 
-/// Returns the logins per second with 32 clients at each broker, measured in turns, so that other
+/// Returns the logins per second at each broker, measured in turns, so that other
 /// work of this machine affects both.
 fn compare(first: &Broker, second: &Broker) -> anyhow::Result<[f64; 2]> {
     let mut rates = [0.0; 2];
     for _ in 0..N_TURNS {
         for (rate, broker) in rates.iter_mut().zip([first, second]) {
-            *rate += broker.logins(32)?.per_second() / f64::from(N_TURNS);
+            *rate += broker.logins(N_AT_ONCE, TURN)?.per_second() / f64::from(N_TURNS);
         }
     }
     Ok(rates)
@@ -250,9 +251,9 @@ impl Broker {
         Ok(())
     }
 
-    /// Runs `n_clients` clients with different users, which log in repeatedly for [`ROUND`].
-    fn logins(&self, n_clients: u32) -> anyhow::Result<Answers> {
-        repeat(n_clients, |user, password| {
+    /// Runs `n_clients` clients with different users, which log in repeatedly for a `time`.
+    fn logins(&self, n_clients: u32, time: Duration) -> anyhow::Result<Answers> {
+        repeat(n_clients, time, |user, password| {
             let mut client = self.client();
             move || self.log_in(&mut client, &user, &password)
         })
@@ -261,7 +262,7 @@ impl Broker {
     /// Measures logins with this number of clients.
     fn print_rate(&self, n_clients: u32) -> anyhow::Result<Answers> {
         let before = self.cpu()?;
-        let answers = self.logins(n_clients)?;
+        let answers = self.logins(n_clients, ROUND)?;
         let cpu = (self.cpu()? - before) / u32::try_from(answers.count())?.max(1);
         note(format!(
             "{n_clients:2} clients: {:5.1} logins per second, p50 {}, p99 {}, CPU per login {}",
@@ -297,7 +298,7 @@ impl Broker {
                 }
                 usize::MAX
             });
-            let answers = self.logins(1);
+            let answers = self.logins(1, ROUND);
             done.store(true, Ordering::Relaxed);
             (answers, wrong.join())
         });
@@ -325,10 +326,11 @@ const ORIGINAL: &str = "/usr/bin/x2gobroker-daemon";
 const ORIGINAL_ADDRESS: &str = "127.0.0.1:8080";
 /// 32 users who log in, and the users with wrong passwords.
 const N_USERS: u32 = 80;
-const ROUND: Duration = Duration::from_secs(10);
+const ROUND: Duration = Duration::from_secs(5);
 /// Enough clients to keep the cores of a small machine busy.
 const N_AT_ONCE: u32 = 8;
-/// Rounds of each broker when two are compared.
-const N_TURNS: u32 = 3;
+/// Turns of each side of a comparison. They are short, since the speed of a shared machine changes within seconds.
+const N_TURNS: u32 = 12;
+const TURN: Duration = Duration::from_secs(1);
 /// A longer delay would disturb users.
 const MAX_DELAY: Duration = Duration::from_millis(500);
