@@ -14,12 +14,15 @@ use crate::inventory::LoginStage;
 pub(crate) struct Queue {
     tickets: Vec<Ticket>,
     max_starts: usize,
+    max_logins: usize,
 }
 
 /// What a login has yet to use.
 #[derive(Clone, Debug)]
 pub(crate) struct Needs {
     pub(crate) sshd: bool,
+    /// Whether sshd may wait for a person.
+    pub(crate) person: bool,
     pub(crate) x2goserver: bool,
     /// The profile of a new session.
     pub(crate) profile: Option<SessionProfileId>,
@@ -45,7 +48,13 @@ impl Queue {
         Self {
             tickets: Vec::new(),
             max_starts: (n_cores / 2).max(1),
+            max_logins: DEFAULT_MAX_STARTUPS / 2,
         }
+    }
+
+    /// Takes half of the connections that sshd lets wait. The other half is left to X2Go Client and to administrators.
+    pub(crate) fn set_max_startups(&mut self, max_startups: Option<usize>) {
+        self.max_logins = (max_startups.unwrap_or(DEFAULT_MAX_STARTUPS) / 2).max(1);
     }
 
     pub(crate) fn contains(&self, user: &Username, number: u64) -> bool {
@@ -54,7 +63,8 @@ impl Queue {
 
     pub(crate) fn stage_of(&self, user: &Username) -> LoginStage {
         let own = || self.tickets.iter().filter(|ticket| ticket.user == *user);
-        match own().find(|ticket| ticket.turn_since.is_some()) {
+        // A person who gives up at a prompt has not tried a start.
+        match own().find(|ticket| ticket.turn_since.is_some() && !ticket.needs.person) {
             Some(turn) => turn
                 .needs
                 .profile
@@ -115,6 +125,7 @@ impl Queue {
     /// user has one turn at a time, and the user's other tickets then go to the end.
     fn give_turns(&mut self, now: Instant) {
         let mut n_logins = 0;
+        let mut n_people = 0;
         let mut n_starts = 0;
         let mut served = Vec::new();
         let (running, waiting): (Vec<_>, Vec<_>) = self
@@ -124,9 +135,14 @@ impl Queue {
         let n_running = running.len();
         for ticket in running.into_iter().chain(waiting) {
             let Needs {
-                sshd, x2goserver, ..
+                sshd,
+                person,
+                x2goserver,
+                ..
             } = ticket.needs;
-            let is_blocked = (sshd && n_logins >= MAX_LOGINS)
+            let is_blocked = (sshd && n_logins >= self.max_logins)
+                // One place stays free of people.
+                || (person && n_people >= (self.max_logins - 1).max(1))
                 || (x2goserver && n_starts >= self.max_starts)
                 || served.contains(&ticket.user);
             if ticket.turn_since.is_none() && is_blocked {
@@ -135,6 +151,7 @@ impl Queue {
             let since = *ticket.turn_since.get_or_insert(now);
             // sshd counts a connection for as long as it lasts. The broker limits that time.
             n_logins += usize::from(sshd);
+            n_people += usize::from(person);
             n_starts +=
                 usize::from(x2goserver && now.saturating_duration_since(since) < START_LIMIT);
             served.push(ticket.user.clone());
@@ -153,8 +170,7 @@ impl Ticket {
     }
 }
 
-/// Half of sshd's default. The other half is left to X2Go Client and to administrators.
-const MAX_LOGINS: usize = 5;
+const DEFAULT_MAX_STARTUPS: usize = 10;
 /// A start that takes longer waits for something else than a processor, such as a command in the user's `.bashrc`.
 const START_LIMIT: Duration = Duration::from_secs(30);
 /// Brokers call each second. One that is silent for this long has died.
@@ -168,25 +184,32 @@ mod tests {
 
     use proto::Username;
 
-    use super::{MAX_LOGINS, MAX_TICKETS, Needs, Queue, QueueFull, START_LIMIT, TICKET_LIFE};
+    use super::{
+        DEFAULT_MAX_STARTUPS, MAX_TICKETS, Needs, Queue, QueueFull, START_LIMIT, TICKET_LIFE,
+    };
 
+    const MAX_LOGINS: usize = DEFAULT_MAX_STARTUPS / 2;
     const START: Needs = Needs {
         sshd: true,
+        person: false,
         x2goserver: true,
         profile: None,
     };
     const LOGGED_IN: Needs = Needs {
         sshd: false,
+        person: false,
         x2goserver: true,
         profile: None,
     };
     const RELOAD: Needs = Needs {
         sshd: true,
+        person: false,
         x2goserver: false,
         profile: None,
     };
     const DONE: Needs = Needs {
         sshd: false,
+        person: false,
         x2goserver: false,
         profile: None,
     };
@@ -221,6 +244,25 @@ mod tests {
             [call(MAX_LOGINS, START), call(MAX_LOGINS + 1, START)],
             [0, 1]
         );
+    }
+
+    #[test]
+    fn people_at_prompts_count_for_sshd_and_leave_room_for_keys() {
+        let prompts = Needs {
+            person: true,
+            ..RELOAD
+        };
+        for (max_startups, expected) in [(None, 4), (Some(40), 19)] {
+            let (mut queue, now) = (Queue::new(2), now());
+            queue.set_max_startups(max_startups);
+            let mut call = |number, needs| queue.call(&user(number), 1, needs, now).unwrap();
+            let n_turns = (0..30)
+                .filter(|number| call(*number, prompts.clone()) == 0)
+                .count();
+            assert_eq!(n_turns, expected);
+            assert_eq!(call(30, START), 0);
+            assert_ne!(call(31, RELOAD), 0);
+        }
     }
 
     #[test]

@@ -126,12 +126,16 @@ impl Steps {
 
     /// Returns how brokers log in to sshd for browsers, or why they can't. Blocks briefly.
     pub(crate) fn sshd_for_browsers(&self) -> BrowserAccess {
+        let mut sshd = self.0.sshd.for_browsers()?;
         if !self.0.skipped.contains(&Step::Keys) && self.0.sshd.ignores_keys() {
-            return Err(
-                "sshd accepts no temporary keys; run x2gobrokerctl doctor there".to_owned(),
-            );
+            sshd.login_key = None;
         }
-        self.0.sshd.for_browsers()
+        Ok(sshd)
+    }
+
+    /// Returns how many connections sshd lets wait for their authentication, if that is known.
+    pub(crate) fn max_startups(&self) -> Option<usize> {
+        self.0.sshd.max_startups()
     }
 
     /// Runs all steps for one user, in their order.
@@ -162,6 +166,7 @@ impl Steps {
         results.push(locked(reports).name());
         results.extend(of_target);
         results.extend([keys, folders.last_room(), cleaner]);
+        results.extend(sshd.factors(&locked(reports).needs()));
         results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
         self.unless_skipped(results)
     }
@@ -204,10 +209,12 @@ impl Steps {
             reports.forget_old(Instant::now());
             (reports.name(), reports.needs())
         };
+        let of_factors = sshd.factors(&needs);
         let of_sshd = sshd.ports();
         let of_needs = host::look(move || needs.steps(&of_sshd));
         let of_needs = timeout(STEP_LIMIT, of_needs).await;
         let mut results = vec![name];
+        results.extend(of_factors);
         results.extend(of_needs.ok().flatten().into_iter().flatten());
         results.extend(name_service.outage().await.as_ref().map(account::of_outage));
         results.extend([

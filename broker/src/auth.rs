@@ -19,9 +19,11 @@ mod issue;
 pub mod pam;
 pub mod password;
 mod peer;
+mod person;
 mod preset;
 mod proof;
 mod running_checks;
+mod server_guesses;
 mod shared_state;
 pub mod sharing;
 mod steps;
@@ -37,7 +39,7 @@ use pki::IdentityWatch;
 use proto::Secret;
 use proto::logins::LoginRules;
 use proto::v1::ProofBasis;
-use proto::{AccountCheck, BrokerUser};
+use proto::{AccountCheck, BrokerUser, Dialogue, NodeId, PamVerdict, Username};
 use runtime::Clock;
 use runtime::ended_logins::Scope;
 use std::net::IpAddr;
@@ -57,8 +59,11 @@ use issue::{AuthIds, Issued};
 pub(crate) use password::LONGEST_PASSWORD;
 use password::Passwords;
 pub use peer::{LocalPeer, Source};
+pub(crate) use person::Asked;
+pub use person::Person;
 pub use proof::{Authenticated, Credentials, Granted, PasswordUse, Terms, WhyDenied};
 use running_checks::RunningChecks;
+pub(crate) use server_guesses::ServerGuesses;
 pub use shared_state::SharedState;
 
 /// Checks credentials. Cheap to clone; clones share all state.
@@ -317,20 +322,39 @@ impl Authenticator {
             .as_ref()
             .map(|draft| issue::request(draft, ProofBasis::Password));
         let check = {
-            let passwords = Arc::clone(&self.parts.passwords);
+            let parts = Arc::clone(&self.parts);
             let mechanism = config.mechanism.clone();
+            let dialogue = if config.allow_password_change {
+                Dialogue::LoginAndChange
+            } else {
+                Dialogue::Login
+            };
             let user = user.clone();
-            let password = attempt.credentials.password.clone();
+            let Credentials {
+                password, person, ..
+            } = attempt.credentials.clone();
+            // Returns the proof, and when the login begins if the password was changed.
             async move {
-                passwords
-                    .check(&mechanism, &user, &password, client, request)
-                    .await
+                let Parts {
+                    passwords, shared, ..
+                } = &*parts;
+                let (Some(person), Mechanism::Pam) = (&person, &mechanism) else {
+                    let checked = passwords.check(&mechanism, &user, &password, client, request);
+                    return Ok((checked.await?, None));
+                };
+                let answer =
+                    passwords.converse(&user, &password, client, request, (person, dialogue));
+                let answer = Box::pin(answer).await?;
+                if answer.verdict != PamVerdict::Changed {
+                    return Ok((answer.proof, None));
+                }
+                let first =
+                    change::end_earlier_logins(shared, &user, client, answer.proof.as_ref()).await;
+                change::wait_for_new_login(shared, first).await;
+                Ok((answer.proof, Some(first)))
             }
         };
-        let checks = &self.parts.checks;
-        let checked = checks
-            .run(report, config.failures, user, client, check)
-            .await;
+        let checked = self.parts.checks.run(report, attempt, user, check).await;
         if matches!(checked, Err(WhyDenied::Expired)) {
             if attempt.replaces_password() || self.is_at_user_page() {
                 // It counted as a failure, for which the change would have to wait.
@@ -340,11 +364,12 @@ impl Authenticator {
                 return Ok(Issued::default());
             }
         }
-        let proof = checked?;
+        let (proof, first) = checked?;
         authids.accounts.accept(user, client);
-        Ok(match draft {
-            Some(draft) => authids.issue(&draft, proof),
-            None => Issued::default(),
+        Ok(match (draft, first) {
+            (Some(draft), Some(first)) => authids.issue(&draft.begun_at(first), proof),
+            (Some(draft), None) => authids.issue(&draft, proof),
+            (None, _) => Issued::default(),
         })
     }
 
@@ -399,22 +424,17 @@ impl Authenticator {
                     Ok(proof) => proof,
                     Err(why) => return Ok(Err(why)),
                 };
-                let first = change::begin_of_new_login(proof.as_ref(), shared.now());
-                shared.ended.end(&user, first.saturating_sub(1)).await;
+                let first =
+                    change::end_earlier_logins(&shared, &user, client, proof.as_ref()).await;
                 Ok(Ok((proof, first)))
             }
         };
         let report = Report::new(&self.parts.audit, &self.site, config, credentials, client);
-        let (proof, first) = match checks
-            .run(report, config.failures, user, client, change)
-            .await?
-        {
+        let (proof, first) = match checks.run(report, attempt, user, change).await? {
             Ok(changed) => changed,
             Err(why) => return keep(why),
         };
-        // A login that follows this answer must not have ended.
-        let rest_of_second = first.saturating_sub(shared.now()).min(1000);
-        sleep(Duration::from_millis(rest_of_second)).await;
+        change::wait_for_new_login(shared, first).await;
         if let Some(facts) =
             authids.facts_of(&credentials.authid, &self.audience, &config.mechanism)
         {
@@ -423,6 +443,23 @@ impl Authenticator {
         granted.authid =
             draft.and_then(|draft| authids.issue(&draft.begun_at(first), proof).authid);
         Ok(None)
+    }
+
+    /// Fails if a person has given too many wrong answers to the sshd of servers.
+    pub(crate) fn begin_server_guesses(
+        &self,
+        config: &AuthConfig,
+        account: &Username,
+        server: &NodeId,
+        client: IpAddr,
+    ) -> Result<ServerGuesses, WhyDenied> {
+        ServerGuesses::begin(
+            &self.parts.shared,
+            &config.failures,
+            account,
+            server,
+            client,
+        )
     }
 
     /// Waits until the running password checks and changes have ended, so that their results

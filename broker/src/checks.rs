@@ -28,8 +28,9 @@ use runtime::{Checks, Clock, Schedule, chain_text, hidden_units, rfc3339};
 use tokio::runtime::Handle;
 
 use crate::auth::pam::{Pam, PamError};
-use crate::config::load::Origin;
+use crate::config::load::{self, Origin};
 use crate::config::{Config, Mechanism, NamedBroker};
+use crate::farm::names::first_names;
 use crate::profiles::AgentQueryMode;
 use crate::scripts;
 use crate::telemetry::audit::AuditTarget;
@@ -72,7 +73,7 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 15] = [
+const CHECKS: [(&str, Check); 16] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("chain of the web certificate", |host| {
@@ -92,6 +93,7 @@ const CHECKS: [(&str, Check); 15] = [
     }),
     ("authservice", authservice),
     ("PAM service", pam_service),
+    ("codes in passwords", code_in_password),
     ("groups", |host| {
         named::groups(&host.config, &host.origin.config_file)
     }),
@@ -341,6 +343,25 @@ fn authservice(host: &Host) -> Option<Problem> {
 fn refused_logins(host: &Host) -> Vec<Problem> {
     let pam = Pam::new(&host.config.authservice_socket);
     host.runtime.block_on(pam.problems()).unwrap_or_default()
+}
+
+fn code_in_password(host: &Host) -> Option<Problem> {
+    let config = &host.config;
+    let pam = Pam::new(&config.authservice_socket);
+    if !needs_pam(host) || !host.runtime.block_on(pam.has_code_separator()).ok()? {
+        return None;
+    }
+    let (profiles, _problems) = load::session_profiles(&config.inifile).ok()?;
+    let affected = profiles.iter().filter(|profile| {
+        profile.uses_broker_password() && !profile.keys.wanted.unwrap_or(config.autologin.enabled)
+    });
+    let names =
+        first_names(Vec::from_iter(affected.map(|profile| profile.id.as_str())).into_iter());
+    let text = format!(
+        "with usebrokerpass, X2Go Client sends the password with its code to sshd, which refuses it: {names}"
+    );
+    (!names.is_empty())
+        .then(|| Problem::new(Code::CodeInPassword, text).in_file(&config.inifile.session_profiles))
 }
 
 fn pam_service(host: &Host) -> Option<Problem> {

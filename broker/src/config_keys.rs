@@ -80,6 +80,7 @@ const GLOBAL: &[KeyDoc] = &[
     key("default-agent-query-mode", "MESH, SSH, LOCAL or NONE", "MESH", "How the broker queries X2Go servers for their sessions and state. See SERVERS WITHOUT X2GOBROKER-AGENTD."),
     key("default-agent-hostkey-policy", "RejectPolicy, WarningPolicy or AutoAddPolicy", "RejectPolicy", "Policy for unknown SSH host keys of servers that have a legacy agent."),
     key("default-session-autologin", "yes or no", "no", "Let clients log in to X2Go servers with temporary SSH keys."),
+    key("keys-may-skip-factors", "yes or no", "no", "Accept that temporary keys get around a second factor that a server's sshd asks for and the brokers do not. This only turns off the warning factor-skipped."),
     key("default-authorized-keys", "file name", "%h/.x2go/authorized_keys", "File on the X2Go servers in which temporary keys are installed."),
     key("default-sshproxy-authorized-keys", "file name", "%h/.x2go/authorized_keys", "File on SSH proxies in which temporary keys are installed."),
     key("autologin-key-life", "seconds", "20", "Lifetime of a temporary key. Except for browsers, it is at least 300 seconds if the user has a session to resume, because X2Go Client then prompts the user before it logs in."),

@@ -2,6 +2,9 @@
 //!
 //! sshd decides as it does for X2Go Client, so its access rules, PAM and logind apply. See [`proto::screen`].
 
+mod error;
+mod methods;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,14 +16,17 @@ use proto::{PublicKey, Username};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use russh::client::{Config, Handle, Handler, Msg};
 use russh::keys::ssh_key::private::Ed25519Keypair;
-use russh::keys::{Algorithm, PrivateKey, PrivateKeyWithHashAlg, PublicKeyOrCertificate};
+use russh::keys::{Algorithm, PrivateKey, PublicKeyOrCertificate};
 use russh::{Channel, ChannelMsg, Sig, cipher, kex};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroizing;
 
+use crate::auth::Person;
 use crate::autologin::ecdsa_key;
 use crate::farm::routes::Routes;
+pub(crate) use error::ScreenError;
+use methods::Methods;
 
 /// The keys for one login. They exist only in the memory of this replica. The server is not chosen yet, so there is
 /// one of each type.
@@ -33,8 +39,11 @@ pub(crate) struct LoginKeys {
 pub(crate) struct Sshd {
     pub(crate) routes: Routes,
     pub(crate) host_key: PublicKey,
-    pub(crate) login_key: LoginKeyType,
+    pub(crate) login_key: Option<LoginKeyType>,
 }
+
+/// A connection that sshd has accepted.
+pub(crate) struct Login(Handle<KnownHost>);
 
 /// A login to a server, in which the program runs. Dropping it ends both, but the desktop waits for another login.
 pub(crate) struct Screen {
@@ -45,22 +54,6 @@ pub(crate) struct Screen {
     /// The end of standard error.
     errors: Vec<u8>,
     exit_code: Option<u32>,
-}
-
-/// Why a server shows no screen.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ScreenError {
-    #[error("the connection to sshd failed")]
-    Connection(#[source] russh::Error),
-    #[error("sshd has another host key than the agent reports")]
-    HostKey,
-    #[error("sshd refused the login; its log says why")]
-    Refused,
-    #[error("the session does not respond")]
-    Hangs,
-    /// With the last words of the program, or of the user's shell.
-    #[error("x2gobroker-screen failed: {0}")]
-    Program(String),
 }
 
 struct KnownHost(PublicKey);
@@ -85,40 +78,59 @@ impl LoginKeys {
     }
 }
 
-impl Screen {
-    pub(crate) async fn log_in(
+impl Login {
+    /// Logs in with a key, with the answers of a person, or with both.
+    pub(crate) async fn new(
         sshd: &Sshd,
         account: &Username,
-        keys: LoginKeys,
+        keys: Option<LoginKeys>,
+        person: Option<&Person>,
     ) -> Result<Self, ScreenError> {
-        let login = async {
-            let stream = sshd.connect().await.map_err(russh::Error::from)?;
+        let connecting = async {
+            let stream = sshd.connect().await?;
             let known = KnownHost(sshd.host_key.clone());
-            let mut connection =
-                russh::client::connect_stream(config(&sshd.host_key), stream, known).await?;
-            let key = Arc::new(keys.private.take(sshd.login_key));
-            let key = PrivateKeyWithHashAlg::new(key, None);
-            let login = connection
-                .authenticate_publickey(account.as_str(), key)
-                .await;
-            // sshd closes the connection if PAM refuses the account.
-            if !login.is_ok_and(|login| login.success()) {
-                return Err(ScreenError::Refused);
-            }
-            let channel = connection.channel_open_session().await?;
-            channel.exec(false, PROGRAM).await?;
-            Ok(Self {
-                channel,
-                _connection: connection,
-                unread: Bytes::new(),
-                errors: Vec::new(),
-                exit_code: None,
-            })
+            russh::client::connect_stream(config(&sshd.host_key), stream, known).await
         };
-        let login = timeout(LOGIN_LIMIT, login).await;
-        login.map_err(russh::Error::from)?
+        let until = Instant::now() + LOGIN_LIMIT;
+        let mut connection = timeout_at(until, connecting)
+            .await
+            .map_err(russh::Error::from)??;
+        let key = keys
+            .zip(sshd.login_key)
+            .map(|(keys, kind)| keys.private.take(kind));
+        let mut methods = Methods {
+            connection: &mut connection,
+            account: account.as_str(),
+            key,
+        };
+        match person {
+            Some(person) => methods.with_person(person).await,
+            None => timeout_at(until, methods.with_key())
+                .await
+                .map_err(russh::Error::from)?,
+        }?;
+        Ok(Self(connection))
     }
 
+    /// Runs the program, which then waits for its request.
+    pub(crate) async fn start(self) -> Result<Screen, ScreenError> {
+        let starting = async {
+            let channel = self.0.channel_open_session().await?;
+            channel.exec(false, PROGRAM).await.map(|()| channel)
+        };
+        Ok(Screen {
+            channel: timeout(LOGIN_LIMIT, starting)
+                .await
+                .map_err(russh::Error::from)??,
+            _connection: self.0,
+            unread: Bytes::new(),
+            errors: Vec::new(),
+            exit_code: None,
+        })
+    }
+}
+
+impl Screen {
     pub(crate) async fn request(&self, request: ScreenRequest) -> Result<(), ScreenError> {
         let frame = request.into_frame();
         let frame = frame.ok_or_else(|| ScreenError::program("the command is too long"))?;
@@ -215,12 +227,6 @@ impl Screen {
     }
 }
 
-impl ScreenError {
-    pub(crate) fn program(why: &str) -> Self {
-        Self::Program(proto::reason_line(why))
-    }
-}
-
 impl Sshd {
     async fn connect(&self) -> std::io::Result<TcpStream> {
         let mut routes = self.routes.iter().peekable();
@@ -251,15 +257,6 @@ impl Handler for KnownHost {
         };
         let known = russh::keys::PublicKey::from_openssh(self.0.as_str());
         Ok(known.is_ok_and(|known| known.key_data() == key.key_data()))
-    }
-}
-
-impl From<russh::Error> for ScreenError {
-    fn from(error: russh::Error) -> Self {
-        match error {
-            russh::Error::UnknownKey => Self::HostKey,
-            other => Self::Connection(other),
-        }
     }
 }
 

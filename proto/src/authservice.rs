@@ -6,8 +6,9 @@ use prost::Message as _;
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::problem::Problem;
+use crate::prompt::Prompt;
 use crate::v1;
-pub use crate::v1::{AccountCheck, PamRefusal, PamVerdict};
+pub use crate::v1::{AccountCheck, Dialogue, PamRefusal, PamVerdict};
 
 /// A request to check a password with PAM, or to change it.
 #[derive(Clone, Default, PartialEq)]
@@ -26,6 +27,8 @@ pub struct PamQuestion {
     pub xpra: Option<v1::XpraQuestion>,
     /// Unless unspecified, only the account is checked.
     pub account_check: AccountCheck,
+    /// What PAM may ask of a person.
+    pub dialogue: Dialogue,
 }
 
 /// The answer to a [`PamQuestion`].
@@ -41,6 +44,10 @@ pub struct PamAnswer {
     pub refusal: PamRefusal,
     /// In the answer to a test: what keeps users from logging in.
     pub problems: Vec<Problem>,
+    /// In the answer to a test: whether a code can follow the password.
+    pub has_code_separator: bool,
+    /// Only from a PAM process, in place of a verdict.
+    pub prompt: Option<Prompt>,
 }
 
 /// Why a message can't be encoded or decoded.
@@ -69,6 +76,7 @@ impl PamQuestion {
             proof: self.proof.clone(),
             xpra: self.xpra.clone(),
             account_check: self.account_check.into(),
+            dialogue: self.dialogue.into(),
         };
         let bytes = Zeroizing::new(message.encode_to_vec());
         message.password.zeroize();
@@ -85,6 +93,7 @@ impl PamQuestion {
         let message = v1::PamQuestion::decode(bytes)?;
         Ok(Self {
             account_check: message.account_check(),
+            dialogue: message.dialogue(),
             user: message.user,
             password: Zeroizing::new(message.password),
             client: message.client,
@@ -114,6 +123,8 @@ impl PamAnswer {
             xpra: self.xpra.clone(),
             refusal: self.refusal.into(),
             problems: self.problems.iter().cloned().map(Into::into).collect(),
+            has_code_separator: self.has_code_separator,
+            prompt: self.prompt.clone().map(Into::into),
         };
         message.encode_to_vec()
     }
@@ -133,6 +144,8 @@ impl PamAnswer {
             proof: message.proof,
             xpra: message.xpra,
             problems: message.problems.into_iter().map(Into::into).collect(),
+            has_code_separator: message.has_code_separator,
+            prompt: message.prompt.map(Into::into),
         })
     }
 }
@@ -146,6 +159,8 @@ impl From<PamVerdict> for PamAnswer {
             xpra: None,
             refusal: PamRefusal::Unspecified,
             problems: Vec::new(),
+            has_code_separator: false,
+            prompt: None,
         }
     }
 }

@@ -140,6 +140,9 @@ codes! {
     /// The clocks of two members differ too much.
     TimeWrong = "clock-wrong", Error, stops_logins: false,
         Always("correct it; see: timedatectl");
+    /// Users type a code after their password, and X2Go Client sends both to sshd because of `usebrokerpass`.
+    CodeInPassword = "code-in-password", Warning, stops_logins: false,
+        Always("remove usebrokerpass, or set broker-session-autologin = yes");
     /// A member's port is open, but the TLS handshake fails.
     ConnectionFails = "connection-fails", Error, stops_logins: false,
         General("check that the service runs on this host, and that it advertises the right address");
@@ -158,6 +161,9 @@ codes! {
     /// The agents of several hosts use the same name.
     DuplicateName = "duplicate-name", Error, stops_logins: false,
         Always("stop the agent of the copy, and let it join with a name of its own");
+    /// A server's sshd asks for more than the brokers do, and temporary keys get around that.
+    FactorSkipped = "factor-skipped", Warning, stops_logins: false,
+        Always("add the factor to /etc/pam.d/x2gobroker on the brokers, see docs/second-factors.md; or set keys-may-skip-factors = yes");
     /// `doctor` could not query any broker.
     FarmUnknown = "farm-unknown", Error, stops_logins: false,
         General("check the operator certificate, and that a broker is running");
@@ -200,6 +206,9 @@ codes! {
     /// `01-x2gobroker.conf` overrides the site's own sshd settings for keys.
     KeysHidden = "keys-hidden", Error, stops_logins: false,
         Always("run: x2gobroker-agentd --set-up-sshd");
+    /// sshd asks for more than a key, and a profile does not let browsers answer.
+    KeysInsufficient = "keys-insufficient", Warning, stops_logins: false,
+        Always("set broker-browser-login = key-and-prompts in the profiles, or exempt the brokers; see docs/second-factors.md");
     /// A login got no temporary key within the last minute, because an agent did not install it.
     KeysNotInstalled = "keys-not-installed", Warning, stops_logins: false,
         Always("for the cause, see on that server: journalctl -eu x2gobroker-agentd");

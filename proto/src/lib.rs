@@ -21,6 +21,7 @@ mod normal_form;
 pub mod notice;
 mod problem;
 mod profile;
+mod prompt;
 mod public_key;
 mod reason;
 #[cfg(test)]
@@ -38,7 +39,8 @@ mod xpra_start;
 
 pub use advert::{Advert, HostNames, MAX_ADVERT_BYTES};
 pub use authservice::{
-    AccountCheck, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamRefusal, PamVerdict,
+    AccountCheck, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamRefusal,
+    PamVerdict,
 };
 pub use code::{Code, Severity, UnknownCode};
 pub use codec::Stored;
@@ -60,6 +62,7 @@ pub use node::{
 pub use normal_form::{has_normal_form, is_same_in_any_case, normal_form};
 pub use problem::{Findings, Problem, Subject};
 pub use profile::{SessionProfileId, SessionProfileIdError};
+pub use prompt::{MAX_PROMPTS, Prompt, PromptKind};
 pub use public_key::{PublicKey, PublicKeyError};
 pub use reason::{controls_display, reason_line};
 pub use secret::Secret;

@@ -57,7 +57,8 @@ pub type BrowserAccess = Result<BrowserSshd, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrowserSshd {
     pub host_key: PublicKey,
-    pub login_key: LoginKeyType,
+    /// None if sshd accepts no temporary key.
+    pub login_key: Option<LoginKeyType>,
     /// Empty if they are unknown.
     pub ports: Vec<u16>,
 }
@@ -90,18 +91,20 @@ impl<T> ByKeyType<T> {
 impl BrowserSshd {
     /// Returns what an event of an agent says about browsers.
     pub fn from_wire(event: &v1::WatchEvent) -> BrowserAccess {
-        let Ok(host_key) = PublicKey::parse(&event.browser_host_key) else {
-            return Err(crate::reason_line(&event.browser_obstacle));
+        let (host_key, login_key) = match (event.browser_host_key.as_str(), event.sshd_needs_ecdsa)
+        {
+            ("", _) => (event.keyless_host_key.as_str(), None),
+            (key, true) => (key, Some(LoginKeyType::Ecdsa)),
+            (key, false) => (key, Some(LoginKeyType::Ed25519)),
+        };
+        let Ok(host_key) = PublicKey::parse(host_key) else {
+            return Err(crate::reason::reason_line(&event.browser_obstacle));
         };
         let ports = event.sshd_ports.iter();
         let ports = ports.filter_map(|port| u16::try_from(*port).ok());
         Ok(Self {
             host_key,
-            login_key: if event.sshd_needs_ecdsa {
-                LoginKeyType::Ecdsa
-            } else {
-                LoginKeyType::Ed25519
-            },
+            login_key,
             ports: ports.take(MAX_PORTS).collect(),
         })
     }
@@ -109,12 +112,18 @@ impl BrowserSshd {
     /// Returns an event that has only the fields about browsers.
     pub fn to_wire(access: &BrowserAccess) -> v1::WatchEvent {
         match access {
-            Ok(sshd) => v1::WatchEvent {
-                browser_host_key: sshd.host_key.as_str().to_owned(),
-                sshd_needs_ecdsa: sshd.login_key == LoginKeyType::Ecdsa,
-                sshd_ports: sshd.ports.iter().copied().map(u32::from).collect(),
-                ..v1::WatchEvent::default()
-            },
+            Ok(sshd) => {
+                let mut event = v1::WatchEvent {
+                    sshd_needs_ecdsa: sshd.login_key == Some(LoginKeyType::Ecdsa),
+                    sshd_ports: sshd.ports.iter().copied().map(u32::from).collect(),
+                    ..v1::WatchEvent::default()
+                };
+                sshd.host_key.as_str().clone_into(match sshd.login_key {
+                    Some(_) => &mut event.browser_host_key,
+                    None => &mut event.keyless_host_key,
+                });
+                event
+            }
             Err(obstacle) => v1::WatchEvent {
                 browser_obstacle: obstacle.clone(),
                 ..v1::WatchEvent::default()
@@ -126,7 +135,7 @@ impl BrowserSshd {
     pub fn with_host_key(host_key: PublicKey) -> Self {
         Self {
             host_key,
-            login_key: LoginKeyType::default(),
+            login_key: Some(LoginKeyType::default()),
             ports: Vec::new(),
         }
     }

@@ -5,11 +5,13 @@
 //! which FreeIPA uses for the keys in its directory. In both cases, the agent installs keys, but users
 //! still type their passwords.
 
+mod demands;
 mod penalties;
 mod printed;
 mod saved;
 mod written;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -19,11 +21,13 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use nix::unistd::{User, geteuid};
 use proto::{Code, KeyFile, Problem};
 use runtime::files::{FileState, PUBLIC, directory_of, file_state, read_optional, write_file};
+use runtime::pam_stack::{further_factors, reached_factors};
 use runtime::program::run;
 
 use super::KeysMode;
 use super::requested::requested_files;
 use super::socket::HELPER_ACCOUNT;
+pub(crate) use demands::Demands;
 use printed::{
     HELPER, OWN_FILE, RUN_LIMIT, Settings, added_files, can_be_named, create_run_directory,
 };
@@ -49,6 +53,15 @@ impl SshdSetup {
         if self.mode != KeysMode::Off {
             let exempted = self.exempt_brokers(|| true).await;
             report += &exempted.unwrap_or_else(|error| format!("Note: {error:#}\n"));
+            let printed = print(None, None).await.unwrap_or_default();
+            // This host may be a broker, too.
+            let of_broker = reached_factors("x2gobroker");
+            if let Some(text) = Revision::read().demands(&printed).skipped(&of_broker) {
+                let remedy = Problem::new(Code::FactorSkipped, "").remedy;
+                report += &format!(
+                    "Note: {text}. Once keys are in use, x2gobrokerctl doctor checks the brokers. If it warns, {remedy}\n"
+                );
+            }
         }
         Ok(report)
     }
@@ -298,9 +311,16 @@ pub(crate) struct Revision {
     pub(crate) text: String,
     /// A set-up withdraws our file for a moment. What sshd says meanwhile is wrong, although the text ends up the same.
     folder: Option<FileState>,
+    /// The modules with which its PAM service asks for more than a password.
+    factors: BTreeSet<String>,
 }
 
 impl Revision {
+    /// `printed` is the output of `sshd -T`.
+    pub(crate) fn demands(&self, printed: &str) -> Demands {
+        Demands::of(printed, &self.text, &self.factors)
+    }
+
     pub(crate) fn read() -> Self {
         let own = Path::new(OWN_FILE);
         let folder = file_state(directory_of(own));
@@ -309,6 +329,7 @@ impl Revision {
         Self {
             text: written.all_text() + &saved.unwrap_or_default(),
             folder,
+            factors: further_factors("sshd"),
         }
     }
 }

@@ -21,6 +21,8 @@ impl AgentService {
             ports,
             name,
             name_resolves,
+            factors,
+            browsers_have_only_keys,
         } = request.into_inner();
         commands.truncate(MAX_COMMANDS);
         let needs = Needs {
@@ -31,6 +33,8 @@ impl AgentService {
                 .collect(),
             commands: commands.iter().cloned().collect(),
             name: name_resolves.map(|resolves| (proto::reason_line(&name), resolves)),
+            factors: factors.map(|factors| factors.modules.into_iter().take(MAX_MODULES).collect()),
+            browsers_have_only_keys,
         };
         self.steps.set_needs(caller.node, needs);
         // Looks for files, on disks that may hang. Then further requests wait here, and block no thread.
@@ -85,3 +89,4 @@ static LOOKING: Semaphore = Semaphore::const_new(1);
 /// More than the profiles of a broker have for one server.
 const MAX_COMMANDS: usize = 1000;
 const MAX_PORTS: usize = 100;
+const MAX_MODULES: usize = 100;

@@ -23,6 +23,7 @@ impl AgentService {
             .await?;
         let needs = Needs {
             sshd: request.needs_sshd,
+            person: request.needs_sshd && request.asks_person,
             x2goserver: request.needs_x2goserver,
             profile: SessionProfileId::parse(&request.profile).ok(),
         };
@@ -44,6 +45,7 @@ impl AgentService {
         }
         let now = Instant::now().into_std();
         let mut queue = locked(&self.queue);
+        queue.set_max_startups(self.steps.max_startups());
         let position = queue.call(&user, request.ticket, needs, now)?;
         self.inventory
             .extend_reservation(&user, queue.stage_of(&user));

@@ -26,6 +26,9 @@ pub(crate) struct Needs {
     pub(crate) commands: BTreeSet<String>,
     /// The name that clients get, and whether the replica can resolve it. None if the replica can't tell.
     pub(crate) name: Option<(String, bool)>,
+    /// The PAM modules with which brokers ask for more than a password. None if keys are not in use, or may skip factors.
+    pub(crate) factors: Option<BTreeSet<String>>,
+    pub(crate) browsers_have_only_keys: bool,
 }
 
 /// The last report of each replica.
@@ -53,7 +56,7 @@ impl Target {
         let needs = Needs {
             ports: self.port.into_iter().collect(),
             commands: [self.command].into(),
-            name: None,
+            ..Needs::default()
         };
         needs.steps(&BTreeSet::new())
     }
@@ -119,12 +122,18 @@ impl Reports {
         self.0.retain(|_, (_, at)| now - *at < FORGOTTEN_AFTER);
     }
 
-    /// Returns the ports and commands of all replicas.
+    /// Returns what all replicas need, without a name.
     pub(super) fn needs(&self) -> Needs {
         let mut all = Needs::default();
         for (needs, _) in self.0.values() {
             all.ports.extend(&needs.ports);
             all.commands.extend(needs.commands.iter().cloned());
+            all.browsers_have_only_keys |= needs.browsers_have_only_keys;
+            // The weakest broker counts.
+            all.factors = match (all.factors.take(), &needs.factors) {
+                (Some(so_far), Some(factors)) => Some(&so_far & factors),
+                (so_far, factors) => so_far.or_else(|| factors.clone()),
+            };
         }
         all
     }

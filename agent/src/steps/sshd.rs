@@ -18,10 +18,11 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::limit::STEP_LIMIT;
+use super::needs::Needs;
 use crate::config::Config;
 use crate::host;
 use crate::keys::requested::requested_files;
-use crate::keys::sshd_settings::Revision;
+use crate::keys::sshd_settings::{Demands, Revision};
 use crate::keys::{KeysMode, sshd_settings};
 use rules::{Conditions, Rules};
 
@@ -43,6 +44,7 @@ struct Known {
     conditions: Conditions,
     /// None if sshd does not tell them, for example because only root can read a file.
     general: Option<Rules>,
+    demands: Demands,
 }
 
 impl Sshd {
@@ -69,9 +71,11 @@ impl Sshd {
         if is_current {
             return;
         }
+        let general = self.ask(None).await;
         let known = Known {
             conditions: Conditions::of(&written.text),
-            general: self.ask(None).await,
+            demands: written.demands(general.as_ref().map_or("", Rules::as_str)),
+            general,
             read_at: Instant::now(),
             written,
         };
@@ -87,6 +91,31 @@ impl Sshd {
             .known()
             .and_then(|known| known.general.as_ref().map(Rules::ports));
         ports.unwrap_or_default()
+    }
+
+    pub(super) fn max_startups(&self) -> Option<usize> {
+        self.known()?.general.as_ref()?.max_startups()
+    }
+
+    /// Returns a warning if temporary keys get around what sshd asks for, or are not enough for browsers.
+    pub(super) fn factors(&self, needs: &Needs) -> Vec<StepResult> {
+        let Some(known) = self.known().filter(|_| self.keys != KeysMode::Off) else {
+            return Vec::new();
+        };
+        let skipped = needs
+            .factors
+            .as_ref()
+            .and_then(|of_brokers| known.demands.skipped(of_brokers));
+        let skipped = skipped.map(|text| Step::Keys.warning(Code::FactorSkipped, text));
+        let lacking = known
+            .demands
+            .beyond_key()
+            .filter(|_| needs.browsers_have_only_keys);
+        let lacking = lacking.map(|line| {
+            let text = format!("sshd has \"{line}\", so browsers get no desktop with a key alone");
+            Step::Keys.warning(Code::KeysInsufficient, text)
+        });
+        skipped.into_iter().chain(lacking).collect()
     }
 
     /// Assumes the defaults of sshd while its settings are unknown. Blocks briefly.

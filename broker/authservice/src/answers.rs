@@ -1,21 +1,12 @@
 //! Answers to the prompts of PAM modules.
 //!
-//! A client sends one password, and with `setpass` a new one as well. The user can't be
-//! prompted again, so each prompt is answered with one of these, or refused.
+//! A client sends one password, and with `setpass` a new one as well. A prompt that these don't answer goes to the
+//! person at a page, or is refused.
 
 use std::cell::Cell;
 
-use proto::PamQuestion;
+use proto::{Dialogue, PamQuestion, Prompt, PromptKind};
 use zeroize::Zeroizing;
-
-/// A prompt of a PAM module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Prompt<'a> {
-    /// Input without echo, such as a password; with the text of the prompt.
-    Hidden(&'a str),
-    /// Input with echo, such as a code.
-    Visible,
-}
 
 /// The credentials that a client sent.
 #[derive(Clone)]
@@ -24,11 +15,20 @@ pub(crate) struct Answers {
     /// The part of the password field after the separator.
     code: Option<Zeroizing<Vec<u8>>>,
     new: Option<Zeroizing<Vec<u8>>>,
+    has_person: bool,
     n_prompts: Cell<usize>,
-    /// Whether further prompts are part of a password change.
-    is_change: Cell<bool>,
-    /// Whether a prompt was answered with the new password.
-    new_was_given: Cell<bool>,
+    stage: Cell<Stage>,
+}
+
+/// What PAM has got so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Nothing,
+    Password,
+    Code,
+    /// Further prompts are part of a password change.
+    Change,
+    NewPassword,
 }
 
 impl Answers {
@@ -43,62 +43,82 @@ impl Answers {
             password,
             code,
             new: question.new_password.clone(),
+            has_person: question.dialogue != Dialogue::Unspecified,
             n_prompts: Cell::default(),
-            is_change: Cell::default(),
-            new_was_given: Cell::default(),
+            stage: Cell::new(Stage::Nothing),
         }
     }
 
     /// Treats all further prompts as part of a password change.
     pub(crate) fn begin_change(&self) {
-        self.is_change.set(true);
+        self.stage.set(Stage::Change);
+    }
+
+    /// Returns whether PAM has not asked for what looked like a code. It may be the end of the password.
+    pub(crate) fn has_unused_code(&self) -> bool {
+        self.code.is_some() && !self.has_given_code()
+    }
+
+    pub(crate) fn has_given_code(&self) -> bool {
+        self.stage.get() >= Stage::Code
     }
 
     /// Returns the answer to a prompt, or `None` if the request has no answer for it.
-    pub(crate) fn answer(&self, prompt: Prompt<'_>) -> Option<&[u8]> {
+    pub(crate) fn answer(&self, prompt: &Prompt) -> Option<&[u8]> {
         let n_prompts = self.n_prompts.get() + 1;
         self.n_prompts.set(n_prompts);
         if n_prompts > MAX_PROMPTS {
             return None;
         }
-        if self.is_change.get() {
-            self.at_change(prompt)
-        } else {
-            self.at_login(prompt, n_prompts == 1)
-        }
+        let (stage, answer) = match self.stage.get() {
+            Stage::Change | Stage::NewPassword => self.at_change(prompt)?,
+            stage if self.has_person => self.beside_person(stage, prompt)?,
+            _ => self.at_login(prompt, n_prompts == 1)?,
+        };
+        self.stage.set(self.stage.get().max(stage));
+        answer.map(|answer| answer.as_slice())
     }
 
     /// Answers the first prompt with the password and later ones with the code. Without a code,
     /// each hidden prompt gets the password: several modules may ask for it.
-    fn at_login(&self, prompt: Prompt<'_>, is_first: bool) -> Option<&[u8]> {
-        if let Some(code) = &self.code
-            && !is_first
-        {
-            return Some(code);
+    fn at_login(&self, prompt: &Prompt, is_first: bool) -> Option<Given<'_>> {
+        if self.code.is_some() && !is_first {
+            return Some((Stage::Code, self.code.as_ref()));
         }
-        match prompt {
-            Prompt::Hidden(_) => Some(&self.password),
-            Prompt::Visible => None,
+        (prompt.kind() != PromptKind::Visible).then_some((Stage::Password, Some(&self.password)))
+    }
+
+    /// Leaves to the person what is not certainly for the typed password or code.
+    fn beside_person(&self, stage: Stage, prompt: &Prompt) -> Option<Given<'_>> {
+        match stage {
+            Stage::Nothing | Stage::Password if self.code.is_some() => {
+                self.at_login(prompt, stage == Stage::Nothing)
+            }
+            Stage::Nothing if !prompt.is_only_for_code() => self.at_login(prompt, true),
+            _ => (prompt.kind() == PromptKind::Password).then_some((stage, Some(&self.password))),
         }
     }
 
     /// Modules ask for the old password and then, more than once, for the new one. Only the
     /// text of the prompt tells which. It is English, since the process has no locale.
-    fn at_change(&self, prompt: Prompt<'_>) -> Option<&[u8]> {
-        let Prompt::Hidden(text) = prompt else {
+    fn at_change(&self, prompt: &Prompt) -> Option<Given<'_>> {
+        if prompt.kind() == PromptKind::Visible || (self.has_person && prompt.is_only_for_code()) {
             return None;
-        };
-        let text = text.to_ascii_lowercase();
+        }
+        let text = prompt.text().to_ascii_lowercase();
         let has_one_of = |words: &[&str]| words.iter().any(|word| text.contains(word));
         // Once the new password was given, a prompt such as "Re-enter: " also asks for it.
-        let is_new = has_one_of(NEW) || (self.new_was_given.get() && !has_one_of(OLD));
-        if !is_new {
-            return Some(&self.password);
-        }
-        self.new_was_given.set(true);
-        self.new.as_deref().map(Vec::as_slice)
+        let was_given = self.stage.get() == Stage::NewPassword;
+        Some(if has_one_of(NEW) || (was_given && !has_one_of(OLD)) {
+            (Stage::NewPassword, self.new.as_ref())
+        } else {
+            (Stage::Change, Some(&self.password))
+        })
     }
 }
+
+/// What a prompt is for, and its answer if the request has one.
+type Given<'a> = (Stage, Option<&'a Zeroizing<Vec<u8>>>);
 
 /// Splits at the last separator into password and code. None without one, or if a part is empty.
 fn split(password: &[u8], separator: char) -> Option<(&[u8], &[u8])> {
@@ -126,10 +146,18 @@ const MAX_PROMPTS: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use proto::PamQuestion;
+    use proto::{Dialogue, PamQuestion, Prompt};
     use zeroize::Zeroizing;
 
-    use super::{Answers, MAX_PROMPTS, Prompt};
+    use super::{Answers, MAX_PROMPTS};
+
+    fn hidden(text: &str) -> Prompt {
+        Prompt::question(text, false)
+    }
+
+    fn visible() -> Prompt {
+        Prompt::question("Option: ", true)
+    }
 
     fn answers(password: &str, separator: Option<char>) -> Answers {
         let question = PamQuestion {
@@ -141,14 +169,14 @@ mod tests {
         Answers::new(&question, separator)
     }
 
-    fn answer_to(answers: &Answers, prompt: Prompt<'_>) -> Option<String> {
+    fn answer_to(answers: &Answers, prompt: &Prompt) -> Option<String> {
         let answer = answers.answer(prompt);
         answer.map(|bytes| String::from_utf8(bytes.to_vec()).unwrap())
     }
 
     #[test]
     fn login_prompts_get_password_and_code() {
-        let hidden = Prompt::Hidden("Password: ");
+        let password_prompt = hidden("Password: ");
         let table = [
             ("secret", None, [Some("secret"), Some("secret"), None]),
             ("a,123", None, [Some("a,123"), Some("a,123"), None]),
@@ -165,7 +193,8 @@ mod tests {
         ];
         for (password, separator, expected) in table {
             let answers = answers(password, separator);
-            let found = [hidden, hidden, Prompt::Visible].map(|prompt| answer_to(&answers, prompt));
+            let found = [&password_prompt, &password_prompt, &visible()]
+                .map(|prompt| answer_to(&answers, prompt));
             assert_eq!(
                 found,
                 expected.map(|text| text.map(str::to_owned)),
@@ -173,7 +202,7 @@ mod tests {
             );
         }
         // A visible first prompt does not ask for a password.
-        assert_eq!(answer_to(&answers("a,1", Some(',')), Prompt::Visible), None);
+        assert_eq!(answer_to(&answers("a,1", Some(',')), &visible()), None);
     }
 
     /// Prompts of pam_unix(8), pam_sss(8), pam_winbind(8), pam_krb5(5) and pam_ldap(5).
@@ -210,10 +239,58 @@ mod tests {
             let answers = answers("old", None);
             answers.begin_change();
             for (prompt, expected) in prompts {
-                let found = answer_to(&answers, Prompt::Hidden(prompt));
+                let found = answer_to(&answers, &hidden(prompt));
                 assert_eq!(found.as_deref(), Some(*expected), "{prompt}");
             }
-            assert_eq!(answer_to(&answers, Prompt::Visible), None);
+            assert_eq!(answer_to(&answers, &visible()), None);
+        }
+    }
+
+    #[test]
+    fn person_gets_all_prompts_that_are_not_for_the_typed_text() {
+        let (password, code) = ("Password: ", "Verification code: ");
+        type Prompts<'a> = &'a [(&'a str, Option<&'a str>)];
+        let table: [(&str, Prompts<'_>); 5] = [
+            (
+                "pw",
+                &[
+                    (password, Some("pw")),
+                    ("LDAP Password: ", Some("pw")),
+                    (code, None),
+                ],
+            ),
+            ("pw", &[(code, None), (password, Some("pw"))]),
+            (
+                "pw",
+                &[
+                    ("First Factor: ", Some("pw")),
+                    ("Second Factor: ", None),
+                    ("PIN: ", None),
+                ],
+            ),
+            (
+                "pw",
+                &[(password, Some("pw")), ("Enter new password: ", None)],
+            ),
+            (
+                "pw,1",
+                &[(password, Some("pw")), (code, Some("1")), (code, None)],
+            ),
+        ];
+        for (typed, prompts) in table {
+            let question = PamQuestion {
+                password: Zeroizing::new(typed.into()),
+                dialogue: Dialogue::Login,
+                ..PamQuestion::default()
+            };
+            let answers = Answers::new(&question, Some(','));
+            for (text, expected) in prompts {
+                assert_eq!(
+                    answer_to(&answers, &hidden(text)).as_deref(),
+                    *expected,
+                    "{prompts:?}"
+                );
+            }
         }
     }
 
@@ -221,8 +298,8 @@ mod tests {
     fn number_of_prompts_is_limited() {
         let answers = answers("secret", None);
         for _ in 0..MAX_PROMPTS {
-            assert!(answers.answer(Prompt::Hidden("?")).is_some());
+            assert!(answers.answer(&hidden("?")).is_some());
         }
-        assert!(answers.answer(Prompt::Hidden("?")).is_none());
+        assert!(answers.answer(&hidden("?")).is_none());
     }
 }

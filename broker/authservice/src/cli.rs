@@ -18,9 +18,10 @@ use tracing::{info, warn};
 use crate::conversation::{self, Conversations};
 use crate::gateway::Gateway;
 use crate::hardening;
+use crate::lobby::Lobby;
 use crate::pam::PamOptions;
 use crate::proofs::Proofs;
-use crate::service;
+use crate::service::{self, Limits};
 use crate::socket::Socket;
 
 /// PAM authentication service for the X2Go session broker.
@@ -63,8 +64,9 @@ pub struct Options {
     pam_service: String,
 
     /// Character that users type between the password and the one-time code when PAM asks for both.
-    /// The code is used for every prompt after the first. Without this option, every hidden prompt
-    /// receives the entire password.
+    /// The code is used for every prompt after the first. If PAM refuses a login at a page without
+    /// asking for a code, the entire text is tried as the password. Without this option, every hidden prompt
+    /// receives the entire password, except on the login pages, which show further prompts.
     #[arg(long, value_name = "CHARACTER")]
     code_separator: Option<char>,
 
@@ -77,6 +79,16 @@ pub struct Options {
     #[arg(long, value_name = "NUMBER", default_value_t = 32,
           value_parser = clap::value_parser!(u16).range(1..=1024))]
     conversations: u16,
+
+    /// Maximum number of further PAM conversations that wait for a person at a login page.
+    #[arg(long, value_name = "NUMBER", default_value_t = 128,
+          value_parser = clap::value_parser!(u16).range(0..=256))]
+    waiting: u16,
+
+    /// Timeout for such a conversation, in seconds. It applies once PAM has sent a message or a question.
+    #[arg(long, value_name = "SECONDS", default_value_t = 180,
+          value_parser = clap::value_parser!(u64).range(1..=300))]
+    waiting_deadline: u64,
 
     /// Directory containing this service's certificate, which has the auth role. The service uses
     /// it to sign the login proofs that agents require from the broker. The private key must be
@@ -172,18 +184,17 @@ async fn serve(options: &Options, stop: CancellationToken) -> Result<()> {
     ));
     info!(socket = %path.display(), pam_service = options.pam_service, "ready");
     process::notify_ready();
-    let max_conversations = options.conversations.into();
+    let limits = Limits {
+        at_once: options.conversations.into(),
+        lobby: Lobby::new(
+            options.waiting.into(),
+            Duration::from_secs(options.waiting_deadline),
+        ),
+    };
     let gateway = Gateway {
         config_file: options.gateway_config.clone(),
     };
-    let serving = service::run(
-        socket,
-        conversations,
-        proofs,
-        gateway,
-        max_conversations,
-        stop,
-    );
+    let serving = service::run(socket, conversations, proofs, gateway, limits, stop);
     tokio::select! {
         () = serving => Ok(()),
         // Without it, the certificate would expire unnoticed. systemd starts this service again.

@@ -1,22 +1,25 @@
 //! Runs each PAM request in its own process.
 //!
 //! The process runs this same program, so a PAM module that crashes, leaks or hangs affects
-//! one login only. The request goes to standard input and the verdict comes from standard
-//! output, so arguments and environment contain no passwords.
+//! one login only. Frames on standard input carry the request and the answers to prompts, and those on standard
+//! output the prompts and the verdict. So arguments and environment contain no passwords.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write as _};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamVerdict, Prompt};
+use runtime::frames::{frame, read_frame_blocking};
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
+use tokio::time::timeout;
 use tracing::error;
 use zeroize::Zeroizing;
 
+use crate::dialogue::{Dialogue, read_step};
 use crate::pam::{self, PamOptions};
 
 /// Starts PAM processes.
@@ -31,21 +34,37 @@ pub struct Conversations {
 impl Conversations {
     /// Runs the request in `message`. Returns after the process has ended, so a permit held during
     /// the call limits the number of processes.
-    pub async fn ask(&self, message: &[u8]) -> PamAnswer {
-        self.converse(message).await.unwrap_or_else(|error| {
+    pub(crate) async fn ask(&self, message: &[u8], dialogue: Option<Dialogue<'_>>) -> PamAnswer {
+        let answer = async {
+            let mut child = self.start().context("the PAM process can't be started")?;
+            let answer = self.exchange(&mut child, message, dialogue).await;
+            kill_all(child).await;
+            answer
+        };
+        answer.await.unwrap_or_else(|error| {
             error!("the PAM request failed: {error:#}");
             PamVerdict::Unavailable.into()
         })
     }
 
-    async fn converse(&self, message: &[u8]) -> Result<PamAnswer> {
-        let mut child = self.start().context("the PAM process can't be started")?;
-        let answer = tokio::time::timeout(self.deadline, exchange(&mut child, message)).await;
-        kill_all(child).await;
-        let answer = answer
-            .context("PAM did not answer in time")?
-            .context("the pipes to the PAM process failed")?;
-        verdict_of(&answer).context("the PAM process gave no valid verdict")
+    async fn exchange(
+        &self,
+        child: &mut Child,
+        message: &[u8],
+        dialogue: Option<Dialogue<'_>>,
+    ) -> Result<PamAnswer> {
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let (mut input, mut output) = pipes.context("the PAM process has no pipes")?;
+        // It is smaller than the buffer of a pipe.
+        input.write_all(&frame(message)?).await?;
+        if let Some(dialogue) = dialogue {
+            return dialogue.relay(input, output, self.deadline).await;
+        }
+        drop(input);
+        let answer = timeout(self.deadline, read_step(&mut output)).await;
+        let answer = answer.context("PAM did not answer in time")??;
+        ensure!(answer.prompt.is_none(), "nobody can answer a prompt");
+        Ok(answer)
     }
 
     /// `/proc/self/exe` is the running program, even after an upgrade replaced the file.
@@ -69,24 +88,6 @@ impl Conversations {
             .kill_on_drop(true)
             .spawn()
     }
-}
-
-async fn exchange(child: &mut Child, message: &[u8]) -> io::Result<Vec<u8>> {
-    let closed = || io::Error::from(io::ErrorKind::BrokenPipe);
-    let mut input = child.stdin.take().ok_or_else(closed)?;
-    let mut output = child.stdout.take().ok_or_else(closed)?.take(MAX_OUTPUT);
-    input.write_all(message).await?;
-    drop(input);
-    let mut answer = Vec::new();
-    output.read_to_end(&mut answer).await?;
-    Ok(answer)
-}
-
-/// Parses the output. Anything that a PAM module prints makes it invalid.
-fn verdict_of(output: &[u8]) -> Option<PamAnswer> {
-    let name = std::str::from_utf8(output).ok()?;
-    let refusal = PamRefusal::from_str_name(name).map(PamAnswer::from);
-    refusal.or_else(|| PamVerdict::from_str_name(name).map(PamAnswer::from))
 }
 
 /// Kills the process and its descendants, such as helpers of PAM modules.
@@ -122,27 +123,29 @@ fn with_descendants(id: i32) -> Vec<i32> {
     found
 }
 
-/// The child process: reads the request from standard input, runs PAM, and writes the name of the
-/// verdict, or of the cause of a refusal, to standard output.
+/// The child process: runs PAM for the request on standard input.
 pub fn answer(options: &PamOptions) -> io::Result<()> {
-    let question = read_question(&mut io::stdin().lock())?;
-    let answer = pam::ask(options, &question);
-    let name = match answer.refusal {
-        PamRefusal::Unspecified => answer.verdict.as_str_name(),
-        known => known.as_str_name(),
+    let question = PamQuestion::read(&receive()?).map_err(io::Error::other)?;
+    let tell = |prompt: Prompt| {
+        let needs_answer = prompt.needs_answer();
+        let step = PamAnswer {
+            prompt: Some(prompt),
+            ..PamVerdict::Unavailable.into()
+        };
+        send(&step).ok()?;
+        needs_answer.then(receive)?.ok()
     };
-    let mut output = io::stdout().lock();
-    output.write_all(name.as_bytes())?;
-    output.flush()
+    send(&pam::ask(options, &question, &tell))
 }
 
-fn read_question(input: &mut impl Read) -> io::Result<PamQuestion> {
-    // Growing would leave a copy of the password in memory.
-    let mut message = Zeroizing::new(Vec::with_capacity(MAX_PAM_MESSAGE));
-    input
-        .take(MAX_PAM_MESSAGE as u64)
-        .read_to_end(&mut message)?;
-    PamQuestion::read(&message).map_err(io::Error::other)
+fn receive() -> io::Result<Zeroizing<Vec<u8>>> {
+    read_frame_blocking(&mut io::stdin().lock(), MAX_PAM_MESSAGE)
+}
+
+fn send(step: &PamAnswer) -> io::Result<()> {
+    let mut output = io::stdout().lock();
+    output.write_all(&frame(&step.to_bytes())?)?;
+    output.flush()
 }
 
 /// `PATH` for helpers that PAM modules start.
@@ -150,27 +153,3 @@ const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Maximum number of processes whose children are looked up. Modules start one or two helpers.
 const MAX_HELPERS: usize = 64;
-
-/// Maximum output size: longer than the name of any verdict.
-const MAX_OUTPUT: u64 = 1024;
-
-#[cfg(test)]
-mod tests {
-    use proto::PamVerdict;
-
-    use super::verdict_of;
-
-    #[test]
-    fn output_must_be_exactly_one_verdict() {
-        let granted = PamVerdict::Granted.as_str_name();
-        assert_eq!(
-            verdict_of(granted.as_bytes()),
-            Some(PamVerdict::Granted.into())
-        );
-        let printed = format!("You have mail.\n{granted}");
-        let twice = granted.repeat(2);
-        for output in [printed.as_str(), &twice, &granted[1..], ""] {
-            assert_eq!(verdict_of(output.as_bytes()), None, "{output:?}");
-        }
-    }
-}

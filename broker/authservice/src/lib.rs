@@ -13,7 +13,7 @@
 //! After a login, [proofs] signs a statement about it. Agents on X2Go servers demand it from the
 //! daemon. For xpra gateways without a farm, `xpra` opens the sessions of the user on this host.
 //!
-//! A request contains a user and a password. The command line of this program sets the PAM
+//! A request contains a user and a password; `dialogue` carries any further prompts. The command line of this program sets the PAM
 //! service. A PAM module that hangs or crashes affects one login only.
 //!
 //! On purpose there are no PAM sessions, no PAM credentials, and no way for the broker to
@@ -22,9 +22,11 @@
 mod answers;
 pub mod cli;
 pub mod conversation;
+mod dialogue;
 mod failure_counters;
 pub mod gateway;
 mod hardening;
+pub mod lobby;
 pub mod pam;
 mod peer;
 pub mod proofs;

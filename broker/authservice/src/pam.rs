@@ -1,7 +1,8 @@
 //! Calls PAM to check or change a password.
 //!
-//! Runs in its own process, for one request. The module `answers` answers the prompts.
+//! Runs in its own process, for one request. The module `answers` answers the prompts, or else a person.
 
+use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
@@ -11,10 +12,14 @@ use nonstick::{
     AuthnFlags, AuthtokFlags, ConversationAdapter, ErrorCode, PamShared, Transaction,
     TransactionBuilder,
 };
-use proto::{AccountCheck, BrokerUser, PamAnswer, PamQuestion, PamRefusal, PamVerdict};
+use proto::{
+    AccountCheck, BrokerUser, Dialogue, PamAnswer, PamQuestion, PamRefusal, PamVerdict, Prompt,
+    PromptKind,
+};
 use tracing::{error, info, warn};
+use zeroize::Zeroizing;
 
-use crate::answers::{Answers, Prompt};
+use crate::answers::Answers;
 use crate::{failure_counters, shadow};
 
 /// The PAM service and its options.
@@ -26,8 +31,11 @@ pub struct PamOptions {
     pub code_separator: Option<char>,
 }
 
+/// Shows a prompt to the person who logs in, and returns the answer.
+pub type Tell<'a> = &'a dyn Fn(Prompt) -> Option<Zeroizing<Vec<u8>>>;
+
 /// Checks the password and the account, and changes the password if the request says so.
-pub fn ask(options: &PamOptions, question: &PamQuestion) -> PamAnswer {
+pub fn ask(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamAnswer {
     // PAM uses C strings, so no user or password contains a zero byte.
     let texts = [
         question.user.as_bytes(),
@@ -48,13 +56,61 @@ pub fn ask(options: &PamOptions, question: &PamQuestion) -> PamAnswer {
             info!(%user, "the account has expired, or its password is locked; if that is only unused, run: usermod -p '*' USER");
             PamRefusal::AccountClosed.into()
         }
-        _ => converse(options, question).unwrap_or_else(|error| verdict(error).into()),
+        _ => {
+            let answers = Answers::new(question, options.code_separator);
+            let has_code = answers.has_unused_code();
+            let answer = attempt(options, question, &answers, tell, has_code);
+            let has_person = question.dialogue != Dialogue::Unspecified;
+            if has_person && answer == PamVerdict::Refused.into() && answers.has_unused_code() {
+                return attempt(
+                    options,
+                    question,
+                    &Answers::new(question, None),
+                    tell,
+                    has_code,
+                );
+            }
+            answer
+        }
     }
 }
 
-fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<PamAnswer> {
-    let answers = Answers::new(question, options.code_separator);
-    let conversation = PromptAnswers(&answers).into_conversation();
+/// Two attempts take so long that the person would get their messages, so they can be `quiet`.
+fn attempt(
+    options: &PamOptions,
+    question: &PamQuestion,
+    answers: &Answers,
+    tell: Tell<'_>,
+    quiet: bool,
+) -> PamAnswer {
+    let course = Cell::new(if quiet { Course::Quiet } else { Course::Plain });
+    let prompts = PromptAnswers {
+        answers,
+        dialogue: question.dialogue,
+        tell,
+        course: &course,
+    };
+    let answer = converse(options, question, prompts).unwrap_or_else(|error| verdict(error).into());
+    match (course.get(), answer.verdict) {
+        (Course::NewPassword, PamVerdict::Granted) => PamVerdict::Changed.into(),
+        (_, PamVerdict::Changed) => answer,
+        (Course::Unanswered, PamVerdict::NewPasswordRefused) if question.new_password.is_some() => {
+            answer
+        }
+        (Course::Unanswered, _) => PamRefusal::Unanswered.into(),
+        _ => answer,
+    }
+}
+
+fn converse(
+    options: &PamOptions,
+    question: &PamQuestion,
+    prompts: PromptAnswers<'_>,
+) -> nonstick::Result<PamAnswer> {
+    let PromptAnswers {
+        answers, course, ..
+    } = prompts;
+    let conversation = prompts.into_conversation();
     let service = match question.account_check {
         AccountCheck::Sshd => "sshd",
         AccountCheck::Unspecified | AccountCheck::Broker => &options.service,
@@ -66,7 +122,10 @@ fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<Pa
         let client = Some(OsStr::new(&question.client));
         transaction.items_mut().set_remote_host(client)?;
     }
-    let flags = AuthnFlags::SILENT | AuthnFlags::DISALLOW_NULL_AUTHTOK;
+    let flags = match question.dialogue {
+        Dialogue::Unspecified => AuthnFlags::SILENT | AuthnFlags::DISALLOW_NULL_AUTHTOK,
+        Dialogue::Login | Dialogue::LoginAndChange => AuthnFlags::DISALLOW_NULL_AUTHTOK,
+    };
     if question.account_check != AccountCheck::Unspecified {
         if let Err(error) = failure_counters::protect() {
             warn!("this check of an account may reset the counter of pam_faillock: {error:#}");
@@ -78,13 +137,26 @@ fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<Pa
         };
     }
     transaction.authenticate(flags)?;
+    // Some modules let the user in if their prompt fails.
+    if course.get() == Course::Unanswered {
+        return Ok(PamRefusal::Unanswered.into());
+    }
     let account = transaction.account_management(flags);
     match (account, &question.new_password) {
         (Ok(()), None) => Ok(PamVerdict::Granted.into()),
         // An expired password can still be changed.
         (Ok(()) | Err(ErrorCode::NewAuthTokRequired), Some(new)) => {
+            if !(1..=MAX_ANSWER).contains(&new.len()) || new.contains(&0) {
+                return Ok(PamVerdict::NewPasswordRefused.into());
+            }
             answers.begin_change();
-            Ok(change(&mut transaction, &question.user, new).into())
+            Ok(change(&mut transaction, &question.user).into())
+        }
+        (Err(ErrorCode::NewAuthTokRequired), None)
+            if question.dialogue == Dialogue::LoginAndChange =>
+        {
+            answers.begin_change();
+            Ok(change(&mut transaction, &question.user).into())
         }
         (Err(error), _) if verdict(error) == PamVerdict::Refused => {
             Ok(PamRefusal::AccountStep.into())
@@ -94,14 +166,10 @@ fn converse(options: &PamOptions, question: &PamQuestion) -> nonstick::Result<Pa
 }
 
 /// Changes the password of a user whose old password was right.
-fn change(transaction: &mut impl Transaction, user: &str, new: &[u8]) -> PamVerdict {
+fn change(transaction: &mut impl Transaction, user: &str) -> PamVerdict {
     let user_of_pam = transaction.items().user().ok().flatten();
     if user_of_pam.as_deref() != Some(OsStr::new(user)) {
         warn!(%user, "a PAM module replaced the user name; the password is not changed");
-        return PamVerdict::NewPasswordRefused;
-    }
-    let is_valid = (1..=MAX_NEW_PASSWORD).contains(&new.len()) && !new.contains(&0);
-    if !is_valid {
         return PamVerdict::NewPasswordRefused;
     }
     let is_caller = become_caller(user);
@@ -162,31 +230,81 @@ fn verdict(error: ErrorCode) -> PamVerdict {
 }
 
 /// Passes answers to PAM modules.
-struct PromptAnswers<'a>(&'a Answers);
+struct PromptAnswers<'a> {
+    answers: &'a Answers,
+    dialogue: Dialogue,
+    tell: Tell<'a>,
+    course: &'a Cell<Course>,
+}
+
+/// What has happened in a conversation. A later state replaces an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Course {
+    /// Messages are dropped until PAM asks for more than the password.
+    Quiet,
+    Plain,
+    /// The person has typed one. pam_krb5 changes an expired password in the auth step.
+    NewPassword,
+    Unanswered,
+}
 
 impl PromptAnswers<'_> {
-    fn answer(&self, prompt: Prompt<'_>) -> nonstick::Result<OsString> {
-        let answer = self.0.answer(prompt).ok_or(ErrorCode::ConversationError)?;
-        Ok(OsStr::from_bytes(answer).to_owned())
+    fn answer(&self, text: &OsStr, has_echo: bool) -> nonstick::Result<OsString> {
+        let prompt = Prompt::question(&text.to_string_lossy(), has_echo);
+        let advance = |course| self.course.set(self.course.get().max(course));
+        if let Some(answer) = self.answers.answer(&prompt) {
+            if self.answers.has_given_code() {
+                advance(Course::Plain);
+            }
+            return Ok(OsStr::from_bytes(answer).to_owned());
+        }
+        let is_new = prompt.kind() == PromptKind::NewPassword;
+        let answer = match self.dialogue {
+            Dialogue::Unspecified => None,
+            Dialogue::Login if is_new => return Err(ErrorCode::ConversationError),
+            Dialogue::Login | Dialogue::LoginAndChange => (self.tell)(prompt),
+        };
+        let Some(answer) =
+            answer.filter(|answer| answer.len() <= MAX_ANSWER && !answer.contains(&0))
+        else {
+            advance(Course::Unanswered);
+            return Err(ErrorCode::ConversationError);
+        };
+        advance(if is_new {
+            Course::NewPassword
+        } else {
+            Course::Plain
+        });
+        Ok(OsStr::from_bytes(&answer).to_owned())
+    }
+
+    fn show(&self, kind: PromptKind, text: &OsStr) {
+        if self.dialogue != Dialogue::Unspecified && self.course.get() != Course::Quiet {
+            (self.tell)(Prompt::new(kind, &text.to_string_lossy()));
+        }
     }
 }
 
 impl ConversationAdapter for PromptAnswers<'_> {
-    fn prompt(&self, _: impl AsRef<OsStr>) -> nonstick::Result<OsString> {
-        self.answer(Prompt::Visible)
+    fn prompt(&self, text: impl AsRef<OsStr>) -> nonstick::Result<OsString> {
+        self.answer(text.as_ref(), true)
     }
 
     fn masked_prompt(&self, text: impl AsRef<OsStr>) -> nonstick::Result<OsString> {
-        self.answer(Prompt::Hidden(&text.as_ref().to_string_lossy()))
+        self.answer(text.as_ref(), false)
     }
 
-    fn error_msg(&self, _: impl AsRef<OsStr>) {}
+    fn error_msg(&self, text: impl AsRef<OsStr>) {
+        self.show(PromptKind::Error, text.as_ref());
+    }
 
-    fn info_msg(&self, _: impl AsRef<OsStr>) {}
+    fn info_msg(&self, text: impl AsRef<OsStr>) {
+        self.show(PromptKind::Info, text.as_ref());
+    }
 }
 
 /// Linux-PAM accepts answers of up to 512 bytes, including the terminating zero byte.
-const MAX_NEW_PASSWORD: usize = 511;
+const MAX_ANSWER: usize = 511;
 
 #[cfg(test)]
 mod tests {
@@ -216,7 +334,7 @@ mod tests {
                 code_separator: None,
             };
             assert_eq!(
-                ask(&options, &question).verdict,
+                ask(&options, &question, &|_| None).verdict,
                 PamVerdict::Refused,
                 "{user:?}"
             );

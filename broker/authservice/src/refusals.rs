@@ -45,7 +45,9 @@ impl Refusals {
                 let name = split_domain(user).map_or(user, |(_, name)| name);
                 users.insert(runtime::log_name(&name.to_lowercase()), Instant::now());
             }
-            (PamVerdict::Refused, _) if self.name_service.outage().await.is_some() => {
+            (PamVerdict::Refused, PamRefusal::Unspecified)
+                if self.name_service.outage().await.is_some() =>
+            {
                 answer.refusal = PamRefusal::DirectoryDown;
             }
             _ => {}

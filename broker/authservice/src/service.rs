@@ -18,7 +18,9 @@ use tracing::{debug, info, warn};
 use zeroize::Zeroizing;
 
 use crate::conversation::Conversations;
+use crate::dialogue::{self, Dialogue, QUICK};
 use crate::gateway::{Gateway, Right};
+use crate::lobby::{Guest, Lobby};
 use crate::peer;
 use crate::proofs::{Begun, Proofs, Refusal};
 use crate::refusals::{Refusals, account_of};
@@ -39,8 +41,18 @@ struct Service {
     passwords: Arc<Lane>,
     /// Checks of accounts, which open desktops repeat. They never delay a password.
     rechecks: Arc<Lane>,
+    lobby: Arc<Lobby>,
     running: TaskTracker,
     stop: CancellationToken,
+}
+
+/// How many PAM processes may run.
+#[derive(Debug)]
+pub struct Limits {
+    /// Those that check passwords.
+    pub at_once: usize,
+    /// Those that wait for a person.
+    pub lobby: Lobby,
 }
 
 /// The limits for one kind of request to PAM.
@@ -62,14 +74,13 @@ impl Lane {
 }
 
 /// Accepts connections until `stop` is cancelled, and then waits for running requests, at most as long as PAM
-/// may take. While `proofs` is empty, logins are not proven to agents. PAM checks at most `at_once` passwords at
-/// the same time.
+/// may take. While `proofs` is empty, logins are not proven to agents.
 pub async fn run(
     socket: Socket,
     conversations: Conversations,
     proofs: Arc<OnceLock<Proofs>>,
     gateway: Gateway,
-    at_once: usize,
+    Limits { at_once, lobby }: Limits,
     stop: CancellationToken,
 ) {
     let grace = conversations.deadline + GRACE_MARGIN;
@@ -81,6 +92,7 @@ pub async fn run(
         refusals: Arc::new(Refusals::new()),
         passwords: Lane::new(MAX_QUEUED, at_once),
         rechecks: Lane::new(MAX_QUEUED / 2, at_once.div_ceil(2)),
+        lobby: Arc::new(lobby),
         running: TaskTracker::new(),
         stop: stop.clone(),
     };
@@ -167,7 +179,10 @@ impl Service {
             return Some(self.without_password(request, passed_socket).await);
         }
         let asked_at = Instant::now();
-        let of_pam = self.ask_pam(&question, message, client_stream).await?;
+        let person = passed_socket.and_then(|file| dialogue::socket_of(file).ok());
+        let of_pam = self
+            .ask_pam(&question, message, person, client_stream)
+            .await?;
         let verdict = of_pam.verdict;
         if question.account_check != AccountCheck::Unspecified {
             return Some(of_pam);
@@ -207,6 +222,7 @@ impl Service {
         &self,
         question: &PamQuestion,
         message: Zeroizing<Vec<u8>>,
+        person: Option<UnixStream>,
         client_stream: &UnixStream,
     ) -> Option<PamAnswer> {
         let is_change = question.new_password.is_some();
@@ -233,24 +249,33 @@ impl Service {
             permit = tokio::time::timeout(MAX_WAIT, waiting) => permit,
         };
         // The semaphore is never closed, so this is a timeout.
-        let Ok(Ok(active)) = permit else {
+        let Ok(Ok(mut active)) = permit else {
             return Some(PamVerdict::Busy.into());
         };
         let conversations = Arc::clone(&self.conversations);
         let stop = self.stop.clone();
         let refusals = Arc::clone(&self.refusals);
+        let lobby = Arc::clone(&self.lobby);
+        let guest = Guest::at(&question.client);
         let name = question.user.clone();
         // In its own task, so that the permit is held until the process has ended, even if the
         // connection is closed.
         let task = self.running.spawn(async move {
             let began = Instant::now();
-            let mut answer = conversations.ask(&message).await;
+            let dialogue = person.map(|socket| Dialogue {
+                socket,
+                lobby: &lobby,
+                guest,
+                place: &mut active,
+                stop: &stop,
+            });
+            let mut answer = conversations.ask(&message, dialogue).await;
             if !has_password
                 && answer == PamVerdict::Refused.into()
                 && refusals.directory_knows(&name).await
             {
                 // The directory may have come back only after the first answer.
-                answer = conversations.ask(&message).await;
+                answer = conversations.ask(&message, None).await;
                 if answer == PamVerdict::Refused.into() {
                     answer.refusal = PamRefusal::AccountStep;
                 }
@@ -298,7 +323,7 @@ impl Service {
                 ..PamQuestion::default()
             };
             let message = question.to_bytes().map_err(io::Error::other)?;
-            match self.ask_pam(&question, message, client_stream).await {
+            match self.ask_pam(&question, message, None, client_stream).await {
                 Some(answer) if answer.verdict == PamVerdict::Granted => Ok(()),
                 _ => Err(io::Error::other("your account can't be used on this host")),
             }
@@ -320,6 +345,7 @@ impl Service {
             };
             return PamAnswer {
                 problems: self.refusals.problems().await,
+                has_code_separator: self.conversations.pam.code_separator.is_some(),
                 ..verdict.into()
             };
         }
@@ -368,8 +394,9 @@ impl Service {
 /// Returns how long after its start a request is refused if PAM has `taken` this time. PAM answers
 /// faster or slower depending on whether the account exists, and clients must not see that.
 fn refusal_delay(taken: Duration) -> Duration {
-    if taken < FIRST_REFUSAL {
-        return FIRST_REFUSAL;
+    // Only existing accounts have a hash to check.
+    if taken < QUICK {
+        return QUICK;
     }
     Duration::from_secs(taken.as_secs() + 1)
 }
@@ -392,10 +419,6 @@ const MAX_QUEUED: usize = MAX_CONNECTIONS / 2;
 
 /// Maximum time that a request waits for a permit. The broker does not wait longer either.
 const MAX_WAIT: Duration = Duration::from_secs(20);
-
-/// Requests are refused after this time, or a later whole second. pam_unix waits for one to three
-/// seconds after a wrong password, and only existing accounts have a hash to check.
-const FIRST_REFUSAL: Duration = Duration::from_millis(3500);
 
 /// Timeout for reads and writes on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,9 +4,16 @@
 //! used up only if the password was changed, because X2Go Client reads no new AUTHID from an answer
 //! that reports a failure.
 
-use proto::BrokerUser;
+use std::net::IpAddr;
+use std::time::Duration;
 
+use proto::BrokerUser;
+use tokio::time::sleep;
+use tracing::info;
+
+use super::guard::FailureCounts as _;
 use super::proof::{Authenticated, Credentials};
+use super::shared_state::SharedState;
 use crate::config::{AuthConfig, Mechanism};
 
 /// Why a password was not changed.
@@ -43,13 +50,29 @@ pub(super) fn changing_user<'a>(
     who.user().ok_or(WhyKept::Unproven)
 }
 
-/// Returns when the login begins that a client gets with a new password. All earlier ones end. Logins count in whole
-/// seconds, so it is the next one.
-pub(super) fn begin_of_new_login(proof: Option<&proto::v1::LoginProof>, now: u64) -> u64 {
+/// Ends the logins with the old password. Returns when the login with the new one begins. Logins count in whole seconds,
+/// so that is the next one.
+pub(super) async fn end_earlier_logins(
+    shared: &SharedState,
+    user: &BrokerUser,
+    client: IpAddr,
+    proof: Option<&proto::v1::LoginProof>,
+) -> u64 {
+    info!(%user, %client, "password changed");
     // It comes from the authservice, so only agents check its signature.
     let signed =
         proof.and_then(|proof| proto::LoginProof::read(&proof.token, |_message, _signature| true));
-    signed.map_or((now / 1000 + 1) * 1000, |signed| signed.login.first)
+    let first = signed.map_or((shared.now() / 1000 + 1) * 1000, |signed| {
+        signed.login.first
+    });
+    shared.ended.end(user, first.saturating_sub(1)).await;
+    first
+}
+
+/// Waits until the time `first`, so that no login after the answer has ended already.
+pub(super) async fn wait_for_new_login(shared: &SharedState, first: u64) {
+    let rest_of_second = first.saturating_sub(shared.now()).min(1000);
+    sleep(Duration::from_millis(rest_of_second)).await;
 }
 
 #[cfg(test)]

@@ -18,9 +18,19 @@ pub(super) struct CheckLimits {
     users: KeyedLimiter<(String, IpAddr)>,
     addresses: KeyedLimiter<IpAddr>,
     sites: KeyedLimiter<IpAddr>,
+    people_of_addresses: KeyedLimiter<IpAddr>,
+    people_of_sites: KeyedLimiter<IpAddr>,
     timeout: Duration,
     queue: KeyedLimiter<IpAddr>,
     queue_of_sites: KeyedLimiter<IpAddr>,
+}
+
+/// The permits of one check.
+#[derive(Debug)]
+pub(super) struct Permits {
+    /// Not needed while the check waits for a person.
+    pub(super) running: [Permit; 2],
+    pub(super) _held: Vec<Permit>,
 }
 
 impl Default for CheckLimits {
@@ -29,6 +39,8 @@ impl Default for CheckLimits {
             users: KeyedLimiter::per_key(PER_USER),
             addresses: KeyedLimiter::per_key(PER_ADDRESS),
             sites: KeyedLimiter::per_key(PER_SITE),
+            people_of_addresses: KeyedLimiter::per_key(PEOPLE_PER_ADDRESS),
+            people_of_sites: KeyedLimiter::per_key(PEOPLE_PER_SITE),
             timeout: ACQUIRE_TIMEOUT,
             queue: KeyedLimiter::new(MAX_QUEUED, MAX_QUEUED_OF_CLIENT),
             queue_of_sites: KeyedLimiter::per_key(MAX_QUEUED_OF_SITE),
@@ -46,15 +58,27 @@ impl CheckLimits {
     }
 
     /// Waits for the permits to run a check; returns None after a timeout.
-    pub(super) async fn acquire(&self, user: &BrokerUser, client: IpAddr) -> Option<[Permit; 3]> {
+    pub(super) async fn acquire(
+        &self,
+        user: &BrokerUser,
+        client: IpAddr,
+        has_person: bool,
+    ) -> Option<Permits> {
         let network = network_of(client);
         let permits = async {
             // The permit of the user comes first: checks that wait for it must not hold one of
             // the address. For the same reason, that of the site comes last.
-            let user = self.users.acquire((user.canonical(), network)).await;
+            let mut held = vec![self.users.acquire((user.canonical(), network)).await];
+            if has_person {
+                held.push(self.people_of_addresses.acquire(network).await);
+                held.push(self.people_of_sites.acquire(site_of(client)).await);
+            }
             let address = self.addresses.acquire(network).await;
             let site = self.sites.acquire(site_of(client)).await;
-            [user, address, site]
+            Permits {
+                running: [address, site],
+                _held: held,
+            }
         };
         tokio::time::timeout(self.timeout, permits).await.ok()
     }
@@ -69,6 +93,12 @@ const PER_ADDRESS: usize = 24;
 /// Concurrent checks per site. During a flood from one address, its neighbours get the difference
 /// to [`PER_ADDRESS`], and other sites the rest.
 const PER_SITE: usize = 28;
+
+/// Logins at pages that may wait for a person: more than a class.
+const PEOPLE_PER_ADDRESS: usize = 48;
+
+/// Half of those that the authservice lets wait.
+const PEOPLE_PER_SITE: usize = 64;
 
 /// Equals the number of connections that one client may open.
 const MAX_QUEUED_OF_CLIENT: usize = 256;
@@ -103,18 +133,28 @@ mod tests {
         let limits = CheckLimits::default();
         let mut held = Vec::new();
         for _ in 0..PER_USER {
-            held.push(limits.acquire(&user("alice"), DESK).await.unwrap());
+            held.push(limits.acquire(&user("alice"), DESK, false).await.unwrap());
         }
-        assert!(limits.acquire(&user("alice"), DESK).await.is_none());
-        held.push(limits.acquire(&user("bob"), DESK).await.unwrap());
+        assert!(limits.acquire(&user("alice"), DESK, false).await.is_none());
+        held.push(limits.acquire(&user("bob"), DESK, false).await.unwrap());
         for n in held.len()..PER_ADDRESS {
-            held.push(limits.acquire(&user(&format!("u{n}")), DESK).await.unwrap());
+            held.push(
+                limits
+                    .acquire(&user(&format!("u{n}")), DESK, false)
+                    .await
+                    .unwrap(),
+            );
         }
-        assert!(limits.acquire(&user("carol"), DESK).await.is_none());
+        assert!(limits.acquire(&user("carol"), DESK, false).await.is_none());
         let elsewhere = IpAddr::from([192, 0, 2, 1]);
-        assert!(limits.acquire(&user("alice"), elsewhere).await.is_some());
+        assert!(
+            limits
+                .acquire(&user("alice"), elsewhere, false)
+                .await
+                .is_some()
+        );
         held.clear();
-        assert!(limits.acquire(&user("alice"), DESK).await.is_some());
+        assert!(limits.acquire(&user("alice"), DESK, false).await.is_some());
     }
 
     #[test]
@@ -145,10 +185,20 @@ mod tests {
         let mut held = Vec::new();
         for n in 0..PER_ADDRESS {
             let user = user(&format!("u{n}"));
-            held.push(limits.acquire(&user, of_site(0)).await.unwrap());
+            held.push(limits.acquire(&user, of_site(0), false).await.unwrap());
         }
-        assert!(limits.acquire(&user("alice"), of_site(0)).await.is_none());
-        assert!(limits.acquire(&user("alice"), of_site(1)).await.is_some());
+        assert!(
+            limits
+                .acquire(&user("alice"), of_site(0), false)
+                .await
+                .is_none()
+        );
+        assert!(
+            limits
+                .acquire(&user("alice"), of_site(1), false)
+                .await
+                .is_some()
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -156,14 +206,24 @@ mod tests {
         let limits = CheckLimits::default();
         let mut held = Vec::new();
         for n in 0..PER_SITE {
-            held.push(limits.acquire(&user("alice"), of_site(n)).await.unwrap());
+            held.push(
+                limits
+                    .acquire(&user("alice"), of_site(n), false)
+                    .await
+                    .unwrap(),
+            );
         }
         let next = of_site(PER_SITE);
-        assert!(limits.acquire(&user("alice"), next).await.is_none());
+        assert!(limits.acquire(&user("alice"), next, false).await.is_none());
         let elsewhere = IpAddr::from([0x2001, 0xdb8, 1, 0, 0, 0, 0, 1]);
-        assert!(limits.acquire(&user("alice"), elsewhere).await.is_some());
+        assert!(
+            limits
+                .acquire(&user("alice"), elsewhere, false)
+                .await
+                .is_some()
+        );
         held.pop();
-        assert!(limits.acquire(&user("alice"), next).await.is_some());
+        assert!(limits.acquire(&user("alice"), next, false).await.is_some());
 
         let queued = (0..MAX_QUEUED_OF_SITE).map(|n| limits.enqueue(of_site(n)).unwrap());
         let queued: Vec<_> = queued.collect();

@@ -105,8 +105,16 @@ impl Failures {
         client: IpAddr,
         now: u64,
     ) -> Result<(), TooSoon> {
+        self.check_keys(limits, self.keys(user, client), now)
+    }
+
+    pub(super) fn check_keys(
+        &mut self,
+        limits: &FailureLimits,
+        keys: Keys,
+        now: u64,
+    ) -> Result<(), TooSoon> {
         self.halve_after = milliseconds(limits.halve_after);
-        let keys = self.keys(user, client);
         let own = self.wait(limits, limits.free, &keys.user_at, now);
         let of_others = if self.is_known(&keys.user_at, now) {
             0
@@ -206,12 +214,15 @@ impl Failures {
     /// Returns the counters of a user at an address.
     pub(crate) fn keys(&self, user: &BrokerUser, client: IpAddr) -> Keys {
         // Directory services ignore the case of user names.
-        let user = normal_form(user.as_str());
+        self.keys_of_name(&normal_form(user.as_str()), client)
+    }
+
+    pub(super) fn keys_of_name(&self, user: &str, client: IpAddr) -> Keys {
         let client = network_of(client).to_string();
         Keys {
-            user_at: self.key(b'b', &user, &client),
+            user_at: self.key(b'b', user, &client),
             address: self.key(b'a', "", &client),
-            user: self.key(b'u', &user, ""),
+            user: self.key(b'u', user, ""),
         }
     }
 

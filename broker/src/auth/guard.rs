@@ -6,8 +6,9 @@ use std::sync::{Arc, MutexGuard};
 
 use proto::BrokerUser;
 
-use super::check_limits::CheckLimits;
+use super::check_limits::{CheckLimits, Permits};
 use super::failures::{Failures, Keys, LoginNews, TooSoon};
+use super::person::Person;
 use crate::config::FailureLimits;
 
 /// Runs password checks within their limits, and counts their results.
@@ -73,17 +74,29 @@ impl<C: FailureCounts> Guard<C> {
     }
 
     /// Runs `check` for a password of `user` once the limits permit it. Counts its result, and returns it.
-    pub async fn check<T>(
+    pub fn check<T>(
         &self,
         limits: &FailureLimits,
         user: &BrokerUser,
         client: IpAddr,
         check: impl Future<Output = Result<T, C::Denial>>,
+    ) -> impl Future<Output = Result<Result<T, C::Denial>, NotChecked>> {
+        self.check_with(limits, user, client, None, Box::pin(check))
+    }
+
+    /// Like [`Self::check`]. While the check waits for a `person`, it leaves its place to other checks.
+    pub(super) async fn check_with<T>(
+        &self,
+        limits: &FailureLimits,
+        user: &BrokerUser,
+        client: IpAddr,
+        person: Option<&Person>,
+        mut check: impl Future<Output = Result<T, C::Denial>> + Unpin,
     ) -> Result<Result<T, C::Denial>, NotChecked> {
         let counts = &*self.counts;
-        let _permit = self
+        let Permits { running, _held } = self
             .check_limits
-            .acquire(user, client)
+            .acquire(user, client, person.is_some())
             .await
             .ok_or(NotChecked::Busy)?;
         let now = counts.now();
@@ -96,7 +109,16 @@ impl<C: FailureCounts> Guard<C> {
             counts,
             keys: Some(keys),
         };
-        let checked = check.await;
+        let checked = match person {
+            Some(person) => tokio::select! {
+                checked = &mut check => checked,
+                () = person.is_involved() => {
+                    drop(running);
+                    check.await
+                }
+            },
+            None => check.await,
+        };
         // A wrong password must count even if the client hangs up before the other members know of it.
         if checked.as_ref().is_err_and(C::is_wrong_password) {
             counts.report(LoginNews::Failed(keys)).await;

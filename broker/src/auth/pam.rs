@@ -3,19 +3,24 @@
 //! Each request opens its own connection, so logins work again as soon as the authservice is
 //! restarted.
 
+use std::future::pending;
 use std::io;
 use std::net::IpAddr;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::{
-    AccountCheck, BrokerUser, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamVerdict,
-    Problem, Secret, v1,
+    AccountCheck, BrokerUser, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion,
+    PamVerdict, Problem, Prompt, Secret, v1,
 };
+use runtime::frames::{frame, read_frame};
 use runtime::socket::{receive, send};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use zeroize::Zeroizing;
+
+use super::person::Person;
 
 /// Client of the authservice at a Unix socket.
 #[derive(Clone, Debug)]
@@ -73,6 +78,36 @@ impl Pam {
             ..question_about(user, password, client)
         };
         self.send(question, None).await
+    }
+
+    /// Like [`Self::ask`], with a person who answers the further prompts that `dialogue` allows.
+    pub(super) async fn converse(
+        &self,
+        user: &BrokerUser,
+        password: &Secret,
+        client: &str,
+        proof: Option<v1::ProofRequest>,
+        (person, dialogue): (&Person, Dialogue),
+    ) -> Result<PamAnswer, PamError> {
+        let question = PamQuestion {
+            proof,
+            dialogue,
+            ..question_about(user, password, client)
+        };
+        let (ours, theirs) = UnixStream::pair().map_err(PamError::Ended)?;
+        let relay = async {
+            tokio::select! {
+                _any_end = relay(ours, person) => {}
+                () = person.has_left() => {}
+            }
+            // The socket is closed now, so the verdict comes soon.
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            never = relay => never,
+            answer = self.send(question, Some(theirs.as_fd())) => answer,
+        }
     }
 
     /// Asks whether the account of a user who has logged in earlier may still be used.
@@ -151,6 +186,11 @@ impl Pam {
     /// Returns what the authservice has found to keep users from logging in.
     pub(crate) async fn problems(&self) -> Result<Vec<Problem>, PamError> {
         Ok(self.ask_for_nothing().await?.problems)
+    }
+
+    /// Returns whether users can type a code after their password.
+    pub(crate) async fn has_code_separator(&self) -> Result<bool, PamError> {
+        Ok(self.ask_for_nothing().await?.has_code_separator)
     }
 
     async fn ask_for_nothing(&self) -> Result<PamAnswer, PamError> {
@@ -236,6 +276,18 @@ impl Pam {
             .await
             .map_err(PamError::Ended)?;
         Ok((PamAnswer::read(&answer)?, session))
+    }
+}
+
+/// Passes the prompts of the authservice to a person, and the answers back.
+async fn relay(mut socket: UnixStream, person: &Person) -> io::Result<()> {
+    loop {
+        let prompt = Prompt::read(&read_frame(&mut socket, MAX_PAM_MESSAGE).await?)?;
+        if let Some(answer) = person.tell(prompt).await {
+            socket
+                .write_all(&frame(answer.expose().as_bytes())?)
+                .await?;
+        }
     }
 }
 

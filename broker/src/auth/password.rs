@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use proto::{BrokerUser, MAX_PAM_MESSAGE, PamAnswer, PamRefusal, PamVerdict, Secret, v1};
-use tracing::{error, info, warn};
+use proto::{BrokerUser, Dialogue, MAX_PAM_MESSAGE, PamAnswer, PamRefusal, PamVerdict, Secret, v1};
+use tracing::{error, warn};
 
 use super::change::WhyKept;
 use super::https_get::HttpsGet;
 use super::pam::{Pam, PamError};
+use super::person::Person;
 use super::proof::WhyDenied;
 use crate::config::Mechanism;
 
@@ -61,6 +62,31 @@ impl Passwords {
         }
     }
 
+    /// Checks a password with PAM, which can ask a person for more. The verdict is `Granted` or `Changed`.
+    pub(super) async fn converse(
+        &self,
+        user: &BrokerUser,
+        password: &Secret,
+        client: IpAddr,
+        proof: Option<v1::ProofRequest>,
+        person: (&Person, Dialogue),
+    ) -> Result<PamAnswer, WhyDenied> {
+        if !has_valid_length(password) {
+            return Err(WhyDenied::Password);
+        }
+        let from = client.to_canonical().to_string();
+        let answer = self
+            .pam
+            .converse(user, password, &from, proof, person)
+            .await;
+        let answer = unless_refused(user, answer)?;
+        match answer.verdict {
+            PamVerdict::Granted | PamVerdict::Changed => Ok(answer),
+            PamVerdict::NewPasswordRefused => Err(WhyDenied::Expired),
+            other => Err(unexpected(user, other)),
+        }
+    }
+
     /// Checks a password with PAM, and returns the user's xpra sessions on this host.
     pub async fn check_for_xpra(
         &self,
@@ -95,10 +121,7 @@ impl Passwords {
         let answer = self.pam.change(user, old, new, &from, proof).await;
         let answer = unless_refused(user, answer)?;
         match answer.verdict {
-            PamVerdict::Changed => {
-                info!(%user, %client, "password changed");
-                Ok(Ok(answer.proof))
-            }
+            PamVerdict::Changed => Ok(Ok(answer.proof)),
             PamVerdict::NewPasswordRefused => Ok(Err(WhyKept::Rejected)),
             other => Err(unexpected(user, other)),
         }
@@ -121,6 +144,7 @@ fn unless_refused(
             PamRefusal::Unspecified => WhyDenied::Password,
             PamRefusal::AccountStep | PamRefusal::AccountClosed => WhyDenied::AccountStep,
             PamRefusal::DirectoryDown => WhyDenied::DirectoryDown,
+            PamRefusal::Unanswered => WhyDenied::Unanswered,
         }),
         PamVerdict::PasswordExpired => Err(WhyDenied::Expired),
         _ => Ok(answer),

@@ -7,6 +7,8 @@ use proto::logins::Login;
 use proto::logins::LoginRules;
 use proto::{BrokerUser, Secret, Username, v1};
 
+use super::person::Person;
+
 /// The credentials of a request, as parsed from its form and not yet checked.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
@@ -18,6 +20,8 @@ pub struct Credentials {
     pub login: String,
     /// The AUTHID from the last answer, or the preset one; may be empty.
     pub authid: Secret,
+    /// Who can answer further prompts.
+    pub person: Option<Person>,
 }
 
 /// A client whose credentials were accepted. Only
@@ -111,6 +115,9 @@ pub enum WhyDenied {
     AccountStep,
     #[error("the directory is down, or user or password is wrong")]
     DirectoryDown,
+    /// It counts as a wrong password, since a prompt can tell whether the password was right.
+    #[error("a prompt got no answer")]
+    Unanswered,
     /// The account was locked or has expired after the login.
     #[error("the account is closed")]
     Closed,
@@ -143,7 +150,11 @@ impl WhyDenied {
     pub fn is_of_password(self) -> bool {
         matches!(
             self,
-            Self::Password | Self::AccountStep | Self::DirectoryDown | Self::Expired
+            Self::Password
+                | Self::AccountStep
+                | Self::DirectoryDown
+                | Self::Unanswered
+                | Self::Expired
         )
     }
 }

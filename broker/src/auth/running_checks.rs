@@ -8,8 +8,10 @@ use proto::BrokerUser;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
+use super::attempt::Attempt;
 use super::audit::{CheckedBy, Report};
 use super::guard::{Guard, NotChecked};
+use super::person::Person;
 use super::proof::WhyDenied;
 use super::shared_state::SharedState;
 use crate::config::FailureLimits;
@@ -35,11 +37,12 @@ impl RunningChecks {
     pub(super) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         report: Report,
-        failure_limits: FailureLimits,
+        attempt: Attempt<'_>,
         user: &BrokerUser,
-        client: IpAddr,
         check: impl Future<Output = Result<T, WhyDenied>> + Send + 'static,
     ) -> Result<T, WhyDenied> {
+        let (failure_limits, client) = (attempt.config.failures, attempt.client);
+        let person = attempt.credentials.person.clone();
         let Some(place) = self.guard.check_limits.enqueue(client) else {
             return Err(report.denied(CheckedBy::Password, WhyDenied::Unavailable));
         };
@@ -48,7 +51,10 @@ impl RunningChecks {
         let running = self.running.spawn(async move {
             // Held until the check has ended.
             let _place = place;
-            match checks.counted(failure_limits, &user, client, check).await {
+            match checks
+                .counted(failure_limits, &user, client, person.as_ref(), check)
+                .await
+            {
                 Ok(checked) => {
                     report.granted(CheckedBy::Password);
                     Ok(checked)
@@ -65,9 +71,14 @@ impl RunningChecks {
         failure_limits: FailureLimits,
         user: &BrokerUser,
         client: IpAddr,
+        person: Option<&Person>,
         check: impl Future<Output = Result<T, WhyDenied>>,
     ) -> Result<T, WhyDenied> {
-        match self.guard.check(&failure_limits, user, client, check).await {
+        match self
+            .guard
+            .check_with(&failure_limits, user, client, person, Box::pin(check))
+            .await
+        {
             Ok(checked) => checked,
             Err(NotChecked::Busy) => Err(WhyDenied::Unavailable),
             Err(NotChecked::TooSoon(delay)) => {

@@ -45,6 +45,7 @@ pub(super) fn credentials(user: &str, password: &str, authid: &str) -> Credentia
         password: Secret::new(password.to_owned()),
         login: String::new(),
         authid: Secret::new(authid.to_owned()),
+        person: None,
     }
 }
 

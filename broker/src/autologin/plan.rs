@@ -113,6 +113,7 @@ mod tests {
 
     fn config(enabled: bool) -> AutologinConfig {
         AutologinConfig {
+            may_skip_factors: false,
             enabled,
             file: KeyFile::parse("%h/default").unwrap(),
             proxy_file: KeyFile::parse("%h/proxy").unwrap(),

@@ -18,10 +18,12 @@ pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let profiles = settings.profiles().into_iter().flat_map(|all| all.iter());
     let servers = profiles
         .filter(|profile| profile.browser.is_some())
-        .flat_map(|profile| profile.hosts.iter())
-        .filter_map(|host| view.node(view.hosts().resolve(host)?))
-        .filter(|server| server.reachability.is_streaming());
-    let unserved = unserved(servers.map(AsRef::as_ref));
+        .flat_map(|profile| profile.hosts.iter().map(move |host| (profile, host)))
+        .filter_map(|(profile, host)| Some((profile, view.node(view.hosts().resolve(host)?)?)))
+        .filter(|(profile, server)| {
+            server.reachability.is_streaming() && !server.serves_browsers(profile)
+        });
+    let unserved = unserved(servers.map(|(_, server)| server.as_ref()));
     viewer(novnc).into_iter().chain(unserved).collect()
 }
 
@@ -40,7 +42,9 @@ fn unserved<'a>(servers: impl Iterator<Item = &'a NodeView>) -> Option<Problem> 
     let mut by_obstacle: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for server in servers {
         let obstacle = match &server.browser_sshd {
-            Ok(_) if server.installs_keys => continue,
+            Ok(_) if server.installs_keys => {
+                "sshd accepts no temporary keys; run x2gobrokerctl doctor there"
+            }
             Ok(_) => "temporary keys are off or fail; run x2gobrokerctl doctor there",
             Err(obstacle) if obstacle.is_empty() => {
                 "update the agent, and install x2gobroker-browser"

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use proto::{Code, Problem};
 use runtime::distribution::Distribution;
+use runtime::pam_stack::{MAX_FILES, Need, SERVICES, find, lines, need};
 
 use crate::config::load;
 
@@ -77,59 +78,6 @@ impl PamDirectories {
     }
 }
 
-/// What a line of a service needs.
-enum Need<'a> {
-    File(&'a str),
-    Module(&'a str),
-    /// A module without which other lines may still let some users in.
-    Alternative(&'a str),
-}
-
-/// Returns the lines without comments. A backslash at the end continues a line.
-fn lines(text: &str) -> Vec<String> {
-    let mut joined = String::new();
-    for line in text.lines() {
-        let line = line.split('#').next().unwrap_or_default().trim();
-        match line.strip_suffix('\\') {
-            Some(start) => joined.extend([start, " "]),
-            None => joined.extend([line, "\n"]),
-        }
-    }
-    joined.lines().map(str::to_owned).collect()
-}
-
-/// Parses `KIND CONTROL MODULE …` or `@include FILE`. Returns nothing for another kind, or an optional module.
-fn need<'a>(line: &'a str, kind: &str) -> Option<Need<'a>> {
-    let (first, rest) = line.split_once(char::is_whitespace)?;
-    let rest = rest.trim_start();
-    if first == "@include" {
-        return rest.split_whitespace().next().map(Need::File);
-    }
-    if !first.trim_start_matches('-').eq_ignore_ascii_case(kind) {
-        return None;
-    }
-    let (control, rest) = if rest.starts_with('[') {
-        rest.split_once(']')?
-    } else {
-        rest.split_once(char::is_whitespace)?
-    };
-    let name = rest.split_whitespace().next()?;
-    match control.to_ascii_lowercase().as_str() {
-        "include" | "substack" => Some(Need::File(name)),
-        // These fail also with a leading "-", which only keeps PAM from logging the missing module.
-        "required" | "requisite" => Some(Need::Module(name)),
-        "optional" => None,
-        _ if first.starts_with('-') => None,
-        _ => Some(Need::Alternative(name)),
-    }
-}
-
-/// Returns the first path with this name that may exist. The name can be an absolute path.
-fn find(directories: &[PathBuf], name: &str) -> Option<PathBuf> {
-    let mut paths = directories.iter().map(|directory| directory.join(name));
-    paths.find(|path| path.try_exists().unwrap_or(true))
-}
-
 fn missing(service: &Path, what: &str, name: &str) -> Problem {
     let text = format!("the PAM {what} {name} is missing, so PAM refuses the users who need it");
     Problem::new(Code::PamServiceIncomplete, text)
@@ -147,11 +95,8 @@ fn unknown_include(service: &Path) -> Problem {
 }
 
 /// The service that x2gobroker-authservice uses by default.
-const SERVICE: &str = "x2gobroker";
-const SERVICES: [&str; 2] = ["/etc/pam.d", "/usr/lib/pam.d"];
+pub(super) const SERVICE: &str = "x2gobroker";
 const LIBRARIES: [&str; 4] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"];
-/// Files can include each other. The service of the package needs eight reads.
-const MAX_FILES: usize = 64;
 
 #[cfg(test)]
 mod tests {

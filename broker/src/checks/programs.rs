@@ -5,19 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use proto::v1::{MissingProgramsRequest, MissingProgramsResponse};
+use proto::v1::{BrokerFactors, MissingProgramsRequest, MissingProgramsResponse};
 use proto::{Code, NodeId, Problem};
 use runtime::nearest;
+use runtime::pam_stack::reached_factors;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use super::names;
+use super::{names, pam};
+use crate::config::Mechanism;
 use crate::farm::agents::AgentLink;
 use crate::farm::names::first_names;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
-use crate::live_config::SettingsWatch;
-use crate::profiles::SessionProfile;
+use crate::live_config::{Settings, SettingsWatch};
+use crate::profiles::{BrowserLogin, SessionProfile};
 
 /// The check for the profiles of all brokers.
 #[derive(Debug)]
@@ -45,6 +47,49 @@ struct Server {
     ports: BTreeSet<u32>,
     /// The names of the server itself that clients get.
     names: BTreeSet<String>,
+    keys: KeyUse,
+}
+
+/// How profiles use temporary keys.
+#[derive(Clone, Copy, Debug, Default)]
+struct KeyUse {
+    /// The weakest check before a key that must not skip a factor. None if there is no such key.
+    check: Option<Check>,
+    browsers_have_only_keys: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Check {
+    Password,
+    Pam,
+}
+
+impl KeyUse {
+    fn of(profile: &SessionProfile, settings: &Settings) -> Self {
+        let Some(backend) = settings.backend("inifile") else {
+            return Self::default();
+        };
+        let browser = profile
+            .browser
+            .as_ref()
+            .filter(|_| settings.frontends.novnc.is_some());
+        let login = browser.map(|options| options.login);
+        let has_keys = profile.keys.wanted.unwrap_or(backend.autologin.enabled)
+            || login.is_some_and(|login| login != BrowserLogin::Password);
+        let check = match backend.auth.mechanism {
+            Mechanism::Pam if backend.auth.require_password => Check::Pam,
+            _ => Check::Password,
+        };
+        Self {
+            check: (has_keys && !backend.autologin.may_skip_factors).then_some(check),
+            browsers_have_only_keys: login == Some(BrowserLogin::Key),
+        }
+    }
+
+    fn add(&mut self, other: Self) {
+        self.check = self.check.into_iter().chain(other.check).min();
+        self.browsers_have_only_keys |= other.browsers_have_only_keys;
+    }
 }
 
 impl ProgramCheck {
@@ -70,7 +115,8 @@ impl ProgramCheck {
             .filter_map(|it| it.profiles())
             .flat_map(|it| it.iter())
             .collect();
-        let servers = servers_of(&profiles, &self.feed.view());
+        let servers = servers_of(&all, &self.feed.view());
+        let factors = reached_factors(pam::SERVICE);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.answers.retain(|node, _| servers.contains_key(node));
         state.doubtful.retain(|node, _| servers.contains_key(node));
@@ -90,7 +136,7 @@ impl ProgramCheck {
         for node in next {
             if let Some(server) = servers.get(&node) {
                 let link = server.link.clone();
-                let needs = server.needs(&resolved.certain);
+                let needs = server.needs(&resolved.certain, &factors);
                 match server.names.intersection(&resolved.doubtful).next() {
                     Some(name) => state.doubtful.insert(node.clone(), name.clone()),
                     None => state.doubtful.remove(&node),
@@ -131,7 +177,11 @@ impl ProgramCheck {
 }
 
 impl Server {
-    fn needs(&self, resolved: &BTreeMap<String, bool>) -> MissingProgramsRequest {
+    fn needs(
+        &self,
+        resolved: &BTreeMap<String, bool>,
+        factors: &BTreeSet<String>,
+    ) -> MissingProgramsRequest {
         // One that works keeps the server useful.
         let names = self
             .names
@@ -143,14 +193,26 @@ impl Server {
             ports: self.ports.iter().copied().collect(),
             name: name.map(|(name, _)| name.clone()).unwrap_or_default(),
             name_resolves: name.map(|(_, resolves)| *resolves),
+            factors: self.keys.check.map(|check| BrokerFactors {
+                modules: factors
+                    .iter()
+                    .filter(|_| check == Check::Pam)
+                    .cloned()
+                    .collect(),
+            }),
+            browsers_have_only_keys: self.keys.browsers_have_only_keys,
         }
     }
 }
 
 /// Returns the servers of all profiles, if their agents are live.
-fn servers_of(profiles: &[&SessionProfile], view: &FarmView) -> BTreeMap<NodeId, Server> {
+fn servers_of(all: &[Arc<Settings>], view: &FarmView) -> BTreeMap<NodeId, Server> {
     let mut servers = BTreeMap::new();
-    for profile in profiles {
+    let profiles = all.iter().flat_map(|settings| {
+        let profiles = settings.profiles().into_iter().flat_map(|it| it.iter());
+        profiles.map(|profile| (profile, KeyUse::of(profile, settings)))
+    });
+    for (profile, keys) in profiles {
         for host in profile.hosts.iter() {
             if let Some((node, link)) = view.agent_of(host) {
                 let server = servers.entry(node.clone()).or_insert_with(|| Server {
@@ -158,7 +220,9 @@ fn servers_of(profiles: &[&SessionProfile], view: &FarmView) -> BTreeMap<NodeId,
                     commands: BTreeSet::new(),
                     ports: BTreeSet::new(),
                     names: BTreeSet::new(),
+                    keys: KeyUse::default(),
                 });
+                server.keys.add(keys);
                 let target = view.target_of(profile, host);
                 server.commands.insert(target.command);
                 if target.port != 0 {

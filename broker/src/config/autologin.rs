@@ -18,6 +18,8 @@ pub struct AutologinConfig {
     /// Lifetime of a key.
     pub life: Duration,
     pub key_type: KeyType,
+    /// Whether the operator accepts that keys get around a second factor of sshd.
+    pub may_skip_factors: bool,
 }
 
 /// The type of the key pairs that the broker creates for X2Go Client.
@@ -46,6 +48,7 @@ impl AutologinConfig {
         }
         Self {
             enabled: raw.flag("global", "default-session-autologin"),
+            may_skip_factors: raw.flag("global", "keys-may-skip-factors"),
             file: raw.parse("global", "default-authorized-keys", parse_file),
             proxy_file: raw.parse("global", "default-sshproxy-authorized-keys", parse_file),
             // One second is too short for any client. Agents keep a key for ten minutes at most.

@@ -10,4 +10,4 @@ pub use admit::{Admission, AdmitCall, Attempt, Verdict, describe_refusal};
 pub use link::{AgentLink, AskError, LONGEST_TIMEOUT};
 pub use operate::{DESKTOPS_TIMEOUT, SUSPEND_TIMEOUT};
 pub use proto::v1::refused::Reason as Refusal;
-pub(crate) use turn::{Position, Purpose, Turn};
+pub(crate) use turn::{Part, Position, Purpose, Turn};

@@ -42,7 +42,7 @@ use crate::access::names::is_same_in_any_case;
 use crate::farm::agents::AgentLink;
 use crate::farm::names::{HostIndex, Resolved, address_for_client};
 use crate::placement::Averages;
-use crate::profiles::{ProfileHost, SessionProfile};
+use crate::profiles::{BrowserLogin, ProfileHost, SessionProfile};
 pub use event::Admitted;
 use nodes::Nodes;
 pub use occupancy::{Occupancy, Reservation, UserOnServer};
@@ -95,8 +95,12 @@ pub struct NodeView {
 impl NodeView {
     /// Returns whether a broker can log in there for a user, and show a desktop in a browser.
     #[must_use]
-    pub fn serves_browsers(&self) -> bool {
-        self.installs_keys && self.browser_sshd.is_ok()
+    pub fn serves_browsers(&self, profile: &SessionProfile) -> bool {
+        let login = profile.browser.as_ref().map(|options| options.login);
+        self.browser_sshd.as_ref().is_ok_and(|sshd| {
+            login == Some(BrowserLogin::Password)
+                || (self.installs_keys && sshd.login_key.is_some())
+        })
     }
 
     /// Returns how many more sessions its limit allows. None if it has none.

@@ -3,9 +3,13 @@
 mod login;
 mod protection;
 mod render;
+mod socket;
 
-pub(super) use login::{LoginPage, credentials_of, is_encrypted};
+pub(super) use login::{
+    EXPIRED, LoginPage, credentials_of, is_encrypted, login_scripts, login_socket,
+};
 pub(super) use protection::protect;
 pub(super) use render::{cookie_value, render};
+pub(super) use socket::{Browser, Gone, News, Stuck};
 
 pub(super) const STYLE: &str = include_str!("../../templates/style.css");

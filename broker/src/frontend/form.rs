@@ -80,6 +80,7 @@ impl Fields {
                 password: Secret::new(password),
                 login: word("login"),
                 authid: Secret::new(word("authid")),
+                person: None,
             },
             sid,
             pubkey: public_key(&word("pubkey")),

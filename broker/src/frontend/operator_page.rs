@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::config::{Location, OperatorsConfig};
-use crate::frontend::browser::{STYLE, protect, render};
+use crate::frontend::browser::{STYLE, login_scripts, protect, render};
 use crate::frontend::form;
 use crate::frontend::https::sites::{Site, Sites};
 use crate::frontend::https::{ConnectionLimits, HttpServer};
@@ -122,6 +122,8 @@ fn router(page: Arc<Page>) -> Router {
     Router::new()
         .merge(for_operators)
         .route("/login", get(login::form).post(login::log_in))
+        .route("/login-socket", get(login::socket))
+        .merge(login_scripts(""))
         .route(
             "/style.css",
             get(([(header::CONTENT_TYPE, "text/css")], STYLE)),

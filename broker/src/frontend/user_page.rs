@@ -14,7 +14,6 @@ mod orders;
 mod own_sessions;
 mod pages;
 mod password;
-mod relay;
 mod state;
 mod viewer;
 
@@ -27,7 +26,7 @@ use axum::routing::get;
 use axum::{Extension, Router, middleware};
 use http::{HeaderMap, StatusCode, header};
 
-use crate::frontend::browser::{STYLE, protect};
+use crate::frontend::browser::{STYLE, login_scripts, protect};
 use crate::frontend::https::{ClientAddress, failure};
 pub use login::credentials_in;
 use state::PageState;
@@ -40,6 +39,8 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions", get(|| async { Redirect::to("sessions/") }))
         .route("/sessions/", get(sessions))
         .route("/sessions/login", get(back).post(login::log_in))
+        .route("/sessions/login-socket", get(login::socket))
+        .merge(login_scripts("/sessions"))
         .route("/sessions/logout", get(back).post(login::log_out))
         .route("/sessions/password", get(back).post(password::change))
         .route("/sessions/order", get(back).post(orders::order))

@@ -17,6 +17,19 @@ pub struct BrowserOptions {
     /// None leaves the layout to the browser.
     pub keyboard: Option<Keyboard>,
     pub clipboard: Clipboard,
+    pub login: BrowserLogin,
+}
+
+/// How a broker logs in to a server for a browser.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BrowserLogin {
+    /// With a temporary key. No server can ask the user anything.
+    #[default]
+    Key,
+    /// The user answers what sshd asks beyond the key.
+    KeyAndPrompts,
+    /// The user answers all that sshd asks.
+    Password,
 }
 
 /// Returns None if the profile forbids browsers, or starts something else than a desktop of the user.
@@ -25,8 +38,9 @@ pub(super) fn browser_options(
     options: &[Arc<ClientOption>],
     keys: &ProfileKeys,
 ) -> Option<BrowserOptions> {
-    // Browsers always enter with a temporary key.
-    if !permission(reader).unwrap_or(keys.wanted != Some(false)) {
+    let login = login(reader)?;
+    if !permission(reader).unwrap_or(keys.wanted != Some(false) || login == BrowserLogin::Password)
+    {
         return None;
     }
     if let Some(obstacle) = obstacle(options) {
@@ -53,6 +67,7 @@ pub(super) fn browser_options(
         command: text_of(options, "command").unwrap_or("TERMINAL").to_owned(),
         keyboard: keyboard.filter(|_| flag_of(options, "usekbd")),
         clipboard: clipboard.unwrap_or_default(),
+        login,
     })
 }
 
@@ -76,6 +91,25 @@ fn permission(reader: &mut SectionReader<'_>) -> Option<bool> {
         reader.warning(entry, "write yes or no; browsers do not get the profile");
     }
     Some(is_allowed.unwrap_or(false))
+}
+
+/// Returns None for an invalid value. The default could let a key in where the operator has meant a password.
+fn login(reader: &mut SectionReader<'_>) -> Option<BrowserLogin> {
+    let Some(entry) = reader.entry("broker-browser-login") else {
+        return Some(BrowserLogin::default());
+    };
+    match entry.value.to_ascii_lowercase().as_str() {
+        "key" => Some(BrowserLogin::Key),
+        "key-and-prompts" => Some(BrowserLogin::KeyAndPrompts),
+        "password" => Some(BrowserLogin::Password),
+        _ => {
+            reader.warning(
+                entry,
+                "write key, key-and-prompts or password; browsers do not get the profile",
+            );
+            None
+        }
+    }
 }
 
 /// Keys with which X2Go Client starts no ordinary desktop.
@@ -111,6 +145,11 @@ mod tests {
             ("command=MATE\nkdrive=true", false),
             ("command=MATE\nuser=kiosk", false),
             ("command=MATE\nbroker-browser=no", false),
+            ("command=MATE\nbroker-browser-login=pasword", false),
+            (
+                "command=MATE\nbroker-session-autologin=no\nbroker-browser-login=password",
+                true,
+            ),
             ("command=MATE\nbroker-browser=perhaps", false),
             ("command=MATE\nbroker-session-autologin=no", false),
             (

@@ -19,7 +19,7 @@ use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::legacy_agents::{self, LegacyAgent};
 use crate::live_config::Backend;
-use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
+use crate::profiles::{AgentQueryMode, BrowserLogin, ProfileHost, SessionProfile};
 
 /// Marks the profiles whose `selectsession` answer will contain a key.
 pub(super) fn promise_keys(
@@ -85,10 +85,14 @@ pub(super) async fn give_key(
         let Some(agent @ SelectedAgent::Mesh(node)) = &selected.agent else {
             return GivenKey::Nothing;
         };
+        let options = profile.browser.as_ref();
+        if options.is_some_and(|options| options.login == BrowserLogin::Password) {
+            return GivenKey::Nothing;
+        }
         let sshd = view
             .node(node)
             .and_then(|server| server.browser_sshd.as_ref().ok());
-        let key = keys.take(sshd.map(|sshd| sshd.login_key).unwrap_or_default());
+        let key = keys.take(sshd.and_then(|sshd| sshd.login_key).unwrap_or_default());
         let grant = Plan::grant_for_browser(profile, &backend.autologin, key);
         let installed = install_key(services, &view, agent, user, grant, proof).await;
         return installed.map_or(GivenKey::Nothing, |()| GivenKey::OfClient);

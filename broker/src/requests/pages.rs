@@ -15,7 +15,7 @@ use super::open_servers::OpenServers;
 use super::request::{Request, Task};
 use super::selected::{GivenKey, SelectedAgent};
 use super::{Answer, Broker, WantedDesktop};
-use crate::auth::{Authenticated, Credentials, Granted, Terms, WhyDenied, WhyKept};
+use crate::auth::{Authenticated, Credentials, Granted, ServerGuesses, Terms, WhyDenied, WhyKept};
 use crate::config::{AuthConfig, Mechanism};
 use crate::farm::names::ServerAddress;
 use crate::live_config::{Backend, Settings};
@@ -255,6 +255,18 @@ impl PageGate {
         })
     }
 
+    /// Fails if a person has given too many wrong answers to the sshd of servers.
+    pub(crate) fn begin_server_guesses(
+        &self,
+        account: &Username,
+        server: &NodeId,
+        client: IpAddr,
+    ) -> Result<ServerGuesses, WhyDenied> {
+        let backend = self.backend(&self.settings())?;
+        let authenticator = &self.broker.authenticator;
+        authenticator.begin_server_guesses(&backend.auth, account, server, client)
+    }
+
     /// Ends the login of a cookie. No script, ACL or service can prevent that.
     pub fn log_out(&self, credentials: &Credentials, client: IpAddr) {
         let Ok(backend) = self.backend(&self.settings()) else {
@@ -323,14 +335,12 @@ impl PageGate {
             require_password: true,
             ..AuthConfig::clone(&backend.auth)
         };
-        if self.page == Page::Users {
-            // A desktop needs the login whenever it reconnects.
-            if settings.frontends.novnc.is_none() {
-                auth.authid.timeout = auth.authid.timeout.min(LONGEST_OF_USER);
-            }
-            // Otherwise, nobody could log out.
-            auth.authid.is_static = false;
+        // A desktop needs the login whenever it reconnects.
+        if self.page == Page::Users && settings.frontends.novnc.is_none() {
+            auth.authid.timeout = auth.authid.timeout.min(LONGEST_OF_USER);
         }
+        // Otherwise, nobody could log out, and the ticket of a login would stay valid.
+        auth.authid.is_static = false;
         Ok(Backend {
             auth: Arc::new(auth),
             ..backend.clone()

@@ -1,4 +1,4 @@
-// Shows a desktop with noVNC, and connects again after a fault. The messages are described in user_page/relay.rs.
+// Shows a desktop with noVNC, and connects again after a fault. The messages are described in browser/socket.rs.
 
 const $ = (id) => document.getElementById(id);
 const wanted = new URLSearchParams(location.search);
@@ -33,6 +33,8 @@ let rfb = null;
 let disconnect = () => {};
 // When the desktop was last seen.
 let lastSeen = 0;
+// Whether sshd has asked something. It would do so again, so only a person who is there may reconnect.
+let wasAsked = false;
 
 function show(text, action) {
   $("text").textContent = text;
@@ -41,6 +43,7 @@ function show(text, action) {
   $("busy").hidden = Boolean(action);
   $("ways").hidden = !action;
   $("end").hidden = true;
+  document.querySelector(".prompts")?.remove();
   $("status").hidden = false;
   if (action && document.fullscreenElement) document.exitFullscreen();
 }
@@ -61,6 +64,8 @@ function connect(attempt = 0) {
   // VNC that arrives before noVNC has loaded.
   let early = [];
   let timer;
+  // Loaded only when sshd asks, since a broker of version 0.2.0 lacks the module.
+  let prompts;
 
   disconnect = () => {
     listening.abort();
@@ -71,7 +76,7 @@ function connect(attempt = 0) {
   };
   const end = (text, mayPass, action = TRY_AGAIN) => {
     disconnect();
-    if (!mayPass || Date.now() - lastSeen > RECONNECT_LIMIT) return show(text, action);
+    if (!mayPass || wasAsked || Date.now() - lastSeen > RECONNECT_LIMIT) return show(text, action);
     show(`${text} Reconnecting…`);
     // The pause is random, since all pages of a broker lose it at once.
     const pause = Math.random() * Math.min(250 * 2 ** attempt, 8000);
@@ -100,9 +105,18 @@ function connect(attempt = 0) {
     for (const data of early) socket.onmessage({ data });
     early = null;
   };
+  const ask = async (prompt) => {
+    wasAsked = true;
+    prompts ??= import("./prompts.js").then(({ Prompts }) => new Prompts(socket));
+    const form = await prompts;
+    if (signal.aborted) return;
+    if (!form.element.isConnected) $("text").after(form.element);
+    form.show(prompt);
+  };
   const read = (news) => {
     if (news.is === "heartbeat" && rfb) socket.send(SIGN_OF_LIFE);
     if (news.is === "progress") show(news.text);
+    if (news.is === "prompt") ask(news).catch(() => end("The broker can't show the server's question.", true));
     if (news.is === "end") {
       const action = news.needs_login ? LOG_IN : rfb && !news.may_pass ? OPEN_HERE : undefined;
       end(news.text, news.may_pass, action);

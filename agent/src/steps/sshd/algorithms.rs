@@ -32,7 +32,7 @@ pub(super) fn for_browsers(rules: &Rules, own_key: &Path) -> BrowserAccess {
     };
     Ok(BrowserSshd {
         host_key,
-        login_key,
+        login_key: Some(login_key),
         ports: rules.ports().into_iter().collect(),
     })
 }
@@ -126,7 +126,7 @@ mod tests {
             let rules = Rules::new(&format!("{host_keys}{printed}"));
             let found = for_browsers(&rules, Path::new("/own.key")).map(|sshd| {
                 let (host_key, _) = sshd.host_key.as_str().split_once(' ').unwrap();
-                format!("{host_key} {:?}", sshd.login_key)
+                format!("{host_key} {:?}", sshd.login_key.unwrap())
             });
             let found = found.unwrap_or_else(|obstacle| obstacle);
             assert!(found.starts_with(expected), "{printed}: {found}");

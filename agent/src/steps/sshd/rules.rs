@@ -54,6 +54,16 @@ impl Rules {
         self.values("ListenAddress").filter_map(port).collect()
     }
 
+    /// Returns the number of connections without a login from which sshd drops further ones.
+    pub(super) fn max_startups(&self) -> Option<usize> {
+        let limits = self
+            .values("MaxStartups")
+            .chain(self.values("PerSourceMaxStartups"));
+        limits
+            .filter_map(|value| value.split(':').next()?.parse().ok())
+            .min()
+    }
+
     /// Returns a line with which no X2Go session can start. Clients run commands, and get the picture through a tunnel.
     pub(super) fn against_sessions(&self) -> Option<String> {
         AGAINST_SESSIONS

@@ -15,7 +15,10 @@ use broker::auth::authid::{Draft, begin};
 use broker::auth::pam::{Pam, PamError};
 use broker::config::Mechanism;
 use pki::{FarmName, IssueRequest, NodeName, Role};
-use proto::{AccountCheck, BrokerUser, LoginProof, PamAnswer, PamRefusal, PamVerdict, Secret, v1};
+use proto::{
+    AccountCheck, BrokerUser, Dialogue, LoginProof, PamAnswer, PamQuestion, PamRefusal, PamVerdict,
+    Secret, v1,
+};
 use tokio::task::JoinSet;
 
 use runtime::Clock;
@@ -304,6 +307,21 @@ fn code_after_the_separator_answers_the_second_prompt() {
         ("alice", b"pw-alice", Refused),
     ];
     site::check_all(&without, &without_separator);
+    let without_codes = PamSite::start(&["--code-separator=-"]);
+    for (password, dialogue, expected) in [
+        ("pw-alice", Dialogue::Login, Granted),
+        ("pw-bob", Dialogue::Login, Refused),
+        ("pw-alice", Dialogue::Unspecified, Refused),
+    ] {
+        let question = PamQuestion {
+            user: "alice".to_owned(),
+            password: password.as_bytes().to_vec().into(),
+            dialogue,
+            ..PamQuestion::default()
+        };
+        let found = site::exchange(&without_codes.socket(), &question.to_bytes().unwrap());
+        assert_eq!(found, Some(expected), "{password} {dialogue:?}");
+    }
 }
 
 #[test]

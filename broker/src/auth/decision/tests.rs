@@ -36,6 +36,7 @@ fn sent(user: &str, password: &str, authid: &str) -> Credentials {
         password: Secret::new(password.to_owned()),
         login: String::new(),
         authid: Secret::new(authid.to_owned()),
+        person: None,
     }
 }
 

@@ -188,7 +188,7 @@ async fn wrong_and_right_passwords_count_at_other_replicas() {
     let guess = async |answer: Result<(), WhyDenied>| {
         let asked = async { answer };
         let checks = &leader.authenticator.parts.checks;
-        let counted = checks.counted(limits, &alice, desk, asked);
+        let counted = checks.counted(limits, &alice, desk, None, asked);
         let _ = counted.await;
         farm.hand.advance(Duration::from_secs(61));
     };

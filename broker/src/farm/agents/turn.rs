@@ -27,6 +27,15 @@ pub(crate) enum Purpose<'a> {
     Attach,
 }
 
+/// The part of a login that a turn is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Whole,
+    /// The prompts of sshd. Nobody else has to wait for x2goserver meanwhile.
+    Prompts,
+    AfterPrompts,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Position {
     /// Counted from 1.
@@ -47,14 +56,16 @@ impl AgentLink {
         user: &Username,
         proof: Option<&LoginProof>,
         purpose: Purpose<'_>,
+        part: Part,
     ) -> Turn {
         let (request, requests) = watch::channel(TakeTurnRequest {
             node: self.node.to_string(),
             user: user.to_string(),
             proof: proof.cloned(),
             ticket: fastrand::u64(..),
-            needs_sshd: true,
-            needs_x2goserver: purpose != Purpose::Attach,
+            needs_sshd: part != Part::AfterPrompts,
+            asks_person: part == Part::Prompts,
+            needs_x2goserver: part != Part::Prompts && purpose != Purpose::Attach,
             profile: match purpose {
                 Purpose::Start(profile) => profile.to_owned(),
                 Purpose::Resume | Purpose::Attach => String::new(),

@@ -1,11 +1,25 @@
-//! The form for logins in a browser.
+//! Logins in a browser: the form, and the WebSocket over which its script carries the prompts of PAM.
+//!
+//! A conversation with PAM is a process on this host, so it lasts for one connection. Its result is valid at any broker.
+
+use std::time::Duration;
 
 use askama::Template;
-use http::{HeaderMap, header};
+use axum::Router;
+use axum::extract::Request;
+use axum::response::Response;
+use axum::routing::get;
+use http::{HeaderMap, StatusCode, header};
+use hyper_util::rt::TokioIo;
 use proto::Secret;
+use tokio::time::timeout;
 
-use crate::auth::Credentials;
+use super::socket::{Browser, News};
+use crate::auth::{Credentials, Person, WhyDenied};
 use crate::frontend::form::field;
+use crate::frontend::https::Upgrade;
+use crate::net::connection_limits::ConnectionPermit;
+use crate::net::websocket;
 
 #[derive(Debug, Template)]
 #[template(path = "login.html")]
@@ -29,6 +43,72 @@ pub(in crate::frontend) fn credentials_of(form: &[u8]) -> Credentials {
     }
 }
 
+/// Returns the routes of the scripts, below `folder`.
+pub(in crate::frontend) fn login_scripts<S: Clone + Send + Sync + 'static>(
+    folder: &str,
+) -> Router<S> {
+    let script = |text| get(([(header::CONTENT_TYPE, "text/javascript")], text));
+    Router::new()
+        .route(
+            &format!("{folder}/login.js"),
+            script(include_str!("../../../templates/login.js")),
+        )
+        .route(
+            &format!("{folder}/prompts.js"),
+            script(include_str!("../../../templates/prompts.js")),
+        )
+}
+
+/// Opens the WebSocket of a login. `log_in` returns its first AUTHID. `refused` is the text for a wrong password.
+pub(in crate::frontend) fn login_socket<F>(
+    mut request: Request,
+    refused: &'static str,
+    log_in: impl FnOnce(Credentials) -> F + Send + 'static,
+) -> Response
+where
+    F: Future<Output = Result<Secret, WhyDenied>> + Send,
+{
+    let response = websocket::handshake(request.headers());
+    let stream = hyper::upgrade::on(&mut request);
+    let connection = request.extensions_mut().remove::<ConnectionPermit>();
+    let work = async move {
+        let mut browser = Browser::new(TokioIo::new(stream.await.ok()?));
+        let form = timeout(FORM_LIMIT, browser.read_form()).await.ok()?.ok()?;
+        let _processing = connection.as_ref().map(ConnectionPermit::process);
+        let (person, prompts) = Person::new();
+        let login = log_in(Credentials {
+            person: Some(person),
+            ..credentials_of(&form)
+        });
+        drop(form);
+        let login = browser.talk(None, prompts, Box::pin(login)).await.ok()?;
+        let text = match (&login, browser.has_answered()) {
+            (Err(WhyDenied::Unanswered), _) => "The login was not completed. Try again.",
+            (Err(WhyDenied::Expired), true) => {
+                "Your password has expired, and no new one was accepted. Try again."
+            }
+            (Err(WhyDenied::Expired), false) => EXPIRED,
+            (_, true) => {
+                "Your password or one of your answers is wrong, or your account has no access."
+            }
+            (_, false) => refused,
+        };
+        let authid = login.as_ref().map(Secret::expose);
+        browser
+            .close(authid.map_or(News::Refused { text }, |authid| News::Ticket { authid }))
+            .await;
+        Some(())
+    };
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS
+        && let Some(upgrade) = request.extensions().get::<Upgrade>()
+    {
+        upgrade.continue_with(async move {
+            let _or_gone = work.await;
+        });
+    }
+    response
+}
+
 /// Returns whether the browser uses HTTPS. A proxy may be in between, but forms come with the address that the
 /// browser sees.
 pub(in crate::frontend) fn is_encrypted(headers: &HeaderMap) -> bool {
@@ -36,3 +116,7 @@ pub(in crate::frontend) fn is_encrypted(headers: &HeaderMap) -> bool {
         .get(header::ORIGIN)
         .is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }
+
+pub(in crate::frontend) const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
+/// The script sends the form as soon as the socket is open.
+const FORM_LIMIT: Duration = Duration::from_secs(10);

@@ -1,31 +1,59 @@
-//! The WebSocket of a desktop. Binary messages carry VNC; text messages tell the page what happens.
+//! The WebSocket of a page. Text messages tell the page what happens. Binary messages carry the page's forms, one in
+//! each line, and later VNC.
 
 use std::io;
 use std::time::Duration;
 
 use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
+use proto::{PromptKind, Secret};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
+use zeroize::Zeroizing;
 
+use crate::auth::Asked;
+use crate::frontend::form::field;
 use crate::net::websocket::{Masks, WebSocket};
 use crate::screen::Screen;
 
 /// A connected browser.
-pub(super) struct Browser<S> {
+pub(in crate::frontend) struct Browser<S> {
     socket: WebSocket<S>,
     heartbeat: Interval,
-    /// Whether VNC has begun.
-    is_sending: bool,
+    stage: Stage,
+    /// The part of a form that has arrived.
+    line: Zeroizing<Vec<u8>>,
 }
 
-/// A text message, as `desktop.js` reads it.
+/// What the page has sent, apart from the form of a login.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Nothing,
+    Answers,
+    Vnc,
+}
+
+/// A text message, as the scripts of the pages read it.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase", tag = "is")]
-pub(super) enum News<'a> {
+pub(in crate::frontend) enum News<'a> {
     /// The page answers with a VNC message. Its own timers can't do that, since they rest in hidden tabs.
     Heartbeat,
     Progress {
+        text: &'a str,
+    },
+    /// What PAM says, or the sshd of `server`. For a question, the page sends a form with the field `answer`.
+    Prompt {
+        kind: &'static str,
+        text: &'a str,
+        server: Option<&'a str>,
+    },
+    /// The login has succeeded. The page posts this AUTHID to any broker, which uses it up, and sets the cookie.
+    Ticket {
+        authid: &'a str,
+    },
+    Refused {
         text: &'a str,
     },
     /// VNC begins.
@@ -44,29 +72,30 @@ pub(super) enum News<'a> {
 
 /// The fields of the form that ends a session.
 #[derive(Serialize)]
-pub(super) struct Stuck<'a> {
-    pub(super) server: &'a str,
-    pub(super) session: &'a str,
+pub(in crate::frontend) struct Stuck<'a> {
+    pub(in crate::frontend) server: &'a str,
+    pub(in crate::frontend) session: &'a str,
 }
 
 /// The browser has closed the connection, or is silent.
 #[derive(Debug)]
-pub(super) struct Gone;
+pub(in crate::frontend) struct Gone;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
-    pub(super) fn new(stream: S) -> Self {
+    pub(in crate::frontend) fn new(stream: S) -> Self {
         let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = WebSocket::new(stream, Masks::Required);
         Self {
             socket,
             heartbeat,
-            is_sending: false,
+            stage: Stage::Nothing,
+            line: Zeroizing::default(),
         }
     }
 
     /// Shows `text` until `work` is done.
-    pub(super) async fn wait_for<T>(
+    pub(in crate::frontend) async fn wait_for<T>(
         &mut self,
         text: &str,
         mut work: impl Future<Output = T> + Unpin,
@@ -82,9 +111,44 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         }
     }
 
+    /// Shows prompts, and passes the answers back, until `work` is done.
+    pub(in crate::frontend) async fn talk<T>(
+        &mut self,
+        server: Option<&str>,
+        mut prompts: mpsc::Receiver<Asked>,
+        mut work: impl Future<Output = T> + Unpin,
+    ) -> Result<T, Gone> {
+        let mut question = None;
+        loop {
+            tokio::select! {
+                biased;
+                Some(Asked { prompt, answer }) = prompts.recv() => {
+                    let (kind, text) = (name_of(prompt.kind()), prompt.text());
+                    self.tell(News::Prompt { kind, text, server }).await?;
+                    question = prompt.needs_answer().then_some(answer);
+                }
+                done = &mut work => return Ok(done),
+                _ = self.heartbeat.tick() => self.tell(News::Heartbeat).await?,
+                form = read_form(&mut self.socket, &mut self.line) => {
+                    let answer = Secret::new(field(&form?, "answer"));
+                    self.stage = Stage::Answers;
+                    let _or_too_late = question.take().ok_or(Gone)?.send(answer);
+                }
+            }
+        }
+    }
+
+    pub(in crate::frontend) fn has_answered(&self) -> bool {
+        self.stage == Stage::Answers
+    }
+
+    pub(in crate::frontend) async fn read_form(&mut self) -> Result<Zeroizing<Vec<u8>>, Gone> {
+        read_form(&mut self.socket, &mut self.line).await
+    }
+
     /// Copies VNC in both directions until the screen ends.
-    pub(super) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
-        self.is_sending = true;
+    pub(in crate::frontend) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
+        self.stage = Stage::Vnc;
         let mut input = [0; INPUT_BYTES];
         let mut heard = Instant::now();
         loop {
@@ -112,17 +176,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         }
     }
 
-    pub(super) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
+    pub(in crate::frontend) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
         let text = serde_json::to_string(&news).or(Err(Gone))?;
         in_time(self.socket.send_text(&text)).await
     }
 
     /// Sends last news. Waits for a browser that sends input to close, or that input could reset the connection first.
     /// Others are not waited for, so that nobody holds a connection without a login.
-    pub(super) async fn close(mut self, news: News<'_>) {
+    pub(in crate::frontend) async fn close(mut self, news: News<'_>) {
         let closing = async {
             self.tell(news).await.ok()?;
-            if self.is_sending {
+            if self.stage == Stage::Vnc {
                 let mut nowhere = tokio::io::sink();
                 tokio::io::copy(&mut self.socket, &mut nowhere).await.ok()?;
             }
@@ -132,12 +196,45 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
     }
 }
 
+/// Completes a line. Nothing is lost if the call is cancelled.
+async fn read_form(
+    socket: &mut (impl AsyncRead + Unpin),
+    line: &mut Zeroizing<Vec<u8>>,
+) -> Result<Zeroizing<Vec<u8>>, Gone> {
+    while line.len() < MAX_FORM_BYTES {
+        let byte = socket.read_u8().await.or(Err(Gone))?;
+        if byte == b'\n' {
+            return Ok(std::mem::take(line));
+        }
+        // Growing would leave a copy of secrets in memory.
+        if line.is_empty() {
+            line.reserve(MAX_FORM_BYTES);
+        }
+        line.push(byte);
+    }
+    Err(Gone)
+}
+
+fn name_of(kind: PromptKind) -> &'static str {
+    match kind {
+        PromptKind::Unspecified => "wait",
+        PromptKind::Info => "info",
+        PromptKind::Error => "error",
+        PromptKind::Visible => "visible",
+        PromptKind::Hidden => "hidden",
+        PromptKind::Password => "password",
+        PromptKind::NewPassword => "new-password",
+    }
+}
+
 /// Fails if the browser does not read in time.
 async fn in_time(sent: impl Future<Output = io::Result<()>>) -> Result<(), Gone> {
     let sent = timeout(SILENCE_LIMIT, sent).await;
     sent.or(Err(Gone))?.or(Err(Gone))
 }
 
+/// The longest password of PAM, with each byte escaped, and a preset AUTHID.
+const MAX_FORM_BYTES: usize = 4096;
 /// Browsers send little: keys, and positions of the pointer.
 const INPUT_BYTES: usize = 4096;
 /// The page closes the connection as soon as it has read the news.

@@ -221,7 +221,6 @@ impl Connection {
         let idle_timeout = server.idle_timeout;
         let head_received = first_head.clone();
         let (upgrade, mut upgrades) = Upgrade::new();
-        let of_upgrade = permit.clone();
         let service = hyper::service::service_fn(move |request: hyper::Request<_>| {
             head_received.cancel();
             let server = server.clone();
@@ -257,7 +256,6 @@ impl Connection {
         if let Err(error) = result {
             debug!(%peer, error = runtime::chain_text(&error), "connection ended");
         } else if let Ok(work) = upgrades.try_recv() {
-            let _processing = of_upgrade.process();
             stop.run_until_cancelled(work).await;
         }
     }

@@ -4,7 +4,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
 /// A request extension with which a handler takes over the connection. The work runs in the connection's task, so it
-/// counts for the limits on connections, and ends when the replica stops.
+/// counts for the limits on connections, and ends when the replica stops. A new connection can replace it
+/// unless the work marks it as processing.
 #[derive(Clone, Debug)]
 pub struct Upgrade(mpsc::Sender<BoxFuture<'static, ()>>);
 

@@ -1,5 +1,7 @@
 //! Login and logout of operators.
 
+use std::net::IpAddr;
+
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -11,8 +13,10 @@ use tracing::info;
 
 use super::sessions::Operator;
 use super::state::{Page, PageState};
-use crate::auth::Terms;
-use crate::frontend::browser::{LoginPage, cookie_value, credentials_of, is_encrypted, render};
+use crate::auth::{Credentials, Terms, WhyDenied};
+use crate::frontend::browser::{
+    LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
+};
 use crate::frontend::https::ClientAddress;
 use crate::requests::PageLogin;
 
@@ -42,23 +46,15 @@ pub(super) async fn log_in(
     form: Bytes,
 ) -> Response {
     let since = runtime::milliseconds(page.sources.farm.clock.since_epoch());
-    let login = page
-        .sources
-        .gate
-        .pass(credentials_of(&form), client, Terms::USUAL);
     let Ok(PageLogin {
         user,
         granted,
         timeout,
         ..
-    }) = login.await
+    }) = page.pass(credentials_of(&form), client).await
     else {
-        return page.refuse();
+        return (StatusCode::FORBIDDEN, page.login_page(REFUSED)).into_response();
     };
-    if !page.is_operator(&user).await {
-        info!(%user, %client, group = %page.group, "operator page refused: the user is not in the group");
-        return page.refuse();
-    }
     info!(%user, %client, "operator logged in");
     let operator = Operator {
         user,
@@ -74,6 +70,17 @@ pub(super) async fn log_in(
         Redirect::to("/"),
     )
         .into_response()
+}
+
+pub(super) async fn socket(
+    State(page): PageState,
+    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    request: Request,
+) -> Response {
+    login_socket(request, REFUSED, move |credentials| async move {
+        let login = page.pass(credentials, client).await?;
+        login.granted.authid.ok_or(WhyDenied::Unavailable)
+    })
 }
 
 pub(super) async fn log_out(State(page): PageState, headers: HeaderMap) -> Response {
@@ -96,10 +103,23 @@ impl Page {
         groups.is_member(user, &self.group).await.unwrap_or(false)
     }
 
-    /// Does not tell whether the password was right.
-    fn refuse(&self) -> Response {
-        let page = self.login_page("User or password is wrong, or the user is not an operator.");
-        (StatusCode::FORBIDDEN, page).into_response()
+    /// The error does not tell whether the password was right.
+    async fn pass(&self, credentials: Credentials, client: IpAddr) -> Result<PageLogin, WhyDenied> {
+        let login = match self
+            .sources
+            .gate
+            .pass(credentials, client, Terms::USUAL)
+            .await
+        {
+            Err(WhyDenied::Expired) => Err(WhyDenied::Password),
+            login => login,
+        }?;
+        let user = &login.user;
+        if !self.is_operator(user).await {
+            info!(%user, %client, group = %self.group, "operator page refused: the user is not in the group");
+            return Err(WhyDenied::Password);
+        }
+        Ok(login)
     }
 
     fn login_page(&self, problem: &'static str) -> Response {
@@ -135,3 +155,5 @@ impl Page {
         cookie_value(headers, &self.cookie_name())
     }
 }
+
+const REFUSED: &str = "User or password is wrong, or the user is not an operator.";

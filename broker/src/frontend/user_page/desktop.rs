@@ -23,9 +23,9 @@ use tracing::{info, warn};
 use super::end::{End, Symptom};
 use super::login::credentials_in;
 use super::opening::{Choice, Opening, Visit};
-use super::relay::{Browser, News};
 use super::state::{PageState, UserPage};
 use crate::farm::view::FarmView;
+use crate::frontend::browser::{Browser, News};
 use crate::frontend::form::field;
 use crate::frontend::https::{ClientAddress, Upgrade, failure};
 use crate::net::connection_limits::ConnectionPermit;
@@ -58,6 +58,7 @@ pub(super) async fn socket(
         let stream = hyper::upgrade::on(&mut request);
         // The login is checked afterwards, because a script can't read why a WebSocket was refused.
         upgrade.continue_with(async move {
+            let _processing = connection.process();
             let Ok(stream) = stream.await else { return };
             let mut browser = Browser::new(TokioIo::new(stream));
             let opening = Opening {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use proto::v1::LoginTarget;
-use proto::{NodeId, SessionId, Step, StepResult};
+use proto::{Code, NodeId, SessionId, Step, StepResult};
 
-use super::relay::{Gone, News, Stuck};
 use crate::farm::view::FarmView;
+use crate::frontend::browser::{Gone, News, Stuck};
 use crate::requests::{Desktop, NoDesktop};
 use crate::screen::ScreenError;
 
@@ -19,6 +19,8 @@ pub(super) enum End {
     NoDesktop(#[from] NoDesktop),
     #[error("Too many desktops are open in browsers; close one, or try again later.")]
     TooMany,
+    #[error("There were too many wrong answers. Try again in a minute.")]
+    TooSoon,
     #[error("{}", .0.sentence())]
     Server(Box<Failure>),
     /// The session was suspended or has ended, for the reason in this sentence.
@@ -91,7 +93,8 @@ impl End {
             .await;
         // A problem with keys is only a warning, since other clients can use a password.
         let stops = |result: &StepResult| {
-            result.has_failed() || (result.is_of(Step::Keys) && result.outcome.code().is_some())
+            let is_about_keys = result.is_of(Step::Keys) && !result.has_code(&Code::FactorSkipped);
+            result.has_failed() || (is_about_keys && result.outcome.code().is_some())
         };
         let mut results = results.unwrap_or_default().into_iter();
         failure.cause =
@@ -118,7 +121,7 @@ impl End {
             Self::BrowserGone
             | Self::TooMany
             | Self::NoDesktop(NoDesktop::Unchecked | NoDesktop::Waiting(_)) => true,
-            Self::NoDesktop(_) | Self::Session(_) => false,
+            Self::NoDesktop(_) | Self::TooSoon | Self::Session(_) => false,
             Self::Server(failure) if failure.cause.is_some() => false,
             Self::Server(failure) => match &failure.symptom {
                 Symptom::NoKey | Symptom::NoTurn => true,
@@ -192,6 +195,11 @@ impl Failure {
                 .to_owned(),
             Symptom::Screen(error) | Symptom::Interrupted(error) => match error {
                 ScreenError::HostKey => format!("{server} could not prove its identity; tell your administrator."),
+                ScreenError::NeedsMore => format!(
+                    "{server} asks for a password or a code, which this desktop is not set up for; tell your administrator."
+                ),
+                ScreenError::Unanswered => format!("The login to {server} was not completed in time."),
+                ScreenError::WrongAnswers => format!("{server} has not accepted your password or code."),
                 ScreenError::Hangs => format!(
                     "Your desktop on {server} does not respond. Try again in a minute, or end the session. {LOSS}"
                 ),

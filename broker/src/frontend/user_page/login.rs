@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use axum::Extension;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,7 +15,7 @@ use tracing::info;
 use super::own_sessions::User;
 use super::state::{PageState, UserPage};
 use crate::auth::{Credentials, Terms, WhyDenied};
-use crate::frontend::browser::{cookie_value, credentials_of, is_encrypted};
+use crate::frontend::browser::{EXPIRED, cookie_value, credentials_of, is_encrypted, login_socket};
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::requests::PageLogin;
@@ -51,6 +51,17 @@ pub(super) async fn log_in(
     info!(%user, %client, "user logged in to the page of sessions");
     let cookie = new_cookie(&name, &authid, is_encrypted(&headers));
     ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
+}
+
+pub(super) async fn socket(
+    State(page): PageState,
+    Extension(ClientAddress(client)): Extension<ClientAddress>,
+    request: Request,
+) -> Response {
+    login_socket(request, REFUSED, move |credentials| async move {
+        let login = page.gate.pass(credentials, client, Terms::USUAL).await?;
+        login.granted.authid.ok_or(WhyDenied::Unavailable)
+    })
 }
 
 /// Ends the login, so that a copy of the cookie is not valid either.
@@ -118,7 +129,6 @@ const COOKIE: &str = "x2go-sessions";
 /// The same for all reasons, so that it does not confirm the password of an account without access.
 const REFUSED: &str = "User or password is wrong, or your account has no access. \
     After several failures, the right password is refused for a while, too.";
-const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
 
 #[cfg(test)]
 mod tests {

@@ -56,12 +56,10 @@ impl<'a> Offers<'a> {
         let Some(profiles) = &self.profiles else {
             return Resume::Unmentioned;
         };
-        let is_fit = self
-            .view
-            .node(&own.node)
-            .is_some_and(|it| it.serves_browsers());
+        let server = self.view.node(&own.node);
+        let is_fit = |profile| server.is_some_and(|it| it.serves_browsers(profile));
         match profiles.iter().find(|profile| self.resumes(profile, own)) {
-            Some(profile) if is_fit => Resume::Here(profile.id.to_string()),
+            Some(profile) if is_fit(profile) => Resume::Here(profile.id.to_string()),
             _ if own.session.id.is_xpra() => Resume::OnlyWith("an xpra client"),
             _ => Resume::OnlyWith("X2Go Client"),
         }

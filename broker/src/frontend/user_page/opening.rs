@@ -13,14 +13,15 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
 
 use super::end::{End, Symptom};
-use super::relay::Browser;
 use super::state::UserPage;
-use crate::auth::Credentials;
-use crate::farm::agents::{Position, Purpose, Turn};
+use crate::auth::{Credentials, Person};
+use crate::farm::agents::{Part, Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
+use crate::frontend::browser::{Browser, News};
+use crate::profiles::BrowserLogin;
 use crate::requests::{Desktop, NoDesktop, WantedDesktop};
-use crate::screen::{LoginKeys, Screen, ScreenError, Sshd};
+use crate::screen::{Login, LoginKeys, Screen, ScreenError, Sshd};
 
 /// What a browser asks for.
 pub(super) struct Visit {
@@ -91,12 +92,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         // Processes that only look like sessions are found each time.
         let mut found = Vec::new();
         for _ in 0..MAX_ROUNDS {
-            let Some((turn, position)) = self.wait_for_turn(choice).await? else {
+            let Some((mut turn, position)) = self.wait_for_turn(choice).await? else {
                 continue;
             };
-            let screen = screen.insert(self.log_in(choice).await?);
+            let login = self.log_in(choice).await?;
             turn.note_login();
+            if choice.desktop.options.login != BrowserLogin::Key {
+                drop(turn);
+                let (next, position) = self.wait_in_line(choice, Part::AfterPrompts).await?;
+                turn = next;
+                if position.is_none() {
+                    *choice = self.select().await?;
+                    continue;
+                }
+            }
             let desktop = &choice.desktop;
+            let started = self
+                .browser
+                .wait_for(&logging_in(desktop), Box::pin(login.start()))
+                .await?;
+            let screen = screen
+                .insert(started.map_err(|error| End::on_server(desktop, error.into(), None))?);
             // A server without a queue does not report that a session is in use.
             if position == Position::NoQueue {
                 let taking = pin!(take_over(self.page, desktop));
@@ -131,14 +147,42 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         choice: &mut Choice,
     ) -> Result<Option<(Turn, Position)>, End> {
         let desktop = &choice.desktop;
-        let node = desktop.node.clone();
-        let fail = |symptom, cause| End::on_server(desktop, symptom, cause);
-        if !desktop.has_key {
-            return Err(fail(Symptom::NoKey, None));
+        let (node, login) = (desktop.node.clone(), desktop.options.login);
+        if lacks_key(desktop) {
+            return Err(End::on_server(desktop, Symptom::NoKey, None));
         }
+        let purpose = purpose_of(&self.page.feed.view(), desktop, &self.visit.profile);
+        let part = match login {
+            BrowserLogin::Key => Part::Whole,
+            BrowserLogin::KeyAndPrompts | BrowserLogin::Password => Part::Prompts,
+        };
+        let (turn, position) = self.wait_in_line(choice, part).await?;
+        // After a wait, the key may have expired, and a drain may have begun.
+        if position.is_none() || choice.made_at.elapsed() > CHOICE_LIFE {
+            *choice = self.select().await?;
+        }
+        let desktop = &choice.desktop;
+        let needed = purpose_of(&self.page.feed.view(), desktop, &self.visit.profile);
+        let is_valid = (&desktop.node, desktop.options.login) == (&node, login)
+            && !lacks_key(desktop)
+            && [purpose, Purpose::Attach].contains(&needed);
+        Ok(position
+            .filter(|_| is_valid)
+            .map(|position| (turn, position)))
+    }
+
+    /// There is no position if the choice is outdated before its turn.
+    async fn wait_in_line(
+        &mut self,
+        choice: &Choice,
+        part: Part,
+    ) -> Result<(Turn, Option<Position>), End> {
+        let desktop = &choice.desktop;
+        let node = &desktop.node;
+        let fail = |symptom, cause| End::on_server(desktop, symptom, cause);
         let view = self.page.feed.view();
         let agent = view
-            .link(&node)
+            .link(node)
             .ok_or_else(|| NoDesktop::Waiting(node.clone()))?;
         let purpose = purpose_of(&view, desktop, &self.visit.profile);
         let mut turn = agent.take_turn(
@@ -146,6 +190,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             &desktop.account,
             desktop.proof.as_ref(),
             purpose,
+            part,
         );
         drop(view);
         let mut views = self.page.feed.views();
@@ -155,7 +200,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             desktop.resume.is_none() && sessions.any(|session| !choice.known.contains(&session))
         };
         let until = Instant::now() + QUEUE_LIMIT;
-        let mut text = format!("Logging in to {}…", node.short());
+        let mut text = logging_in(desktop);
         let position = loop {
             let news = pin!(async {
                 tokio::select! {
@@ -175,27 +220,43 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
                 position @ (Some(Position::Served | Position::NoQueue) | None) => break position,
             }
         };
-        // After a wait, the key may have expired, and a drain may have begun.
-        if position.is_none() || choice.made_at.elapsed() > CHOICE_LIFE {
-            *choice = self.select().await?;
-        }
-        let desktop = &choice.desktop;
-        let needed = purpose_of(&self.page.feed.view(), desktop, &self.visit.profile);
-        let is_valid =
-            desktop.node == node && desktop.has_key && [purpose, Purpose::Attach].contains(&needed);
-        Ok(position
-            .filter(|_| is_valid)
-            .map(|position| (turn, position)))
+        Ok((turn, position))
     }
 
-    async fn log_in(&mut self, choice: &mut Choice) -> Result<Screen, End> {
+    async fn log_in(&mut self, choice: &mut Choice) -> Result<Login, End> {
         let key = choice.key.take().ok_or(NoDesktop::Unchecked)?;
         let desktop = &choice.desktop;
+        let Desktop { account, node, .. } = desktop;
         let sshd = sshd_of(&self.page.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
-        let login = Screen::log_in(&sshd, &desktop.account, key);
-        let text = format!("Logging in to {}…", desktop.node.short());
-        let screen = self.browser.wait_for(&text, Box::pin(login)).await?;
-        screen.map_err(|error| End::on_server(desktop, error.into(), None))
+        let key = desktop.has_key.then_some(key);
+        let login = if desktop.options.login == BrowserLogin::Key {
+            let login = Box::pin(Login::new(&sshd, account, key, None));
+            self.browser.wait_for(&logging_in(desktop), login).await
+        } else {
+            let guesses = self
+                .page
+                .gate
+                .begin_server_guesses(account, node, self.visit.client);
+            let guesses = guesses.or(Err(End::TooSoon))?;
+            let text = logging_in(desktop);
+            let (person, prompts) = Person::new();
+            let login = Box::pin(Login::new(&sshd, account, key, Some(&person)));
+            let login = match self.browser.tell(News::Progress { text: &text }).await {
+                Ok(()) => self.browser.talk(Some(node.as_str()), prompts, login).await,
+                Err(gone) => Err(gone),
+            };
+            match login {
+                Ok(Err(ScreenError::Connection(_) | ScreenError::HostKey))
+                    if !self.browser.has_answered() =>
+                {
+                    guesses.forget();
+                }
+                Ok(Ok(_)) => guesses.succeed(),
+                _ => drop(guesses),
+            }
+            login
+        };
+        login?.map_err(|error| End::on_server(desktop, error.into(), None))
     }
 
     async fn show(
@@ -274,6 +335,14 @@ async fn take_over(page: &UserPage, desktop: &Desktop) {
             warn!(%user, %session, %node, error, "a running session could not be suspended");
         }
     }
+}
+
+fn lacks_key(desktop: &Desktop) -> bool {
+    !desktop.has_key && desktop.options.login != BrowserLogin::Password
+}
+
+fn logging_in(desktop: &Desktop) -> String {
+    format!("Logging in to {}…", desktop.node.short())
 }
 
 fn sessions_of(view: &FarmView, desktop: &Desktop) -> Vec<SessionId> {

@@ -35,7 +35,7 @@ pub enum Client<'a> {
     /// X2Go Client 4.1.2.2 or later. It lets the user choose between resuming a session on the server in its record and
     /// starting a new one on the server of the answer, and does not ask the broker again.
     Choosing,
-    /// It shows only desktops, and only on servers with a VNC server and temporary keys.
+    /// It shows only desktops, and only on servers with a VNC server and the login of its profile.
     Browser(&'a WantedDesktop),
 }
 
@@ -142,8 +142,8 @@ impl<'a> Facts<'a> {
         let server = match idx.checked_sub(self.mesh.count()) {
             None => {
                 let (host, view) = self.mesh.at(idx)?;
-                let is_usable =
-                    view.reachability.is_live() && (!is_browser || view.serves_browsers());
+                let is_usable = view.reachability.is_live()
+                    && (!is_browser || view.serves_browsers(self.applicant.profile));
                 let link = view.link.as_deref().filter(|_| is_usable)?;
                 Server::Mesh(MeshServer { host, view, link })
             }
@@ -196,7 +196,7 @@ impl<'a> Facts<'a> {
                 && here.sessions.iter().any(is_wanted)
         });
         let (fit, unfit): (Vec<_>, Vec<_>) =
-            with_desktop.partition(|(server, _)| server.serves_browsers());
+            with_desktop.partition(|(server, _)| server.serves_browsers(self.applicant.profile));
         let of_mesh = unfit
             .first()
             .filter(|_| fit.is_empty())

@@ -25,6 +25,7 @@ fn record(user: &str) -> Record {
         password: Secret::new("pl4nted".to_owned()),
         login: String::new(),
         authid: Secret::new("pl4nted".to_owned()),
+        person: None,
     };
     Record::of("authentication", "", &credentials, DESK)
 }

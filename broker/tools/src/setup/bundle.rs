@@ -112,7 +112,7 @@ impl File {
             match (folder.mode() & 0o011, mode & 0o007) {
                 (0, _) => mode &= 0o700,
                 (0o010, of_others @ 1..) => {
-                    (mode, gid) = (mode & 0o700 | of_others << 3, folder.gid())
+                    (mode, gid) = (mode & 0o700 | of_others << 3, folder.gid());
                 }
                 _ => {}
             }

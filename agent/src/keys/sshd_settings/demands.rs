@@ -1,0 +1,125 @@
+//! What sshd asks for beyond a password, and whether a temporary key gets around that.
+//!
+//! A login with a key skips the auth stack of PAM. So whoever gets a key from a broker needs only what the broker asks for.
+
+use std::collections::BTreeSet;
+
+use super::printed::value_of;
+
+#[derive(Debug)]
+pub(crate) struct Demands {
+    /// The modules with which PAM asks for more than a password.
+    factors: BTreeSet<String>,
+    /// The general value of `AuthenticationMethods`, unless a key is enough with it.
+    methods: Option<String>,
+    /// Whether a key is enough from some hosts, which may be the brokers.
+    has_exception: bool,
+}
+
+impl Demands {
+    /// `printed` is the output of `sshd -T`, `written` the content of its files, and `factors` those of its PAM service.
+    pub(crate) fn of(printed: &str, written: &str, factors: &BTreeSet<String>) -> Self {
+        let value = |keyword| printed.lines().find_map(|line| value_of(line, keyword));
+        let is_on = |keyword| value(keyword) == Some("yes");
+        let has_keys = is_on("PubkeyAuthentication");
+        let uses_pam = is_on("UsePAM") && WITH_PAM.into_iter().any(is_on);
+        let factors = factors.iter().filter(|_| has_keys && uses_pam);
+        let methods = value(METHODS).filter(|methods| has_keys && !allows_key_alone(methods));
+        Self {
+            factors: factors.cloned().collect(),
+            methods: methods.map(str::to_owned),
+            has_exception: has_exception(written),
+        }
+    }
+
+    /// Describes what keys get around, if brokers ask only with these modules for more than a password.
+    pub(crate) fn skipped(&self, of_brokers: &BTreeSet<String>) -> Option<String> {
+        if self.factors.is_empty() {
+            let methods = self.methods.as_ref().filter(|_| of_brokers.is_empty())?;
+            let needs_key = methods.split(' ').all(|list| list.contains("publickey"));
+            return needs_key.then(|| {
+                format!("sshd has \"{METHODS} {methods}\", but a password is enough to get a temporary key")
+            });
+        }
+        let missing = Vec::from_iter(self.factors.difference(of_brokers).map(String::as_str));
+        let is_skipped = !missing.is_empty() && self.beyond_key().is_none();
+        is_skipped.then(|| {
+            format!(
+                "temporary keys skip the second factor of sshd, unless the brokers ask for it: {}",
+                missing.join(", ")
+            )
+        })
+    }
+
+    /// Returns the line because of which a key alone is not enough.
+    pub(crate) fn beyond_key(&self) -> Option<String> {
+        let methods = self.methods.as_ref().filter(|_| !self.has_exception)?;
+        Some(format!("{METHODS} {methods}"))
+    }
+}
+
+fn allows_key_alone(methods: &str) -> bool {
+    let mut lists = methods.split([' ', '\t', '"']);
+    lists.any(|list| list == "any" || list == "publickey")
+}
+
+fn has_exception(written: &str) -> bool {
+    let mut is_for_hosts = false;
+    written.lines().any(|line| {
+        if let Some(conditions) = value_of(line, "Match") {
+            let conditions = conditions.to_ascii_lowercase();
+            let mut words = conditions.split([' ', '\t', '=']);
+            is_for_hosts =
+                words.any(|word| ["address", "host", "localaddress", "localport"].contains(&word));
+        }
+        is_for_hosts && value_of(line, METHODS).is_some_and(allows_key_alone)
+    })
+}
+
+const METHODS: &str = "AuthenticationMethods";
+/// The methods that run the auth stack. The last is the name before OpenSSH 8.7.
+const WITH_PAM: [&str; 3] = [
+    "PasswordAuthentication",
+    "KbdInteractiveAuthentication",
+    "ChallengeResponseAuthentication",
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::Demands;
+
+    #[test]
+    fn keys_are_reported_where_they_skip_a_factor_or_are_not_enough() {
+        let (both, code) = ("publickey,keyboard-interactive", "pam_duo");
+        let for_brokers = "Match Address 10.0.0.1\n  AuthenticationMethods publickey";
+        let for_git = "Match User git\n  AuthenticationMethods publickey";
+        for (methods, written, of_sshd, of_brokers, expected) in [
+            ("any", "", "", "", [false, false]),
+            ("publickey", "", "", "", [false, false]),
+            ("any", "", code, "", [true, false]),
+            ("any", "", code, "pam_oath", [true, false]),
+            ("any", "", code, code, [false, false]),
+            (both, "", code, "", [false, true]),
+            (both, for_git, code, "", [false, true]),
+            (both, for_brokers, code, "", [true, false]),
+            (both, for_brokers, code, code, [false, false]),
+            ("publickey,password", "", "", "", [true, true]),
+            ("publickey,password", for_brokers, "", code, [false, false]),
+        ] {
+            let set =
+                |name: &str| BTreeSet::from_iter(name.split_terminator(' ').map(str::to_owned));
+            let printed = format!(
+                "usepam yes\npubkeyauthentication yes\nkbdinteractiveauthentication yes\nauthenticationmethods {methods}\n"
+            );
+            let demands = Demands::of(&printed, written, &set(of_sshd));
+            let found = [demands.skipped(&set(of_brokers)), demands.beyond_key()];
+            assert_eq!(
+                found.map(|it| it.is_some()),
+                expected,
+                "{methods}, {written}, {of_sshd}, {of_brokers}"
+            );
+        }
+    }
+}

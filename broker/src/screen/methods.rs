@@ -1,0 +1,177 @@
+//! Authenticates a connection to sshd, see RFC 4252 and RFC 4256.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::{MAX_PROMPTS, Prompt, PromptKind, Secret};
+use russh::MethodKind;
+use russh::client::{AuthResult, Handle, Handler, KeyboardInteractiveAuthResponse as Step};
+use russh::keys::{PrivateKey, PrivateKeyWithHashAlg};
+use tokio::time::timeout;
+
+use super::error::ScreenError;
+use crate::auth::Person;
+
+pub(super) struct Methods<'a, H: Handler> {
+    pub(super) connection: &'a mut Handle<H>,
+    pub(super) account: &'a str,
+    /// Taken when it is tried.
+    pub(super) key: Option<PrivateKey>,
+}
+
+/// Asks a person on behalf of a server, which must not be able to do that without end.
+struct Asker<'a> {
+    person: &'a Person,
+    n_prompts: usize,
+    n_answers: usize,
+}
+
+impl<H: Handler> Methods<'_, H> {
+    pub(super) async fn with_key(&mut self) -> Result<(), ScreenError> {
+        match self.try_key().await? {
+            AuthResult::Success => Ok(()),
+            AuthResult::Failure {
+                partial_success: true,
+                ..
+            } => Err(ScreenError::NeedsMore),
+            AuthResult::Failure { .. } => Err(ScreenError::Refused),
+        }
+    }
+
+    pub(super) async fn with_person(&mut self, person: &Person) -> Result<(), ScreenError> {
+        let mut asker = Asker {
+            person,
+            n_prompts: 0,
+            n_answers: 0,
+        };
+        match timeout(PERSON_LIMIT, self.try_all(&mut asker)).await {
+            // sshd ends the connection after LoginGraceTime.
+            Ok(Err(ScreenError::Connection(_))) if asker.n_prompts > 0 => {
+                Err(ScreenError::Unanswered)
+            }
+            Ok(result) => result,
+            Err(_elapsed) => Err(ScreenError::Unanswered),
+        }
+    }
+
+    /// Tries the methods that sshd offers, in the order of OpenSSH's client.
+    async fn try_all(&mut self, asker: &mut Asker<'_>) -> Result<(), ScreenError> {
+        let mut result = self.connection.authenticate_none(self.account).await?;
+        let (mut answers_before, mut n_wrong) = (0, 0);
+        // Without PAM, sshd may offer this method, but asks nothing.
+        let mut is_interactive = true;
+        for _ in 0..MAX_METHODS {
+            let AuthResult::Failure {
+                remaining_methods: offered,
+                partial_success,
+            } = result
+            else {
+                return Ok(());
+            };
+            if !partial_success && asker.n_answers > answers_before {
+                n_wrong += 1;
+                if n_wrong == MAX_WRONG || offered.is_empty() {
+                    return Err(ScreenError::WrongAnswers);
+                }
+                asker
+                    .tell(Prompt::new(
+                        PromptKind::Error,
+                        "That was not accepted. Try again.",
+                    ))
+                    .await?;
+            }
+            answers_before = asker.n_answers;
+            result = if self.key.is_some() && offered.contains(&MethodKind::PublicKey) {
+                self.try_key().await?
+            } else if is_interactive && offered.contains(&MethodKind::KeyboardInteractive) {
+                let result = self.try_prompts(asker).await?;
+                is_interactive = asker.n_answers > answers_before;
+                result
+            } else if offered.contains(&MethodKind::Password) {
+                let password = asker.ask(Prompt::question("Password:", false)).await?;
+                self.connection
+                    .authenticate_password(self.account, password.expose())
+                    .await?
+            } else {
+                break;
+            };
+        }
+        Err(ScreenError::Refused)
+    }
+
+    async fn try_key(&mut self) -> Result<AuthResult, ScreenError> {
+        let key = Arc::new(self.key.take().ok_or(ScreenError::Refused)?);
+        let key = PrivateKeyWithHashAlg::new(key, None);
+        let result = self
+            .connection
+            .authenticate_publickey(self.account, key)
+            .await;
+        // sshd closes the connection if PAM refuses the account.
+        result.or(Err(ScreenError::Refused))
+    }
+
+    async fn try_prompts(&mut self, asker: &mut Asker<'_>) -> Result<AuthResult, ScreenError> {
+        let connection = &mut *self.connection;
+        let mut step = connection
+            .authenticate_keyboard_interactive_start(self.account, None)
+            .await?;
+        loop {
+            let (text, prompts) = match step {
+                Step::Success => return Ok(AuthResult::Success),
+                Step::Failure {
+                    remaining_methods,
+                    partial_success,
+                } => {
+                    return Ok(AuthResult::Failure {
+                        remaining_methods,
+                        partial_success,
+                    });
+                }
+                Step::InfoRequest {
+                    name,
+                    instructions,
+                    prompts,
+                } => (format!("{name}\n{instructions}"), prompts),
+            };
+            asker.tell(Prompt::new(PromptKind::Info, &text)).await?;
+            let mut answers = Vec::new();
+            for prompt in prompts {
+                let answer = asker
+                    .ask(Prompt::question(&prompt.prompt, prompt.echo))
+                    .await?;
+                answers.push(answer.expose().to_owned());
+            }
+            step = connection
+                .authenticate_keyboard_interactive_respond(answers)
+                .await?;
+        }
+    }
+}
+
+impl Asker<'_> {
+    async fn tell(&mut self, prompt: Prompt) -> Result<Option<Secret>, ScreenError> {
+        self.n_prompts += 1;
+        if self.n_prompts > MAX_PROMPTS {
+            return Err(ScreenError::WrongAnswers);
+        }
+        Ok(timeout(ANSWER_LIMIT, self.person.tell(prompt))
+            .await
+            .ok()
+            .flatten())
+    }
+
+    async fn ask(&mut self, prompt: Prompt) -> Result<Secret, ScreenError> {
+        let answer = self.tell(prompt).await?.ok_or(ScreenError::Unanswered)?;
+        self.n_answers += 1;
+        Ok(answer)
+    }
+}
+
+/// Others wait for this place in the queue meanwhile.
+const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+/// Enough for a menu, and a push that takes a minute.
+const PERSON_LIMIT: Duration = Duration::from_secs(180);
+/// As in OpenSSH's client.
+const MAX_WRONG: usize = 3;
+/// A key, a password and a code, with their repetitions.
+const MAX_METHODS: usize = 8;

@@ -1,0 +1,92 @@
+// Sends the form of a login over a WebSocket, so that PAM can ask further questions. Without one, the form is posted.
+
+import { create, Prompts, sendForm } from "./prompts.js";
+
+// Three heartbeats of the broker.
+const SILENCE_LIMIT = 15_000;
+// A proxy that does not know WebSockets may never answer.
+const OPENING_LIMIT = 5_000;
+
+const form = document.forms[0];
+const button = /** @type {HTMLButtonElement} */ (form.querySelector("button"));
+const password = /** @type {HTMLInputElement} */ (form.elements.namedItem("password"));
+
+form.addEventListener("submit", (event) => {
+  event.preventDefault();
+  logIn(Object.fromEntries(Array.from(form.querySelectorAll("input"), ({ name, value }) => [name, value])));
+});
+
+/** @param {Record<string, string>} fields */
+function logIn(fields) {
+  const url = new URL("login-socket", location.href);
+  url.protocol = url.protocol.replace("http", "ws");
+  const socket = new WebSocket(url);
+  const prompts = new Prompts(socket);
+  const listening = new AbortController();
+  const { signal } = listening;
+  let timer = 0;
+  /** What to do if the connection ends now. */
+  let atLoss = () => form.submit();
+
+  /** @param {() => void} next */
+  const end = (next) => {
+    listening.abort();
+    clearTimeout(timer);
+    socket.close();
+    next();
+  };
+  /** @param {number} limit */
+  const expectNews = (limit) => {
+    clearTimeout(timer);
+    timer = setTimeout(() => end(atLoss), limit);
+  };
+  const cancel = create("button", { type: "button", textContent: "Cancel" });
+  cancel.onclick = () => end(() => showForm([], prompts));
+  prompts.element.append(cancel);
+
+  socket.addEventListener("open", () => {
+    atLoss = () => showForm(["The connection to the broker was lost. Try again."], prompts);
+    sendForm(socket, fields);
+    expectNews(SILENCE_LIMIT);
+  }, { signal });
+  socket.addEventListener("close", () => end(atLoss), { signal });
+  socket.addEventListener("message", ({ data }) => {
+    expectNews(SILENCE_LIMIT);
+    const news = JSON.parse(data);
+    if (news.is === "prompt") {
+      form.hidden = true;
+      if (!prompts.element.isConnected) form.after(prompts.element);
+      prompts.show(news);
+    }
+    if (news.is === "refused") end(() => showForm([...prompts.close(), news.text], prompts));
+    if (news.is === "ticket") end(() => post({ user: fields.user, authid: news.authid }));
+  }, { signal });
+  document.querySelector("[role=alert]")?.remove();
+  button.disabled = true;
+  expectNews(OPENING_LIMIT);
+}
+
+/**
+ * @param {string[]} problems
+ * @param {Prompts} prompts
+ */
+function showForm(problems, prompts) {
+  prompts.close();
+  if (problems.length) form.before(create("p", { className: "problem", role: "alert", textContent: problems.join("\n") }));
+  form.hidden = button.disabled = false;
+  password.value = "";
+  password.focus();
+}
+
+/** Uses a form of its own, whose fields no password manager saves. @param {Record<string, string>} fields */
+function post(fields) {
+  const other = create("form", { method: "post", action: "login", hidden: true });
+  other.append(...Object.entries(fields).map(([name, value]) => create("input", { type: "hidden", name, value })));
+  document.body.append(other);
+  other.submit();
+}
+
+// The browser may have kept this page while it was waiting.
+addEventListener("pageshow", () => {
+  button.disabled = false;
+});
