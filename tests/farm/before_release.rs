@@ -20,4 +20,5 @@ mod migration;
 mod packages;
 mod repositories;
 mod rolling_update;
+mod second_factor;
 mod xpra_features;

@@ -171,7 +171,7 @@ pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> La
     up_with_settings(brokers, profiles, &[], prepare)
 }
 
-fn up_with_settings(
+pub(crate) fn up_with_settings(
     brokers: u8,
     profiles: &str,
     settings: &[Setting<'_>],

@@ -25,10 +25,11 @@ exec 9>"$1.lock"
 flock 9
 if [ "$packages" = "$(cat "$1/packages" 2>&1)" ]; then exit; fi
 rm -rf --one-file-system "$1" "$1.new"
-# In namespaces of its own, so that an interrupted run leaves no mounts behind.
+# In namespaces of its own, so that an interrupted run leaves no mounts behind. pam_krb5 is only for tests with a KDC.
 unshare --mount mmdebstrap --quiet --variant=apt --include="$packages" --skip=cleanup/apt/lists \
     --aptopt='APT::Install-Recommends "false"' --dpkgopt=force-unsafe-io \
     --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' \
+    --dpkgopt='path-exclude=/usr/share/pam-configs/krb5' \
     "$release" "$1.new"
 echo "$packages" >"$1.new/packages"
 mv "$1.new" "$1"

@@ -12,6 +12,7 @@ use tests::process::Process;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
 use crate::mesh::operate_farm;
+use crate::second_factor::ask_for_codes;
 use crate::site::{BROKER, LabSite, Setup};
 use crate::xpra_lab::{configure_gateway, start_gateway};
 use ways::{Held, Sent, Way};
@@ -127,6 +128,11 @@ fn every_way_in_passes_every_gate() {
 
     apply(PROFILE, true);
     configure_gateway(lab, BROKER, SERVICE, GATEWAY);
+    ask_for_codes(&site, BROKER);
+    let found = each_way(|way| way.log_in(lab, BROKER, RIGHT).is_some());
+    assert_eq!(found, [OUT, OUT, OUT, IN, OUT, OUT, OUT], "second factor");
+    site.script(BROKER, "sed -i '/^ *auth/d' /etc/pam.d/x2gobroker");
+
     let mut held = each_way(|way| way.log_in(lab, BROKER, RIGHT)).map(Option::unwrap);
     site.script(BROKER, "passwd -l alice");
     let locked = now();

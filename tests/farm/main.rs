@@ -74,6 +74,7 @@ mod renamed_server;
 mod replicas_restarted;
 mod repository;
 mod requests;
+mod second_factor;
 mod server_lost;
 mod shadow;
 mod shared_database;

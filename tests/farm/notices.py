@@ -22,7 +22,10 @@ def set_user(browser, name):
 def main(url, new, folder=None):
     browser = Browser(folder)
     browser.driver.get(url)
-    browser.log_in("alice")
+    # Without the script, as behind a proxy that blocks WebSockets.
+    browser.type("user", "alice")
+    browser.type("password", "pw-alice")
+    browser.driver.execute_script("document.forms[0].submit()")
     browser.wait_for("Your password has expired")
     change(browser, "pw-alice", new, "other")
     browser.wait_for("Type the same new password twice")

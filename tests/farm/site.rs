@@ -346,7 +346,7 @@ fn is_on_legacy_server(lab: &Lab, user: &str) -> bool {
 const MAX_CONNECTIONS: u32 = 3;
 /// The environment of the authservice and the agents.
 const LOG: [&str; 2] = ["RUST_LOG=info", "NO_COLOR=1"];
-const CONFIG: &str = "/etc/x2go/broker/x2gobroker.conf";
+pub(crate) const CONFIG: &str = "/etc/x2go/broker/x2gobroker.conf";
 /// The configuration file of the agents.
 pub(crate) const AGENT_CONFIG: &str = "/etc/x2go/broker/agentd.toml";
 /// The log line of a replica after a reload.

@@ -62,7 +62,7 @@ pub(crate) fn example_calls(name: &str) -> Vec<Vec<String>> {
     examples.retain(|example| !example.starts_with("# /"));
     let lines = examples.concat().replace("\\\n", " ");
     let calls = lines.lines().filter_map(|line| {
-        let command = line.split(" < ").next()?;
+        let command = line.split(" < ").next()?.split(" | ").next()?;
         // What runuser runs follows its own options.
         let command = command.rsplit(" -- ").next()?;
         let mut call = words(command);

@@ -82,6 +82,7 @@ pub(crate) async fn explain(
     let user = &options.user;
     let request = SessionsRequest {
         user: user.clone(),
+        with_load: true,
         ..SessionsRequest::default()
     };
     let sessions = replicas.sessions(request).await?;

@@ -1,7 +1,8 @@
 """What the page of a desktop does on the wire, without the cost of a browser.
 
 Arguments: the broker, the user, and the query of the desktop, or "logout". Prints each text message of the broker, "picture"
-with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login."""
+with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login. The
+field "answer" of the query answers the prompts of sshd."""
 
 import http.client
 import json
@@ -72,6 +73,8 @@ class Tab:
             print(text, flush=True)
         elif self.is_connected:
             self.ask_for(0, incremental=1)
+        if kind == "prompt" and json.loads(text)["kind"] in ("visible", "hidden") and "&answer=" in query:
+            self.send(f"{query}\n".encode())
         if kind == "end":
             raise EOFError
 

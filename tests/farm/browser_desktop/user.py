@@ -143,6 +143,28 @@ def log_in(url, user):
     see("Log out")
 
 
+def type_in(typed):
+    run("xdotool", "type", "--delay", "40", typed)
+    press("Return")
+
+
+def begin_login(url, user, password):
+    visit(url)
+    wait(lambda: js("return document.readyState == 'complete' && document.activeElement.id == 'user'"), "the form")
+    type_in(f"{user}\t{password}")
+
+
+def asked(label):
+    focused = "return document.activeElement.id == 'answer' && document.activeElement.labels[0].innerText"
+    wait(lambda: label in (js(focused) or ""), repr(label))
+
+
+def reply(label, typed):
+    asked(label)
+    js("document.activeElement.id = 'answered'")
+    type_in(typed)
+
+
 def desktop():
     """Waits for the picture of a desktop that fills the page. Returns its size."""
     size = """const canvas = document.querySelector('#screen canvas'), screen = document.querySelector('#screen');

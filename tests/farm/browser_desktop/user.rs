@@ -51,6 +51,16 @@ impl<'a> User<'a> {
         }
     }
 
+    /// Like [`Self::picture`], and once more at the width of a phone.
+    pub(crate) fn pictures(&self, name: &str) {
+        if std::env::var_os("X2GOBROKER_PICTURES").is_some() {
+            self.picture(name);
+            self.does("resize(780, 1000), zoom_to(390)");
+            self.picture(&format!("{name}-phone"));
+            self.does("press('ctrl+0'), wait(lambda: js('return innerWidth') == 780, 'the zoom')");
+        }
+    }
+
     /// Saves a picture of the page, if X2GOBROKER_PICTURES names a folder.
     pub(crate) fn picture(&self, name: &str) {
         if std::env::var_os("X2GOBROKER_PICTURES").is_some() {

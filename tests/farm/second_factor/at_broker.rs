@@ -1,0 +1,166 @@
+//! The login pages carry the conversation of PAM.
+
+use tests::lab::{CLIENT_HOST, HostName, Lab};
+
+use super::at_sshd::set_sshd;
+use super::{PUSH_SECONDS, Phone, ask_duo, ask_for_codes, from_manual, start_duo};
+use crate::browser_desktop::user::User;
+use crate::browser_desktop::{FRONT_DOOR, PROFILES, up_with_settings};
+use crate::mesh::program;
+use crate::site::{BROKER, CONFIG, LabSite, Setup};
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn pages_ask_for_codes_pushes_and_new_passwords() {
+    let site = up();
+    log_in(&site, &User::with_chromium(&site.lab));
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn operators_learn_that_usebrokerpass_sends_the_code_to_sshd() {
+    let mut site = LabSite::up(Setup {
+        profiles: "[DEFAULT]\nhost=s1\nusebrokerpass=yes\n[typed]\n[keyed]\nbroker-session-autologin=yes\n",
+        ..Setup::default()
+    });
+    let check = format!(
+        "{} check-config -C {CONFIG} 2>&1 || true",
+        program("x2gobroker")
+    );
+    let is_reported = |site: &LabSite| {
+        let said = site.script(BROKER, &check);
+        said.contains("sends the password with its code to sshd, which refuses it: typed;")
+    };
+    assert!(!is_reported(&site));
+    site.authservice(BROKER).kill().unwrap();
+    let argv = [&program("x2gobroker-authservice"), "--code-separator=+"];
+    let mut service = site.lab.start(BROKER, "root", "with-codes", &argv).unwrap();
+    service.wait_for_log(&["ready"]).unwrap();
+    assert!(is_reported(&site));
+}
+
+pub(crate) fn up() -> LabSite {
+    let settings = [
+        ("global", "allow-password-change", "yes"),
+        ("operators", "group", "x2gobroker-operators"),
+        ("operators", "bind", "0.0.0.0"),
+    ];
+    up_with_settings(2, PROFILES, &settings, |_| {})
+}
+
+pub(crate) fn log_in(site: &LabSite, user: &User<'_>) {
+    user.does("resize(1000, 700)");
+    with_push(site, user);
+    for broker in site.lab.brokers() {
+        ask_for_codes(site, broker);
+    }
+    let phone = Phone::default();
+    with_expired_password(site, user, &phone);
+    let operator = "begin_login('https://broker1:7469/', 'alice', 'pw-alice')";
+    user.does(&format!(
+        "{operator}, reply('Verification code', '{}'), see('Find')",
+        phone.code(site)
+    ));
+    with_code(site, user, &phone);
+}
+
+fn with_push(site: &LabSite, user: &User<'_>) {
+    let _duo = start_duo(&site.lab, BROKER, PUSH_SECONDS);
+    ask_duo(site, BROKER);
+    let without_answer =
+        "curl -s -d 'task=listsessions&user=alice&password=pw-alice' broker1:8080/plain/";
+    assert!(
+        !site
+            .script(CLIENT_HOST, without_answer)
+            .contains("Access granted")
+    );
+    user.does(&format!(
+        "begin_login('{FIRST}', 'bob', 'wrong'), see('User or password is wrong')"
+    ));
+    user.does("type_in('pw-bob'), asked('1. Duo Push to'), click('Cancel')");
+    site.wait_until_logged(BROKER, &["user=bob", "a prompt got no answer"]);
+    user.does("type_in('pw-bob'), reply('Passcode or option', '000000'), see('Incorrect passcode'), asked('Passcode')");
+    user.pictures("duo-menu");
+    user.does("reply('Passcode or option', '1'), see('Pushed a login request')");
+    user.pictures("duo-push");
+    user.does("see('Log out'), click('Log out'), see('Password')");
+}
+
+fn with_expired_password(site: &LabSite, user: &User<'_>, phone: &Phone) {
+    site.script(BROKER, "chage --lastday 0 carol");
+    let code = phone.code(site);
+    user.does(&format!(
+        "begin_login('{FIRST}', 'carol', 'pw-carol'), reply('Verification code', '{code}')"
+    ));
+    user.does("see('required to change your password'), reply('New password', 'abc'), reply('Retype', 'abc')");
+    user.does("see('longer password'), asked('New password')");
+    user.pictures("new-password");
+    assert_eq!(
+        user.does("js('return document.activeElement.getAttribute(`autocomplete`)')"),
+        "new-password"
+    );
+    user.does(
+        "reply('New password', 'An0ther-one'), reply('Retype', 'An0ther-one'), see('Log out')",
+    );
+    let from_inside = format!(
+        "curl -s -d 'task=listsessions&user=carol&password=An0ther-one' {}:8080/plain/",
+        Lab::address(BROKER)
+    );
+    assert!(site.script(BROKER, &from_inside).contains("Access granted"));
+    assert!(
+        !site
+            .script(CLIENT_HOST, &from_inside)
+            .contains("Access granted")
+    );
+}
+
+/// sshd asks all others for a code, too.
+fn with_code(site: &LabSite, user: &User<'_>, phone: &Phone) {
+    let addresses = site.lab.brokers().into_iter().map(Lab::address);
+    let addresses = Vec::from_iter(addresses.map(|address| address.to_string())).join(",");
+    let settings = from_manual("Match Address").replace("10.20.0.11,10.20.0.12", &addresses);
+    set_sshd(site, &settings, "auth required pam_google_authenticator.so");
+
+    let code = phone.code(site);
+    let begin =
+        format!("begin_login('{FRONT_DOOR}', 'alice', 'pw-alice'), asked('Verification code')");
+    user.does(&begin);
+    user.pictures("code");
+    assert_eq!(
+        user.does("js('return document.activeElement.getAttribute(`autocomplete`)')"),
+        "one-time-code"
+    );
+    user.does(&format!(
+        "reply('Verification code', '{code}'), see('Log out'), click('Log out'), see('Password')"
+    ));
+    for refused in [&code, "000000", ""] {
+        user.does(&format!(
+            "{begin}, reply('Verification code', '{refused}'), see('one of your answers is wrong')"
+        ));
+        assert_eq!(user.does(IS_LOGGED_IN), "False");
+    }
+    user.pictures("wrong-code");
+
+    let n_checks = |broker| site.logged(broker, &["PAM request finished"]).len();
+    let before = n_checks(BROKER);
+    user.does(&format!(
+        "{begin}, reply('Verification code', '{}'), see('Log out')",
+        phone.code(site)
+    ));
+    assert_eq!(user.does(IS_LOGGED_IN), "True");
+    let (used, other) = if n_checks(BROKER) > before {
+        (BROKER, SECOND)
+    } else {
+        (SECOND, BROKER)
+    };
+    site.script(
+        used,
+        "pkill -KILL -x x2gobroker-daem; pkill -KILL -x x2gobroker-auth",
+    );
+    user.does("click('Office'), desktop()");
+    site.wait_until_logged(other, &["a browser shows a desktop"]);
+}
+
+const FIRST: &str = "https://broker1:8443/";
+const SECOND: HostName = HostName::broker(2);
+const IS_LOGGED_IN: &str = "'Log out' in js('return fetch(`./`).then((it) => it.text())')";
