@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::screen::{
-    ByKeyType, CIPHERS, KEY_EXCHANGES, LoginKeyType, PROGRAM, Report, SILENCE_LIMIT, ScreenRequest,
+    ByKeyType, CIPHERS, KEY_EXCHANGES, PROGRAM, Report, SILENCE_LIMIT, ScreenRequest,
 };
 use proto::{PublicKey, Username};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -31,7 +31,7 @@ use methods::Methods;
 /// The keys for one login. They exist only in the memory of this replica. The server is not chosen yet, so there is
 /// one of each type.
 pub(crate) struct LoginKeys {
-    private: ByKeyType<PrivateKey>,
+    pub(crate) private: ByKeyType<PrivateKey>,
     pub(crate) public: ByKeyType<PublicKey>,
 }
 
@@ -39,7 +39,6 @@ pub(crate) struct LoginKeys {
 pub(crate) struct Sshd {
     pub(crate) routes: Routes,
     pub(crate) host_key: PublicKey,
-    pub(crate) login_key: Option<LoginKeyType>,
 }
 
 /// A connection that sshd has accepted.
@@ -83,7 +82,7 @@ impl Login {
     pub(crate) async fn new(
         sshd: &Sshd,
         account: &Username,
-        keys: Option<LoginKeys>,
+        key: Option<PrivateKey>,
         person: Option<&Person>,
     ) -> Result<Self, ScreenError> {
         let connecting = async {
@@ -95,9 +94,6 @@ impl Login {
         let mut connection = timeout_at(until, connecting)
             .await
             .map_err(russh::Error::from)??;
-        let key = keys
-            .zip(sshd.login_key)
-            .map(|(keys, kind)| keys.private.take(kind));
         let mut methods = Methods {
             connection: &mut connection,
             account: account.as_str(),

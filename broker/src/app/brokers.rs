@@ -147,7 +147,7 @@ impl BrokerSet {
         );
         self.checks.add(
             format!("browsers {name}"),
-            Schedule::CHEAP,
+            Schedule::URGENT,
             of_profiles(|_file, settings, view| browsers::missing(settings, view)),
         );
         self.checks.add(

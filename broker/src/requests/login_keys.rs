@@ -92,10 +92,10 @@ pub(super) async fn give_key(
         let sshd = view
             .node(node)
             .and_then(|server| server.browser_sshd.as_ref().ok());
-        let key = keys.take(sshd.and_then(|sshd| sshd.login_key).unwrap_or_default());
-        let grant = Plan::grant_for_browser(profile, &backend.autologin, key);
+        let kind = sshd.and_then(|sshd| sshd.login_key).unwrap_or_default();
+        let grant = Plan::grant_for_browser(profile, &backend.autologin, keys.take(kind));
         let installed = install_key(services, &view, agent, user, grant, proof).await;
-        return installed.map_or(GivenKey::Nothing, |()| GivenKey::OfClient);
+        return installed.map_or(GivenKey::Nothing, |()| GivenKey::OfBrowser(kind));
     }
     let Some(plan) = plan_of(profile, backend) else {
         return GivenKey::Nothing;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::screen::ByKeyType;
+use proto::screen::{ByKeyType, LoginKeyType};
 use proto::v1::LoginProof;
 use proto::{BrokerUser, NodeId, PublicKey, Secret, SessionRecord, Username};
 use tracing::{info, warn};
@@ -54,8 +54,8 @@ pub struct Desktop {
     /// None for a new session.
     pub resume: Option<SessionRecord>,
     pub options: BrowserOptions,
-    /// Whether the server has installed the broker's key.
-    pub has_key: bool,
+    /// The broker's key that the server has installed.
+    pub key: Option<LoginKeyType>,
     pub proof: Option<LoginProof>,
 }
 
@@ -250,7 +250,10 @@ impl PageGate {
             server: selected.server,
             resume: selected.resume.into_iter().next(),
             options: *options,
-            has_key: selected.key == GivenKey::OfClient,
+            key: match selected.key {
+                GivenKey::OfBrowser(kind) => Some(kind),
+                _ => None,
+            },
             proof: reply.proof,
         })
     }

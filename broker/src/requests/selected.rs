@@ -58,6 +58,8 @@ pub enum GivenKey {
     Nothing,
     /// The client's own key was installed.
     OfClient,
+    /// The broker's key of this type was installed, for a browser.
+    OfBrowser(proto::screen::LoginKeyType),
     /// The private key of a pair generated for this login.
     Private(Secret),
 }

@@ -228,7 +228,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         let desktop = &choice.desktop;
         let Desktop { account, node, .. } = desktop;
         let sshd = sshd_of(&self.page.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
-        let key = desktop.has_key.then_some(key);
+        let key = desktop.key.map(|kind| key.private.take(kind));
         let login = if desktop.options.login == BrowserLogin::Key {
             let login = Box::pin(Login::new(&sshd, account, key, None));
             self.browser.wait_for(&logging_in(desktop), login).await
@@ -338,7 +338,7 @@ async fn take_over(page: &UserPage, desktop: &Desktop) {
 }
 
 fn lacks_key(desktop: &Desktop) -> bool {
-    !desktop.has_key && desktop.options.login != BrowserLogin::Password
+    desktop.key.is_none() && desktop.options.login != BrowserLogin::Password
 }
 
 fn logging_in(desktop: &Desktop) -> String {
@@ -374,7 +374,6 @@ fn sshd_of(view: &FarmView, desktop: &Desktop) -> Option<Sshd> {
     Some(Sshd {
         routes: Routes::by_agent(agent, &sshd.ports, desktop.server.clone()),
         host_key: sshd.host_key.clone(),
-        login_key: sshd.login_key,
     })
 }
 
