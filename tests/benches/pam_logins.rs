@@ -108,7 +108,7 @@ fn compare_with_pam(
     }
     let what = "CPU time of a login, compared with PAM alone";
     // A margin above the figure in docs/performance.md.
-    targets.at_most_times(what, of_login, of_pam, 1.6);
+    targets.at_most_times(what, of_login, of_pam, 1.45);
     Ok(())
 }
 
