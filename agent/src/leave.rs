@@ -26,7 +26,8 @@ pub(crate) async fn leave(
     patience: Option<Duration>,
     clock: &Clock,
 ) -> Result<String> {
-    let (node, identity) = (&config.node, &config.file.identity);
+    let node = &config.node;
+    let identity = &config.file.identity;
     let was_member = files::exists(&identity.join(LEAF_CERTIFICATE))?;
     if was_member {
         // Nobody should be sent away, and wait for hours, for a step that can't succeed.
@@ -110,7 +111,9 @@ fn reason_to_wait(state: Option<&NodeState>) -> Result<Option<String>> {
         // The agent may not know the sessions, and report none.
         Readiness::NotReady { .. } | Readiness::Leaving => Ok(Some(readiness.to_string())),
         Readiness::Draining(_) => {
-            let (running, suspended, starting) = (counts.active, counts.suspended, counts.reserved);
+            let running = counts.active;
+            let suspended = counts.suspended;
+            let starting = counts.reserved;
             let text = format!("{running} running, {suspended} suspended, {starting} starting");
             Ok((running + suspended + starting > 0).then_some(text))
         }

@@ -309,7 +309,8 @@ fn server_finds_the_farm_after_its_only_seed_was_replaced() {
 #[test]
 fn server_leaves_and_takes_its_name_again_only_with_a_token_that_allows_it() {
     let joined = JoinedFarm::with_certificates(&[]);
-    let (ca, farm) = (&joined.ca, &joined.farm);
+    let ca = &joined.ca;
+    let farm = &joined.farm;
     let plain = ca.token(&["--any-node", "--uses", "9"]);
     let image = ca.token(&["--any-node", "--uses", "9", "--reuse-names"]);
     symlink(

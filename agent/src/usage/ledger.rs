@@ -246,7 +246,8 @@ mod tests {
                     ("ann", Some("farm"))
                 );
                 let mark = if record.is_estimate { "~" } else { "" };
-                let (event, time) = (record.event, record.time - EPOCH);
+                let event = record.event;
+                let time = record.time - EPOCH;
                 lines.push(format!(
                     "{event:?} {mark}{time} ran {}",
                     record.running_seconds

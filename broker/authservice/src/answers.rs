@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn person_gets_all_prompts_that_are_not_for_the_typed_text() {
-        let (password, code) = ("Password: ", "Verification code: ");
+        let password = "Password: ";
+        let code = "Verification code: ";
         type Prompts<'a> = &'a [(&'a str, Option<&'a str>)];
         let table: [(&str, Prompts<'_>); 5] = [
             (

@@ -41,7 +41,8 @@ impl RunningChecks {
         user: &BrokerUser,
         check: impl Future<Output = Result<T, WhyDenied>> + Send + 'static,
     ) -> Result<T, WhyDenied> {
-        let (failure_limits, client) = (attempt.config.failures, attempt.client);
+        let failure_limits = attempt.config.failures;
+        let client = attempt.client;
         let person = attempt.credentials.person.clone();
         let Some(place) = self.guard.check_limits.enqueue(client) else {
             return Err(report.denied(CheckedBy::Password, WhyDenied::Unavailable));

@@ -57,7 +57,8 @@ impl<H: Handler> Methods<'_, H> {
     /// Tries the methods that sshd offers, in the order of OpenSSH's client.
     async fn try_all(&mut self, asker: &mut Asker<'_>) -> Result<(), ScreenError> {
         let mut result = self.connection.authenticate_none(self.account).await?;
-        let (mut answers_before, mut n_wrong) = (0, 0);
+        let mut answers_before = 0;
+        let mut n_wrong = 0;
         // Without PAM, sshd may offer this method, but asks nothing.
         let mut is_interactive = true;
         for _ in 0..MAX_METHODS {

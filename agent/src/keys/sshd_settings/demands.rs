@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn keys_are_reported_where_they_skip_a_factor_or_are_not_enough() {
-        let (both, code) = ("publickey,keyboard-interactive", "pam_duo");
+        let both = "publickey,keyboard-interactive";
+        let code = "pam_duo";
         let for_brokers = "Match Address 10.0.0.1\n  AuthenticationMethods publickey";
         let for_git = "Match User git\n  AuthenticationMethods publickey";
         for (methods, written, of_sshd, of_brokers, expected) in [
