@@ -76,36 +76,23 @@ fn browsers_get_only_what_x2go_client_would_get() {
     wait_until_nothing_is_left(&site);
     assert_eq!(only_session(&site, "S"), session);
 
-    let n_changes = || {
-        site.agent(SERVER)
-            .log_lines(&["support for browsers has changed"])
-            .len()
-    };
-    let before = n_changes();
     site.script(
         SERVER,
         "sed -i '1i AuthorizedKeysFile .ssh/authorized_keys' /etc/ssh/sshd_config",
     );
-    wait_until(|| {
-        let answer = open_socket(&site, "bob", "profile=open", OWN_SITE);
-        Progress::when(answer.contains("No server can show this desktop"), || {
-            answer
-        })
-    });
+    let unserved = "browsers get no desktops on s1";
+    site.wait_until_logged(BROKER, &[unserved, "no temporary keys"]);
+    let answer = open_socket(&site, "bob", "profile=open", OWN_SITE);
+    assert!(
+        answer.contains("No server can show this desktop"),
+        "{answer}"
+    );
     site.script(SERVER, "sed -i 1d /etc/ssh/sshd_config");
-    wait_until(|| Progress::when(n_changes() == before + 2, String::new));
+    // The log has only the start and the end of a problem, not a change of its text.
+    site.wait_until_logged(BROKER, &["solved", unserved, "no temporary keys"]);
 
     site.script(SERVER, "rm /usr/bin/Xtigervnc; rm -f /usr/bin/Xvnc");
-    wait_until(|| {
-        let problems = site.logged(
-            BROKER,
-            &["browsers get no desktops", "s1", "x2gobroker-browser"],
-        );
-        Progress::when(
-            !problems.is_empty() && n_changes() == before + 3,
-            String::new,
-        )
-    });
+    site.wait_until_logged(BROKER, &[unserved, "x2gobroker-browser"]);
     let answer = open_socket(&site, "bob", "profile=open", OWN_SITE);
     assert!(
         answer.contains("No server can show this desktop"),
