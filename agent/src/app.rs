@@ -135,9 +135,12 @@ impl App {
             Some(keys.clone()),
             Handle::current(),
         );
-        let unchecked = Err("the agent has only just started".to_owned());
-        let (found_sshd, browser_sshd) = tokio::sync::watch::channel(unchecked);
-        let checks = check::of_agent(&server, steps.clone(), found_sshd);
+        let (found, browser_sshd) = tokio::sync::watch::channel(check::browsers::access(&steps));
+        rest.add(
+            "support for browsers",
+            check::browsers::publish(steps.clone(), found, mesh.round, rest.stop_token()),
+        );
+        let checks = check::of_agent(&server);
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());
         rest.add("checks", checking);
         rest.add(

@@ -1,6 +1,6 @@
 //! What this server lacks. The running agent checks it again and again, and `x2gobroker-agentd --check` once.
 
-mod browsers;
+pub(crate) mod browsers;
 mod selinux;
 mod x2goserver;
 
@@ -12,7 +12,6 @@ use gossip::{SeedCheck, all_seeds};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 use pki::{LEAF_KEY, Role, certificate_problem, seen_brokers};
-use proto::screen::BrowserAccess;
 use proto::{Code, Problem, StepResult, remedies};
 use runtime::distribution::selinux_enforces;
 use runtime::{
@@ -83,17 +82,9 @@ const CHECKS: [(&str, Check); 8] = [
     ("disk", disk),
 ];
 
-/// Returns the checks of the running agent, with its rights and its network. They also update `browser_sshd`.
-pub(crate) fn of_agent(
-    server: &Server,
-    steps: Steps,
-    browser_sshd: watch::Sender<BrowserAccess>,
-) -> Checks {
+/// Returns the checks of the running agent, with its rights and its network.
+pub(crate) fn of_agent(server: &Server) -> Checks {
     let mut checks = Checks::default();
-    checks.add("browsers", Schedule::INSTANT, move || {
-        browsers::publish(&steps, &browser_sshd);
-        Vec::new()
-    });
     for (name, check) in CHECKS.into_iter().chain([("sshd", sshd as Check)]) {
         let server = server.clone();
         checks.add(name, Schedule::NORMAL, move || check(&server));

@@ -25,7 +25,7 @@ use proto::screen::BrowserAccess;
 use proto::{Code, NodeId, Step, StepResult, Username};
 use runtime::{NameService, locked};
 use shim::folder_state::FolderState;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::Config;
@@ -57,8 +57,8 @@ struct Shared {
     stopped: Mutex<StoppedUsers>,
     /// The permit to run the setuid program as a user. A run that is still there afterwards hangs.
     probing: Semaphore,
-    /// Notified at each admission.
-    login: Notify,
+    /// Changes at each admission.
+    logins: tokio::sync::watch::Sender<()>,
 }
 
 impl Steps {
@@ -74,12 +74,17 @@ impl Steps {
             reports: Mutex::default(),
             stopped: Mutex::default(),
             probing: Semaphore::new(1),
-            login: Notify::new(),
+            logins: tokio::sync::watch::Sender::new(()),
         }))
     }
 
     pub(crate) fn are_needed(&self) -> bool {
         self.0.are_needed
+    }
+
+    /// Returns a value that changes at each admission.
+    pub(crate) fn logins(&self) -> tokio::sync::watch::Receiver<()> {
+        self.0.logins.subscribe()
     }
 
     /// Notes what the profiles of a replica need here.
@@ -92,7 +97,7 @@ impl Steps {
         if !self.0.are_needed {
             return None;
         }
-        self.0.login.notify_one();
+        self.0.logins.send_replace(());
         let deadline = Instant::now() + ADMISSION_LIMIT;
         let (of_user, of_target) = tokio::join!(
             timeout_at(deadline, self.quickly_of_user(user)),

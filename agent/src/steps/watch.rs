@@ -58,17 +58,14 @@ impl Watch {
     }
 
     async fn folders(&self) {
+        let mut logins = self.steps.logins();
         loop {
             let found = self.steps.of_folders().await;
             locked(&self.found).1 = found;
             self.publish();
             // After a login, so that the next user does not meet the same fault.
             sleep(MIN_FOLDERS_PAUSE).await;
-            let _or_due = timeout(
-                FOLDERS_PAUSE - MIN_FOLDERS_PAUSE,
-                self.steps.0.login.notified(),
-            )
-            .await;
+            let _or_due = timeout(FOLDERS_PAUSE - MIN_FOLDERS_PAUSE, logins.changed()).await;
         }
     }
 

@@ -146,9 +146,14 @@ impl BrokerSet {
             of_profiles(profile_hosts::unknown),
         );
         self.checks.add(
-            format!("browsers {name}"),
+            format!("noVNC {name}"),
             Schedule::URGENT,
-            of_profiles(|_file, settings, view| browsers::missing(settings, view)),
+            of_profiles(|_file, settings, _view| browsers::missing_viewer(settings)),
+        );
+        self.checks.add(
+            format!("browsers {name}"),
+            Schedule::EACH_ROUND,
+            of_profiles(|_file, settings, view| browsers::of_servers(settings, view)),
         );
         self.checks.add(
             format!("labels of profiles {name}"),

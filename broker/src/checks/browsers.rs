@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use proto::{Code, Problem};
 
@@ -11,20 +12,28 @@ use crate::farm::view::{FarmView, NodeView};
 use crate::live_config::Settings;
 
 /// Returns nothing unless `browser-desktops` is on.
-pub(crate) fn missing(settings: &Settings, view: &FarmView) -> Vec<Problem> {
-    let Some(novnc) = &settings.frontends.novnc else {
-        return Vec::new();
+pub(crate) fn missing_viewer(settings: &Settings) -> Vec<Problem> {
+    Vec::from_iter(settings.frontends.novnc.as_deref().and_then(viewer))
+}
+
+/// Returns nothing unless `browser-desktops` is on.
+pub(crate) fn of_servers(settings: &Settings, view: &FarmView) -> Vec<Problem> {
+    let is_complete = |server: &Arc<NodeView>| {
+        let sshd = server.browser_sshd.as_ref();
+        server.installs_keys && sshd.is_ok_and(|sshd| sshd.login_key.is_some())
     };
+    // This spares most farms a look at each server of each profile.
+    if settings.frontends.novnc.is_none() || view.nodes().all(is_complete) {
+        return Vec::new();
+    }
     let profiles = settings.profiles().into_iter().flat_map(|all| all.iter());
     let servers = profiles
         .filter(|profile| profile.browser.is_some())
         .flat_map(|profile| profile.hosts.iter().map(move |host| (profile, host)))
         .filter_map(|(profile, host)| Some((profile, view.node(view.hosts().resolve(host)?)?)))
-        .filter(|(profile, server)| {
-            server.reachability.is_streaming() && !server.serves_browsers(profile)
-        });
-    let unserved = unserved(servers.map(|(_, server)| server.as_ref()));
-    viewer(novnc).into_iter().chain(unserved).collect()
+        .filter(|(_, server)| server.reachability.is_streaming());
+    let closed = servers.filter(|(profile, server)| !server.serves_browsers(profile));
+    Vec::from_iter(unserved(closed.map(|(_, server)| server.as_ref())))
 }
 
 /// Checks that noVNC takes an open socket, as it does from 1.3 on. Distributions don't install a file with its version.

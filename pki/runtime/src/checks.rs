@@ -54,6 +54,13 @@ impl Schedule {
         problem_pause: FIRST_PAUSE,
     };
 
+    /// Like [`Self::INSTANT`], for a problem that an operator may look for as soon as a user has met it.
+    pub const EACH_ROUND: Self = Self {
+        report_after: 0,
+        usual_pause: 1,
+        problem_pause: 1,
+    };
+
     /// For a check of something that keeps users from logging in. It runs often, and reports what two runs in a
     /// row find.
     pub const URGENT: Self = Self {
@@ -157,7 +164,7 @@ impl Check {
         }
         board.report(&self.name, lasting);
         self.pause = if has_new {
-            FIRST_PAUSE
+            FIRST_PAUSE.min(self.schedule.problem_pause)
         } else if self.found.is_empty() {
             self.schedule.usual_pause
         } else {
