@@ -168,10 +168,11 @@ async fn exchange(child: &mut Child, input: &[u8], max: MaxBytes) -> Result<Outp
     };
     let read_errors = async move {
         let mut errors = Vec::new();
-        let mut bounded = (&mut stderr).take(max.errors);
-        bounded.read_to_end(&mut errors).await?;
-        // Discard the rest, so that the program does not block on a full pipe.
-        tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await?;
+        // Keeps the end, since the reason of a failure follows the warnings.
+        let kept = usize::try_from(max.errors).unwrap_or(usize::MAX);
+        while stderr.read_buf(&mut errors).await? > 0 {
+            errors.drain(..errors.len().saturating_sub(kept));
+        }
         Ok::<_, io::Error>(errors)
     };
     let (written, stdout, stderr) = tokio::join!(write, read_output, read_errors);
@@ -205,6 +206,13 @@ mod tests {
     use std::time::Duration;
 
     use super::{Output, ProgramError, isolated, run, run_isolated};
+
+    #[tokio::test]
+    async fn long_errors_keep_their_end() {
+        let output = shell("seq 5000 >&2; echo the reason >&2").await.unwrap();
+        assert!(output.stderr.ends_with("5000\nthe reason"));
+        assert!(output.stderr.len() <= 1024);
+    }
 
     #[tokio::test]
     async fn program_fails_with_its_errors() {
