@@ -18,7 +18,6 @@ use runtime::{
     Board, Checks, Clock, OwnerGroups, Schedule, become_owner, chain_text, hidden_units,
 };
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -1,20 +1,26 @@
 //! `x2gobroker-screen`: shows an X2Go session to a browser. A broker starts it through sshd, as the user.
 //!
 //! It takes the part of X2Go Client on the server itself, in two processes. The `owner` of a desktop starts or
-//! resumes the session, and runs nxproxy on the display of a private VNC server. A `connection` carries VNC between
-//! that server and one browser, see [`proto::screen`]. The owner outlives its connections by some seconds, so that a
+//! resumes the session, and runs nxproxy on the display of a private VNC server. A `connection` carries VNC, sound and
+//! files for one browser, see [`proto::screen`]. The owner outlives its connections by some seconds, so that a
 //! reload starts and resumes nothing.
 
 mod clipboard;
 mod commands;
 mod connection;
+mod files;
+mod frames;
 mod hook;
 mod input;
 mod keymap;
 mod link;
+mod opus;
 mod owner;
+mod recorder;
+mod relay;
 mod rendezvous;
 mod session;
+mod sound;
 mod vnc_server;
 mod window;
 
@@ -24,6 +30,7 @@ use clap::Parser;
 use proto::SessionId;
 
 pub(crate) use commands::missing_program;
+pub(crate) use sound::SoundSystem;
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.

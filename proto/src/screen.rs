@@ -1,7 +1,8 @@
 //! The protocol between a replica and `x2gobroker-screen`, which sshd runs for the user of a browser.
 //!
 //! The broker sends a [`ScreenRequest`] after its length in two bytes. The program writes a [`Report`] per line. After
-//! [`Report::Shows`], both sides continue with VNC (RFC 6143).
+//! [`Report::Shows`], both sides continue with VNC (RFC 6143). After [`Report::Frames`], they continue with frames, which
+//! also carry sound and files. Only the page and the program read them.
 //!
 //! The program exits with 0 when the session is suspended or has ended, or after [`Report::Replaced`]. Otherwise, its
 //! standard error has the reason. If its input ends, the session keeps running for [`LINGER`]. SIGTERM suspends the
@@ -61,6 +62,8 @@ pub struct BrowserSshd {
     pub login_key: Option<LoginKeyType>,
     /// Empty if they are unknown.
     pub ports: Vec<u16>,
+    /// Whether the server lacks the programs that bring sound to browsers.
+    pub lacks_sound: bool,
 }
 
 /// The type of the key with which a broker logs in for a browser.
@@ -106,6 +109,7 @@ impl BrowserSshd {
             host_key,
             login_key,
             ports: ports.take(MAX_PORTS).collect(),
+            lacks_sound: event.lacks_sound,
         })
     }
 
@@ -116,6 +120,7 @@ impl BrowserSshd {
                 let mut event = v1::WatchEvent {
                     sshd_needs_ecdsa: sshd.login_key == Some(LoginKeyType::Ecdsa),
                     sshd_ports: sshd.ports.iter().copied().map(u32::from).collect(),
+                    lacks_sound: sshd.lacks_sound,
                     ..v1::WatchEvent::default()
                 };
                 sshd.host_key.as_str().clone_into(match sshd.login_key {
@@ -137,6 +142,7 @@ impl BrowserSshd {
             host_key,
             login_key: Some(LoginKeyType::default()),
             ports: Vec::new(),
+            lacks_sound: false,
         }
     }
 }
@@ -153,6 +159,26 @@ pub struct ScreenRequest {
     /// The user's sessions on this server that the selection has counted. None if the broker understands only
     /// [`Report::Shows`].
     pub known: Option<Vec<SessionId>>,
+    /// None if the page or the broker understands only plain VNC.
+    pub tab: Option<Tab>,
+    pub has_sound: bool,
+    pub files: Files,
+}
+
+/// A page that understands frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tab {
+    /// Random, and the same for all connections of the page.
+    pub id: u64,
+    /// Nobody has asked for this connection, so it must not take the desktop from another client.
+    pub reconnects: bool,
+}
+
+/// The directions in which files may pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Files {
+    pub allows_upload: bool,
+    pub allows_download: bool,
 }
 
 /// A line of the program.
@@ -166,6 +192,10 @@ pub enum Report {
     Hangs,
     /// VNC begins.
     Shows(SessionId),
+    /// Frames begin. Only for a request with a [`Tab`].
+    Frames(SessionId),
+    /// Another client has the desktop, so a [`Tab`] that reconnects does not get it.
+    Taken,
     /// A newer connection has the desktop. On standard error, since it follows VNC.
     Replaced,
 }
@@ -214,6 +244,12 @@ impl ScreenRequest {
             known: self.known.map(|ids| v1::KnownSessions {
                 ids: ids.iter().map(ToString::to_string).collect(),
             }),
+            tab: self
+                .tab
+                .map(|Tab { id, reconnects }| v1::Tab { id, reconnects }),
+            has_sound: self.has_sound,
+            allows_upload: self.files.allows_upload,
+            allows_download: self.files.allows_download,
         };
         let length = u16::try_from(wire.encoded_len()).ok()?;
         Some([&length.to_be_bytes(), wire.encode_to_vec().as_slice()].concat())
@@ -239,6 +275,14 @@ impl ScreenRequest {
                 .map(|known| known.ids.iter().map(|id| SessionId::parse(id)).collect())
                 .transpose()
                 .or(Err(wrong("known")))?,
+            tab: wire
+                .tab
+                .map(|v1::Tab { id, reconnects }| Tab { id, reconnects }),
+            has_sound: wire.has_sound,
+            files: Files {
+                allows_upload: wire.allows_upload,
+                allows_download: wire.allows_download,
+            },
         })
     }
 }
@@ -254,6 +298,8 @@ impl Report {
             "found" => Some(Self::Found(rest.split(' ').map(id).collect::<Option<_>>()?)),
             "hangs" => Some(Self::Hangs),
             "shows" => Some(Self::Shows(id(rest)?)),
+            "frames" => Some(Self::Frames(id(rest)?)),
+            "taken" => Some(Self::Taken),
             "replaced" => Some(Self::Replaced),
             _ => None,
         }
@@ -271,6 +317,8 @@ impl fmt::Display for Report {
             }
             Self::Hangs => f.write_str("hangs"),
             Self::Shows(id) => write!(f, "shows {id}"),
+            Self::Frames(id) => write!(f, "frames {id}"),
+            Self::Taken => f.write_str("taken"),
             Self::Replaced => f.write_str("replaced"),
         }
     }
@@ -345,6 +393,23 @@ impl Clipboard {
     }
 }
 
+impl Files {
+    /// Parses a value of `broker-browser-files`.
+    pub fn parse(mode: &str) -> Option<Self> {
+        let (allows_upload, allows_download) = match mode {
+            "both" => (true, true),
+            "upload" => (true, false),
+            "download" => (false, true),
+            "none" => (false, false),
+            _ => return None,
+        };
+        Some(Self {
+            allows_upload,
+            allows_download,
+        })
+    }
+}
+
 const REPORT_PREFIX: &str = "x2gobroker-screen ";
 const MIN_SIDE: u32 = 200;
 /// More than a monitor with 8K.
@@ -357,7 +422,7 @@ const MAX_PORTS: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use super::{Clipboard, Keyboard, Report, ScreenRequest, ScreenSession, Size};
+    use super::{Clipboard, Files, Keyboard, Report, ScreenRequest, ScreenSession, Size, Tab};
     use crate::SessionId;
 
     #[test]
@@ -366,8 +431,14 @@ mod tests {
         let shows = Report::Shows(id.clone());
         // Brokers of version 0.2.0 look for this text.
         assert_eq!(shows.to_string(), format!("x2gobroker-screen shows {id}"));
-        let found = Report::Found(vec![id.clone(), id]);
-        for report in [shows, found, Report::InUse, Report::Hangs, Report::Replaced] {
+        let found = Report::Found(vec![id.clone(), id.clone()]);
+        let simple = [
+            Report::InUse,
+            Report::Hangs,
+            Report::Replaced,
+            Report::Taken,
+        ];
+        for report in simple.into_iter().chain([shows, found, Report::Frames(id)]) {
             assert_eq!(Report::parse(&format!("Welcome!{report}")), Some(report));
         }
         for other in [
@@ -394,6 +465,12 @@ mod tests {
                 keyboard: Keyboard::parse("ch(fr)").unwrap(),
                 clipboard: Clipboard::parse(mode).unwrap(),
                 client: "fd77::20".parse().unwrap(),
+                tab: known.as_ref().map(|known| Tab {
+                    id: 7,
+                    reconnects: known.is_empty(),
+                }),
+                has_sound: known.is_none(),
+                files: Files::parse(mode).or(Files::parse("upload")).unwrap(),
                 known,
             };
             let frame = request.clone().into_frame().unwrap();

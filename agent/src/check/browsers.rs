@@ -2,21 +2,24 @@
 
 use std::time::Duration;
 
-use proto::screen::BrowserAccess;
+use proto::screen::{BrowserAccess, BrowserSshd};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use crate::host;
-use crate::screen::missing_program;
+use crate::screen::{SoundSystem, missing_program};
 use crate::steps::Steps;
 
 /// Returns how brokers log in for browsers, or the first thing that prevents it. Blocks briefly.
 pub(crate) fn access(steps: &Steps) -> BrowserAccess {
     match missing_program() {
         Some(path) => Err(format!("{path} is missing; install x2gobroker-browser")),
-        None => steps.sshd_for_browsers(),
+        None => Ok(BrowserSshd {
+            lacks_sound: SoundSystem::installed().is_none(),
+            ..steps.sshd_for_browsers()?
+        }),
     }
 }
 

@@ -1,27 +1,22 @@
-//! The process for one browser: attaches to the owner of the desktop, and carries VNC.
+//! The process for one browser: attaches to the owner of the desktop, and runs the relay.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::thread;
+use std::os::fd::OwnedFd;
 
 use anyhow::{Context as _, Result, bail};
 use proto::SessionId;
 use proto::screen::{PROGRAM, Report, SILENCE_LIMIT, ScreenRequest, ScreenSession};
 use tokio::net::UnixStream;
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::clipboard::Clipboard;
 use super::commands::command;
-use super::input::{self, Action};
-use super::keymap::Keymap;
 use super::link::{Link, Order, Place, Status};
+use super::relay::Relay;
 use super::rendezvous::Rendezvous;
-use super::session::{connect_x, own_sessions};
-use super::window::size_of;
+use super::session::own_sessions;
 
 /// Returns when the session is suspended or has ended, or the browser is gone.
 pub(super) async fn run(stop: CancellationToken) -> Result<()> {
@@ -46,8 +41,11 @@ async fn show(owner: &mut Option<Link>) -> Result<()> {
         }
         let owner = owner.insert(find_owner(&rendezvous, &request, lock).await?);
         owner.send(&Order::Show(bytes.clone())).await;
-        if let Some(place) = wait_until_ready(owner).await? {
-            return serve(owner, place, request).await;
+        match wait_for_answer(owner).await? {
+            Some(Status::Ready(place)) => return serve(owner, place, request).await,
+            Some(Status::Taken) => return report(&Report::Taken),
+            // Unless that fails, the owner was just leaving.
+            last => finish(last)?,
         }
     }
     bail!("the process that shows the desktop keeps ending")
@@ -89,8 +87,8 @@ async fn find_owner(rendezvous: &Rendezvous, request: &ScreenRequest, lock: File
     Ok(Link::new(own_end))
 }
 
-/// Returns None if the owner was just leaving.
-async fn wait_until_ready(owner: &mut Link) -> Result<Option<Place>> {
+/// Returns the first status other than [`Status::InUse`].
+async fn wait_for_answer(owner: &mut Link) -> Result<Option<Status>> {
     loop {
         match owner.receive().await? {
             Some(Status::InUse) => {
@@ -100,8 +98,7 @@ async fn wait_until_ready(owner: &mut Link) -> Result<Option<Place>> {
                 answer.context("the broker does not answer")???;
                 owner.send(&Order::GoOn).await;
             }
-            Some(Status::Ready(place)) => return Ok(Some(place)),
-            last => return finish(last).map(|()| None),
+            other => return Ok(other),
         }
     }
 }
@@ -109,17 +106,17 @@ async fn wait_until_ready(owner: &mut Link) -> Result<Option<Place>> {
 async fn serve(owner: &mut Link, place: Place, request: ScreenRequest) -> Result<()> {
     let started = timeout(
         SILENCE_LIMIT,
-        spawn_blocking(move || relay(&place, &request)),
+        spawn_blocking(move || Relay::start(place, &request)),
     )
     .await;
-    let mut browser = started.context("the session's display does not answer")???;
+    let mut relay = started.context("the session's display does not answer")???;
     loop {
         tokio::select! {
             biased;
             status = owner.receive() => {
                 return finish(Some(status?.context("the process that shows the desktop has ended")?));
             }
-            heard = timeout(SILENCE_LIMIT, browser.changed()) => {
+            heard = timeout(SILENCE_LIMIT, relay.heard.changed()) => {
                 if !matches!(heard, Ok(Ok(()))) {
                     bail!("the connection to the screen was lost");
                 }
@@ -137,49 +134,12 @@ fn finish(status: Option<Status>) -> Result<()> {
             bail!("the session does not respond")
         }
         Some(Status::Failed(why)) => bail!(why),
-        Some(Status::Ended | Status::InUse | Status::Ready(_)) | None => Ok(()),
+        Some(Status::Ended | Status::InUse | Status::Taken | Status::Ready(_)) | None => Ok(()),
     }
 }
 
 fn report(report: &Report) -> Result<()> {
     Ok(writeln!(io::stdout(), "{report}")?)
-}
-
-/// Announces the session, and starts the threads that copy VNC. The result changes with each message of the browser,
-/// and closes with the connection. Blocks.
-fn relay(place: &Place, request: &ScreenRequest) -> Result<watch::Receiver<()>> {
-    let mut keymap = Keymap::new(&place.session_display, &place.screen)?;
-    let clipboard = Clipboard::start(connect_x(&place.session_display)?)?;
-    let allows_paste = request.clipboard.allows_paste;
-    // The screen may have been made for another browser.
-    let is_resized = size_of(&place.screen.connect_x()?)? != request.size;
-    let new_size = is_resized.then_some(request.size);
-    let to_vnc = place.screen.connect_vnc()?;
-    let mut from_vnc = to_vnc.try_clone()?;
-    report(&Report::Shows(SessionId::parse(&place.session)?))?;
-    // Unlike standard output, a file has no line buffer.
-    let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let (heard, browser) = watch::channel(());
-    thread::spawn(move || {
-        // Not `io::copy`: splice(2) locks the pipe while it waits, so that sshd can't read what is in it.
-        let mut buffer = vec![0; 64 * 1024];
-        while let n_read @ 1.. = from_vnc.read(&mut buffer)? {
-            output.write_all(buffer.get(..n_read).unwrap_or_default())?;
-        }
-        io::Result::Ok(())
-    });
-    thread::spawn(move || {
-        input::forward(io::stdin().lock(), to_vnc, new_size, |action| {
-            heard.send_replace(());
-            // Without a change of the map, the keys of the layout still arrive.
-            let _failed = match action {
-                Action::Key(keysym) => keymap.provide(keysym),
-                Action::Paste(text) if allows_paste => clipboard.set(text),
-                Action::Paste(_) | Action::Other => Ok(()),
-            };
-        })
-    });
-    Ok(browser)
 }
 
 /// One owner may be leaving, and its successor may be replaced at once by another tab.

@@ -1,5 +1,6 @@
 //! Forwards the browser's side of VNC (RFC 6143) message by message, to act on keys and the clipboard.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 
 use proto::screen::Size;
@@ -9,9 +10,45 @@ use proto::screen::Size;
 pub(super) enum Action {
     /// The key with this keysym is pressed. The VNC server does not know it yet.
     Key(u32),
+    /// A key is pressed with Ctrl and Alt. The VNC server does not get it, since x2goagent would take it for an order to
+    /// suspend the session, or to change its window.
+    Shortcut {
+        modifiers: Vec<u32>,
+        key: u32,
+    },
     /// Text for the clipboard, in UTF-8. The VNC server does not get it.
     Paste(Vec<u8>),
     Other,
+}
+
+/// The modifiers that are down.
+#[derive(Default)]
+struct Modifiers(BTreeSet<u32>);
+
+#[derive(Clone, Copy)]
+struct KeyEvent {
+    keysym: u32,
+    is_down: bool,
+}
+
+impl Modifiers {
+    fn action_of(&mut self, KeyEvent { keysym, is_down }: KeyEvent) -> Action {
+        let has = |keys: [u32; 2]| keys.iter().any(|key| self.0.contains(key));
+        if !is_down {
+            self.0.remove(&keysym);
+            return Action::Other;
+        }
+        if MODIFIERS.contains(&keysym) {
+            self.0.insert(keysym);
+        } else if has(CONTROL) && has(ALT) {
+            let modifiers = self.0.iter().copied().collect();
+            return Action::Shortcut {
+                modifiers,
+                key: keysym,
+            };
+        }
+        Action::Key(keysym)
+    }
 }
 
 /// Copies until `from` ends, and reports each message. Asks for `new_size` once the browser has named its encodings.
@@ -22,6 +59,7 @@ pub(super) fn forward(
     mut report: impl FnMut(Action),
 ) -> io::Result<()> {
     let mut buffer = [0; 4096];
+    let mut held = Modifiers::default();
     // The version, the security type, and ClientInit.
     for length in [12, 1, 1] {
         let step = buffer.get_mut(..length).unwrap_or_default();
@@ -45,7 +83,12 @@ pub(super) fn forward(
             io::copy(&mut body, &mut io::sink())?;
             report(Action::Paste(text));
         } else {
-            report(pressed_key(&head).map_or(Action::Other, Action::Key));
+            let action = key_of(&head).map_or(Action::Other, |key| held.action_of(key));
+            let is_taken = matches!(action, Action::Shortcut { .. });
+            report(action);
+            if is_taken {
+                continue;
+            }
             to.write_all(&head)?;
             io::copy(&mut body, &mut to)?;
             if let Some(size) = new_size.take_if(|_| head.first() == Some(&SET_ENCODINGS)) {
@@ -95,17 +138,23 @@ fn body_length(head: &[u8]) -> u64 {
     }
 }
 
-fn pressed_key(head: &[u8]) -> Option<u32> {
+fn key_of(head: &[u8]) -> Option<KeyEvent> {
     match *head {
-        [KEY, 1, _, _, a, b, c, d] | [QEMU_KEY, 0, _, 1, a, b, c, d, ..] => {
-            Some(u32::from_be_bytes([a, b, c, d]))
-        }
+        [KEY, down, _, _, a, b, c, d] | [QEMU_KEY, 0, _, down, a, b, c, d, ..] => Some(KeyEvent {
+            keysym: u32::from_be_bytes([a, b, c, d]),
+            is_down: down != 0,
+        }),
         _ => None,
     }
 }
 
 /// The page refuses to paste more.
 const MAX_TEXT_BYTES: u64 = 1_000_000;
+
+/// The keysyms from the left Shift to the right Hyper.
+const MODIFIERS: std::ops::RangeInclusive<u32> = 0xffe1..=0xffee;
+const CONTROL: [u32; 2] = [0xffe3, 0xffe4];
+const ALT: [u32; 2] = [0xffe9, 0xffea];
 
 const SET_PIXEL_FORMAT: u8 = 0;
 const SET_ENCODINGS: u8 = 2;
@@ -162,6 +211,21 @@ mod tests {
         .concat();
         let actions = vec![Action::Key(0xe4), Action::Key(0x20ac)];
         assert_eq!(forwarded(&messages), (messages, actions));
+    }
+
+    #[test]
+    fn keys_with_ctrl_and_alt_are_taken_out() {
+        let key = |keysym: u32, is_down| [[4, is_down, 0, 0], keysym.to_be_bytes()].concat();
+        let (control, alt, t) = (0xffe3, 0xffe9, 0x74);
+        let before = [key(control, 1), key(alt, 1)].concat();
+        let after = [key(t, 0), key(alt, 0), key(t, 1)].concat();
+        let (sent, actions) = forwarded(&[before.clone(), key(t, 1), after.clone()].concat());
+        assert_eq!(sent, [before, after].concat());
+        let modifiers = vec![control, alt];
+        assert_eq!(
+            actions[2..],
+            [Action::Shortcut { modifiers, key: t }, Action::Key(t)]
+        );
     }
 
     #[test]

@@ -8,8 +8,12 @@ use std::collections::VecDeque;
 use anyhow::{Context as _, Result};
 use tokio::runtime::Handle;
 use x11rb::connection::Connection as _;
-use x11rb::protocol::xproto::{ConnectionExt as _, Keycode, Keysym};
+use x11rb::protocol::xproto::{
+    ConnectionExt as _, KEY_PRESS_EVENT, KEY_RELEASE_EVENT, Keycode, Keysym,
+};
+use x11rb::protocol::xtest::ConnectionExt as _;
 use x11rb::rust_connection::RustConnection;
+use x11rb::{CURRENT_TIME, NONE};
 
 use super::commands::{command, run};
 use super::session::connect_x;
@@ -58,6 +62,27 @@ impl Keymap {
         };
         self.spare.retain(|spare| *spare != code);
         self.spare.push_back(code);
+        Ok(())
+    }
+
+    /// Presses and releases a key in the session itself, where x2goagent does not look for its own shortcuts. Blocks.
+    ///
+    /// The modifiers may still be on their way through the screen, so they are pressed here too. Their release follows
+    /// through the screen.
+    pub(super) fn press_in_session(&mut self, modifiers: &[Keysym], key: Keysym) -> Result<()> {
+        self.provide(key)?;
+        let presses = modifiers
+            .iter()
+            .chain([&key])
+            .map(|keysym| (KEY_PRESS_EVENT, *keysym));
+        for (kind, keysym) in presses.chain([(KEY_RELEASE_EVENT, key)]) {
+            let key = self.keys.iter().find(|key| key.has(keysym));
+            let code = key.context("the layout lacks a key")?.code;
+            let sent = self
+                .session
+                .xtest_fake_input(kind, code, CURRENT_TIME, NONE, 0, 0, 0)?;
+            sent.check()?;
+        }
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! The messages between a connection and the owner of its desktop, one line of JSON each.
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -30,6 +32,8 @@ pub(super) enum Order {
 pub(super) enum Status {
     /// Another client has the session.
     InUse,
+    /// Another client has the session, and keeps it.
+    Taken,
     Ready(Place),
     Replaced,
     /// The session is suspended or has ended.
@@ -45,6 +49,8 @@ pub(super) struct Place {
     /// The name of the session's X display.
     pub(super) session_display: String,
     pub(super) screen: Display,
+    /// The socket of the sound server, if there is one.
+    pub(super) sound: Option<PathBuf>,
 }
 
 impl Link {

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::link::{Link, Order, Place, Status};
 use super::rendezvous::{Entrance, Rendezvous};
 use super::session::{self, Hangs, Session, State};
+use super::sound::Sound;
 use super::vnc_server::VncServer;
 use super::window::{self, Fit};
 
@@ -26,8 +27,13 @@ struct Desktop {
     session: Session,
     proxy: Child,
     fit: watch::Receiver<Fit>,
+    sound: Sound,
     vnc: VncServer,
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("another client has the desktop")]
+struct Taken;
 
 /// Who watches the desktop.
 enum Viewer {
@@ -73,11 +79,21 @@ impl Desktop {
     /// A start is not abandoned if the connection is lost, since that would leave x2goagent waiting.
     async fn open(rendezvous: &Rendezvous, first: &mut Link) -> Result<Self> {
         let request = read_request(first).await?;
+        if let ScreenSession::Resume(record) = &request.session
+            && request.tab.is_some_and(|tab| tab.reconnects)
+            && !State::becomes_suspended(&record.id).await
+        {
+            bail!(Taken);
+        }
         // First, so that no session is started or taken from its client without a screen to show it on.
         let vnc = VncServer::start(&request, rendezvous.new_folder()?).await?;
         let mut fit = window::keep_fitted(vnc.display.connect_x()?)?;
+        let mut sound = Sound::new(vnc.folder());
+        sound.provide(&request).await;
         let (session, proxy) = match &request.session {
-            ScreenSession::Start(program) => start(program, &request, &vnc, &mut fit).await?,
+            ScreenSession::Start(program) => {
+                start(program, &request, &vnc, &sound, &mut fit).await?
+            }
             ScreenSession::Resume(record) => {
                 if request.known.is_some() && State::of(&record.id) != State::Suspended {
                     first.send(&Status::InUse).await;
@@ -87,6 +103,7 @@ impl Desktop {
                 }
                 let mut session = Session::of(record);
                 let proxy = resume(&mut session, &request, &vnc, &mut fit).await?;
+                session.send_sound_to(&sound.socket());
                 (session, proxy)
             }
         };
@@ -96,6 +113,7 @@ impl Desktop {
             session,
             proxy,
             fit,
+            sound,
             vnc,
         })
     }
@@ -126,6 +144,16 @@ impl Desktop {
         if State::of(&self.session.id) == State::Suspended {
             return Some(Status::Ended);
         }
+        if let (Some(tab), Viewer::Attached(_)) = (request.tab, &viewer)
+            && tab.reconnects
+            && self
+                .request
+                .tab
+                .is_none_or(|attached| attached.id != tab.id)
+        {
+            new.send(&Status::Taken).await;
+            return None;
+        }
         // The VNC server and x2goagent enforce the rule that they were started with.
         if request.clipboard != self.request.clipboard {
             return Some(Status::Replaced);
@@ -138,6 +166,7 @@ impl Desktop {
             new.send(&status_of(&error)).await;
             return None;
         }
+        self.sound.provide(&request).await;
         viewer.tell(&Status::Replaced).await;
         new.send(&Status::Ready(self.place())).await;
         *viewer = Viewer::Attached(new);
@@ -150,6 +179,7 @@ impl Desktop {
             session: self.session.id.to_string(),
             session_display: self.session.display(),
             screen: self.vnc.display.clone(),
+            sound: self.sound.runs().then(|| self.sound.socket()),
         }
     }
 
@@ -198,6 +228,7 @@ async fn start(
     program: &str,
     request: &ScreenRequest,
     vnc: &VncServer,
+    sound: &Sound,
     fit: &mut watch::Receiver<Fit>,
 ) -> Result<(Session, Child)> {
     for _ in 0..MAX_STARTS {
@@ -206,6 +237,7 @@ async fn start(
         let is_safe = begun.elapsed() < SAFE_START;
         let proxy = attach(&session, vnc, fit).await?;
         if is_safe || session.is_listed().await {
+            session.send_sound_to(&sound.socket());
             session.run_program(request, program).await?;
             return Ok((session, proxy));
         }
@@ -253,6 +285,9 @@ async fn attach(
 fn status_of(error: &anyhow::Error) -> Status {
     if error.is::<Hangs>() {
         return Status::Hangs;
+    }
+    if error.is::<Taken>() {
+        return Status::Taken;
     }
     Status::Failed(format!("{error:#}"))
 }

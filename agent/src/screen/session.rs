@@ -4,7 +4,7 @@ use std::fs;
 use std::future::pending;
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
@@ -139,17 +139,24 @@ impl Session {
         start.args([self.display, self.agent_pid].map(|number| number.to_string()));
         start.args([self.id.to_string(), self.sound_port.to_string()]);
         start.args([&program.replace(' ', "X2GO_SPACE_CHAR"), "nosnd", "D"]);
+        // Also without sound here: X2Go Client can only rewrite the file that this variable names.
+        start.env("PULSE_CLIENTCONFIG", self.sound_settings());
         let started = start.env("DISPLAY", self.display()).status().await;
         started.map(drop).context("x2goruncommand can't be started")
     }
 
     pub(super) async fn set_layout(&self, keyboard: &Keyboard) -> Result<()> {
-        let setxkbmap = || {
-            let mut setxkbmap = command("setxkbmap");
-            setxkbmap.env("DISPLAY", self.display());
-            setxkbmap
-        };
-        set_layout(setxkbmap, keyboard).await
+        set_layout_of(&self.display(), keyboard).await
+    }
+
+    /// Names the sound server for the programs of the session. They read this whenever they connect to one.
+    pub(super) fn send_sound_to(&self, socket: &Path) {
+        let settings = format!("default-server=unix:{}\nautospawn=no\n", socket.display());
+        let _or_silent = fs::write(self.sound_settings(), settings);
+    }
+
+    fn sound_settings(&self) -> PathBuf {
+        folder_of(&self.id).join(".pulse-client.conf")
     }
 
     /// Lets x2goagent listen again. A running session is suspended first.
@@ -213,6 +220,25 @@ impl State {
             _ => Self::InUse,
         }
     }
+
+    /// Waits a moment, in which x2goagent notices a client that has just left.
+    pub(super) async fn becomes_suspended(id: &SessionId) -> bool {
+        let until = Instant::now() + LEAVING_LIMIT;
+        while Self::of(id) != Self::Suspended && Instant::now() < until {
+            sleep(END_PAUSE).await;
+        }
+        Self::of(id) == Self::Suspended
+    }
+}
+
+/// Sets the keyboard layout of a session's display.
+pub(super) async fn set_layout_of(display: &str, keyboard: &Keyboard) -> Result<()> {
+    let setxkbmap = || {
+        let mut setxkbmap = command("setxkbmap");
+        setxkbmap.env("DISPLAY", display);
+        setxkbmap
+    };
+    set_layout(setxkbmap, keyboard).await
 }
 
 fn read_state(id: &SessionId) -> String {
@@ -309,6 +335,7 @@ const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
 const PROXY_LOG: &str = "nxproxy.log";
 /// Far longer than the command line of x2goagent.
 const MAX_COMMAND_BYTES: u64 = 4096;
+const LEAVING_LIMIT: Duration = Duration::from_secs(3);
 const END_PAUSE: Duration = Duration::from_millis(100);
 /// x2goagent answers within milliseconds, and within seconds if its memory was swapped out.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);

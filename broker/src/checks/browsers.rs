@@ -20,7 +20,7 @@ pub(crate) fn missing_viewer(settings: &Settings) -> Vec<Problem> {
 pub(crate) fn of_servers(settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let is_complete = |server: &Arc<NodeView>| {
         let sshd = server.browser_sshd.as_ref();
-        server.installs_keys && sshd.is_ok_and(|sshd| sshd.login_key.is_some())
+        server.installs_keys && sshd.is_ok_and(|sshd| sshd.login_key.is_some() && !sshd.lacks_sound)
     };
     // This spares most farms a look at each server of each profile.
     if settings.frontends.novnc.is_none() || view.nodes().all(is_complete) {
@@ -32,8 +32,27 @@ pub(crate) fn of_servers(settings: &Settings, view: &FarmView) -> Vec<Problem> {
         .flat_map(|profile| profile.hosts.iter().map(move |host| (profile, host)))
         .filter_map(|(profile, host)| Some((profile, view.node(view.hosts().resolve(host)?)?)))
         .filter(|(_, server)| server.reachability.is_streaming());
-    let closed = servers.filter(|(profile, server)| !server.serves_browsers(profile));
-    Vec::from_iter(unserved(closed.map(|(_, server)| server.as_ref())))
+    let (open, closed): (Vec<_>, Vec<_>) =
+        servers.partition(|(profile, server)| server.serves_browsers(profile));
+    let with_sound = open
+        .into_iter()
+        .filter(|(profile, _)| profile.browser.as_ref().is_some_and(|it| it.has_sound));
+    let silent = silent(with_sound.map(|(_, server)| server.as_ref()));
+    let unserved = unserved(closed.into_iter().map(|(_, server)| server.as_ref()));
+    unserved.into_iter().chain(silent).collect()
+}
+
+fn silent<'a>(servers: impl Iterator<Item = &'a NodeView>) -> Option<Problem> {
+    let silent =
+        servers.filter(|server| server.browser_sshd.as_ref().is_ok_and(|it| it.lacks_sound));
+    let names = BTreeSet::from_iter(silent.map(|server| server.node.as_str()));
+    (!names.is_empty()).then(|| {
+        let text = format!(
+            "browsers get no sound on {}",
+            first_names(names.into_iter())
+        );
+        Problem::new(Code::BrowsersSilent, text)
+    })
 }
 
 /// Checks that noVNC takes an open socket, as it does from 1.3 on. Distributions don't install a file with its version.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::screen::{Clipboard, Keyboard};
+use proto::screen::{Clipboard, Files, Keyboard};
 
 use super::keys::ProfileKeys;
 use super::options::{ClientOption, flag_of, text_of};
@@ -17,6 +17,8 @@ pub struct BrowserOptions {
     /// None leaves the layout to the browser.
     pub keyboard: Option<Keyboard>,
     pub clipboard: Clipboard,
+    pub has_sound: bool,
+    pub files: Files,
     pub login: BrowserLogin,
 }
 
@@ -67,7 +69,20 @@ pub(super) fn browser_options(
         command: text_of(options, "command").unwrap_or("TERMINAL").to_owned(),
         keyboard: keyboard.filter(|_| flag_of(options, "usekbd")),
         clipboard: clipboard.unwrap_or_default(),
+        has_sound: flag_of(options, "sound"),
+        files: files(reader),
         login,
+    })
+}
+
+fn files(reader: &mut SectionReader<'_>) -> Files {
+    let Some(entry) = reader.entry("broker-browser-files") else {
+        return Files::default();
+    };
+    Files::parse(&entry.value.to_ascii_lowercase()).unwrap_or_else(|| {
+        let text = "write both, upload, download or none; browsers get no file transfer";
+        reader.warning(entry, text);
+        Files::default()
     })
 }
 
@@ -159,6 +174,27 @@ mod tests {
         ] {
             assert_eq!(options(lines).is_some(), expected, "{lines}");
         }
+    }
+
+    #[test]
+    fn files_pass_only_where_the_profile_says_so() {
+        for (line, allows_upload, allows_download) in [
+            ("", false, false),
+            ("broker-browser-files=Both", true, true),
+            ("broker-browser-files=upload", true, false),
+            ("broker-browser-files=download", false, true),
+            ("broker-browser-files=yes", false, false),
+        ] {
+            let files = options(&format!("command=MATE\n{line}")).unwrap().files;
+            assert_eq!(files.allows_upload, allows_upload, "{line}");
+            assert_eq!(files.allows_download, allows_download, "{line}");
+        }
+    }
+
+    #[test]
+    fn sound_is_on_by_default_as_in_x2go_client() {
+        assert!(options("command=MATE").unwrap().has_sound);
+        assert!(!options("command=MATE\nsound=no").unwrap().has_sound);
     }
 
     #[test]

@@ -34,6 +34,7 @@ pub(super) fn for_browsers(rules: &Rules, own_key: &Path) -> BrowserAccess {
         host_key,
         login_key: Some(login_key),
         ports: rules.ports().into_iter().collect(),
+        lacks_sound: false,
     })
 }
 

@@ -1,7 +1,8 @@
 //! The WebSocket of a page. Text messages tell the page what happens. Binary messages carry the page's forms, one in
-//! each line, and later VNC.
+//! each line, and later the stream of the screen.
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
@@ -56,18 +57,39 @@ pub(in crate::frontend) enum News<'a> {
     Refused {
         text: &'a str,
     },
-    /// VNC begins.
+    /// The stream of the screen begins.
     Shown {
+        server: &'a str,
         session: &'a str,
+        /// Without frames, the stream is plain VNC.
+        has_frames: bool,
+    },
+    /// The first message for a desktop. A login may be valid only for one address.
+    Address {
+        address: IpAddr,
     },
     /// `may_pass` says whether trying again can help.
     End {
         text: &'a str,
         may_pass: bool,
+        next: Next,
+        /// For pages of version 0.2.0, which do not know `next`.
         needs_login: bool,
         /// A session that the page offers to end.
         stuck: Option<Stuck<'a>>,
     },
+}
+
+/// What the page offers after an end.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::frontend) enum Next {
+    Retry,
+    Login,
+    /// The desktop is suspended, or in another client.
+    Open,
+    /// The session has ended.
+    Start,
 }
 
 /// The fields of the form that ends a session.
@@ -146,10 +168,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         read_form(&mut self.socket, &mut self.line).await
     }
 
-    /// Copies VNC in both directions until the screen ends.
+    /// Copies the stream in both directions until the screen ends.
     pub(in crate::frontend) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
         self.stage = Stage::Vnc;
-        let mut input = [0; INPUT_BYTES];
+        let mut input = vec![0; MIN_INPUT_BYTES];
         let mut heard = Instant::now();
         loop {
             tokio::select! {
@@ -164,6 +186,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
                     // If the screen has ended, `receive` says so. If it hangs, the page connects again.
                     if screen.send(bytes).await.is_err() && heard.elapsed() >= SILENCE_LIMIT {
                         return Ok(());
+                    }
+                    if bytes.len() == MIN_INPUT_BYTES {
+                        input.resize(MAX_INPUT_BYTES, 0);
                     }
                 }
                 _ = self.heartbeat.tick() => {
@@ -235,7 +260,9 @@ async fn in_time(sent: impl Future<Output = io::Result<()>>) -> Result<(), Gone>
 
 /// The longest password of PAM, with each byte escaped, and a preset AUTHID.
 const MAX_FORM_BYTES: usize = 4096;
-/// Browsers send little: keys, and positions of the pointer.
-const INPUT_BYTES: usize = 4096;
+/// Most browsers send little: keys, and positions of the pointer.
+const MIN_INPUT_BYTES: usize = 4096;
+/// For uploads. A record of TLS holds no more.
+const MAX_INPUT_BYTES: usize = 16 * 1024;
 /// The page closes the connection as soon as it has read the news.
 const CLOSE_LIMIT: Duration = Duration::from_secs(3);

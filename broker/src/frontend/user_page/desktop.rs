@@ -13,8 +13,8 @@ use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use proto::notice::{Cause, Kind};
-use proto::screen::{Keyboard, LINGER, Report, Size};
-use proto::{NodeId, SessionId};
+use proto::screen::{Keyboard, LINGER, Report, Size, Tab};
+use proto::{NodeId, SessionId, SessionState};
 use runtime::LogLimit;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 use super::end::{End, Symptom};
 use super::login::credentials_in;
-use super::opening::{Choice, Opening, Visit};
+use super::opening::{Choice, Opening, Shown, Visit};
 use super::state::{PageState, UserPage};
 use crate::farm::view::FarmView;
 use crate::frontend::browser::{Browser, News};
@@ -35,8 +35,8 @@ use crate::screen::Screen;
 
 /// What the agent reports about a session that has left the screen.
 enum Fate {
-    /// With the sentence for the user.
-    Noticed(String),
+    Noticed(End),
+    Suspended,
     Ended,
 }
 
@@ -80,6 +80,8 @@ impl UserPage {
         connection: &ConnectionPermit,
     ) -> Result<Infallible, End> {
         let visit = opening.visit;
+        let address = visit.client;
+        opening.browser.tell(News::Address { address }).await?;
         let credentials = visit.credentials.as_ref().ok_or(NoDesktop::LoggedOut)?;
         let mut choice = opening.select().await?;
         let permit = self.desktops.0.try_acquire(choice.desktop.account.clone());
@@ -106,7 +108,10 @@ impl UserPage {
         screen: &mut Option<Screen>,
     ) -> Result<Infallible, End> {
         // Boxed, so that an open desktop does not keep the memory of its start.
-        let session = Box::pin(opening.open(choice, screen)).await?;
+        let Shown {
+            session,
+            has_frames,
+        } = Box::pin(opening.open(choice, screen)).await?;
         let screen = screen.as_mut().ok_or(NoDesktop::NoServer)?;
         let desktop = &choice.desktop;
         let Desktop { account, node, .. } = desktop;
@@ -115,7 +120,9 @@ impl UserPage {
         let shown_at = Instant::now();
 
         let shown = News::Shown {
+            server: node.as_str(),
             session: session.as_str(),
+            has_frames,
         };
         let relayed = async {
             opening.browser.tell(shown).await?;
@@ -128,7 +135,7 @@ impl UserPage {
             return Err(End::BrowserGone);
         }
         if screen.has_reported(&Report::Replaced) {
-            return Err(End::Session(TAKEN_OVER.to_owned()));
+            return Err(End::TakenOver);
         }
         let is_young = desktop.resume.is_none() && shown_at.elapsed() < SETTLED;
         // Also after a failure: a page that reconnects would take the session back from whoever has it now.
@@ -137,14 +144,17 @@ impl UserPage {
                 self.fate_of(desktop, &session, known).await,
                 screen.failure(),
             ) {
-                (Some(Fate::Noticed(text)), _) => End::Session(text),
+                (Some(Fate::Noticed(end)), _) => end,
                 (Some(Fate::Ended), _) if is_young => {
                     End::on_server(desktop, Symptom::EndedAtOnce, None)
                 }
-                (Some(Fate::Ended), _) => End::Session("Your session has ended.".to_owned()),
-                (None, Some(error)) => End::on_server(desktop, Symptom::Interrupted(error), None),
+                (Some(Fate::Ended), _) => End::Finished("Your session has ended.".to_owned()),
+                (_, Some(error)) => End::on_server(desktop, Symptom::Interrupted(error), None),
+                (Some(Fate::Suspended), None) => {
+                    End::Suspended("Your desktop was suspended.".to_owned())
+                }
                 (None, None) => {
-                    End::Session("Your desktop was suspended, or has ended.".to_owned())
+                    End::Suspended("Your desktop was suspended, or has ended.".to_owned())
                 }
             },
         )
@@ -158,18 +168,27 @@ impl UserPage {
             if let Some(notice) =
                 news.rfind(|notice| notice.session == *session && notice.is_outcome())
             {
+                let text = notice.text(desktop.node.short(), &runtime::local_time(notice.time));
                 return Some(Fate::Noticed(match (notice.kind, notice.cause) {
-                    (Kind::Suspended, Cause::TakeOver) => TAKEN_OVER.to_owned(),
-                    _ => notice.text(desktop.node.short(), &runtime::local_time(notice.time)),
+                    (Kind::Suspended, Cause::TakeOver) => End::TakenOver,
+                    (Kind::Suspended, _) => End::Suspended(text),
+                    _ => End::Finished(text),
                 }));
             }
             let here = server.occupancy.get(&desktop.account);
-            let exists = here.sessions.iter().any(|known| known.id == *session);
-            (server.reachability.is_streaming() && !exists).then_some(Fate::Ended)
+            match here.sessions.iter().find(|known| known.id == *session) {
+                _ if !server.reachability.is_streaming() => None,
+                Some(known) => (known.state == SessionState::Suspended).then_some(Fate::Suspended),
+                None => Some(Fate::Ended),
+            }
         };
+        // A notice or the end of the session may follow a suspension.
+        let is_final = |view: &FarmView| matches!(fate(view), Some(Fate::Noticed(_) | Fate::Ended));
         let mut views = self.feed.views();
-        let view = timeout(NOTICE_LIMIT, views.wait_for(|view| fate(view).is_some())).await;
-        fate(&*view.ok()?.ok()?)
+        let _or_too_late = timeout(NOTICE_LIMIT, views.wait_for(|view| is_final(view)))
+            .await
+            .map(drop);
+        fate(&self.feed.view())
     }
 
     fn report_end(&self, desktop: &Desktop, client: IpAddr, end: &End) {
@@ -203,6 +222,10 @@ fn read_visit(request: &Request, client: IpAddr) -> Option<Visit> {
         },
         size: Size::nearest(field("width").parse().ok()?, field("height").parse().ok()?),
         keyboard: Keyboard::parse(&field("keyboard"))?,
+        tab: field("tab").parse().ok().map(|id| Tab {
+            id,
+            reconnects: !field("reconnects").is_empty(),
+        }),
     })
 }
 
@@ -214,8 +237,6 @@ fn last_notice(view: &FarmView, node: &NodeId) -> u64 {
     last.copied().unwrap_or_default()
 }
 
-const TAKEN_OVER: &str =
-    "You have opened this desktop in another browser window or in X2Go Client.";
 /// An agent reports a suspension when x2goserver has recorded it.
 const NOTICE_LIMIT: Duration = Duration::from_secs(4);
 /// A desktop that is missing or crashes ends its session before this time.

@@ -6,7 +6,7 @@ use proto::v1::LoginTarget;
 use proto::{Code, NodeId, SessionId, Step, StepResult};
 
 use crate::farm::view::FarmView;
-use crate::frontend::browser::{Gone, News, Stuck};
+use crate::frontend::browser::{Gone, News, Next, Stuck};
 use crate::requests::{Desktop, NoDesktop};
 use crate::screen::ScreenError;
 
@@ -23,9 +23,14 @@ pub(super) enum End {
     TooSoon,
     #[error("{}", .0.sentence())]
     Server(Box<Failure>),
-    /// The session was suspended or has ended, for the reason in this sentence.
+    #[error("You have opened this desktop in another browser window or in X2Go Client.")]
+    TakenOver,
+    /// With the reason.
     #[error("{0}")]
-    Session(String),
+    Suspended(String),
+    /// The session has ended, for the reason in this sentence.
+    #[error("{0}")]
+    Finished(String),
 }
 
 /// A failure on the selected server.
@@ -107,10 +112,17 @@ impl End {
             Self::Server(failure) => Some(failure),
             _ => None,
         };
+        let next = match self {
+            Self::NoDesktop(NoDesktop::LoggedOut) => Next::Login,
+            Self::TakenOver | Self::Suspended(_) => Next::Open,
+            Self::Finished(_) | Self::NoDesktop(NoDesktop::NoSuchSession) => Next::Start,
+            _ => Next::Retry,
+        };
         News::End {
             text,
             may_pass: self.may_pass(),
-            needs_login: matches!(self, Self::NoDesktop(NoDesktop::LoggedOut)),
+            next,
+            needs_login: next == Next::Login,
             stuck: failure.and_then(|failure| failure.stuck()),
         }
     }
@@ -121,7 +133,11 @@ impl End {
             Self::BrowserGone
             | Self::TooMany
             | Self::NoDesktop(NoDesktop::Unchecked | NoDesktop::Waiting(_)) => true,
-            Self::NoDesktop(_) | Self::TooSoon | Self::Session(_) => false,
+            Self::NoDesktop(_)
+            | Self::TooSoon
+            | Self::TakenOver
+            | Self::Suspended(_)
+            | Self::Finished(_) => false,
             Self::Server(failure) if failure.cause.is_some() => false,
             Self::Server(failure) => match &failure.symptom {
                 Symptom::NoKey | Symptom::NoTurn => true,

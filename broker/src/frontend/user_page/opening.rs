@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use proto::notice::Cause;
-use proto::screen::{GO_ON, Keyboard, Report, ScreenRequest, ScreenSession, Size};
+use proto::screen::{GO_ON, Keyboard, Report, ScreenRequest, ScreenSession, Size, Tab};
 use proto::{SessionId, SessionState};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -32,6 +32,13 @@ pub(super) struct Visit {
     pub(super) wanted: WantedDesktop,
     pub(super) size: Size,
     pub(super) keyboard: Keyboard,
+    pub(super) tab: Option<Tab>,
+}
+
+/// A session on a screen.
+pub(super) struct Shown {
+    pub(super) session: SessionId,
+    pub(super) has_frames: bool,
 }
 
 /// The result of a selection.
@@ -53,7 +60,7 @@ pub(super) struct Opening<'a, S> {
 
 /// What a screen has made of a request.
 enum Outcome {
-    Shown(SessionId),
+    Shown(Shown),
     /// The user has these sessions, which the selection did not know.
     Outdated(Vec<SessionId>),
 }
@@ -88,7 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         &mut self,
         choice: &mut Choice,
         screen: &mut Option<Screen>,
-    ) -> Result<SessionId, End> {
+    ) -> Result<Shown, End> {
         // Processes that only look like sessions are found each time.
         let mut found = Vec::new();
         for _ in 0..MAX_ROUNDS {
@@ -120,7 +127,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             }
             let known = [choice.known.as_slice(), &found].concat();
             match self.show(desktop, screen, known).await? {
-                Outcome::Shown(session) => return Ok(session),
+                Outcome::Shown(shown) => return Ok(shown),
                 Outcome::Outdated(sessions) => {
                     let mut views = self.page.feed.views();
                     let is_known = |view: &FarmView| {
@@ -280,6 +287,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             clipboard: desktop.options.clipboard,
             client: self.visit.client,
             known: Some(known),
+            tab: self.visit.tab,
+            has_sound: desktop.options.has_sound,
+            files: desktop.options.files,
         });
         request.await.map_err(fail)?;
         let mut report = self.next_report(text, screen).await?.map_err(fail)?;
@@ -289,8 +299,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             screen.send(&[GO_ON]).await.map_err(fail)?;
             report = self.next_report(text, screen).await?.map_err(fail)?;
         }
+        let has_frames = matches!(report, Report::Frames(_));
         match report {
-            Report::Shows(session) => Ok(Outcome::Shown(session)),
+            Report::Shows(session) | Report::Frames(session) => Ok(Outcome::Shown(Shown {
+                session,
+                has_frames,
+            })),
+            Report::Taken => Err(End::TakenOver),
             Report::Found(sessions) => Ok(Outcome::Outdated(sessions)),
             Report::InUse | Report::Hangs | Report::Replaced => {
                 Err(fail(ScreenError::program("its answer makes no sense")))

@@ -1,0 +1,206 @@
+//! Lists, sends and receives the user's files for the page.
+//!
+//! Each order and each piece of an upload gets one answer, in their order. The page decides how many are on their way.
+
+mod folders;
+mod upload;
+
+use std::fs::File;
+use std::io::Read as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use nix::fcntl::OFlag;
+use proto::screen::Files;
+use serde::{Deserialize, Serialize};
+
+use super::frames::{Channel, Output};
+use folders::{Listing, RawPath};
+pub(super) use upload::Leftover;
+use upload::{Slot, Upload};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase", tag = "do")]
+enum Order {
+    /// Lists the names that contain `filter`. The default is the home folder.
+    List {
+        folder: Option<RawPath>,
+        filter: String,
+    },
+    /// Begins an upload. The default is the folder of the desktop.
+    Create {
+        folder: Option<RawPath>,
+        name: String,
+        replaces: bool,
+    },
+    /// Gives a complete upload its name.
+    Finish,
+    /// Begins a download.
+    Open {
+        path: RawPath,
+    },
+    Read {
+        length: usize,
+    },
+    /// Ends a download, or discards an upload.
+    Close,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase", tag = "is")]
+enum Answer {
+    Listed(Listing),
+    Created {
+        folder: RawPath,
+    },
+    Exists,
+    Opened {
+        size: u64,
+    },
+    /// Sent as it is, on a channel of its own.
+    #[serde(skip)]
+    Data(Vec<u8>),
+    Done,
+    /// With the reason, for the user. The transfer has ended.
+    Failed {
+        text: String,
+    },
+}
+
+enum Transfer {
+    None,
+    Upload(Upload),
+    Download(File),
+}
+
+struct Server {
+    allowed: Files,
+    transfer: Transfer,
+    slot: Slot,
+}
+
+/// Starts the thread that answers the frames about files.
+pub(super) fn serve(
+    allowed: Files,
+    output: Output,
+    leftover: &Leftover,
+) -> SyncSender<(Channel, Vec<u8>)> {
+    let (sender, frames) = sync_channel::<(Channel, Vec<u8>)>(MAX_WAITING);
+    let mut server = Server::new(allowed, leftover);
+    thread::spawn(move || {
+        frames.iter().try_for_each(
+            |(channel, content)| match server.answer(channel, &content) {
+                Answer::Data(bytes) => output.send(Channel::FileData, &bytes),
+                other => output.send_json(Channel::FileOrder, &other),
+            },
+        )
+    });
+    sender
+}
+
+impl Server {
+    fn new(allowed: Files, leftover: &Leftover) -> Self {
+        Self {
+            allowed,
+            transfer: Transfer::None,
+            slot: leftover.slot(),
+        }
+    }
+
+    fn answer(&mut self, channel: Channel, content: &[u8]) -> Answer {
+        let answer = match channel {
+            Channel::FileData => self.write(content),
+            _ => serde_json::from_slice(content)
+                .or(Err(anyhow::anyhow!(
+                    "The server does not understand this page"
+                )))
+                .and_then(|order| self.obey(order)),
+        };
+        answer.unwrap_or_else(|error| {
+            let reason = error.root_cause().to_string();
+            let text = reason.split(" (os error").next().unwrap_or_default();
+            Answer::Failed {
+                text: text.to_owned(),
+            }
+        })
+    }
+
+    fn obey(&mut self, order: Order) -> Result<Answer> {
+        // A list may come in the middle of a transfer. After any other order, the transfer goes on only if that succeeds.
+        if let Order::List { folder, filter } = order {
+            ensure!(self.allowed.allows_download, FORBIDDEN);
+            let folder = folder.map_or_else(folders::home, |folder| Ok(folder.0))?;
+            return Ok(Answer::Listed(Listing::of(&folder, &filter)?));
+        }
+        match (order, std::mem::replace(&mut self.transfer, Transfer::None)) {
+            (
+                Order::Create {
+                    folder,
+                    name,
+                    replaces,
+                },
+                previous,
+            ) => {
+                drop(previous);
+                ensure!(self.allowed.allows_upload, FORBIDDEN);
+                let folder = folder.map_or_else(folders::desktop, |folder| Ok(folder.0))?;
+                let Some(upload) = Upload::begin(&folder, &name, replaces, self.slot.clone())?
+                else {
+                    return Ok(Answer::Exists);
+                };
+                self.transfer = Transfer::Upload(upload);
+                Ok(Answer::Created {
+                    folder: RawPath(folder),
+                })
+            }
+            (Order::Finish, Transfer::Upload(upload)) => upload.finish().map(|()| Answer::Done),
+            (Order::Open { path }, _) => {
+                ensure!(self.allowed.allows_download, FORBIDDEN);
+                // Without the flag, a named pipe would block.
+                let file = File::options()
+                    .read(true)
+                    .custom_flags(OFlag::O_NONBLOCK.bits())
+                    .open(path.0)?;
+                let found = file.metadata()?;
+                ensure!(found.is_file(), "This is not an ordinary file");
+                self.transfer = Transfer::Download(file);
+                Ok(Answer::Opened { size: found.len() })
+            }
+            (Order::Read { length }, Transfer::Download(mut file)) if length <= MAX_READ_BYTES => {
+                let mut bytes = vec![0; length];
+                match file.read_exact(&mut bytes) {
+                    Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+                        bail!("The file has become shorter during the download")
+                    }
+                    read => read?,
+                }
+                self.transfer = Transfer::Download(file);
+                Ok(Answer::Data(bytes))
+            }
+            (Order::Close, _) => Ok(Answer::Done),
+            (Order::List { .. } | Order::Finish | Order::Read { .. }, _) => bail!(NO_TRANSFER),
+        }
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<Answer> {
+        let upload = match std::mem::replace(&mut self.transfer, Transfer::None) {
+            Transfer::Upload(upload) => Some(upload),
+            Transfer::None | Transfer::Download(_) => None,
+        };
+        let mut upload = upload.context(NO_TRANSFER)?;
+        upload.write(bytes)?;
+        self.transfer = Transfer::Upload(upload);
+        Ok(Answer::Done)
+    }
+}
+
+const FORBIDDEN: &str = "This desktop does not allow that";
+const NO_TRANSFER: &str = "The transfer has ended";
+/// More than the page sends before it waits for an answer, so that keys never wait for the disk.
+const MAX_WAITING: usize = 64;
+const MAX_READ_BYTES: usize = 256 * 1024;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! The user's folders, and what is in them.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use serde::{Deserialize, Serialize};
+
+/// A path or a name, which need not be UTF-8. In JSON, each of its bytes is one character.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(super) struct RawPath(pub(super) PathBuf);
+
+#[derive(Debug, PartialEq, Serialize)]
+pub(super) struct Listing {
+    folder: RawPath,
+    entries: Vec<Entry>,
+    /// How many more names match the filter.
+    n_omitted: usize,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct Entry {
+    name: RawPath,
+    /// None for a folder.
+    size: Option<u64>,
+}
+
+impl Listing {
+    /// Lists the files and folders whose names contain `filter`, in any case. Hidden ones need a filter that starts with
+    /// a dot.
+    pub(super) fn of(folder: &Path, filter: &str) -> Result<Self> {
+        let filter = filter.to_lowercase();
+        let mut names = BTreeSet::new();
+        let mut n_omitted = 0;
+        for entry in fs::read_dir(folder)? {
+            let name = entry?.file_name();
+            let lower = name.to_string_lossy().to_lowercase();
+            if lower.contains(&filter) && (filter.starts_with('.') || !lower.starts_with('.')) {
+                names.insert((lower, name));
+            }
+            if names.len() > MAX_ENTRIES {
+                names.pop_last();
+                n_omitted += 1;
+            }
+        }
+        let entry = |(_, name): (String, OsString)| {
+            let found = fs::metadata(folder.join(&name)).ok()?;
+            (found.is_file() || found.is_dir()).then(|| Entry {
+                name: RawPath(name.into()),
+                size: found.is_file().then_some(found.len()),
+            })
+        };
+        let mut entries = Vec::from_iter(names.into_iter().filter_map(entry));
+        entries.sort_by_key(|entry| entry.size.is_some());
+        Ok(Self {
+            folder: RawPath(folder.to_owned()),
+            entries,
+            n_omitted,
+        })
+    }
+}
+
+impl From<RawPath> for String {
+    fn from(path: RawPath) -> Self {
+        path.0
+            .as_os_str()
+            .as_bytes()
+            .iter()
+            .copied()
+            .map(char::from)
+            .collect()
+    }
+}
+
+impl TryFrom<String> for RawPath {
+    type Error = std::char::TryFromCharError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let bytes = text.chars().map(u8::try_from).collect::<Result<_, _>>()?;
+        Ok(Self(OsString::from_vec(bytes).into()))
+    }
+}
+
+pub(super) fn home() -> Result<PathBuf> {
+    std::env::home_dir().context("You have no home folder")
+}
+
+/// Returns the folder whose files the desktop shows, or else the home folder.
+pub(super) fn desktop() -> Result<PathBuf> {
+    let home = home()?;
+    let settings = fs::read_to_string(home.join(".config/user-dirs.dirs")).unwrap_or_default();
+    let desktop = home.join(desktop_in(&settings));
+    Ok(if desktop.is_dir() { desktop } else { home })
+}
+
+/// Parses user-dirs.dirs(5). The result is absolute, or relative to the home folder.
+pub(super) fn desktop_in(settings: &str) -> &str {
+    let mut values = settings
+        .lines()
+        .filter_map(|line| line.strip_prefix("XDG_DESKTOP_DIR="));
+    let value = values
+        .next_back()
+        .map_or("Desktop", |value| value.trim().trim_matches('"'));
+    value
+        .strip_prefix("$HOME")
+        .map_or(value, |rest| rest.trim_start_matches('/'))
+}
+
+/// Nobody reads more; the filter finds the others.
+const MAX_ENTRIES: usize = 1000;

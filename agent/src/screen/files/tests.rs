@@ -1,0 +1,239 @@
+use std::ffi::OsStr;
+use std::fs::{self, Permissions};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::PathBuf;
+
+use nix::sys::stat::Mode;
+use proto::screen::Files;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::folders::desktop_in;
+use super::upload::create_named;
+use super::{Answer, Channel, Leftover, Server};
+
+/// A server, and a folder for its files.
+struct Site {
+    server: Server,
+    folder: TempDir,
+    _leftover: Leftover,
+}
+
+impl Site {
+    fn new(mode: &str) -> Self {
+        let leftover = Leftover::default();
+        Self {
+            server: Server::new(Files::parse(mode).unwrap(), &leftover),
+            folder: tempfile::tempdir().unwrap(),
+            _leftover: leftover,
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn order(&mut self, order: &Value) -> Answer {
+        self.server
+            .answer(Channel::FileOrder, order.to_string().as_bytes())
+    }
+
+    fn create(&mut self, name: &str, replaces: bool) -> Answer {
+        let folder = self.folder.path();
+        self.order(&json!({"do": "create", "folder": folder, "name": name, "replaces": replaces}))
+    }
+
+    fn write(&mut self, text: &str) -> Answer {
+        self.server.answer(Channel::FileData, text.as_bytes())
+    }
+
+    fn finish(&mut self) -> Answer {
+        self.order(&json!({"do": "finish"}))
+    }
+
+    fn open(&mut self, name: &str) -> Answer {
+        self.order(&json!({"do": "open", "path": self.path(name)}))
+    }
+
+    fn list(&mut self, filter: &str) -> Value {
+        json!(self.order(&json!({"do": "list", "folder": self.folder.path(), "filter": filter})))
+    }
+
+    fn n_files(&self) -> usize {
+        fs::read_dir(self.folder.path()).unwrap().count()
+    }
+}
+
+fn failed(text: &str) -> Answer {
+    Answer::Failed {
+        text: text.to_owned(),
+    }
+}
+
+#[test]
+fn existing_file_changes_only_when_its_replacement_is_complete() {
+    let mut site = Site::new("both");
+    let path = site.path("notes");
+    fs::write(&path, "old").unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(0o660)).unwrap();
+    assert_eq!(site.create("notes", false), Answer::Exists);
+    assert_eq!(site.write("new"), failed("The transfer has ended"));
+
+    site.create("notes", true);
+    assert_eq!(site.write("ha"), Answer::Done);
+    site.order(&json!({"do": "close"}));
+    assert_eq!(site.finish(), failed("The transfer has ended"));
+    assert_eq!(fs::read_to_string(&path).unwrap(), "old");
+    assert_eq!(site.n_files(), 1);
+
+    site.create("notes", true);
+    site.write("ne");
+    site.list("");
+    site.write("w");
+    assert_eq!(site.finish(), Answer::Done);
+    assert_eq!(fs::read_to_string(&path).unwrap(), "new");
+    assert_eq!(
+        fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+        0o660
+    );
+    assert_eq!(site.n_files(), 1);
+}
+
+#[test]
+fn file_that_appears_during_an_upload_is_kept() {
+    let mut site = Site::new("upload");
+    site.create("notes", false);
+    fs::write(site.path("notes"), "other").unwrap();
+    assert_eq!(
+        site.finish(),
+        failed("Another file has got this name during the upload")
+    );
+    assert_eq!(fs::read_to_string(site.path("notes")).unwrap(), "other");
+    assert_eq!(site.n_files(), 1);
+}
+
+#[test]
+fn upload_stays_in_its_folder() {
+    let mut site = Site::new("upload");
+    for name in ["", ".", "..", "../a", "/tmp/a", "a/b", "a/", "a/."] {
+        assert_eq!(
+            site.create(name, true),
+            failed("This is not a name for a file"),
+            "{name}"
+        );
+    }
+    symlink("elsewhere", site.path("link")).unwrap();
+    assert_eq!(
+        site.create("link", true),
+        failed("A folder or a link has this name")
+    );
+    assert_eq!(
+        site.create(&"a".repeat(256), false),
+        failed("File name too long")
+    );
+    assert!(matches!(site.create("a\0b", false), Answer::Failed { .. }));
+    assert_eq!(site.n_files(), 1);
+}
+
+#[test]
+fn temporary_name_is_removed_when_the_program_ends() {
+    let site = Site::new("upload");
+    let leftover = Leftover::default();
+    let of_thread = leftover.slot();
+    let _file = create_named(site.folder.path(), 0o600, &of_thread).unwrap();
+    assert_eq!(site.n_files(), 1);
+    drop(leftover);
+    assert_eq!(site.n_files(), 0);
+}
+
+#[test]
+fn each_direction_needs_its_permission() {
+    let forbidden = failed("This desktop does not allow that");
+    for mode in ["none", "upload", "download", "both"] {
+        let mut site = Site::new(mode);
+        let allowed = site.server.allowed;
+        fs::write(site.path("a"), "").unwrap();
+        assert_eq!(
+            site.create("b", false) != forbidden,
+            allowed.allows_upload,
+            "{mode}"
+        );
+        assert_eq!(
+            site.open("a") != forbidden,
+            allowed.allows_download,
+            "{mode}"
+        );
+        assert_eq!(
+            site.list("")["is"] == "listed",
+            allowed.allows_download,
+            "{mode}"
+        );
+    }
+}
+
+#[test]
+fn name_that_is_not_utf_8_is_listed_and_read() {
+    let mut site = Site::new("download");
+    fs::write(
+        site.folder.path().join(OsStr::from_bytes(b"caf\xe9")),
+        "text",
+    )
+    .unwrap();
+    fs::write(site.path(".hidden"), "").unwrap();
+    fs::create_dir(site.path("Zoo")).unwrap();
+    let expected = json!([{"name": "Zoo", "size": null}, {"name": "caf\u{e9}", "size": 4}]);
+    assert_eq!(site.list("")["entries"], expected);
+    assert_eq!(
+        site.list(".H")["entries"],
+        json!([{"name": ".hidden", "size": 0}])
+    );
+    assert_eq!(site.open("caf\u{e9}"), Answer::Opened { size: 4 });
+    let read = json!({"do": "read", "length": 3});
+    assert_eq!(site.order(&read), Answer::Data(b"tex".to_vec()));
+    assert_eq!(
+        site.order(&read),
+        failed("The file has become shorter during the download")
+    );
+}
+
+#[test]
+fn only_ordinary_files_are_read() {
+    let mut site = Site::new("download");
+    nix::unistd::mkfifo(&site.path("pipe"), Mode::S_IRWXU).unwrap();
+    for name in ["pipe", "", "/dev/zero"] {
+        assert_eq!(
+            site.open(name),
+            failed("This is not an ordinary file"),
+            "{name}"
+        );
+    }
+    assert_eq!(site.open("none"), failed("No such file or directory"));
+}
+
+#[test]
+fn long_list_says_how_much_it_leaves_out() {
+    let mut site = Site::new("download");
+    for number in 0..1005 {
+        fs::write(site.path(&format!("{number:04}")), "").unwrap();
+    }
+    let all = site.list("");
+    assert_eq!(all["n_omitted"], 5);
+    assert_eq!(all["entries"][999]["name"], "0999");
+    assert_eq!(site.list("1004")["entries"][0]["name"], "1004");
+}
+
+#[test]
+fn desktop_folder_has_the_name_in_the_language_of_the_user() {
+    for (settings, expected) in [
+        ("", "Desktop"),
+        (
+            "# text\nXDG_DESKTOP_DIR=\"$HOME/Schreibtisch\"\n",
+            "Schreibtisch",
+        ),
+        ("XDG_DESKTOP_DIR=\"$HOME\"", ""),
+        ("XDG_DESKTOP_DIR=\"/srv/desk\"", "/srv/desk"),
+    ] {
+        assert_eq!(desktop_in(settings), expected);
+    }
+}

@@ -1,0 +1,187 @@
+//! The threads that carry the picture, the keys, the sound and the files of one browser.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread;
+
+use anyhow::Result;
+use proto::SessionId;
+use proto::screen::{Keyboard, Report, ScreenRequest};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use super::clipboard::Clipboard;
+use super::files::{self, Leftover};
+use super::frames::{Channel, Output, VncReader};
+use super::input::{self, Action};
+use super::keymap::Keymap;
+use super::link::Place;
+use super::recorder::{Codec, Recorder};
+use super::session::{connect_x, set_layout_of};
+use super::window::size_of;
+
+/// The threads of a connection, which end with the process.
+pub(super) struct Relay {
+    /// Changes with each message of the browser, and closes with the connection.
+    pub(super) heard: watch::Receiver<()>,
+    _leftover: Leftover,
+}
+
+/// The channels beside VNC.
+struct Extras {
+    place: Place,
+    output: Output,
+    echoes: SyncSender<Vec<u8>>,
+    files: SyncSender<(Channel, Vec<u8>)>,
+    recorder: Option<Recorder>,
+    runtime: Handle,
+}
+
+/// The first frame: what the page may use.
+#[derive(Serialize)]
+struct Offer {
+    sound: bool,
+    upload: bool,
+    download: bool,
+}
+
+/// A message of the page on [`Channel::Control`].
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase", tag = "do")]
+enum Control {
+    /// Without a codec, the sound stops.
+    Listen {
+        codec: Option<Codec>,
+    },
+    Layout {
+        name: String,
+    },
+}
+
+impl Relay {
+    /// Announces the session, and starts the threads. Blocks.
+    pub(super) fn start(place: Place, request: &ScreenRequest) -> Result<Self> {
+        let mut keymap = Keymap::new(&place.session_display, &place.screen)?;
+        let clipboard = Clipboard::start(connect_x(&place.session_display)?)?;
+        let allows_paste = request.clipboard.allows_paste;
+        // The screen may have been made for another browser.
+        let is_resized = size_of(&place.screen.connect_x()?)? != request.size;
+        let new_size = is_resized.then_some(request.size);
+        let to_vnc = place.screen.connect_vnc()?;
+        let from_vnc = to_vnc.try_clone()?;
+        // Unlike standard output, a file has no line buffer.
+        let output = Output::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
+        let session = SessionId::parse(&place.session)?;
+        let leftover = Leftover::default();
+        let from_page: Box<dyn Read + Send> = if request.tab.is_some() {
+            output.send_plain(format!("{}\n", Report::Frames(session)).as_bytes())?;
+            let mut extras = Extras::start(place, request, &output, &leftover)?;
+            copy_picture(from_vnc, move |bytes| output.send(Channel::Vnc, bytes));
+            Box::new(VncReader::new(io::stdin(), move |channel, content| {
+                extras.receive(channel, content);
+            }))
+        } else {
+            output.send_plain(format!("{}\n", Report::Shows(session)).as_bytes())?;
+            copy_picture(from_vnc, move |bytes| output.send_plain(bytes));
+            Box::new(io::stdin())
+        };
+        let (hearing, heard) = watch::channel(());
+        thread::spawn(move || {
+            input::forward(from_page, to_vnc, new_size, |action| {
+                hearing.send_replace(());
+                // Without a change of the map, the keys of the layout still arrive.
+                let _failed = match action {
+                    Action::Key(keysym) => keymap.provide(keysym),
+                    Action::Shortcut { modifiers, key } => keymap.press_in_session(&modifiers, key),
+                    Action::Paste(text) if allows_paste => clipboard.set(text),
+                    Action::Paste(_) | Action::Other => Ok(()),
+                };
+            })
+        });
+        Ok(Self {
+            heard,
+            _leftover: leftover,
+        })
+    }
+}
+
+impl Extras {
+    fn start(
+        place: Place,
+        request: &ScreenRequest,
+        output: &Output,
+        leftover: &Leftover,
+    ) -> io::Result<Self> {
+        let offer = Offer {
+            sound: place.sound.is_some(),
+            upload: request.files.allows_upload,
+            download: request.files.allows_download,
+        };
+        output.send_json(Channel::Control, &offer)?;
+        // The thread that reads keys must not wait for the output.
+        let (echoes, to_echo) = sync_channel::<Vec<u8>>(MAX_ECHOES);
+        let of_thread = output.clone();
+        thread::spawn(move || {
+            to_echo
+                .iter()
+                .try_for_each(|echo| of_thread.send(Channel::Echo, &echo))
+        });
+        Ok(Self {
+            place,
+            output: output.clone(),
+            echoes,
+            files: files::serve(request.files, output.clone(), leftover),
+            recorder: None,
+            runtime: Handle::current(),
+        })
+    }
+
+    fn receive(&mut self, channel: Channel, content: Vec<u8>) {
+        match channel {
+            Channel::Echo => drop(self.echoes.try_send(content)),
+            Channel::FileOrder | Channel::FileData => drop(self.files.send((channel, content))),
+            Channel::Control => {
+                if let Ok(control) = serde_json::from_slice(&content) {
+                    self.obey(control);
+                }
+            }
+            Channel::Vnc | Channel::Opus | Channel::Pcm => {}
+        }
+    }
+
+    fn obey(&mut self, control: Control) {
+        match control {
+            Control::Listen { codec } => {
+                self.recorder = None;
+                if let (Some(codec), Some(socket)) = (codec, &self.place.sound) {
+                    self.recorder = Recorder::start(socket, codec, self.output.clone()).ok();
+                }
+            }
+            Control::Layout { name } => {
+                let keyboard = Keyboard::parse(&name).unwrap_or_default();
+                // With the old layout, all characters still arrive.
+                let _failed = self
+                    .runtime
+                    .block_on(set_layout_of(&self.place.session_display, &keyboard));
+            }
+        }
+    }
+}
+
+fn copy_picture(mut from_vnc: UnixStream, send: impl Fn(&[u8]) -> io::Result<()> + Send + 'static) {
+    thread::spawn(move || {
+        // Not `io::copy`: splice(2) locks the pipe while it waits, so that sshd can't read what is in it.
+        let mut buffer = vec![0; 64 * 1024];
+        while let n_read @ 1.. = from_vnc.read(&mut buffer)? {
+            send(buffer.get(..n_read).unwrap_or_default())?;
+        }
+        io::Result::Ok(())
+    });
+}
+
+/// The page sends ten each second.
+const MAX_ECHOES: usize = 32;

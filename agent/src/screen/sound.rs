@@ -1,0 +1,124 @@
+//! The private sound server of a desktop. It takes the place of the server that X2Go Client brings along.
+
+use std::fs;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use proto::screen::ScreenRequest;
+use tokio::process::Child;
+use tokio::time::{Instant, sleep};
+
+use super::commands::command;
+use super::recorder::RECORDER;
+
+/// Both speak the protocol of PulseAudio.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SoundSystem {
+    PulseAudio,
+    PipeWire,
+}
+
+/// The place of a sound server. Dropping it ends the server.
+pub(super) struct Sound {
+    folder: PathBuf,
+    processes: Vec<Child>,
+}
+
+impl SoundSystem {
+    pub(crate) fn installed() -> Option<Self> {
+        let has = |programs: &[&str]| programs.iter().all(|path| Path::new(path).exists());
+        if has(&[RECORDER, PULSEAUDIO]) {
+            return Some(Self::PulseAudio);
+        }
+        has(&[RECORDER, PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire)
+    }
+}
+
+impl Sound {
+    /// Only the user may have access to `parent`.
+    pub(super) fn new(parent: &Path) -> Self {
+        Self {
+            folder: parent.join("sound"),
+            processes: Vec::new(),
+        }
+    }
+
+    pub(super) fn socket(&self) -> PathBuf {
+        self.folder.join("native")
+    }
+
+    pub(super) fn runs(&self) -> bool {
+        !self.processes.is_empty() && UnixStream::connect(self.socket()).is_ok()
+    }
+
+    /// Starts or ends the server, as the request says. If it does not start, the desktop is silent.
+    pub(super) async fn provide(&mut self, request: &ScreenRequest) {
+        if request.has_sound && self.runs() {
+            return;
+        }
+        self.processes.clear();
+        if let Some(system) = SoundSystem::installed().filter(|_| request.has_sound)
+            && self.start(system).await.is_err()
+        {
+            self.processes.clear();
+        }
+    }
+
+    async fn start(&mut self, system: SoundSystem) -> Result<()> {
+        fs::create_dir_all(&self.folder)?;
+        match system {
+            SoundSystem::PulseAudio => self.spawn(PULSEAUDIO, &PULSEAUDIO_OPTIONS)?,
+            SoundSystem::PipeWire => {
+                let settings = self.folder.join("pipewire.conf");
+                fs::write(&settings, include_str!("pipewire.conf"))?;
+                self.spawn(PIPEWIRE, &["-c", &settings.to_string_lossy()])?;
+            }
+        }
+        let until = Instant::now() + START_LIMIT;
+        while !self.runs() {
+            ensure!(Instant::now() < until, "the sound server does not start");
+            sleep(START_PAUSE).await;
+        }
+        if system == SoundSystem::PipeWire {
+            self.spawn(WIREPLUMBER, &[])?;
+        }
+        Ok(())
+    }
+
+    /// Starts a program that knows nothing of the user's other sound servers, settings and displays.
+    fn spawn(&mut self, program: &str, options: &[&str]) -> Result<()> {
+        let mut tether = command("/bin/sh");
+        tether.args(["-c", TETHER, "sh", program]).args(options);
+        tether.stdin(Stdio::piped()).kill_on_drop(false).env_clear();
+        for variable in ["HOME", "XDG_RUNTIME_DIR", "PULSE_RUNTIME_PATH"] {
+            tether.env(variable, &self.folder);
+        }
+        tether.env("DBUS_SESSION_BUS_ADDRESS", "unix:path=/dev/null");
+        self.processes.push(tether.spawn()?);
+        Ok(())
+    }
+}
+
+/// Runs a program until standard input ends, as it also does if the owner is killed.
+const TETHER: &str = r#""$@" & read -r _; kill $!"#;
+const PULSEAUDIO: &str = "/usr/bin/pulseaudio";
+const PIPEWIRE: &str = "/usr/bin/pipewire";
+const WIREPLUMBER: &str = "/usr/bin/wireplumber";
+const PULSEAUDIO_OPTIONS: [&str; 9] = [
+    "-n",
+    "--daemonize=no",
+    "--use-pid-file=no",
+    "--exit-idle-time=-1",
+    "--realtime=no",
+    "--high-priority=no",
+    // Otherwise, a desktop publishes this server on its display, which would override X2Go Client's server later.
+    "--disallow-module-loading=yes",
+    "--load=module-null-sink sink_name=browser sink_properties=device.description=Browser rate=48000 norewinds=1",
+    "--load=module-native-protocol-unix",
+];
+/// A start takes a tenth of a second on an idle server.
+const START_LIMIT: Duration = Duration::from_secs(10);
+const START_PAUSE: Duration = Duration::from_millis(20);
