@@ -80,7 +80,7 @@ function showForm(problems, prompts) {
 
 /** Uses a form of its own, whose fields no password manager saves. @param {Record<string, string>} fields */
 function post(fields) {
-  const other = create("form", { method: "post", action: "login", hidden: true });
+  const other = create("form", { method: "post", action: form.action, hidden: true });
   other.append(...Object.entries(fields).map(([name, value]) => create("input", { type: "hidden", name, value })));
   document.body.append(other);
   other.submit();

@@ -44,7 +44,7 @@ def main(url, new, folder=None):
     change(browser, "pw-alice", new, new)
     browser.wait_for("Your password was changed")
 
-    browser.type("user", "alice")
+    # The form has kept the name.
     browser.type("password", new)
     browser.click("Log in")
     browser.wait_for("Farm: Your session on s1 was ended")

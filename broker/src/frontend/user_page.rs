@@ -24,7 +24,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use axum::{Extension, Router, middleware};
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, StatusCode, Uri, header};
 
 use crate::frontend::browser::{STYLE, login_scripts, protect};
 use crate::frontend::https::{ClientAddress, failure};
@@ -45,7 +45,8 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/password", get(back).post(password::change))
         .route("/sessions/order", get(back).post(orders::order))
         .route("/sessions/desktop", get(viewer::page))
-        .route("/sessions/desktop.js", get(viewer::script))
+        .route("/sessions/desktop.js", get(viewer::loader))
+        .route("/sessions/desktop/{file}", get(viewer::module))
         .route("/sessions/novnc/{*file}", get(viewer::novnc))
         .route("/sessions/socket", get(desktop::socket))
         .route(
@@ -76,7 +77,7 @@ async fn sessions(
 ) -> Response {
     match page.user(&headers, client).await {
         Some(user) => page.list(&user, ""),
-        None => page.login_form(""),
+        None => page.login_form("", "", &Uri::default()),
     }
 }
 

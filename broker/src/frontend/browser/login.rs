@@ -29,6 +29,10 @@ pub(in crate::frontend) struct LoginPage {
     pub(in crate::frontend) purpose: String,
     /// Why a login failed.
     pub(in crate::frontend) problem: &'static str,
+    /// The name that was typed before.
+    pub(in crate::frontend) user: String,
+    /// Follows the path to which the form is posted.
+    pub(in crate::frontend) query: String,
     /// Whether the form asks for the preset AUTHID.
     pub(in crate::frontend) needs_cookie: bool,
 }

@@ -127,6 +127,8 @@ impl Page {
             title: "X2Go farm",
             purpose: format!("For operators, on {}.", self.sources.farm.replica),
             problem,
+            user: String::new(),
+            query: String::new(),
             needs_cookie: self.sources.gate.needs_cookie(),
         })
     }

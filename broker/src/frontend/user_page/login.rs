@@ -8,12 +8,12 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, StatusCode, Uri, header};
 use proto::Secret;
 use tracing::info;
 
 use super::own_sessions::User;
-use super::state::{PageState, UserPage};
+use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Credentials, Terms, WhyDenied};
 use crate::frontend::browser::{EXPIRED, cookie_value, credentials_of, is_encrypted, login_socket};
 use crate::frontend::https::ClientAddress;
@@ -24,6 +24,7 @@ pub(super) async fn log_in(
     State(page): PageState,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
+    uri: Uri,
     headers: HeaderMap,
     form: Bytes,
 ) -> Response {
@@ -39,8 +40,8 @@ pub(super) async fn log_in(
                 WhyDenied::Expired if page.gate.can_change_passwords() => {
                     page.password_form(&name, "")
                 }
-                WhyDenied::Expired => page.login_form(EXPIRED),
-                _ => page.login_form(REFUSED),
+                WhyDenied::Expired => page.login_form(EXPIRED, &name, &uri),
+                _ => page.login_form(REFUSED, &name, &uri),
             };
             return (StatusCode::FORBIDDEN, form).into_response();
         }
@@ -50,7 +51,8 @@ pub(super) async fn log_in(
     };
     info!(%user, %client, "user logged in to the page of sessions");
     let cookie = new_cookie(&name, &authid, is_encrypted(&headers));
-    ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
+    let next = desktop_query(&uri).map_or("./".to_owned(), |query| format!("desktop{query}"));
+    ([(header::SET_COOKIE, cookie)], Redirect::to(&next)).into_response()
 }
 
 pub(super) async fn socket(

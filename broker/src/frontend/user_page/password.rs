@@ -5,7 +5,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use http::StatusCode;
+use http::{StatusCode, Uri};
 use proto::Secret;
 
 use super::state::{PageState, TITLE, UserPage};
@@ -58,6 +58,8 @@ pub(super) async fn change(
         Ok(None) => {
             return page.login_form(
                 "Your password was changed. Log in with the new one, here or in X2Go Client.",
+                &user,
+                &Uri::default(),
             );
         }
         Ok(Some(WhyKept::Rejected)) => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use http::Uri;
 use proto::{SessionProfileId, Username};
 use runtime::Clock;
 use tokio_util::task::TaskTracker;
@@ -13,6 +14,7 @@ use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
 use super::pages::{SessionsPage, Shown, line_of};
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::browser::{LoginPage, render};
+use crate::frontend::form::field;
 use crate::keyed_limiter::KeyedLimiter;
 use crate::requests::PageGate;
 
@@ -45,7 +47,8 @@ impl DesktopLimits {
 pub(super) type PageState = State<Arc<UserPage>>;
 
 impl UserPage {
-    pub(super) fn login_form(&self, problem: &'static str) -> Response {
+    /// `user` is the name that was typed before. If `uri` names a desktop, the login leads there.
+    pub(super) fn login_form(&self, problem: &'static str, user: &str, uri: &Uri) -> Response {
         let purpose = match self.gate.settings().frontends.novnc {
             Some(_) => "Open your desktop in this browser, or suspend and end your sessions.",
             None => "See, suspend and end your sessions on all servers.",
@@ -54,6 +57,8 @@ impl UserPage {
             title: TITLE,
             purpose: purpose.to_owned(),
             problem,
+            user: user.to_owned(),
+            query: desktop_query(uri).unwrap_or_default(),
             needs_cookie: self.gate.needs_cookie(),
         })
     }
@@ -97,6 +102,12 @@ impl UserPage {
             problem,
         })
     }
+}
+
+/// Returns the query, with its question mark, if it names a desktop.
+pub(super) fn desktop_query(uri: &Uri) -> Option<String> {
+    let query = uri.query()?;
+    (!field(query.as_bytes(), "profile").is_empty()).then(|| format!("?{query}"))
 }
 
 pub(super) const TITLE: &str = "My X2Go sessions";

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::Extension;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use proto::screen::Clipboard;
@@ -38,7 +38,7 @@ pub(super) async fn page(
         return to_list();
     }
     let Some(user) = page.user(&headers, client).await else {
-        return to_list();
+        return page.login_form("", "", &uri);
     };
     let settings = page.gate.settings();
     let view = page.feed.view();
@@ -55,9 +55,39 @@ pub(super) async fn page(
     })
 }
 
-pub(super) async fn script() -> Response {
-    let script = include_str!("../../../templates/user_page/desktop.js");
-    ([(header::CONTENT_TYPE, "text/javascript")], script).into_response()
+/// Serves the script that loads the modules.
+pub(super) async fn loader() -> Response {
+    script(include_str!("../../../templates/desktop.js"))
+}
+
+pub(super) async fn module(Path(file): Path<String>) -> Response {
+    macro_rules! find {
+        ($($name:literal),*) => {
+            match file.strip_suffix(".js") {
+                $(Some($name) => script(include_str!(concat!("../../../templates/desktop/", $name, ".js"))),)*
+                _ => failure(StatusCode::NOT_FOUND).into_response(),
+            }
+        };
+    }
+    find!(
+        "clipboard",
+        "connection",
+        "files",
+        "frames",
+        "keyboard",
+        "main",
+        "page",
+        "picture",
+        "quality",
+        "saving",
+        "sound",
+        "transfers",
+        "typing"
+    )
+}
+
+fn script(text: &'static str) -> Response {
+    ([(header::CONTENT_TYPE, "text/javascript")], text).into_response()
 }
 
 /// Serves the modules of the distribution's noVNC, but not its own pages.

@@ -1,0 +1,214 @@
+// Connects the modules of the desktop page with each other, and shows the state of the connection.
+
+import { Prompts } from "../prompts.js";
+import { Clipboard } from "./clipboard.js";
+import { Connection } from "./connection.js";
+import { Files } from "./files.js";
+import { CONTROL, ECHO, FILE_DATA, FILE_ORDER, fromJson, OPUS, PCM, toJson, VNC } from "./frames.js";
+import { Keyboard } from "./keyboard.js";
+import { clock, element, notify, offerLayouts, setting, store, stored } from "./page.js";
+import { Picture } from "./picture.js";
+import { Sound } from "./sound.js";
+import { Transfers } from "./transfers.js";
+import { focusKeys, readKeys, showLatches } from "./typing.js";
+
+const ORDER_LIMIT = 20_000;
+const KEY_EVENT = 4;
+/** @type {Record<import("./connection.js").Next, { label: string, run(): void }>} */
+const ACTIONS = {
+  retry: { label: "Try again", run: () => connection.reopen() },
+  open: { label: "Open it here", run: () => connection.reopen() },
+  start: { label: "Start a new desktop", run: () => connection.reopen() },
+  // Without a login, this address shows the form, which leads back here.
+  login: { label: "Log in", run: () => location.assign(`desktop?${connection.wanted}`) },
+};
+
+const button = (/** @type {string} */ id) => element(id, HTMLButtonElement);
+const status = element("status", HTMLElement);
+const statusText = element("text", HTMLElement);
+const exchanged = element("clipboard", HTMLTextAreaElement);
+const allowsPaste = "paste" in document.body.dataset;
+
+/** @param {string} name */
+const fromNovnc = async (name) => (await import(`../novnc/core/${name}.js`)).default;
+const [Viewer, keysyms] = await Promise.all(["rfb", "input/keysymdef"].map(fromNovnc));
+
+offerLayouts();
+const layout = setting("layout", changeLayout);
+const quality = setting("quality", () => picture.applySettings());
+const pixels = setting("pixels", () => picture.applySettings());
+let isMuted = stored("sound") === "off";
+/** Ctrl+W may follow. */
+let isControlDown = false;
+/** @type {Prompts | null} */
+let prompts = null;
+
+const connection = new Connection(new URLSearchParams(location.search), {
+  clock,
+  openSocket(query) {
+    const { width, height } = picture.takeSize();
+    for (const [name, value] of Object.entries({ width, height, keyboard: layout.value })) query.set(name, `${value}`);
+    const url = new URL(`socket?${query}`, location.href);
+    url.protocol = url.protocol.replace("http", "ws");
+    return new WebSocket(url);
+  },
+  onState: showState,
+  onHeartbeat: () => picture.sendSignOfLife(),
+  onPrompt(prompt, socket) {
+    prompts ??= new Prompts(socket);
+    if (!prompts.element.isConnected) statusText.after(prompts.element);
+    prompts.show(prompt);
+  },
+  onFrame(channel, content) {
+    if (channel === VNC) picture.receive(content);
+    if (channel === ECHO) picture.echoed(content);
+    if (channel === CONTROL) accept(fromJson(content));
+    if (channel === OPUS || channel === PCM) sound.receive(channel, content);
+    if (channel === FILE_ORDER || channel === FILE_DATA) files.receive(channel, content);
+  },
+});
+/** @type {Picture} */
+const picture = new Picture({
+  screen: element("screen", HTMLElement),
+  view: element("view", HTMLElement),
+  settings: () => ({ quality: quality.value, pixels: pixels.value }),
+  send(channel, content) {
+    if (channel === VNC) clipboard.watch(content);
+    connection.send(channel, content);
+  },
+  onReady() {
+    keyboard.attach();
+    clipboard.attach();
+    status.hidden = true;
+    focusKeys();
+  },
+  onFailure: () => connection.end("The picture of the desktop can't be read.", "retry"),
+  onCopy: (text) => clipboard.copied(text),
+});
+/** @param {import("./frames.js").Bytes} message */
+const sendVnc = (message) => picture.isReady && connection.send(VNC, message);
+/** @type {Keyboard} */
+const keyboard = new Keyboard({
+  isApple: /^(Mac|iP)/.test(navigator.platform),
+  allowsPaste,
+  keysymOf: keysyms.lookup,
+  send: (keysym, isDown) => sendVnc(Uint8Array.of(KEY_EVENT, +isDown, 0, 0, keysym >> 24, keysym >> 16, keysym >> 8, keysym)),
+  onLatch: () => showLatches(keyboard.latched),
+});
+const clipboard = new Clipboard({
+  clock,
+  sendVnc,
+  notify,
+  writeLocal: (text) => navigator.clipboard.writeText(text),
+  onText(text) {
+    exchanged.value = text;
+  },
+});
+const sound = new Sound(connection.send);
+const files = new Files();
+
+/** @param {import("./connection.js").State} state */
+function showState(state) {
+  prompts?.close();
+  prompts = null;
+  picture.detach();
+  accept({ sound: false, upload: false, download: false });
+  if (state.is === "shown") return picture.attach(Viewer);
+  showText(state.text, state.is === "ended" ? state.next : null);
+  const stuck = state.is === "ended" && state.stuck;
+  button("end").hidden = !stuck;
+  button("end").onclick = () => stuck && endSession(stuck);
+}
+
+/** @param {string} text @param {import("./connection.js").Next | null} next null while something is going on */
+function showText(text, next) {
+  statusText.textContent = text;
+  element("busy", HTMLElement).hidden = Boolean(next);
+  element("ways", HTMLElement).hidden = !next;
+  status.hidden = false;
+  if (!next) return;
+  const { label, run } = ACTIONS[next] ?? ACTIONS.retry;
+  Object.assign(button("again"), { textContent: label, onclick: run });
+  if (document.fullscreenElement) document.exitFullscreen();
+}
+
+/** Shows the controls for what the server offers. @param {{ sound: boolean, upload: boolean, download: boolean }} offer */
+function accept(offer) {
+  button("mute").hidden = !offer.sound;
+  button("mute").textContent = isMuted ? "Unmute" : "Mute";
+  sound.want(offer.sound && !isMuted);
+  const hasFiles = offer.upload || offer.download;
+  files.attach(hasFiles ? new Transfers(connection.send, () => performance.now()) : null, offer);
+}
+
+/** Returns the broker's answer, or null if there is none. @param {string} action @param {import("./connection.js").Place} place */
+function order(action, place) {
+  const body = new URLSearchParams({ action, ...place });
+  return fetch("order", { method: "POST", body, signal: AbortSignal.timeout(ORDER_LIMIT) }).catch(() => null);
+}
+
+/** Ends a session that can't be shown, and starts a new one. @param {import("./connection.js").Place} place */
+async function endSession(place) {
+  showText("Ending your session…", null);
+  const answer = await order("end", place);
+  // The session may have ended by itself.
+  if (answer?.ok || answer?.status === 404) return connection.reopen();
+  connection.end("The session could not be ended. Try again, or ask your administrator.", "retry");
+}
+
+function changeLayout() {
+  const { state } = connection;
+  if (state.is === "shown" && state.hasFrames) connection.send(CONTROL, toJson({ do: "layout", name: layout.value }));
+  else if (state.is !== "ended") connection.open("Changing the keyboard layout…");
+}
+
+// Otherwise, the desktop would wait for a reload, and the list would call it running.
+element("leave", HTMLElement).onclick = async (event) => {
+  const { state } = connection;
+  if (state.is !== "shown" || !state.place.server || event.ctrlKey || event.metaKey) return;
+  event.preventDefault();
+  if (files.nUnfinished && !confirm("Leave, and cancel the transfer of your files?")) return;
+  connection.end("You have left your desktop.", "open");
+  showText("Suspending your desktop…", null);
+  await order("suspend", state.place);
+  location.assign("./");
+};
+// A page in the browser's history must not keep the desktop running.
+addEventListener("pagehide", () => connection.end("You have left your desktop.", "open"));
+// Browsers keep Ctrl+W for themselves. This lets them ask first.
+addEventListener("beforeunload", (event) => picture.isReady && (isControlDown || files.nUnfinished) && event.preventDefault());
+for (const type of ["keydown", "keyup", "blur"]) {
+  addEventListener(type, (event) => {
+    isControlDown = event instanceof KeyboardEvent && (event.ctrlKey || event.metaKey);
+  });
+}
+
+element("keys", HTMLElement).addEventListener("paste", (event) => {
+  event.preventDefault();
+  if (allowsPaste && clipboard.paste(event.clipboardData?.getData("text/plain") ?? "")) keyboard.pasted();
+  else keyboard.cancelPaste();
+});
+exchanged.onchange = () => clipboard.send(exchanged.value);
+document.getElementById("exchange")?.addEventListener("click", () => {
+  element("dialog", HTMLDialogElement).showModal();
+  // A paste then replaces the text.
+  exchanged.select();
+});
+button("adjust").onclick = () => element("settings", HTMLDialogElement).showModal();
+for (const dialog of document.querySelectorAll("dialog")) dialog.onclose = focusKeys;
+button("mute").onclick = () => {
+  isMuted = !isMuted;
+  store("sound", isMuted ? "off" : "on");
+  button("mute").textContent = isMuted ? "Unmute" : "Mute";
+  sound.want(!isMuted);
+  focusKeys();
+};
+button("full").onclick = async () => {
+  await document.documentElement.requestFullscreen();
+  // Lets the desktop have Alt+Tab, Ctrl+W and Escape, in browsers that can.
+  /** @type {{ keyboard?: { lock(): void } }} */ (navigator).keyboard?.lock();
+  focusKeys();
+};
+
+readKeys(keyboard);
+connection.open();

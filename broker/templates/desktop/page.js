@@ -1,0 +1,81 @@
+// What the modules share: the elements of the page, notices, and the user's settings.
+
+const NOTICE_TIME = 8000;
+const LAYOUTS = {
+  us: "English (US)", gb: "English (UK)", be: "Belgian", br: "Brazilian", ca: "Canadian", cz: "Czech", dk: "Danish",
+  nl: "Dutch", fi: "Finnish", fr: "French", de: "German", gr: "Greek", hu: "Hungarian", it: "Italian", jp: "Japanese",
+  no: "Norwegian", pl: "Polish", pt: "Portuguese", ru: "Russian", es: "Spanish", se: "Swedish", ch: "Swiss",
+  tr: "Turkish", ua: "Ukrainian",
+};
+
+/** @type {import("./connection.js").Clock} */
+export const clock = {
+  // Unlike performance.now, this goes on while the computer sleeps.
+  now: () => Date.now(),
+  after(delay, run) {
+    const timer = setTimeout(run, delay);
+    return () => clearTimeout(timer);
+  },
+};
+
+/**
+ * @template {HTMLElement} Kind
+ * @param {string} id
+ * @param {new () => Kind} kind
+ */
+export function element(id, kind) {
+  const found = document.getElementById(id);
+  if (!(found instanceof kind)) throw new TypeError(`the page has no ${id}`);
+  return found;
+}
+
+let cancelHiding = () => {};
+
+/** Shows a text above the desktop for a while. @param {string} text */
+export function notify(text) {
+  const notice = element("notice", HTMLElement);
+  notice.textContent = text;
+  cancelHiding();
+  cancelHiding = clock.after(NOTICE_TIME, () => notice.replaceChildren());
+}
+
+/** Returns a setting that was stored, unless the browser blocks that. @param {string} name */
+export function stored(name) {
+  try {
+    return localStorage.getItem(name);
+  } catch {
+    return null;
+  }
+}
+
+/** @param {string} name @param {string} value */
+export function store(name, value) {
+  try {
+    localStorage.setItem(name, value);
+  } catch {
+    // The setting then lasts as long as the page.
+  }
+}
+
+/** Lets a menu keep its value between visits. @param {string} id @param {() => void} onChange */
+export function setting(id, onChange) {
+  const menu = element(id, HTMLSelectElement);
+  const value = stored(id);
+  if ([...menu.options].some((option) => option.value === value)) menu.value = `${value}`;
+  menu.onchange = () => {
+    store(id, menu.value);
+    onChange();
+  };
+  return menu;
+}
+
+/** Fills the menu of layouts. The default is the profile's layout, or else one for the language of the browser. */
+export function offerLayouts() {
+  const { keyboard } = document.body.dataset;
+  const { language, region } = new Intl.Locale(navigator.language.split("@")[0]).maximize();
+  const guess = [region?.toLowerCase(), language].find((name) => name && name in LAYOUTS) ?? "us";
+  const layouts = { ...(keyboard && { [keyboard]: keyboard }), ...LAYOUTS };
+  const menu = element("layout", HTMLSelectElement);
+  menu.append(...Object.entries(layouts).map(([name, title]) => new Option(title, name)));
+  menu.value = keyboard || guess;
+}

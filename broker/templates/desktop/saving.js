@@ -1,0 +1,77 @@
+// Collects a download, and hands it to the browser when it is complete.
+//
+// A large file is collected in the site's private storage on the disk, so that it takes no memory.
+
+import { create } from "../prompts.js";
+
+const SMALL_BYTES = 16 << 20;
+// For browsers without that storage.
+const MAX_MEMORY_BYTES = 500_000_000;
+// Each write to the storage has a cost of its own.
+const BATCH_BYTES = 2 << 20;
+// The time that the browser has to copy a file out of the storage.
+const COPY_LIMIT = 5 * 60_000;
+
+/** @typedef {import("./frames.js").Bytes} Bytes */
+/** @typedef {import("./transfers.js").Sink} Sink */
+
+/** @param {string} name @param {number} size @returns {Promise<Sink>} */
+export async function openSink(name, size) {
+  const stored = size > SMALL_BYTES ? await onDisk(name).catch(() => null) : null;
+  if (stored) return stored;
+  if (size > MAX_MEMORY_BYTES) throw new Error("This browser window can't store more than 500 MB; use a window that is not private");
+  /** @type {Bytes[]} */
+  const pieces = [];
+  return {
+    write: async (bytes) => void pieces.push(bytes),
+    finish: async () => save(name, pieces),
+    discard: async () => {},
+  };
+}
+
+/** Removes what pages that were closed early have left in the storage. The browser protects files that are being written. */
+export async function removeLeftovers() {
+  const storage = await navigator.storage.getDirectory();
+  for await (const [name, handle] of storage.entries()) {
+    const isOld = handle instanceof FileSystemFileHandle && Date.now() - (await handle.getFile()).lastModified > COPY_LIMIT;
+    if (isOld && name.startsWith("download-")) await storage.removeEntry(name).catch(() => {});
+  }
+}
+
+/** @param {string} name @returns {Promise<Sink>} */
+async function onDisk(name) {
+  const storage = await navigator.storage.getDirectory();
+  const handle = await storage.getFileHandle(`download-${crypto.randomUUID()}`, { create: true });
+  const stream = await handle.createWritable();
+  const remove = () => storage.removeEntry(handle.name).catch(() => {});
+  const batch = new Uint8Array(BATCH_BYTES);
+  let nFilled = 0;
+  const flush = async () => {
+    await stream.write(batch.subarray(0, nFilled));
+    nFilled = 0;
+  };
+  return {
+    async write(bytes) {
+      if (nFilled + bytes.length > batch.length) await flush();
+      batch.set(bytes, nFilled);
+      nFilled += bytes.length;
+    },
+    async finish() {
+      await flush();
+      await stream.close();
+      save(name, [await handle.getFile()]);
+      setTimeout(remove, COPY_LIMIT);
+    },
+    async discard() {
+      await stream.abort().catch(() => {});
+      await remove();
+    },
+  };
+}
+
+/** Saves an attachment. With another type, a file could run scripts in the name of this site. @param {string} name @param {BlobPart[]} parts */
+function save(name, parts) {
+  const href = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
+  create("a", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), COPY_LIMIT);
+}

@@ -1,0 +1,174 @@
+// Lists, uploads and downloads files, see agent/src/screen/files.rs. One transfer runs at a time.
+//
+// Paths and names from the server need not be UTF-8, so each of their characters stands for one byte.
+
+import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "./frames.js";
+
+const MIN_WINDOW = 16 << 10;
+const MAX_WINDOW = 1 << 20;
+// In ms: how long pieces may wait in queues. Keys and pictures wait behind them.
+const MAX_WAIT = 40;
+const LOST = "The connection was lost";
+
+/** @typedef {import("./frames.js").Bytes} Bytes */
+/** @typedef {{ folder: string, entries: { name: string, size: number | null }[], n_omitted: number }} Listing */
+/** @typedef {Listing & { is: string, text: string, size: number, bytes: Bytes }} Answer Has only the fields of its kind. */
+/** @typedef {{ signal: AbortSignal, onProgress(nDone: number, size: number): void }} Watcher */
+/** @typedef {{ write(bytes: Bytes): Promise<void>, finish(): Promise<void>, discard(): Promise<void> }} Sink */
+
+/** @param {string} raw */
+export const readable = (raw) => new TextDecoder().decode(Uint8Array.from(raw, (byte) => byte.charCodeAt(0)));
+
+/** Limits the bytes on their way to what the line carries without a queue. */
+export class Window {
+  nBytes = 2 * MIN_WINDOW;
+  #bestTime = Infinity;
+
+  get piece() {
+    return this.nBytes >> 2;
+  }
+
+  /** @param {number} time from a request to its answer */
+  adapt(time) {
+    this.#bestTime = Math.min(this.#bestTime, time);
+    const wanted = time - this.#bestTime > MAX_WAIT ? this.nBytes * 0.93 : this.nBytes * 1.04;
+    this.nBytes = Math.round(Math.min(Math.max(wanted, MIN_WINDOW), MAX_WINDOW));
+  }
+}
+
+/** The transfers of one connection. */
+export class Transfers {
+  #send;
+  #now;
+  /** Those who wait for answers, the oldest first. Null once the connection has ended. @type {((answer: Partial<Answer>) => void)[] | null} */
+  #waiting = [];
+
+  /** @param {import("./frames.js").Send} send @param {() => number} now */
+  constructor(send, now) {
+    this.#send = send;
+    this.#now = now;
+  }
+
+  /** @param {number} channel @param {Bytes} content */
+  receive(channel, content) {
+    this.#waiting?.shift()?.(channel === FILE_DATA ? { is: "data", bytes: content } : fromJson(content));
+  }
+
+  close() {
+    for (const tell of this.#waiting ?? []) tell({ is: "failed", text: LOST });
+    this.#waiting = null;
+  }
+
+  /** @param {string | null} folder null for the home folder @param {string} filter @returns {Promise<Listing>} */
+  list(folder, filter) {
+    return settled(this.#order({ do: "list", folder, filter }));
+  }
+
+  /**
+   * Returns the folder that has the file now, or null if the user has kept the existing file.
+   * @param {File} file
+   * @param {string | null} folder null for the folder of the desktop
+   * @param {Watcher & { mayReplace(): Promise<boolean> }} watcher
+   */
+  async upload(file, folder, watcher) {
+    const create = (/** @type {boolean} */ replaces) =>
+      settled(this.#order({ do: "create", folder, name: file.name, replaces }), watcher.signal);
+    try {
+      let created = await create(false);
+      if (created.is === "exists") {
+        if (!(await watcher.mayReplace())) return null;
+        created = await create(true);
+      }
+      await this.#pump(file.size, watcher, {
+        channel: FILE_DATA,
+        request: async (offset, length) => new Uint8Array(await file.slice(offset, offset + length).arrayBuffer()),
+        take: async () => {},
+      });
+      // It is too late to cancel.
+      await settled(this.#order({ do: "finish" }));
+      return created.folder;
+    } finally {
+      this.#order({ do: "close" });
+    }
+  }
+
+  /** @param {string} path @param {(size: number) => Promise<Sink>} openSink @param {Watcher} watcher */
+  async download(path, openSink, watcher) {
+    /** @type {Sink | undefined} */
+    let sink;
+    try {
+      const { size } = await settled(this.#order({ do: "open", path }), watcher.signal);
+      sink = await openSink(size);
+      await this.#pump(size, watcher, {
+        channel: FILE_ORDER,
+        request: async (_offset, length) => toJson({ do: "read", length }),
+        take: async ({ bytes }, length) => {
+          if (bytes?.length !== length) throw new Error("The server has sent a wrong piece");
+          await sink?.write(bytes);
+        },
+      });
+      await sink.finish();
+    } catch (error) {
+      await sink?.discard();
+      throw error;
+    } finally {
+      this.#order({ do: "close" });
+    }
+  }
+
+  /**
+   * Sends a request for each piece of a file, a few ahead of their answers.
+   * @param {number} size
+   * @param {Watcher} watcher
+   * @param {{ channel: number, request(offset: number, length: number): Promise<Bytes>, take(answer: Answer, length: number): Promise<void> }} kind
+   */
+  async #pump(size, { signal, onProgress }, { channel, request, take }) {
+    const window = new Window();
+    /** @type {{ length: number, answer: Promise<Answer> }[]} */
+    const flying = [];
+    for (let nSent = 0, nDone = 0; nDone < size; ) {
+      const oldest = nSent === size || nSent - nDone >= window.nBytes ? flying.shift() : undefined;
+      if (oldest) {
+        await take(await settled(oldest.answer, signal), oldest.length);
+        nDone += oldest.length;
+        onProgress(nDone, size);
+        continue;
+      }
+      const length = Math.min(window.piece, size - nSent);
+      const content = await request(nSent, length);
+      const sentAt = this.#now();
+      flying.push({ length, answer: this.#ask(channel, content).finally(() => window.adapt(this.#now() - sentAt)) });
+      nSent += length;
+    }
+    signal.throwIfAborted();
+  }
+
+  /** @param {object} order */
+  #order(order) {
+    return this.#ask(FILE_ORDER, toJson(order));
+  }
+
+  /** Never rejects. @param {number} channel @param {Bytes} content @returns {Promise<Answer>} */
+  #ask(channel, content) {
+    return new Promise((resolve) => {
+      const tell = (/** @type {Partial<Answer>} */ answer) => resolve(/** @type {Answer} */ (answer));
+      if (!this.#waiting) return tell({ is: "failed", text: LOST });
+      this.#waiting.push(tell);
+      this.#send(channel, content);
+    });
+  }
+}
+
+/** Waits for an answer. Throws if that is a failure, or if the user cancels. @param {Promise<Answer>} answer @param {AbortSignal} [signal] @returns {Promise<Answer>} */
+function settled(answer, signal) {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const cancel = () => reject(signal?.reason);
+    signal?.addEventListener("abort", cancel);
+    answer.then((found) => {
+      signal?.removeEventListener("abort", cancel);
+      if (found.is === "failed") reject(new Error(found.text));
+      else resolve(found);
+    });
+  });
+}
