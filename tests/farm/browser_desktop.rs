@@ -2,8 +2,13 @@
 
 pub(crate) mod class;
 mod ended_logins;
+mod ends;
+pub(crate) mod files;
+mod keys;
+mod modules;
 mod refusals;
 mod reloads;
+pub(crate) mod sound;
 pub(crate) mod tab;
 pub(crate) mod take_overs;
 mod troubles;
@@ -130,7 +135,7 @@ fn full_screen_desktop_of_x2go_client_follows_the_window_and_can_be_taken_back()
 
 #[test]
 #[ignore = "needs root and X2Go software"]
-fn desktop_comes_back_after_faults_and_closes_with_the_login() {
+fn desktop_comes_back_after_faults_and_after_a_new_login() {
     let site = up(2, PROFILES);
     let user = User::with_chromium(&site.lab);
     user.does(&format!(
@@ -158,7 +163,11 @@ fn desktop_comes_back_after_faults_and_closes_with_the_login() {
     // As from another tab.
     user.does("js('fetch(`logout`, { method: `POST` })'), see('You are no longer logged in.')");
     wait_until_nothing_is_left(&site);
-    user.does("click('Log in'), see('Password')");
+    user.does("click('Log in'), see('Password'), wait(lambda: js('return document.readyState') == 'complete', 'the form')");
+    user.does(
+        "type_in('alice\\tpw-alice'), desktop(), click_desktop(50, 50), press('d', 'Return')",
+    );
+    wait_until_typed(&site, "a\nb\nc\nd\n");
 }
 
 /// Starts a farm with one server that shows desktops in browsers.
@@ -232,7 +241,7 @@ fn only_session(site: &LabSite, state: &str) -> String {
     )
 }
 
-fn in_session(site: &LabSite, script: &str) -> String {
+pub(crate) fn in_session(site: &LabSite, script: &str) -> String {
     let script = format!("export DISPLAY=$(cat ~/display); {script}");
     let output = site.lab.exec(SERVER, "alice", &["sh", "-c", &script]);
     output.unwrap_or_else(|error| format!("{error:#}"))
@@ -250,7 +259,7 @@ fn assert_follows(site: &LabSite, size: &str) {
 }
 
 #[track_caller]
-fn wait_until_typed(site: &LabSite, expected: &str) {
+pub(crate) fn wait_until_typed(site: &LabSite, expected: &str) {
     wait_until(|| {
         let typed = in_session(site, "cat ~/typed");
         Progress::when(typed == expected, || typed)
@@ -281,7 +290,7 @@ fn assert_screen_is_private(site: &LabSite) {
 }
 
 fn wait_until_nothing_is_left(site: &LabSite) {
-    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre)'; ls -d /tmp/x2gobroker-screen.*/[os]* /tmp/.X?????-lock 2>&-";
+    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre|pulseaudio|parec)'; ls -d /tmp/x2gobroker-screen.*/[os]* /tmp/.X?????-lock 2>&-";
     wait_until(|| {
         let left = site.script(SERVER, &format!("set +e; {find}; true"));
         Progress::when(left.is_empty(), || left)
@@ -292,6 +301,8 @@ fn wait_until_nothing_is_left(site: &LabSite) {
 const DESK: &str = r#"#!/bin/sh
 [ ! -e ~/broken ] || exit
 echo $DISPLAY >~/display
+echo $PULSE_CLIENTCONFIG >~/sound-settings
+[ ! -e ~/desk ] || exec sh ~/desk
 LANG=C.UTF-8 exec xterm -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'
 "#;
 
@@ -318,3 +329,18 @@ fullscreen=true
 layout=de
 clipboard=client
 ";
+
+/// Lets alice's desktop run this script instead of its terminal.
+pub(crate) fn replace_desk(site: &LabSite, script: &str) {
+    site.lab
+        .write(SERVER, "alice", "/home/alice/desk", script)
+        .unwrap();
+}
+
+/// Logs alice in, and opens her desktop.
+pub(crate) fn open_office(user: &User<'_>) {
+    user.does(&format!(
+        "resize(1000, 600), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    user.does("click('Office'), desktop()");
+}

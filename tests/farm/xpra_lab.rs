@@ -257,13 +257,14 @@ const UPLOAD_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) const UPLOAD_KEY: &str = "--key-shortcut=F9:show_file_upload";
 const SCREEN: &str = ":31";
 const FIND_TERMINAL: &str = "\
-import sys
+import subprocess, sys
 from PIL import ImageGrab
 screen, colour = sys.argv[1], bytes.fromhex(sys.argv[2])
 image = ImageGrab.grab(xdisplay=screen).convert('RGB')
 n_pixels = sum(n for n, found in image.getcolors(1 << 24) if bytes(found) == colour)
 if n_pixels < 10_000:
-    sys.exit(f'{n_pixels} pixels have the colour of the terminal')
+    windows = subprocess.getoutput(f'xwininfo -display {screen} -root -children')
+    sys.exit(f'{n_pixels} pixels have the colour {colour.hex()} of the terminal; the windows are:{windows}')
 corner = image.tobytes().index(colour * 60) // 3
 print(corner % image.width + 30, corner // image.width + 30)";
 /// Without sound, a menu and the clipboard.

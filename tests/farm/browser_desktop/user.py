@@ -13,6 +13,8 @@ import tempfile
 import time
 import traceback
 
+import devices
+
 LIMIT = 60
 
 

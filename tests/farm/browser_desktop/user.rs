@@ -27,6 +27,7 @@ impl<'a> User<'a> {
     /// Starts a browser where `command` runs programs.
     pub(crate) fn start(lab: &'a Lab, browser: &str, command: impl Fn(&[&str]) -> Command) -> Self {
         fs::write(lab.shared().join("user.py"), include_str!("user.py")).unwrap();
+        fs::write(lab.shared().join("devices.py"), include_str!("devices.py")).unwrap();
         let [script, socket] = ["user.py", "user"].map(|name| format!("{}/{name}", Lab::SHARED));
         let mut python = command(&["/usr/bin/python3", &script, browser, &socket]);
         let log = lab.shared().join("user.log");
