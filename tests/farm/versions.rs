@@ -46,6 +46,13 @@ pub(crate) fn released() -> Vec<PathBuf> {
     packages_in(&packages)
 }
 
+/// Returns a program of the released version.
+pub(crate) fn released_program(name: &str) -> PathBuf {
+    released();
+    let folder = own_folder().unwrap().with_file_name("released");
+    folder.join(RELEASED).join("target/debug").join(name)
+}
+
 /// Returns the package files in a folder.
 fn packages_in(folder: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(folder).unwrap();
@@ -56,7 +63,7 @@ fn packages_in(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// The commit of the last released version.
-const RELEASED: &str = "94f91527";
+const RELEASED: &str = "5f1e0168";
 
 /// The sources get the current time, so that cargo never takes programs of this version for theirs.
 const BUILD: &str = r#"

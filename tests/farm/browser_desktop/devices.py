@@ -152,3 +152,21 @@ def accept_downloads() -> None:
 def entries() -> str:
     return json.dumps(user.js("return [...document.querySelectorAll('#entries button')].map((it) => it.textContent)"),
                       ensure_ascii=False)
+
+
+def time_of_echo() -> int:
+    """Types a letter into the terminal at the top left. Returns the milliseconds until the picture shows it."""
+    script = """(async () => {
+        const look = () => document.querySelector('#screen canvas').getContext('2d').getImageData(0, 0, 80, 16).data.join();
+        const stroke = async (key) => {
+            const [before, begun] = [look(), performance.now()];
+            for (const type of ['keydown', 'keyup']) keys.dispatchEvent(new KeyboardEvent(type, { key, code: key }));
+            while (look() == before) await new Promise((done) => setTimeout(done, 5));
+            return Math.round(performance.now() - begun);
+        };
+        const time = await stroke('a');
+        await stroke('Backspace');
+        await new Promise((done) => setTimeout(done, 500));
+        return time;
+    })()"""
+    return call("Runtime.evaluate", expression=script, awaitPromise=True)["result"]["value"]

@@ -68,13 +68,8 @@ pub(crate) struct Speaker {
 impl Speaker {
     pub(crate) fn start(lab: &Lab) -> Self {
         fs::write(lab.shared().join("tones.py"), include_str!("tones.py")).unwrap();
-        lab.write(
-            CLIENT_HOST,
-            "root",
-            "/etc/pulse/client.conf",
-            CLIENT_SETTINGS,
-        )
-        .unwrap();
+        lab.exec(CLIENT_HOST, "root", &["sh", "-c", USE_SPEAKER])
+            .unwrap();
         let server = lab
             .start(CLIENT_HOST, "alice", "speaker", &SPEAKER)
             .unwrap();
@@ -94,15 +89,15 @@ impl Speaker {
     }
 }
 
-/// Returns the script that plays tones in alice's session, see `tones.py`.
-pub(crate) fn player(tones_to_play: &str) -> String {
+fn player(tones_to_play: &str) -> String {
     format!(
         "PULSE_CLIENTCONFIG=$(cat ~/sound-settings) exec /usr/bin/python3 {} play {tones_to_play}",
         tones()
     )
 }
 
-fn play(site: &LabSite, tones: &str) -> Process {
+/// Plays tones in alice's session, see `tones.py`.
+pub(crate) fn play(site: &LabSite, tones: &str) -> Process {
     let name = format!("player-{tones}");
     site.lab
         .start(SERVER, "alice", &name, &["sh", "-c", &player(tones)])

@@ -1,0 +1,74 @@
+//! Pages, brokers and servers of the released version and of this one, in every mix.
+
+use std::fs;
+
+use proto::screen::PROGRAM;
+use tests::lab::{HostName, Lab};
+use tests::wait::{Progress, wait_until};
+
+use crate::browser_desktop::user::User;
+use crate::browser_desktop::{PROFILES, SERVER, open_office, up_with, wait_until_typed};
+use crate::mesh::program;
+use crate::site::{BROKER, LabSite};
+use crate::versions::released_program;
+
+/// The folders with the programs of each version.
+const VERSIONS: [&str; 2] = [Lab::SHARED, Lab::TOOLS];
+const DAEMON: &str = "x2gobroker-daemon";
+const AGENT: &str = "x2gobroker-agentd";
+
+#[test]
+#[ignore = "builds the released version"]
+fn desktop_is_shown_in_every_mix_of_versions() {
+    let site = &up_with(1, PROFILES, |lab| {
+        for name in [DAEMON, AGENT, "x2gobroker-screen"] {
+            fs::copy(released_program(name), lab.shared().join(name)).unwrap();
+        }
+        for (host, name) in [(BROKER, DAEMON), (SERVER, AGENT)] {
+            let argv = ["sh", "-ec", SUPERVISE, "sh", &program(name), Lab::TOOLS];
+            lab.exec(host, "root", &argv).unwrap();
+        }
+    });
+    let user = User::with_chromium(&site.lab);
+    let n_shown = || site.logged(BROKER, &["a browser shows a desktop"]).len();
+    let mut typed = String::new();
+    open_office(&user);
+    for page in VERSIONS {
+        // The page stays loaded, and reconnects by itself.
+        let before = n_shown();
+        run(site, BROKER, page);
+        wait_until(|| Progress::when(n_shown() > before, String::new));
+        user.does("desktop(), devices.reload()");
+        let has_modules = user.does("js('return !!document.querySelector(`#view`)')");
+        assert_eq!(has_modules == "True", page == Lab::TOOLS);
+        for server in VERSIONS {
+            site.script(
+                SERVER,
+                &format!("ln -sf {server}/x2gobroker-screen {PROGRAM}"),
+            );
+            run(site, SERVER, server);
+            for broker in VERSIONS {
+                let before = n_shown();
+                run(site, BROKER, broker);
+                wait_until(|| Progress::when(n_shown() > before, || user.does("text()")));
+                user.does("desktop(), click_desktop(50, 50), press('Adiaeresis', 'b', 'Return')");
+                typed.push_str("Äb\n");
+                wait_until_typed(site, &typed);
+                println!("shown: page of {page}, broker of {broker}, server of {server}");
+            }
+        }
+    }
+}
+
+/// Restarts the broker or the agent, with the programs in this folder.
+fn run(site: &LabSite, host: HostName, folder: &str) {
+    let restart = "pkill -KILL -f '^/run/version/x2gobroke[r]'";
+    site.script(host, &format!("ln -sfn {folder} /run/version; {restart}"));
+}
+
+/// Replaces the program $1 by a script that runs it from /run/version again and again.
+const SUPERVISE: &str = r#"
+ln -s "$2" /run/version
+printf '#!/bin/sh\nwhile :; do /run/version/%s "$@"; done\n' "${1##*/}" >/tmp/supervisor
+chmod 755 /tmp/supervisor
+mount --bind /tmp/supervisor "$1""#;
