@@ -167,6 +167,9 @@ codes! {
     /// A server's sshd asks for more than the brokers do, and temporary keys get around that.
     FactorSkipped = "factor-skipped", Warning, stops_logins: false,
         Always("add the factor to /etc/pam.d/x2gobroker on the brokers, see docs/second-factors.md; or set keys-may-skip-factors = yes");
+    /// The brokers' PAM service has a second factor, but a password alone is enough.
+    FactorUnreached = "factor-unreached", Warning, stops_logins: false,
+        Always("move the line for passwords that says sufficient into a file, and include that with auth substack");
     /// `doctor` could not query any broker.
     FarmUnknown = "farm-unknown", Error, stops_logins: false,
         General("check the operator certificate, and that a broker is running");

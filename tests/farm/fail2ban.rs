@@ -129,6 +129,10 @@ fn filter_finds_only_refused_passwords_in_any_order_of_keys() {
             "user or password is wrong, or the account is closed",
             &WhyDenied::Expired.to_string(),
         ),
+        innocent.replace(
+            "user or password is wrong, or the account is closed",
+            &WhyDenied::Unanswered.to_string(),
+        ),
         format!("{in_log} broker::auth: access denied user=x INFO audit: {innocent}"),
     ];
     let log = tempfile::NamedTempFile::new().unwrap();

@@ -95,15 +95,17 @@ impl Dialogue<'_> {
             self.stop.cancelled().await;
             sleep(QUICK).await;
         };
-        tokio::select! {
+        let is_late = tokio::select! {
             verdict = teller.run(output, deadline) => return verdict,
-            () = person_has_left => return Ok(PamRefusal::Unanswered.into()),
-            () = self.guest.displaced.cancelled() => return Ok(PamRefusal::Unanswered.into()),
+            () = person_has_left => false,
+            () = self.guest.displaced.cancelled() => false,
             () = stopped => return Ok(PamVerdict::Unavailable.into()),
-            () = sleep(self.lobby.deadline.max(deadline)) => {}
-        }
+            () = sleep(self.lobby.deadline.max(deadline)) => true,
+        };
         match teller.stage {
             Stage::Asked => Ok(PamRefusal::Unanswered.into()),
+            // PAM may be in its pause after a wrong password.
+            Stage::Quick(_) | Stage::Slow if !is_late => Ok(PamVerdict::Refused.into()),
             Stage::Quick(_) | Stage::Slow => bail!("PAM did not answer in time"),
         }
     }
@@ -132,7 +134,7 @@ impl Teller<'_> {
                 if !self.enter_lobby().await {
                     warn!("too many logins wait for a person, so one was refused; see --waiting");
                     self.send(&Prompt::new(PromptKind::Error, CROWDED)).await;
-                    break;
+                    return Ok(PamVerdict::Unavailable.into());
                 }
                 self.stage = Stage::Asked;
             }
@@ -241,9 +243,12 @@ mod tests {
         let (verdict, told) = relay(b"", &locked, 1);
         assert!(verdict.is_none() && told.contains("locked"), "{told}");
         let asking = [locked, code].concat();
-        for (n_places, expected) in [(1, "code"), (0, "Too many people")] {
+        for (n_places, expected, end) in [
+            (1, "code", PamVerdict::Refused),
+            (0, "Too many people", PamVerdict::Unavailable),
+        ] {
             let (verdict, told) = relay(b"", &asking, n_places);
-            assert_eq!(verdict, Some(PamVerdict::Refused));
+            assert_eq!(verdict, Some(end));
             assert!(told.contains(expected), "{told}");
         }
     }

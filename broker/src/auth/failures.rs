@@ -233,6 +233,16 @@ impl Failures {
     }
 }
 
+impl Keys {
+    /// Spares the neighbours at the address. Members of all versions count three keys, so a digest of nothing takes its place.
+    pub(super) fn without_address(self) -> Self {
+        Self {
+            address: Key::default(),
+            ..self
+        }
+    }
+}
+
 impl Counted {
     fn halve(&mut self, every: u64, now: u64) {
         if self.n_failures == 0 {

@@ -26,6 +26,11 @@ pub trait FailureCounts {
     /// Returns whether this error counts as a wrong password.
     fn is_wrong_password(denial: &Self::Denial) -> bool;
 
+    /// Returns whether somebody has left at a question.
+    fn is_abandoned(_denial: &Self::Denial) -> bool {
+        false
+    }
+
     /// Returns the time in milliseconds.
     fn now(&self) -> u64;
 
@@ -120,7 +125,11 @@ impl<C: FailureCounts> Guard<C> {
             None => check.await,
         };
         // A wrong password must count even if the client hangs up before the other members know of it.
-        if checked.as_ref().is_err_and(C::is_wrong_password) {
+        if checked.as_ref().is_err_and(C::is_abandoned) && fastrand::u8(..ABANDONED_PER_GUESS) > 0 {
+            counts
+                .report(LoginNews::Failed(keys.without_address()))
+                .await;
+        } else if checked.as_ref().is_err_and(C::is_wrong_password) {
             counts.report(LoginNews::Failed(keys)).await;
         }
         unfinished.keys = None;
@@ -130,3 +139,7 @@ impl<C: FailureCounts> Guard<C> {
         Ok(checked)
     }
 }
+
+/// For an address, this many abandoned logins count as one wrong password. A class that closes its tabs must not lock its
+/// neighbours out, but with some PAM services, a question can tell that a password was wrong.
+const ABANDONED_PER_GUESS: u8 = 4;

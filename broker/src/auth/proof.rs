@@ -115,7 +115,7 @@ pub enum WhyDenied {
     AccountStep,
     #[error("the directory is down, or user or password is wrong")]
     DirectoryDown,
-    /// It counts as a wrong password, since a prompt can tell whether the password was right.
+    /// It counts as a wrong password of this user, so that nobody sends pushes without end.
     #[error("a prompt got no answer")]
     Unanswered,
     /// The account was locked or has expired after the login.

@@ -107,6 +107,10 @@ impl FailureCounts for SharedState {
         denial.is_of_password()
     }
 
+    fn is_abandoned(denial: &WhyDenied) -> bool {
+        *denial == WhyDenied::Unanswered
+    }
+
     /// Milliseconds since 1970.
     fn now(&self) -> u64 {
         runtime::milliseconds(self.clock.since_epoch())

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use proto::{Code, Problem};
 use runtime::distribution::Distribution;
-use runtime::pam_stack::{MAX_FILES, Need, SERVICES, find, lines, need};
+use runtime::pam_stack::{MAX_FILES, Need, SERVICES, find, lines, need, unreached_factor};
 
 use crate::config::load;
 
@@ -38,7 +38,11 @@ impl PamDirectories {
             let path = self.services.first()?.join(SERVICE);
             return Some(Problem::new(Code::PamServiceMissing, text).in_file(&path));
         };
-        let mut problems = Vec::new();
+        let unreached = unreached_factor(&self.services, SERVICE).map(|module| {
+            let text = format!("a right password ends the login before {module}");
+            Problem::new(Code::FactorUnreached, text).in_file(&service)
+        });
+        let mut problems = Vec::from_iter(unreached);
         let mut files = vec![(service.clone(), "account"), (service, "auth")];
         for _ in 0..MAX_FILES {
             let Some((path, kind)) = files.pop() else {

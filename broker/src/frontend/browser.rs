@@ -6,7 +6,7 @@ mod render;
 mod socket;
 
 pub(super) use login::{
-    EXPIRED, LoginPage, credentials_of, is_encrypted, login_scripts, login_socket,
+    EXPIRED, LoginPage, UNCHECKED, credentials_of, is_encrypted, login_scripts, login_socket,
 };
 pub(super) use protection::protect;
 pub(super) use render::{cookie_value, render};

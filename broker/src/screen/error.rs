@@ -13,6 +13,10 @@ pub(crate) enum ScreenError {
         "AuthenticationMethods of sshd asks for more than a key; set broker-browser-login = key-and-prompts in the profile"
     )]
     NeedsMore,
+    #[error(
+        "sshd accepts no login without a key; set broker-browser-login = key-and-prompts in the profile"
+    )]
+    NeedsKey,
     #[error("a prompt of sshd got no answer in time")]
     Unanswered,
     #[error("sshd has not accepted the user's answers")]

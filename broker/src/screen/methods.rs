@@ -57,6 +57,7 @@ impl<H: Handler> Methods<'_, H> {
     /// Tries the methods that sshd offers, in the order of OpenSSH's client.
     async fn try_all(&mut self, asker: &mut Asker<'_>) -> Result<(), ScreenError> {
         let mut result = self.connection.authenticate_none(self.account).await?;
+        let has_key = self.key.is_some();
         let mut answers_before = 0;
         let mut n_wrong = 0;
         // Without PAM, sshd may offer this method, but asks nothing.
@@ -93,6 +94,8 @@ impl<H: Handler> Methods<'_, H> {
                 self.connection
                     .authenticate_password(self.account, password.expose())
                     .await?
+            } else if !has_key && offered.contains(&MethodKind::PublicKey) {
+                return Err(ScreenError::NeedsKey);
             } else {
                 break;
             };

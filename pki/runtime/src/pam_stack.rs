@@ -15,6 +15,15 @@ pub fn reached_factors(service: &str) -> BTreeSet<String> {
     Walk::of(&SERVICES.map(PathBuf::from), service).reached
 }
 
+/// Returns a well-known module for second factors that a right password never reaches.
+pub fn unreached_factor(directories: &[PathBuf], service: &str) -> Option<String> {
+    let Walk { all, reached, .. } = Walk::of(directories, service);
+    let mut unreached = all.difference(&reached);
+    unreached
+        .find(|name| KNOWN_FACTORS.contains(&name.as_str()))
+        .cloned()
+}
+
 #[derive(Default)]
 struct Walk {
     all: BTreeSet<String>,
@@ -129,6 +138,15 @@ pub const SERVICES: [&str; 2] = ["/etc/pam.d", "/usr/lib/pam.d"];
 pub const MAX_FILES: usize = 64;
 const FOR_PASSWORDS: &str =
     "unix unix2 sss winbind krb5 ldap systemd_home extrausers userdb ccreds";
+/// An unknown module may be another place for passwords.
+const KNOWN_FACTORS: [&str; 6] = [
+    "pam_duo",
+    "pam_google_authenticator",
+    "pam_oath",
+    "pam_privacyidea",
+    "pam_u2f",
+    "pam_yubico",
+];
 /// Modules that ask nothing of a remote user.
 const WITHOUT_QUESTIONS: &str = "access afs_session cap debug deny echo ecryptfs env faildelay faillock fprintd fscrypt \
     gnome_keyring group issue kwallet5 lastlog listfile localuser mount nologin permit rootok securetty selinux_permit \
@@ -165,6 +183,8 @@ mod tests {
                 (1, expected),
                 "{first}"
             );
+            let unreached = super::unreached_factor(&[folder.path().to_owned()], "own");
+            assert_eq!(unreached.is_some(), expected == 0, "{first}");
         }
     }
 }

@@ -100,6 +100,7 @@ pub(crate) fn log_in(site: &LabSite, user: &User<'_>) {
     }
     user.does("see('s1 has not accepted your password or code')");
     assert_eq!(site.logged(BROKER, &["a browser shows a desktop"]).len(), 1);
+    site.wait_until_logged(BROKER, &[r#""task":"sshd login""#, r#""answer":"denied""#]);
 
     let _duo = start_duo(&site.lab, SERVER, PUSH_SECONDS);
     set_sshd(site, KEY_AND_CODE, "auth required pam_duo.so");

@@ -53,6 +53,23 @@ fn class_waits_for_pushes_and_abandoned_logins_keep_nobody_out() {
         )
     });
 
+    // With these, the address would have more failures than are free.
+    for _ in 0..2 {
+        let leaving = come(
+            &site,
+            CLIENT_HOST,
+            "leaving",
+            (1..=25).map(|number| format!("{}:", farm_user(number))),
+        );
+        wait_for(&leaving, "is asked", 25);
+        drop(leaving);
+        wait_for_no_process();
+    }
+    let newcomer = come(&site, CLIENT_HOST, "newcomer", ["alice:".to_owned()]);
+    wait_for(&newcomer, "is asked", 1);
+    drop(newcomer);
+    wait_for_no_process();
+
     let idlers = (0..500).map(|number| format!("{}:", farm_user(number % 30 + 1)));
     let flood = come(&site, CLIENT_HOST, "flood", idlers);
     wait_for(&flood, "has come", 1);

@@ -88,6 +88,7 @@ where
         let login = browser.talk(None, prompts, Box::pin(login)).await.ok()?;
         let text = match (&login, browser.has_answered()) {
             (Err(WhyDenied::Unanswered), _) => "The login was not completed. Try again.",
+            (Err(WhyDenied::Unavailable), _) => UNCHECKED,
             (Err(WhyDenied::Expired), true) => {
                 "Your password has expired, and no new one was accepted. Try again."
             }
@@ -122,5 +123,6 @@ pub(in crate::frontend) fn is_encrypted(headers: &HeaderMap) -> bool {
 }
 
 pub(in crate::frontend) const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
+pub(in crate::frontend) const UNCHECKED: &str = "Your login can't be checked at the moment. Close other tabs in which you are logging in, and try again in a minute.";
 /// The script sends the form as soon as the socket is open.
 const FORM_LIMIT: Duration = Duration::from_secs(10);

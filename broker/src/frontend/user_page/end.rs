@@ -19,7 +19,9 @@ pub(super) enum End {
     NoDesktop(#[from] NoDesktop),
     #[error("Too many desktops are open in browsers; close one, or try again later.")]
     TooMany,
-    #[error("There were too many wrong answers. Try again in a minute.")]
+    #[error(
+        "Too many of your logins to this server have failed or were cancelled. Try again in a minute."
+    )]
     TooSoon,
     #[error("{}", .0.sentence())]
     Server(Box<Failure>),
@@ -213,6 +215,9 @@ impl Failure {
                 ScreenError::HostKey => format!("{server} could not prove its identity; tell your administrator."),
                 ScreenError::NeedsMore => format!(
                     "{server} asks for a password or a code, which this desktop is not set up for; tell your administrator."
+                ),
+                ScreenError::NeedsKey => format!(
+                    "{server} asks for a key, which this desktop is not set up for; tell your administrator."
                 ),
                 ScreenError::Unanswered => format!("The login to {server} was not completed in time."),
                 ScreenError::WrongAnswers => format!("{server} has not accepted your password or code."),

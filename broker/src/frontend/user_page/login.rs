@@ -15,7 +15,9 @@ use tracing::info;
 use super::own_sessions::User;
 use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Credentials, Terms, WhyDenied};
-use crate::frontend::browser::{EXPIRED, cookie_value, credentials_of, is_encrypted, login_socket};
+use crate::frontend::browser::{
+    EXPIRED, UNCHECKED, cookie_value, credentials_of, is_encrypted, login_socket,
+};
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::requests::PageLogin;
@@ -41,6 +43,7 @@ pub(super) async fn log_in(
                     page.password_form(&name, "")
                 }
                 WhyDenied::Expired => page.login_form(EXPIRED, &name, &uri),
+                WhyDenied::Unavailable => page.login_form(UNCHECKED, &name, &uri),
                 _ => page.login_form(REFUSED, &name, &uri),
             };
             return (StatusCode::FORBIDDEN, form).into_response();

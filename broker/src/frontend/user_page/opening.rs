@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::end::{End, Symptom};
 use super::state::UserPage;
-use crate::auth::{Credentials, Person};
+use crate::auth::{Credentials, Person, WhyDenied};
 use crate::farm::agents::{Part, Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
@@ -22,6 +22,7 @@ use crate::frontend::browser::{Browser, News};
 use crate::profiles::BrowserLogin;
 use crate::requests::{Desktop, NoDesktop, WantedDesktop};
 use crate::screen::{Login, LoginKeys, Screen, ScreenError, Sshd};
+use crate::telemetry::audit::Field;
 
 /// What a browser asks for.
 pub(super) struct Visit {
@@ -244,7 +245,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
                 .page
                 .gate
                 .begin_server_guesses(account, node, self.visit.client);
-            let guesses = guesses.or(Err(End::TooSoon))?;
+            let record = self.page.gate.record(self.visit.client);
+            let record = record
+                .with(Field::Task, "sshd login")
+                .with(Field::Account, account.as_str())
+                .with(Field::Server, node.as_str());
+            let guesses = match guesses {
+                Ok(guesses) => guesses,
+                Err(why) => {
+                    self.page.gate.audit(record.denied(why));
+                    return Err(End::TooSoon);
+                }
+            };
             let text = logging_in(desktop);
             let (person, prompts) = Person::new();
             let login = Box::pin(Login::new(&sshd, account, key, Some(&person)));
@@ -258,8 +270,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
                 {
                     guesses.forget();
                 }
-                Ok(Ok(_)) => guesses.succeed(),
-                _ => drop(guesses),
+                Ok(Ok(_)) => {
+                    guesses.succeed();
+                    self.page.gate.audit(record.with(Field::Answer, "granted"));
+                }
+                _ if self.browser.has_answered() => {
+                    self.page.gate.audit(record.denied(WhyDenied::Password));
+                }
+                _ => self.page.gate.audit(record.denied(WhyDenied::Unanswered)),
             }
             login
         };
