@@ -8,7 +8,8 @@
 //!   processes for their sessions;
 //! * [`http`] and [`plain`]: a small blocking HTTP client and a parser for `/plain/` answers;
 //! * [`mod@bench`]: shared code of the benches that run whole programs;
-//! * [`lab`]: a farm of hosts in Linux namespaces, with sshd, x2goserver and x2goclient;
+//! * [`lab`]: a farm of hosts in Linux namespaces, with sshd, x2goserver and x2goclient; [`farm`]: our programs
+//!   on these hosts;
 //! * [`demo`]: the demo, see `cargo xtask demo`.
 //!
 //! The harness never replaces x2gobroker's own programs with mocks. Simulated peers use the real
@@ -18,6 +19,7 @@ pub mod bench;
 pub mod binaries;
 pub mod config;
 pub mod demo;
+pub mod farm;
 pub mod faults;
 pub mod http;
 pub mod lab;

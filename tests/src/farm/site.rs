@@ -3,49 +3,56 @@
 mod configuration;
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use tests::binaries;
-use tests::config::{AgentConfig, Setting};
-use tests::lab::{
+use crate::binaries;
+use crate::config::{AgentConfig, Setting};
+use crate::lab::{
     CLIENT_HOST, Call, Caller, Desktop, HostName, Lab, ListedSession, Login, Plan, SERVICE, WebCa,
 };
-use tests::process::Process;
-use tests::wait::{Progress, wait_until};
+use crate::process::Process;
+use crate::wait::{Progress, wait_until};
 
-use crate::mesh::{enrol_all, program};
-pub(crate) use configuration::libfaketime;
+use crate::farm::mesh::{enrol_all, program};
+pub use configuration::libfaketime;
 use configuration::{command_line, configure, configure_agent, prepare_authservice};
 
 /// The first broker host, and the only one of most farms.
-pub(crate) const BROKER: HostName = HostName::broker(1);
+pub const BROKER: HostName = HostName::broker(1);
 
 /// Options of a test farm.
 #[derive(Clone, Copy)]
-pub(crate) struct Setup<'a> {
-    pub(crate) brokers: u8,
-    pub(crate) servers: u8,
+pub struct Setup<'a> {
+    pub brokers: u8,
+    pub servers: u8,
     /// Servers without an agent of ours. The farm is up once replicas treat them as legacy servers.
-    pub(crate) legacy: &'a [HostName],
+    pub legacy: &'a [HostName],
     /// Whether the servers share a PostgreSQL session database.
-    pub(crate) shared_database: bool,
+    pub shared_database: bool,
     /// Whether the replicas accept all passwords. The agents need no proof of a login then.
-    pub(crate) open: bool,
+    pub open: bool,
     /// Further settings of the replicas.
-    pub(crate) settings: &'a [Setting<'a>],
+    pub settings: &'a [Setting<'a>],
     /// Changes the configuration of the agent of a server.
-    pub(crate) agent: &'a (dyn Fn(AgentConfig, HostName) -> AgentConfig + Sync),
+    pub agent: &'a (dyn Fn(AgentConfig, HostName) -> AgentConfig + Sync),
     /// The session profiles. `EACH_SERVER` stands for the names of all servers.
-    pub(crate) profiles: &'a str,
+    pub profiles: &'a str,
     /// The CA of the certificates for HTTPS, whose address is in `settings`.
-    pub(crate) web: Option<&'a WebCa>,
+    pub web: Option<&'a WebCa>,
     /// Whether the replicas also serve x2gobroker-ssh.
-    pub(crate) ssh: bool,
+    pub ssh: bool,
     /// Whether the configurations have no `advertise`.
-    pub(crate) finds_addresses: bool,
+    pub finds_addresses: bool,
     /// Clock offsets of replicas, in seconds.
-    pub(crate) clocks: &'a [(HostName, i32)],
+    pub clocks: &'a [(HostName, i32)],
     /// `RUST_LOG` of the replicas.
-    pub(crate) log: &'a str,
+    pub log: &'a str,
+}
+
+impl fmt::Debug for Setup<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Setup").finish_non_exhaustive()
+    }
 }
 
 impl Default for Setup<'_> {
@@ -70,7 +77,7 @@ impl Default for Setup<'_> {
 
 impl Setup<'_> {
     /// Starts the hosts and issues their certificates.
-    pub(crate) fn hosts(self) -> Lab {
+    pub fn hosts(self) -> Lab {
         let plan = Plan {
             brokers: self.brokers,
             servers: self.servers,
@@ -85,7 +92,6 @@ impl Setup<'_> {
             Lab::up(plan, &programs)
         };
         let lab = lab.unwrap();
-        println!("the lab was up after {:.1?}", lab.took());
         enrol_all(&lab);
         lab
     }
@@ -93,7 +99,7 @@ impl Setup<'_> {
 
 /// A lab that runs replicas, their authservices, and agents.
 #[derive(Debug)]
-pub(crate) struct LabSite {
+pub struct LabSite {
     // Dropped in this order: programs before their hosts.
     agents: BTreeMap<HostName, Process>,
     replicas: BTreeMap<HostName, Process>,
@@ -101,19 +107,19 @@ pub(crate) struct LabSite {
     /// The command lines of the replicas.
     daemons: BTreeMap<HostName, Vec<String>>,
     /// Sends requests from the client host.
-    pub(crate) caller: Caller,
-    pub(crate) lab: Lab,
+    pub caller: Caller,
+    pub lab: Lab,
 }
 
 impl LabSite {
     /// Starts the farm, and returns once each replica knows all servers.
-    pub(crate) fn up(setup: Setup<'_>) -> Self {
+    pub fn up(setup: Setup<'_>) -> Self {
         Self::start(setup.hosts(), setup)
     }
 
     /// [`Self::up`] with two replicas and three servers, where all passwords are accepted. Returns once
     /// the replicas place sessions.
-    pub(crate) fn open(settings: &[Setting<'_>]) -> Self {
+    pub fn open(settings: &[Setting<'_>]) -> Self {
         let mut site = Self::up(Setup {
             brokers: 2,
             servers: 3,
@@ -128,7 +134,7 @@ impl LabSite {
     }
 
     /// Starts the programs on the hosts of [`Setup::hosts`].
-    pub(crate) fn start(lab: Lab, setup: Setup<'_>) -> Self {
+    pub fn start(lab: Lab, setup: Setup<'_>) -> Self {
         let mut site = Self {
             agents: BTreeMap::new(),
             replicas: BTreeMap::new(),
@@ -181,7 +187,7 @@ impl LabSite {
     }
 
     /// Waits until a replica places sessions, in a farm where all passwords are accepted.
-    pub(crate) fn wait_until_placing(&mut self, broker: HostName) {
+    pub fn wait_until_placing(&mut self, broker: HostName) {
         self.wait_until_complete(broker);
         wait_until(|| {
             let call = self.caller.select(broker, PROBE_USER, "farm");
@@ -190,7 +196,7 @@ impl LabSite {
     }
 
     /// Replaces the configuration of the first replica, and waits until it is loaded.
-    pub(crate) fn reconfigure(&self, setup: Setup<'_>) {
+    pub fn reconfigure(&self, setup: Setup<'_>) {
         let before = self.logged(BROKER, RELOADED).len();
         configure(&self.lab, BROKER, setup);
         self.replicas[&BROKER].signal("HUP").unwrap();
@@ -200,32 +206,32 @@ impl LabSite {
         });
     }
 
-    pub(crate) fn replica(&mut self, broker: HostName) -> &mut Process {
+    pub fn replica(&mut self, broker: HostName) -> &mut Process {
         self.replicas.get_mut(&broker).unwrap()
     }
 
-    pub(crate) fn authservice(&mut self, broker: HostName) -> &mut Process {
+    pub fn authservice(&mut self, broker: HostName) -> &mut Process {
         self.authservices.get_mut(&broker).unwrap()
     }
 
     /// Returns the agent of a server.
-    pub(crate) fn agent(&self, server: HostName) -> &Process {
+    pub fn agent(&self, server: HostName) -> &Process {
         &self.agents[&server]
     }
 
     /// Returns the agent of a server, or the replica of a broker host.
-    pub(crate) fn program(&mut self, host: HostName) -> &mut Process {
+    pub fn program(&mut self, host: HostName) -> &mut Process {
         let agent = self.agents.get_mut(&host);
         agent.or(self.replicas.get_mut(&host)).unwrap()
     }
 
     /// Kills the agent of a server.
-    pub(crate) fn kill_agent(&mut self, server: HostName) {
+    pub fn kill_agent(&mut self, server: HostName) {
         self.agents.get_mut(&server).unwrap().kill().unwrap();
     }
 
     /// Starts the replica of a broker host, or starts it again.
-    pub(crate) fn start_replica(&mut self, broker: HostName) {
+    pub fn start_replica(&mut self, broker: HostName) {
         let daemon = self.daemons[&broker].iter().map(String::as_str);
         let daemon: Vec<&str> = daemon.collect();
         let replica = self.lab.start(broker, SERVICE, "daemon", &daemon);
@@ -233,7 +239,7 @@ impl LabSite {
     }
 
     /// Starts the authservice of a broker host.
-    pub(crate) fn start_authservice(&mut self, broker: HostName) {
+    pub fn start_authservice(&mut self, broker: HostName) {
         let program = program("x2gobroker-authservice");
         let argv = [&LOG[..], &[&program]].concat();
         let service = self.lab.start(broker, "root", "authservice", &argv);
@@ -243,7 +249,7 @@ impl LabSite {
     }
 
     /// Starts the agent of a server, or starts it again.
-    pub(crate) fn start_agent(&mut self, server: HostName) {
+    pub fn start_agent(&mut self, server: HostName) {
         let program = program("x2gobroker-agentd");
         let argv = [&LOG[..], &[&program, "--config", AGENT_CONFIG]].concat();
         let agent = self.lab.start(server, SERVICE, "agentd", &argv).unwrap();
@@ -251,12 +257,12 @@ impl LabSite {
     }
 
     /// Posts a form to a replica from the client host.
-    pub(crate) fn ask(&self, broker: HostName, fields: &[(&str, &str)]) -> Call {
+    pub fn ask(&self, broker: HostName, fields: &[(&str, &str)]) -> Call {
         self.caller.post(broker, fields)
     }
 
     /// Calls [`start_session`].
-    pub(crate) fn start_session(
+    pub fn start_session(
         &self,
         broker: HostName,
         user: &str,
@@ -266,19 +272,19 @@ impl LabSite {
     }
 
     /// Runs a shell script as root on a host, and returns its output.
-    pub(crate) fn script(&self, host: HostName, script: &str) -> String {
+    pub fn script(&self, host: HostName, script: &str) -> String {
         self.lab.exec(host, "root", &["sh", "-ec", script]).unwrap()
     }
 
     /// Returns the log lines of a replica and its authservice that contain all `words`.
-    pub(crate) fn logged(&self, broker: HostName, words: &[&str]) -> Vec<String> {
+    pub fn logged(&self, broker: HostName, words: &[&str]) -> Vec<String> {
         let both = [self.replicas.get(&broker), self.authservices.get(&broker)];
         let lines = both.into_iter().flatten();
         lines.flat_map(|process| process.log_lines(words)).collect()
     }
 
     /// Waits until [`Self::logged`] returns a line.
-    pub(crate) fn wait_until_logged(&self, broker: HostName, words: &[&str]) {
+    pub fn wait_until_logged(&self, broker: HostName, words: &[&str]) {
         wait_until(|| {
             let is_logged = !self.logged(broker, words).is_empty();
             Progress::when(is_logged, || format!("{words:?} is not logged"))
@@ -286,12 +292,12 @@ impl LabSite {
     }
 
     /// Returns the number of requests in the access log of the first replica.
-    pub(crate) fn n_requests(&self) -> usize {
+    pub fn n_requests(&self) -> usize {
         self.logged(BROKER, &[" access: "]).len()
     }
 
     /// Returns how often PAM checked the password of `user`, for all replicas.
-    pub(crate) fn n_passwords_checked(&self, user: &str) -> usize {
+    pub fn n_passwords_checked(&self, user: &str) -> usize {
         let finished = ["PAM request finished", &format!("user={user} ")];
         let brokers = self.authservices.keys();
         brokers
@@ -300,14 +306,14 @@ impl LabSite {
     }
 
     /// Returns all programs of the farm.
-    pub(crate) fn programs(&self) -> impl Iterator<Item = &Process> {
+    pub fn programs(&self) -> impl Iterator<Item = &Process> {
         let brokers = self.replicas.values().chain(self.authservices.values());
         brokers.chain(self.agents.values())
     }
 }
 
 /// Logs a user in with X2Go Client, and returns once they see a terminal of the profile.
-pub(crate) fn start_session<'a>(
+pub fn start_session<'a>(
     lab: &'a Lab,
     broker: HostName,
     user: &str,
@@ -346,18 +352,25 @@ fn is_on_legacy_server(lab: &Lab, user: &str) -> bool {
 const MAX_CONNECTIONS: u32 = 3;
 /// The environment of the authservice and the agents.
 const LOG: [&str; 2] = ["RUST_LOG=info", "NO_COLOR=1"];
-pub(crate) const CONFIG: &str = "/etc/x2go/broker/x2gobroker.conf";
+pub const CONFIG: &str = "/etc/x2go/broker/x2gobroker.conf";
 /// The configuration file of the agents.
-pub(crate) const AGENT_CONFIG: &str = "/etc/x2go/broker/agentd.toml";
+pub const AGENT_CONFIG: &str = "/etc/x2go/broker/agentd.toml";
 /// The log line of a replica after a reload.
 const RELOADED: &[&str] = &["configuration", "read"];
 /// A profile with all servers that reuses the broker password.
-pub(crate) const PROFILES: &str = terminal_profiles!(
-    "\
+pub const PROFILES: &str = "\
+[DEFAULT]
+command=TERMINAL
+user=BROKER_USER
+rootless=true
+sound=false
+print=false
+fstunnel=false
+usebrokerpass=true
+
 [farm]
 name=Farm
 host=EACH_SERVER
-"
-);
+";
 /// Not one of the users that tests log in.
 const PROBE_USER: &str = "user400";

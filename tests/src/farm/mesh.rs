@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use tests::binaries;
-use tests::lab::{HostName, Lab, SERVICE};
-use tests::process::{command, run};
-use tests::wait::{Progress, wait_until};
+use crate::binaries;
+use crate::lab::{HostName, Lab, SERVICE};
+use crate::process::{command, run};
+use crate::wait::{Progress, wait_until};
 
 /// Runs `x2gobrokerctl` on the first broker host and returns its output.
-pub(crate) fn operate(lab: &Lab, server: HostName, command: &[&str]) -> String {
+pub fn operate(lab: &Lab, server: HostName, command: &[&str]) -> String {
     let (program, server) = (program("x2gobrokerctl"), server.to_string());
     let options = [&program, "--identity", OPERATOR, "--node", &server];
     let argv = [&options[..], command].concat();
@@ -17,7 +17,7 @@ pub(crate) fn operate(lab: &Lab, server: HostName, command: &[&str]) -> String {
 }
 
 /// Waits until the agent reports this text in its status.
-pub(crate) fn wait_for_status(lab: &Lab, server: HostName, expected: &str) {
+pub fn wait_for_status(lab: &Lab, server: HostName, expected: &str) {
     wait_until(|| {
         let status = operate(lab, server, &["status"]);
         Progress::when(status.contains(expected), || {
@@ -27,7 +27,7 @@ pub(crate) fn wait_for_status(lab: &Lab, server: HostName, expected: &str) {
 }
 
 /// Runs `x2gobrokerctl` on the first broker host, which asks the replica there.
-pub(crate) fn operate_farm(lab: &Lab, command: &[&str]) -> String {
+pub fn operate_farm(lab: &Lab, command: &[&str]) -> String {
     let program = program("x2gobrokerctl");
     let replica = format!("{}:7465", HostName::broker(1));
     let options = [&program, "--identity", OPERATOR, "--replica", &replica];
@@ -36,7 +36,7 @@ pub(crate) fn operate_farm(lab: &Lab, command: &[&str]) -> String {
 }
 
 /// Creates a CA in the folder `ca` that all hosts share, and issues a certificate for each host.
-pub(crate) fn enrol_all(lab: &Lab) {
+pub fn enrol_all(lab: &Lab) {
     let ca = lab.shared().join("ca");
     let mut init = command(binaries::binary("x2gobroker-ca").unwrap());
     init.args(["init", "--farm", "lab", "--dir"]);
@@ -52,7 +52,7 @@ pub(crate) fn enrol_all(lab: &Lab) {
 }
 
 /// Issues a certificate with the name `node`, and installs it on its host.
-pub(crate) fn enrol(lab: &Lab, host: HostName, role: &str, node: &str) {
+pub fn enrol(lab: &Lab, host: HostName, role: &str, node: &str) {
     let ca = lab.shared().join("ca");
     let out = ca.join(format!("{role}-{node}"));
     let mut issue = command(binaries::binary("x2gobroker-ca").unwrap());
@@ -79,19 +79,19 @@ fn install_identity(lab: &Lab, host: HostName, user: &str, from: &Path, to: &str
 
 /// Installs the setuid program with owner and mode of the package, its scripts, and the
 /// agent's folder for sockets. Links our x2golistsessions as in docs/migration.md.
-pub(crate) fn install_shim(lab: &Lab, server: HostName) {
+pub fn install_shim(lab: &Lab, server: HostName) {
     for (name, script) in [
         (
             "show-message",
-            include_str!("../../deploy/x2goserver/show-message"),
+            include_str!("../../../deploy/x2goserver/show-message"),
         ),
         (
             "suspend-session",
-            include_str!("../../deploy/x2goserver/suspend-session"),
+            include_str!("../../../deploy/x2goserver/suspend-session"),
         ),
         (
             "000_x2gobroker-wake",
-            include_str!("../../deploy/x2goserver/000_x2gobroker-wake"),
+            include_str!("../../../deploy/x2goserver/000_x2gobroker-wake"),
         ),
     ] {
         lab.write(server, "root", &format!("/run/{name}"), script)
@@ -101,14 +101,14 @@ pub(crate) fn install_shim(lab: &Lab, server: HostName) {
     lab.exec(server, "root", &install).unwrap();
 }
 
-pub(crate) fn program(name: &str) -> String {
+pub fn program(name: &str) -> String {
     format!("{}/{name}", Lab::PROGRAMS)
 }
 
-pub(crate) const IDENTITY: &str = "/etc/x2go/broker/identity";
-pub(crate) const STATE: &str = "/var/lib/x2gobroker/mesh";
-pub(crate) const PROFILES_PATH: &str = "/etc/x2go/broker/x2gobroker-sessionprofiles.conf";
-pub(crate) const OPERATOR: &str = "/etc/x2go/broker/operator";
+pub const IDENTITY: &str = "/etc/x2go/broker/identity";
+pub const STATE: &str = "/var/lib/x2gobroker/mesh";
+pub const PROFILES_PATH: &str = "/etc/x2go/broker/x2gobroker-sessionprofiles.conf";
+pub const OPERATOR: &str = "/etc/x2go/broker/operator";
 const INSTALL: &str = r#"
     install -D -o root -g "$2" -m 4750 "$1/x2gobroker-agent" /usr/lib/x2go/x2gobroker-agent
     install -D -m 755 -t /usr/lib/x2gobroker /run/show-message /run/suspend-session

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use tests::config::{AgentConfig, BrokerConfig};
-use tests::lab::{HostName, Lab, PERL_WITHOUT_CHECKS, SERVICE};
+use crate::config::{AgentConfig, BrokerConfig};
+use crate::lab::{HostName, Lab, PERL_WITHOUT_CHECKS, SERVICE};
 
 use super::{AGENT_CONFIG, CONFIG, Setup};
-use crate::mesh::{IDENTITY, PROFILES_PATH, STATE, install_shim, program};
+use crate::farm::mesh::{IDENTITY, PROFILES_PATH, STATE, install_shim, program};
 
 /// Writes the configuration and the session profiles of a replica.
 pub(super) fn configure(lab: &Lab, broker: HostName, setup: Setup<'_>) {
@@ -71,7 +71,7 @@ pub(super) fn command_line(lab: &Lab, broker: HostName, setup: Setup<'_>) -> Vec
 }
 
 /// Returns the library that faketime(1) preloads. The wrapper itself would not forward signals.
-pub(crate) fn libfaketime() -> String {
+pub fn libfaketime() -> String {
     let folders = std::fs::read_dir("/usr/lib").unwrap().flatten();
     let files = folders.map(|folder| folder.path().join("faketime/libfaketime.so.1"));
     let found = files.into_iter().find(|file| file.exists());
@@ -80,7 +80,7 @@ pub(crate) fn libfaketime() -> String {
 
 /// Installs the packaged PAM service on a broker host.
 pub(super) fn prepare_authservice(lab: &Lab, broker: HostName) {
-    let service = include_str!("../../../deploy/pam.d/x2gobroker");
+    let service = include_str!("../../../../deploy/pam.d/x2gobroker");
     lab.write(broker, "root", "/etc/pam.d/x2gobroker", service)
         .unwrap();
     let folder = ["install", "-d", "-o", "root", "-g", SERVICE, "-m", "750"];
