@@ -5,13 +5,41 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{build, programs};
-use crate::steps::{run, say};
+use crate::package::fetch_novnc;
+use crate::steps::{run, say, together};
+use crate::{farm, machine};
 
 /// Builds the programs and runs the demo. With `once`, it exits after its last step.
 pub(crate) fn demo(once: bool) -> Result<()> {
     build(&["--bins", "--exclude", "authservice"])?;
     let mut demo = command()?;
     run("demo", demo.args(once.then_some("--once")))
+}
+
+/// Builds the programs and a Debian system, and runs the demo with desktops in that system.
+pub(crate) fn with_desktops() -> Result<()> {
+    ensure!(
+        machine::is_root()?,
+        "--desktop needs root, for namespaces and mounts; run it as root, or leave the option out"
+    );
+    let needed = [
+        ("libpam0g-dev", machine::can_link_pam()?),
+        ("mmdebstrap", machine::has_program("mmdebstrap")),
+    ];
+    farm::provide(&needed, true)?;
+    let system = programs()?.join("demo-system");
+    let create = || {
+        let mut create = Command::new("sh");
+        create.args(["-e", "tests/farm/create-system.sh"]).arg(&system);
+        run("Debian with X2Go and MATE, which takes a few minutes the first time", &mut create)
+    };
+    std::fs::create_dir_all(programs()?).context("can't create the folder for the build")?;
+    together(|| build(&["--bins"]), create)?;
+    fetch_novnc(&programs()?)?;
+    let mut demo = Command::new("sh");
+    demo.args(["-e", "tests/farm/enter-system.sh"]).arg(&system);
+    demo.arg(programs()?.join("demo")).arg("--desktop");
+    run("demo", demo.env("X2GOBROKER_BIN_DIR", programs()?))
 }
 
 /// Runs the demo, which must be built, and compares its output with the excerpt in the README.

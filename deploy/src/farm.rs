@@ -22,6 +22,11 @@ pub(crate) fn prepare_machine(may_install: bool) -> Result<()> {
         ("npm", machine::has_program("npm")),
         ("python3-venv", machine::has_python_venv()),
     ];
+    provide(&needed, may_install)
+}
+
+/// Installs the Debian packages that are not there, if allowed.
+pub(crate) fn provide(needed: &[(&str, bool)], may_install: bool) -> Result<()> {
     let missing = needed.iter().filter(|(_, is_there)| !is_there);
     let missing: Vec<&str> = missing.map(|(package, _)| *package).collect();
     if missing.is_empty() {
@@ -29,7 +34,7 @@ pub(crate) fn prepare_machine(may_install: bool) -> Result<()> {
     }
     ensure!(
         may_install && machine::has_program("apt-get"),
-        "--farm needs what these Debian packages contain; install them: {}",
+        "this needs what these Debian packages contain; install them: {}",
         missing.join(" ")
     );
     machine::install(&missing)

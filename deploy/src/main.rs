@@ -39,6 +39,10 @@ enum Command {
         /// Exit after the last step, with code 0 if all checks passed.
         #[arg(long)]
         once: bool,
+        /// Instead, start real X2Go servers with MATE, whose desktops you open in your browser. Needs root on
+        /// Debian 12 or 13, and downloads their system to `target`. Installs no service.
+        #[arg(long, conflicts_with = "once")]
+        desktop: bool,
     },
     /// Checks formatting, lints and documentation, and runs the demo and the tests that need neither root
     /// nor further software. Installs nothing.
@@ -64,7 +68,8 @@ enum Command {
 
 fn main() -> ExitCode {
     let result = match Cli::parse().command {
-        Command::Demo { once } => demo::demo(once),
+        Command::Demo { desktop: true, .. } => demo::with_desktops(),
+        Command::Demo { once, .. } => demo::demo(once),
         Command::Test(options) => test::test(&options),
         Command::Bench => bench::bench(),
         Command::Package(options) => package::package(&options),

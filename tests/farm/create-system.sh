@@ -13,8 +13,14 @@ debian-13)
     release=trixie
     list="$(echo "$list" | grep -vx xpra) libencode-locale-perl"
     ;;
+demo-system)
+    # For `cargo xtask demo --desktop`: MATE, and no clients. Programs that were built on Debian 12 or 13 run here.
+    release=trixie
+    list="$(echo "$list" | grep -vE 'chromium|krb5|nginx|novnc|postgresql|pyhoca|python|remote-logon|xpra') libencode-locale-perl
+        mate-desktop-environment-core dbus-x11 fonts-dejavu-core librsvg2-common pluma pulseaudio pulseaudio-utils xdg-user-dirs"
+    ;;
 *)
-    echo "$1 must be named debian-12 or debian-13" >&2
+    echo "$1 must be named debian-12, debian-13 or demo-system" >&2
     exit 2
     ;;
 esac

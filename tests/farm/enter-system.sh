@@ -2,13 +2,13 @@
 #
 # Ignored tests run with the root folder SYSTEM, which has the software that they need, so this machine
 # does not need it. They keep the machine's network and /tmp, the sources, the build, and the Rust toolchain.
-# Other tests run directly, as they do without --farm.
+# Other tests run directly, as they do without --farm. The demo with desktops also runs in a system.
 
 system=$1
 shift
 case " $* " in
 *" --list "*) exec "$@" ;;
-*" --ignored "*) ;;
+*" --ignored "* | *" --desktop "*) ;;
 *) exec "$@" ;;
 esac
 

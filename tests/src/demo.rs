@@ -9,6 +9,7 @@
 )]
 #![expect(clippy::print_stdout, reason = "the demo prints to a terminal")]
 
+mod desktop;
 mod steps;
 
 use std::net::SocketAddr;
@@ -55,8 +56,11 @@ struct Selected {
     answer: PlainAnswer,
 }
 
-/// Runs the demo. With the option `--once` it ends after the last step.
+/// Runs the demo. With the option `--once` it ends after the last step, and `--desktop` selects the one with desktops.
 pub fn main() -> ExitCode {
+    if std::env::args().any(|word| word == "--desktop") {
+        return desktop::main();
+    }
     let begun = now();
     println!("{}", steps::INTRODUCTION);
     let mut demo = Demo::start();
@@ -77,9 +81,7 @@ impl Demo {
     /// Starts all programs. Each chooses free ports.
     fn start() -> Self {
         let site = LoopbackSite::create();
-        let mut cleaner = command("sh");
-        cleaner.args(["-c", CLEAN, "clean"]).arg(site.path(""));
-        let cleaner = Process::start_tied("cleaner", &mut cleaner, Path::new("/dev/null"));
+        let cleaner = remove_at_the_end(&site.path(""));
         let hosts = SERVERS.iter().zip(FIRST_SSH_PORT..);
         let hosts: Vec<String> = hosts
             .map(|(name, port)| format!("{name} (127.0.0.1:{port})"))
@@ -97,7 +99,7 @@ impl Demo {
             n_logins: 0,
             n_checks: 0,
             n_failed: 0,
-            _cleaner: cleaner.unwrap(),
+            _cleaner: cleaner,
             site,
         };
         for name in REPLICAS {
@@ -285,6 +287,12 @@ impl Demo {
              xpra attach tcp://127.0.0.1:14500/77\n"
         );
     }
+}
+
+fn remove_at_the_end(folder: &Path) -> Process {
+    let mut cleaner = command("sh");
+    cleaner.args(["-c", CLEAN, "clean"]).arg(folder);
+    Process::start_tied("cleaner", &mut cleaner, Path::new("/dev/null")).unwrap()
 }
 
 const REPLICAS: [&str; 2] = ["broker1", "broker2"];

@@ -72,7 +72,9 @@ pub enum NoDesktop {
     Limit,
     #[error("Your desktop is on {0}, which does not answer at the moment.")]
     Waiting(NodeId),
-    #[error("No server can show this desktop in a browser at the moment.")]
+    #[error(
+        "No server can show this desktop in a browser at the moment. Try again later, or ask your administrator."
+    )]
     NoServer,
     #[error("This desktop has ended, or only X2Go Client can resume it.")]
     NoSuchSession,

@@ -133,7 +133,15 @@ pub fn write(system: &Path, layer: &Path) -> anyhow::Result<()> {
         let lines = text.lines().filter(is_other);
         lines.map(|line| format!("{line}\n")).collect()
     };
-    files::amend(system, layer, "etc/passwd", |text| existing(text) + &passwd)?;
+    // An account of a desktop can have the ID of the service user, and a search by ID finds the first line.
+    let shared_id = format!(":x:{}:", account_id(SERVICE)?);
+    files::amend(system, layer, "etc/passwd", |text| {
+        let text = existing(text);
+        let (late, early): (String, String) = text
+            .split_inclusive('\n')
+            .partition(|line| line.contains(&shared_id));
+        early + &passwd + &late
+    })?;
     files::amend(system, layer, "etc/shadow", |text| existing(text) + &shadow)?;
     files::amend(system, layer, "etc/group", |text| {
         let lines: Vec<String> = existing(text).lines().map(reads_sessions).collect();

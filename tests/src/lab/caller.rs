@@ -1,7 +1,7 @@
 //! Requests to brokers from the hosts of a lab, with response times.
 
 use std::fs::File;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd as _;
 use std::panic::resume_unwind;
 use std::thread;
@@ -63,6 +63,15 @@ impl Caller {
             let call = scope.spawn(|| self.send(broker, &form));
             call.join().unwrap_or_else(|panic| resume_unwind(panic))
         })
+    }
+
+    /// Opens a TCP connection to the loopback address of this host.
+    pub fn connect_locally(&self, port: u16) -> anyhow::Result<TcpStream> {
+        let connect = || {
+            self.enter_network()?;
+            Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, port))?)
+        };
+        thread::scope(|scope| scope.spawn(connect).join().unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
     fn send(&self, broker: HostName, form: &str) -> Call {

@@ -1,5 +1,7 @@
 //! Check of whether this machine can run a lab.
 
+use std::path::Path;
+
 use anyhow::ensure;
 
 use crate::process::{command, run};
@@ -33,6 +35,10 @@ pub(super) fn check() -> anyhow::Result<()> {
 
 /// Without dpkg, all packages count as missing.
 fn missing_packages() -> Vec<&'static str> {
+    // `create-system.sh` has made this system, with the packages for its purpose.
+    if Path::new("/packages").exists() {
+        return Vec::new();
+    }
     let query = ["-W", "-f", "${db:Status-Status} ${Package}\n"];
     let known = run(command("dpkg-query").args(query)).unwrap_or_default();
     let installed: Vec<&str> = known

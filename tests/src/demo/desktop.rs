@@ -1,0 +1,120 @@
+//! The demo with desktops (`cargo xtask demo --desktop`): real X2Go servers, for the user's own browser.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::process::ExitCode;
+use std::thread;
+
+use super::remove_at_the_end;
+use crate::farm::site::{LabSite, Setup};
+use crate::lab::{Caller, HostName, Lab};
+
+/// Runs until the input ends.
+pub(super) fn main() -> ExitCode {
+    println!("Starting two brokers and two X2Go servers, each in namespaces of its own …");
+    let novnc = format!("{}/novnc", Lab::TOOLS);
+    let setup = Setup {
+        brokers: 2,
+        servers: 2,
+        settings: &[
+            ("http", "browser-desktops", "yes"),
+            ("http", "novnc-directory", &novnc),
+            ("operators", "group", "x2gobroker-operators"),
+            ("operators", "bind", "127.0.0.1"),
+        ],
+        profiles: PROFILES,
+        log: "info",
+        ..Setup::default()
+    };
+    let lab = setup.hosts();
+    let _cleaner = lab.shared().parent().map(remove_at_the_end);
+    let password = random_password();
+    for host in lab.hosts() {
+        lab.write(host, "root", "/run/password", &format!("{USER}:{password}\n")).unwrap();
+        lab.exec(host, "root", &["sh", "-ec", ACCOUNTS]).unwrap();
+    }
+    println!("The hosts are up. Starting the brokers and the agents …");
+    let mut site = LabSite::start(lab, setup);
+    let brokers = site.lab.brokers();
+    let callers = Vec::from_iter(brokers.iter().map(|broker| site.lab.caller(*broker).unwrap()));
+    let [users, operators] = [8080, 7469].map(|port| forward(port, callers.clone()));
+    println!(
+        "
+   your desktop:       http://{users}/sessions/
+   the operator page:  http://{operators}/
+   user:               {USER}
+   password:           {password}
+
+Open the desktop, and then press Enter here to kill its broker. Ctrl-C ends the demo, and removes all its data."
+    );
+    let (mut first, mut is_running) = (brokers[0], true);
+    for _ in io::stdin().lines() {
+        if is_running {
+            first = broker_of_desktop(&site).unwrap_or(first);
+            site.replica(first).kill().unwrap();
+            println!("{first} was killed. The page reconnects to the other broker by itself. Enter starts {first} again.");
+        } else {
+            site.start_replica(first);
+            println!("{first} is starting. Enter kills the broker of your desktop again.");
+        }
+        is_running = !is_running;
+    }
+    ExitCode::SUCCESS
+}
+
+/// Returns the broker that has last shown a desktop.
+fn broker_of_desktop(site: &LabSite) -> Option<HostName> {
+    // Each line starts with its time.
+    let last_line = |broker: &HostName| site.logged(*broker, &["a browser shows a desktop"]).pop();
+    site.lab.brokers().into_iter().filter(|broker| last_line(broker).is_some()).max_by_key(last_line)
+}
+
+fn random_password() -> String {
+    let mut bytes = [0; 8];
+    File::open("/dev/urandom").unwrap().read_exact(&mut bytes).unwrap();
+    runtime::hex(&bytes)
+}
+
+/// Passes connections on the loopback address to the first broker that takes them, as a name with several addresses
+/// would. Uses another port if this one is taken.
+fn forward(port: u16, brokers: Vec<Caller>) -> SocketAddr {
+    let addresses = [port, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    let listener = TcpListener::bind(addresses.as_slice()).unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for browser in listener.incoming().flatten() {
+            if let Some(broker) = brokers.iter().find_map(|broker| broker.connect_locally(port).ok()) {
+                let _or_closed = copy(&browser, &broker).and_then(|()| copy(&broker, &browser));
+            }
+        }
+    });
+    address
+}
+
+fn copy(from: &TcpStream, to: &TcpStream) -> io::Result<()> {
+    let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+    to.set_nodelay(true)?;
+    thread::spawn(move || {
+        let _any_end = io::copy(&mut from, &mut to);
+        to.shutdown(Shutdown::Both)
+    });
+    Ok(())
+}
+
+/// A member of the operators' group.
+const USER: &str = "alice";
+/// Other users of this machine can reach the pages, so the lab's well-known passwords must go.
+const ACCOUNTS: &str = r"
+sed -i 's/^\([^:]*\):[^:]*/\1:*/' /etc/shadow
+chpasswd </run/password
+rm /run/password
+echo LANG=C.UTF-8 >/etc/default/locale
+install -d -o alice -g alice /home/alice/Desktop";
+const PROFILES: &str = "\
+[desktop]
+name=Desktop
+host=EACH_SERVER
+command=MATE
+broker-browser-files=both
+";
