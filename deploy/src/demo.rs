@@ -30,8 +30,13 @@ pub(crate) fn with_desktops() -> Result<()> {
     let system = programs()?.join("demo-system");
     let create = || {
         let mut create = Command::new("sh");
-        create.args(["-e", "tests/farm/create-system.sh"]).arg(&system);
-        run("Debian with X2Go and MATE, which takes a few minutes the first time", &mut create)
+        create
+            .args(["-e", "tests/farm/create-system.sh"])
+            .arg(&system);
+        run(
+            "Debian with X2Go and MATE, which takes a few minutes the first time",
+            &create,
+        )
     };
     std::fs::create_dir_all(programs()?).context("can't create the folder for the build")?;
     together(|| build(&["--bins"]), create)?;

@@ -7,8 +7,10 @@ use std::process::ExitCode;
 use std::thread;
 
 use super::remove_at_the_end;
+use crate::farm::mesh::operate_farm;
 use crate::farm::site::{LabSite, Setup};
 use crate::lab::{Caller, HostName, Lab};
+use crate::wait::{Progress, wait_until};
 
 /// Runs until the input ends.
 pub(super) fn main() -> ExitCode {
@@ -24,6 +26,7 @@ pub(super) fn main() -> ExitCode {
             ("operators", "bind", "127.0.0.1"),
         ],
         profiles: PROFILES,
+        agent: &|config, _| config.without("xpra_starters"),
         log: "info",
         ..Setup::default()
     };
@@ -31,13 +34,33 @@ pub(super) fn main() -> ExitCode {
     let _cleaner = lab.shared().parent().map(remove_at_the_end);
     let password = random_password();
     for host in lab.hosts() {
-        lab.write(host, "root", "/run/password", &format!("{USER}:{password}\n")).unwrap();
+        lab.write(
+            host,
+            "root",
+            "/run/password",
+            &format!("{USER}:{password}\n"),
+        )
+        .unwrap();
         lab.exec(host, "root", &["sh", "-ec", ACCOUNTS]).unwrap();
+    }
+    for server in lab.servers() {
+        lab.exec(server, "root", &["sh", "-ec", TEMPORARY_KEYS])
+            .unwrap();
     }
     println!("The hosts are up. Starting the brokers and the agents …");
     let mut site = LabSite::start(lab, setup);
+    wait_until(|| {
+        let status = operate_farm(&site.lab, &["status"]);
+        let is_ready =
+            |line: &&str| line.starts_with('s') && line.split_whitespace().nth(1) == Some("ready");
+        Progress::when(status.lines().filter(is_ready).count() == 2, || status)
+    });
     let brokers = site.lab.brokers();
-    let callers = Vec::from_iter(brokers.iter().map(|broker| site.lab.caller(*broker).unwrap()));
+    let callers = Vec::from_iter(
+        brokers
+            .iter()
+            .map(|broker| site.lab.caller(*broker).unwrap()),
+    );
     let [users, operators] = [8080, 7469].map(|port| forward(port, callers.clone()));
     println!(
         "
@@ -53,7 +76,9 @@ Open the desktop, and then press Enter here to kill its broker. Ctrl-C ends the 
         if is_running {
             first = broker_of_desktop(&site).unwrap_or(first);
             site.replica(first).kill().unwrap();
-            println!("{first} was killed. The page reconnects to the other broker by itself. Enter starts {first} again.");
+            println!(
+                "{first} was killed. The page reconnects to the other broker by itself. Enter starts {first} again."
+            );
         } else {
             site.start_replica(first);
             println!("{first} is starting. Enter kills the broker of your desktop again.");
@@ -67,12 +92,19 @@ Open the desktop, and then press Enter here to kill its broker. Ctrl-C ends the 
 fn broker_of_desktop(site: &LabSite) -> Option<HostName> {
     // Each line starts with its time.
     let last_line = |broker: &HostName| site.logged(*broker, &["a browser shows a desktop"]).pop();
-    site.lab.brokers().into_iter().filter(|broker| last_line(broker).is_some()).max_by_key(last_line)
+    site.lab
+        .brokers()
+        .into_iter()
+        .filter(|broker| last_line(broker).is_some())
+        .max_by_key(last_line)
 }
 
 fn random_password() -> String {
     let mut bytes = [0; 8];
-    File::open("/dev/urandom").unwrap().read_exact(&mut bytes).unwrap();
+    File::open("/dev/urandom")
+        .unwrap()
+        .read_exact(&mut bytes)
+        .unwrap();
     runtime::hex(&bytes)
 }
 
@@ -84,7 +116,10 @@ fn forward(port: u16, brokers: Vec<Caller>) -> SocketAddr {
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for browser in listener.incoming().flatten() {
-            if let Some(broker) = brokers.iter().find_map(|broker| broker.connect_locally(port).ok()) {
+            if let Some(broker) = brokers
+                .iter()
+                .find_map(|broker| broker.connect_locally(port).ok())
+            {
                 let _or_closed = copy(&browser, &broker).and_then(|()| copy(&broker, &browser));
             }
         }
@@ -111,6 +146,9 @@ chpasswd </run/password
 rm /run/password
 echo LANG=C.UTF-8 >/etc/default/locale
 install -d -o alice -g alice /home/alice/Desktop";
+const TEMPORARY_KEYS: &str = r#"
+echo 'AuthorizedKeysFile .x2go/authorized_keys' >>/etc/ssh/sshd_config
+kill -HUP "$(cat /run/sshd.pid)""#;
 const PROFILES: &str = "\
 [desktop]
 name=Desktop

@@ -71,7 +71,12 @@ impl Caller {
             self.enter_network()?;
             Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, port))?)
         };
-        thread::scope(|scope| scope.spawn(connect).join().unwrap_or_else(|panic| resume_unwind(panic)))
+        thread::scope(|scope| {
+            scope
+                .spawn(connect)
+                .join()
+                .unwrap_or_else(|panic| resume_unwind(panic))
+        })
     }
 
     fn send(&self, broker: HostName, form: &str) -> Call {
