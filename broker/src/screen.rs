@@ -5,6 +5,8 @@
 mod error;
 mod methods;
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use russh::client::{Config, Handle, Handler, Msg};
 use russh::keys::ssh_key::private::Ed25519Keypair;
 use russh::keys::{Algorithm, PrivateKey, PublicKeyOrCertificate};
-use russh::{Channel, ChannelMsg, Sig, cipher, kex};
+use russh::{ChannelMsg, ChannelReadHalf, ChannelWriteHalf, Sig, cipher, kex};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroizing;
@@ -46,10 +48,17 @@ pub(crate) struct Login(Handle<KnownHost>);
 
 /// A login to a server, in which the program runs. Dropping it ends both, but the desktop waits for another login.
 pub(crate) struct Screen {
-    channel: Channel<Msg>,
+    input: ChannelWriteHalf<Msg>,
+    output: Output,
     _connection: Handle<KnownHost>,
-    /// Output that followed the last report.
-    unread: Bytes,
+}
+
+/// What the program sends.
+struct Output {
+    channel: ChannelReadHalf,
+    /// Output that followed the last report, or has arrived while input was sent.
+    unread: Vec<u8>,
+    has_ended: bool,
     /// The end of standard error.
     errors: Vec<u8>,
     exit_code: Option<u32>,
@@ -114,20 +123,24 @@ impl Login {
             let channel = self.0.channel_open_session().await?;
             channel.exec(false, PROGRAM).await.map(|()| channel)
         };
+        let channel = timeout(LOGIN_LIMIT, starting).await;
+        let (channel, input) = channel.map_err(russh::Error::from)??.split();
         Ok(Screen {
-            channel: timeout(LOGIN_LIMIT, starting)
-                .await
-                .map_err(russh::Error::from)??,
+            input,
+            output: Output {
+                channel,
+                unread: Vec::new(),
+                has_ended: false,
+                errors: Vec::new(),
+                exit_code: None,
+            },
             _connection: self.0,
-            unread: Bytes::new(),
-            errors: Vec::new(),
-            exit_code: None,
         })
     }
 }
 
 impl Screen {
-    pub(crate) async fn request(&self, request: ScreenRequest) -> Result<(), ScreenError> {
+    pub(crate) async fn request(&mut self, request: ScreenRequest) -> Result<(), ScreenError> {
         let frame = request.into_frame();
         let frame = frame.ok_or_else(|| ScreenError::program("the command is too long"))?;
         // If the program has ended already, its output tells why.
@@ -142,7 +155,7 @@ impl Screen {
             while let Some(bytes) = self.receive().await {
                 output.extend(bytes);
                 if let Some((report, rest)) = split_report(&output) {
-                    self.unread = Bytes::copy_from_slice(rest);
+                    self.output.unread = rest.to_vec();
                     return Ok(report);
                 }
                 if output.len() > MAX_GREETING_BYTES {
@@ -163,7 +176,7 @@ impl Screen {
     pub(crate) async fn suspend(&mut self) {
         let ending = async {
             // If sshd passes no signals on, the session is suspended some seconds later.
-            let _has_ended = self.channel.signal(Sig::TERM).await;
+            let _has_ended = self.input.signal(Sig::TERM).await;
             self.wait_for_end().await;
         };
         let _too_late = timeout(SIGNAL_LIMIT, ending).await;
@@ -176,34 +189,27 @@ impl Screen {
 
     /// Returns the next output; None after the end. Nothing is lost if the call is cancelled.
     pub(crate) async fn receive(&mut self) -> Option<Bytes> {
-        if !self.unread.is_empty() {
-            return Some(std::mem::take(&mut self.unread));
+        if !self.output.unread.is_empty() {
+            return Some(std::mem::take(&mut self.output.unread).into());
         }
-        loop {
-            match self.channel.wait().await? {
-                ChannelMsg::Data { data } => return Some(data),
-                ChannelMsg::ExtendedData { data, .. } => {
-                    self.errors.extend(data);
-                    self.errors
-                        .drain(..self.errors.len().saturating_sub(MAX_ERROR_BYTES));
-                }
-                ChannelMsg::ExitStatus { exit_status } => self.exit_code = Some(exit_status),
-                ChannelMsg::Close => return None,
-                _ => {}
-            }
-        }
+        self.output.next().await
     }
 
-    pub(crate) async fn send(&self, bytes: &[u8]) -> Result<(), ScreenError> {
-        let sent = timeout(SILENCE_LIMIT, self.channel.data_bytes(bytes.to_vec())).await;
+    pub(crate) async fn send(&mut self, bytes: &[u8]) -> Result<(), ScreenError> {
+        let sent = tokio::select! {
+            biased;
+            sent = timeout(SILENCE_LIMIT, self.input.data_bytes(bytes.to_vec())) => sent,
+            // russh sends nothing while its queue of output is full.
+            never = self.output.collect() => match never {},
+        };
         Ok(sent.map_err(russh::Error::from)??)
     }
 
     /// Returns why the output has ended; None if the session was suspended, has ended, or is in another browser.
     pub(crate) fn failure(&self) -> Option<ScreenError> {
-        let errors = String::from_utf8_lossy(&self.errors);
+        let errors = String::from_utf8_lossy(&self.output.errors);
         let last = errors.lines().last().unwrap_or(NO_PROGRAMS);
-        match self.exit_code {
+        match self.output.exit_code {
             Some(0) => None,
             Some(_) if self.has_reported(&Report::Hangs) => Some(ScreenError::Hangs),
             Some(_) => Some(ScreenError::program(
@@ -215,11 +221,41 @@ impl Screen {
 
     /// Returns whether the program has ended with this report.
     pub(crate) fn has_reported(&self, report: &Report) -> bool {
-        let errors = String::from_utf8_lossy(&self.errors);
+        let errors = String::from_utf8_lossy(&self.output.errors);
         errors
             .lines()
             .filter_map(Report::parse)
             .any(|found| found == *report)
+    }
+}
+
+impl Output {
+    /// Returns the next bytes of standard output; None after the end. Nothing is lost if the call is cancelled.
+    async fn next(&mut self) -> Option<Bytes> {
+        while !self.has_ended {
+            match self.channel.wait().await {
+                Some(ChannelMsg::Data { data }) => return Some(data),
+                Some(ChannelMsg::ExtendedData { data, .. }) => {
+                    self.errors.extend(data);
+                    self.errors
+                        .drain(..self.errors.len().saturating_sub(MAX_ERROR_BYTES));
+                }
+                Some(ChannelMsg::ExitStatus { exit_status }) => self.exit_code = Some(exit_status),
+                Some(ChannelMsg::Close) | None => self.has_ended = true,
+                Some(_) => {}
+            }
+        }
+        None
+    }
+
+    /// Keeps the output for later, as long as there is room. Never returns.
+    async fn collect(&mut self) -> Infallible {
+        while self.unread.len() < 2 * WINDOW_BYTES as usize
+            && let Some(bytes) = self.next().await
+        {
+            self.unread.extend(bytes);
+        }
+        pending().await
     }
 }
 

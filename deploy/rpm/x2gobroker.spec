@@ -33,6 +33,7 @@ fi
 }
 %global wake_hook 000_x2gobroker-wake
 %global broker_config /etc/x2go/x2gobroker.conf
+%global new_marker /run/x2gobroker-new-profiles
 %global profiles /etc/x2go/broker/x2gobroker-sessionprofiles.conf
 # Tells the script after the installation that the earlier configuration meant RSA keys.
 %global rsa_marker /etc/x2go/.x2gobroker-keeps-rsa
@@ -119,13 +120,14 @@ mkdir -p %{buildroot}/usr/share/bash-completion/completions
 $EMULATOR programs/x2gobrokerctl completion bash >%{buildroot}/usr/share/bash-completion/completions/x2gobrokerctl
 cd %{buildroot}/usr
 sed -i 's/^SocketGroup=www-data/SocketGroup=apache/' lib/systemd/system/x2gobroker-daemon.socket
-# rpm replaces a configuration that was never edited. That must not allow file transfers, so only a first installation does.
+# rpm replaces a configuration that was never edited. That must not allow file transfers, so only a new file does.
 sed -i 's/^broker-browser-files=both$/#&/' %{buildroot}%{profiles}
 gzip -9 --no-name share/man/man*/*
 ln -s ../sbin/x2gobroker-daemon bin/x2gobroker-daemon
 ln -s ../man1/x2gobroker-daemon.1.gz share/man/man8/x2gobroker-daemon-debug.8.gz
 
 %pre daemon
+[ -e %{profiles} ] || touch %{new_marker}
 %create_accounts x2gobroker.conf
 if [ -e %{broker_config} ] && ! grep -q '^autologin-key-type' %{broker_config}; then
     touch %{rsa_marker}
@@ -139,7 +141,10 @@ if [ -e %{rsa_marker} ]; then
     fi
     rm %{rsa_marker}
 fi
-if [ "$1" = 1 ]; then sed -i 's/^#\(broker-browser-files=both\)$/\1/' %{profiles}; fi
+if [ -e %{new_marker} ]; then
+    sed -i 's/^#\(broker-browser-files=both\)$/\1/' %{profiles}
+    rm %{new_marker}
+fi
 systemd-tmpfiles --create x2gobroker-daemon.conf || :
 # x2gobroker-setup 0.2.0 could copy the private key into the certificate file, which all users can read.
 x2gobroker-setup --withdraw-exposed-key || :

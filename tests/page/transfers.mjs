@@ -58,3 +58,13 @@ test("a transfer fills the line, but not its queue", () => {
 });
 
 test("names are read as UTF-8", () => assert.equal(readable("caf\xc3\xa9 \xff"), "café \ufffd"));
+
+test("answers that make no sense end a transfer", async () => {
+  const site = connect(() => ({ size: "5" }));
+  await assert.rejects(site.transfers.download("/a", null, site.watcher), /wrong size/);
+  const { transfers } = connect(() => {});
+  const listing = transfers.list(null, "");
+  assert.throws(() => transfers.receive(FILE_ORDER, Uint8Array.of(0)));
+  transfers.close();
+  await assert.rejects(listing, /lost/);
+});

@@ -5,7 +5,7 @@
 mod folders;
 mod upload;
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::Read as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -36,7 +36,9 @@ enum Order {
         replaces: bool,
     },
     /// Gives a complete upload its name.
-    Finish,
+    Finish {
+        size: u64,
+    },
     /// Begins a download.
     Open {
         path: RawPath,
@@ -72,7 +74,8 @@ enum Answer {
 enum Transfer {
     None,
     Upload(Upload),
-    Download(File),
+    /// With the state of the file at the beginning.
+    Download(File, Metadata),
 }
 
 struct Server {
@@ -155,7 +158,9 @@ impl Server {
                     folder: RawPath(folder),
                 })
             }
-            (Order::Finish, Transfer::Upload(upload)) => upload.finish().map(|()| Answer::Done),
+            (Order::Finish { size }, Transfer::Upload(upload)) => {
+                upload.finish(size).map(|()| Answer::Done)
+            }
             (Order::Open { path }, _) => {
                 ensure!(self.allowed.allows_download, FORBIDDEN);
                 // Without the flag, a named pipe would block.
@@ -165,29 +170,33 @@ impl Server {
                     .open(path.0)?;
                 let found = file.metadata()?;
                 ensure!(found.is_file(), "This is not an ordinary file");
-                self.transfer = Transfer::Download(file);
-                Ok(Answer::Opened { size: found.len() })
+                let size = found.len();
+                self.transfer = Transfer::Download(file, found);
+                Ok(Answer::Opened { size })
             }
-            (Order::Read { length }, Transfer::Download(mut file)) if length <= MAX_READ_BYTES => {
+            (Order::Read { length }, Transfer::Download(mut file, before))
+                if length <= MAX_READ_BYTES =>
+            {
                 let mut bytes = vec![0; length];
-                match file.read_exact(&mut bytes) {
-                    Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-                        bail!("The file has become shorter during the download")
-                    }
-                    read => read?,
-                }
-                self.transfer = Transfer::Download(file);
+                let read = file.read_exact(&mut bytes);
+                let now = file.metadata()?;
+                let is_same = now.len() == before.len() && now.modified()? == before.modified()?;
+                ensure!(is_same, "The file has changed during the download");
+                read?;
+                self.transfer = Transfer::Download(file, before);
                 Ok(Answer::Data(bytes))
             }
             (Order::Close, _) => Ok(Answer::Done),
-            (Order::List { .. } | Order::Finish | Order::Read { .. }, _) => bail!(NO_TRANSFER),
+            (Order::List { .. } | Order::Finish { .. } | Order::Read { .. }, _) => {
+                bail!(NO_TRANSFER)
+            }
         }
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<Answer> {
         let upload = match std::mem::replace(&mut self.transfer, Transfer::None) {
             Transfer::Upload(upload) => Some(upload),
-            Transfer::None | Transfer::Download(_) => None,
+            Transfer::None | Transfer::Download(..) => None,
         };
         let mut upload = upload.context(NO_TRANSFER)?;
         upload.write(bytes)?;

@@ -11,7 +11,7 @@ use libloading::Library;
 pub(super) const INPUT_BYTES: usize = 3840;
 
 pub(super) struct Encoder {
-    /// The memory of an `OpusEncoder`, which has no pointers and needs no destructor.
+    /// The memory of an `OpusEncoder`, which needs no destructor. It points only into the library.
     state: Vec<u128>,
     encode: Encode,
     _library: Library,

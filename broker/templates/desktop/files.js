@@ -34,6 +34,8 @@ export class Files {
   /** The folder in the list; null for the home folder. @type {string | null} */
   #folder = null;
   #queue = Promise.resolve();
+  #listing = Promise.resolve();
+  #nLists = 0;
 
   constructor() {
     button.onclick = () => (this.#allowed.download ? this.#showList(browser.hidden === true) : chooser.click());
@@ -49,7 +51,7 @@ export class Files {
     // Also without uploads: otherwise, the browser would leave the desktop to show the file.
     addEventListener("dragover", (event) => event.dataTransfer?.types.includes("Files") && event.preventDefault());
     addEventListener("drop", (event) => this.#drop(event));
-    removeLeftovers().catch(() => {});
+    removeLeftovers();
   }
 
   /** @param {Transfers | null} transfers @param {{ upload: boolean, download: boolean }} allowed */
@@ -73,6 +75,7 @@ export class Files {
     const items = [...(event.dataTransfer?.items ?? [])].filter((item) => item.kind === "file");
     if (!items.length) return;
     event.preventDefault();
+    if (!element("status", HTMLElement).hidden) return notify("Drop your files when the desktop is there.");
     if (!this.#allowed.upload) return notify("This desktop does not accept files from the browser.");
     const isInList = event.target instanceof Node && browser.contains(event.target);
     for (const item of items) {
@@ -96,11 +99,17 @@ export class Files {
   }
 
   /** @param {string | null} wanted */
-  async #list(wanted) {
-    const listing = await this.#transfers?.list(wanted, filter.value).catch((error) => {
-      notify(`${readable(wanted ?? "Your home folder")} can't be listed: ${error.message}.`);
-    });
-    if (!listing) return;
+  #list(wanted) {
+    // One at a time, so that a slow file server collects no queue of orders.
+    const [earlier, number] = [this.#listing, ++this.#nLists];
+    this.#listing = earlier.then(async () => {
+      const listing = number === this.#nLists && (await this.#transfers?.list(wanted, filter.value));
+      if (listing) this.#show(listing);
+    }).catch((error) => notify(`${readable(wanted ?? "Your home folder")} can't be listed: ${error.message}.`));
+  }
+
+  /** @param {import("./transfers.js").Listing} listing */
+  #show(listing) {
     this.#folder = listing.folder;
     element("folder", HTMLElement).textContent = readable(listing.folder);
     const lines = listing.entries.map(({ name, size }) => {
@@ -167,7 +176,7 @@ class Row {
   }
 
   onProgress = (/** @type {number} */ nDone, /** @type {number} */ size) => {
-    const percent = Math.floor((100 * nDone) / size);
+    const percent = size ? Math.floor((100 * nDone) / size) : 100;
     if (!this.#bar.hidden && percent === this.#bar.value) return;
     Object.assign(this.#bar, { hidden: false, max: 100, value: percent });
     this.#state.textContent = `${percent} % of ${sizeText(size)}`;

@@ -29,8 +29,13 @@ export async function openSink(name, size) {
   };
 }
 
-/** Removes what pages that were closed early have left in the storage. The browser protects files that are being written. */
-export async function removeLeftovers() {
+/** Removes what pages that were closed early have left in the storage, now and when the last of it has been copied. */
+export function removeLeftovers() {
+  for (const delay of [0, COPY_LIMIT]) setTimeout(() => removeOld().catch(() => {}), delay);
+}
+
+/** The browser protects files that are being written. */
+async function removeOld() {
   const storage = await navigator.storage.getDirectory();
   for await (const [name, handle] of storage.entries()) {
     const isOld = handle instanceof FileSystemFileHandle && Date.now() - (await handle.getFile()).lastModified > COPY_LIMIT;

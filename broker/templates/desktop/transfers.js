@@ -51,7 +51,9 @@ export class Transfers {
 
   /** @param {number} channel @param {Bytes} content */
   receive(channel, content) {
-    this.#waiting?.shift()?.(channel === FILE_DATA ? { is: "data", bytes: content } : fromJson(content));
+    // If this throws, the connection ends, and the first in line must still learn that.
+    const answer = channel === FILE_DATA ? { is: "data", bytes: content } : { ...fromJson(content) };
+    this.#waiting?.shift()?.(answer);
   }
 
   close() {
@@ -84,8 +86,11 @@ export class Transfers {
         request: async (offset, length) => new Uint8Array(await file.slice(offset, offset + length).arrayBuffer()),
         take: async () => {},
       });
-      // It is too late to cancel.
-      await settled(this.#order({ do: "finish" }));
+      watcher.onProgress(file.size, file.size);
+      // It is too late to cancel. The server checks the size, since a file that has shrunk may be read without an error.
+      await settled(this.#order({ do: "finish", size: file.size })).catch((error) => {
+        throw error.message === LOST ? new Error(`${LOST} at the very end, so the file may have arrived`) : error;
+      });
       return created.folder;
     } finally {
       this.#order({ do: "close" });
@@ -98,6 +103,7 @@ export class Transfers {
     let sink;
     try {
       const { size } = await settled(this.#order({ do: "open", path }), watcher.signal);
+      if (!Number.isSafeInteger(size) || size < 0) throw new Error("The server has sent a wrong size");
       sink = await openSink(size);
       await this.#pump(size, watcher, {
         channel: FILE_ORDER,

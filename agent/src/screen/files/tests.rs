@@ -48,8 +48,8 @@ impl Site {
         self.server.answer(Channel::FileData, text.as_bytes())
     }
 
-    fn finish(&mut self) -> Answer {
-        self.order(&json!({"do": "finish"}))
+    fn finish(&mut self, size: u64) -> Answer {
+        self.order(&json!({"do": "finish", "size": size}))
     }
 
     fn open(&mut self, name: &str) -> Answer {
@@ -83,7 +83,13 @@ fn existing_file_changes_only_when_its_replacement_is_complete() {
     site.create("notes", true);
     assert_eq!(site.write("ha"), Answer::Done);
     site.order(&json!({"do": "close"}));
-    assert_eq!(site.finish(), failed("The transfer has ended"));
+    assert_eq!(site.finish(2), failed("The transfer has ended"));
+    site.create("notes", true);
+    site.write("ha");
+    assert_eq!(
+        site.finish(4),
+        failed("The file has changed during the upload")
+    );
     assert_eq!(fs::read_to_string(&path).unwrap(), "old");
     assert_eq!(site.n_files(), 1);
 
@@ -91,7 +97,7 @@ fn existing_file_changes_only_when_its_replacement_is_complete() {
     site.write("ne");
     site.list("");
     site.write("w");
-    assert_eq!(site.finish(), Answer::Done);
+    assert_eq!(site.finish(3), Answer::Done);
     assert_eq!(fs::read_to_string(&path).unwrap(), "new");
     assert_eq!(
         fs::metadata(&path).unwrap().permissions().mode() & 0o777,
@@ -106,7 +112,7 @@ fn file_that_appears_during_an_upload_is_kept() {
     site.create("notes", false);
     fs::write(site.path("notes"), "other").unwrap();
     assert_eq!(
-        site.finish(),
+        site.finish(0),
         failed("Another file has got this name during the upload")
     );
     assert_eq!(fs::read_to_string(site.path("notes")).unwrap(), "other");
@@ -134,6 +140,20 @@ fn upload_stays_in_its_folder() {
     );
     assert!(matches!(site.create("a\0b", false), Answer::Failed { .. }));
     assert_eq!(site.n_files(), 1);
+}
+
+#[test]
+fn folder_that_is_exchanged_during_an_upload_is_not_followed() {
+    let mut site = Site::new("upload");
+    let [folder, moved, other] = ["folder", "moved", "other"].map(|name| site.path(name));
+    for path in [&folder, &other] {
+        fs::create_dir(path).unwrap();
+    }
+    site.order(&json!({"do": "create", "folder": folder, "name": "notes", "replaces": true}));
+    fs::rename(&folder, &moved).unwrap();
+    symlink(&other, &folder).unwrap();
+    assert_eq!(site.finish(0), Answer::Done);
+    assert!(moved.join("notes").exists() && !other.join("notes").exists());
 }
 
 #[test]
@@ -191,9 +211,14 @@ fn name_that_is_not_utf_8_is_listed_and_read() {
     assert_eq!(site.open("caf\u{e9}"), Answer::Opened { size: 4 });
     let read = json!({"do": "read", "length": 3});
     assert_eq!(site.order(&read), Answer::Data(b"tex".to_vec()));
+    fs::write(
+        site.folder.path().join(OsStr::from_bytes(b"caf\xe9")),
+        "longer",
+    )
+    .unwrap();
     assert_eq!(
         site.order(&read),
-        failed("The file has become shorter during the download")
+        failed("The file has changed during the download")
     );
 }
 

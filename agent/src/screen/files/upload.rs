@@ -1,22 +1,27 @@
 //! A file that is being received. It gets its name only when it is complete and on the disk.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::fcntl::OFlag;
+use nix::unistd::getuid;
 use runtime::locked;
-use rustix::fs::{Access, AtFlags, CWD, access, linkat};
+use rustix::fs::{
+    Access, AtFlags, CWD, XattrFlags, access, fremovexattr, fsetxattr, lgetxattr, linkat,
+};
 use tempfile::TempPath;
 
 /// Dropping it discards the file.
 pub(super) struct Upload {
     file: File,
+    /// Below the descriptor of the folder, which nobody can exchange during the upload.
     target: PathBuf,
+    _folder: File,
     replaces: bool,
     slot: Slot,
 }
@@ -38,6 +43,12 @@ impl Upload {
     ) -> Result<Option<Self>> {
         let is_plain = Path::new(name).file_name().is_some_and(|last| last == name);
         ensure!(is_plain, "This is not a name for a file");
+        let flags = OFlag::O_PATH | OFlag::O_DIRECTORY;
+        let opened = File::options()
+            .read(true)
+            .custom_flags(flags.bits())
+            .open(folder)?;
+        let folder = &path_of(&opened);
         let target = folder.join(name);
         let old = match fs::symlink_metadata(&target) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -54,9 +65,9 @@ impl Upload {
                 "The existing file is write-protected"
             );
         }
-        let mode = old
-            .as_ref()
-            .map_or(0o666, |old| old.permissions().mode() & 0o777);
+        // Somebody else's file must not decide who can read the user's.
+        let old = old.filter(|old| old.uid() == getuid().as_raw());
+        let mode = if old.is_some() { 0o600 } else { 0o666 };
         let mut unnamed = File::options();
         unnamed
             .write(true)
@@ -67,20 +78,43 @@ impl Upload {
                 .open(folder)
                 .or_else(|_unsupported| create_named(folder, mode, &slot))?,
             target,
+            _folder: opened,
             replaces,
             slot,
         };
-        if old.is_some() {
-            let _or_as_umask_allows = upload.file.set_permissions(Permissions::from_mode(mode));
+        if let Some(old) = old {
+            let _or_private = upload.copy_rights(&old);
         }
         Ok(Some(upload))
+    }
+
+    /// Gives the same people access as the old file does. The mode comes last, since it means others without the rest.
+    fn copy_rights(&self, old: &Metadata) -> io::Result<()> {
+        fchown(&self.file, None, Some(old.gid()))?;
+        let mut acl = vec![0; MAX_ACL_BYTES];
+        match lgetxattr(&self.target, ACL, acl.as_mut_slice()) {
+            Ok(length) => fsetxattr(
+                &self.file,
+                ACL,
+                acl.get(..length).unwrap_or_default(),
+                XattrFlags::empty(),
+            )?,
+            // The folder may have given the new file one.
+            Err(_has_none) => fremovexattr(&self.file, ACL).unwrap_or_default(),
+        }
+        self.file
+            .set_permissions(Permissions::from_mode(old.mode() & 0o777))
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)
     }
 
-    pub(super) fn finish(self) -> Result<()> {
+    pub(super) fn finish(self, size: u64) -> Result<()> {
+        ensure!(
+            self.file.metadata()?.len() == size,
+            "The file has changed during the upload"
+        );
         // NFS may report a full quota only now.
         self.file.sync_all()?;
         let named = locked(&self.slot).take();
@@ -100,7 +134,7 @@ impl Upload {
 
     /// Gives a temporary name to a file that has none.
     fn link(&self) -> Result<TempPath> {
-        let own = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+        let own = path_of(&self.file);
         let folder = self.target.parent().context("There is no such folder")?;
         let link = |path: &Path| Ok(linkat(CWD, &own, CWD, path, AtFlags::SYMLINK_FOLLOW)?);
         Ok(tempfile::Builder::new()
@@ -128,6 +162,10 @@ impl Drop for Leftover {
     }
 }
 
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
 pub(super) fn create_named(folder: &Path, mode: u32, slot: &Slot) -> io::Result<File> {
     let create = |path: &Path| {
         File::options()
@@ -144,4 +182,7 @@ pub(super) fn create_named(folder: &Path, mode: u32, slot: &Slot) -> io::Result<
     Ok(file)
 }
 
+const ACL: &str = "system.posix_acl_access";
+/// The limit of the kernel.
+const MAX_ACL_BYTES: usize = 64 * 1024;
 const PREFIX: &str = ".x2gobroker-upload-";
