@@ -86,7 +86,7 @@ impl Demo {
         let hosts: Vec<String> = hosts
             .map(|(name, port)| format!("{name} (127.0.0.1:{port})"))
             .collect();
-        let profile = "[farm]\nname=Farm\ncommand=TERMINAL\nuser=BROKER_USER\nusebrokerpass=true\n";
+        let profile = "[farm]\nname=Farm\ncommand=sh\nuser=BROKER_USER\nusebrokerpass=true\n";
         site.write(
             PROFILES_FILE,
             &format!("{profile}host={}\n", hosts.join(",")),
@@ -222,7 +222,6 @@ impl Demo {
     }
 
     /// Checks that all guests got a server other than `avoided` without much more delay than usual.
-    /// Logs them out.
     fn check_guests(&mut self, logins: &[Selected], avoided: usize) {
         let count = |server| {
             let found = logins.iter().filter(|login| login.server == Some(server));
@@ -242,11 +241,6 @@ impl Demo {
         let all_placed = counts.iter().sum::<usize>() == logins.len();
         let is_quick = slowest <= usual + MAX_DELAY;
         self.check(all_placed && counts[avoided] == 0 && is_quick, &text);
-        let is_guest = |session: &mut Session| session.user.starts_with("guest");
-        for guest in self.sessions.extract_if(.., is_guest) {
-            let sessions = &self.servers[guest.server].sessions;
-            sessions.delete(&guest.id).unwrap();
-        }
     }
 
     /// Runs x2gobrokerctl, and prints its output.
@@ -276,7 +270,7 @@ impl Demo {
              curl -s -d 'task=selectsession&user=zoe&sid=farm' http://{second}/plain/\n\n   \
              # See the farm, and why alice got her server. Stop new sessions on s1.\n   \
              {ctl} status\n   {ctl} explain alice\n   {ctl} drain s1\n\n   \
-             # Expect problems: the demo has no setuid program and no terminal, and its sessions last only seconds.\n   \
+             # Expect one kind of problem: without root, the demo has no setuid program.\n   \
              {ctl} doctor\n\n   \
              # Simulate the crash of an agent, and see what the brokers do.\n   \
              kill -9 {pid}; tail -f {logs}\n\n   \

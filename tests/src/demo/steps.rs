@@ -184,10 +184,6 @@ fn drain(demo: &mut Demo, killed: usize) {
     let text = format!("{} can still resume the session there", first.user);
     demo.check(resumed == [Some(first.server); 2], &text);
     demo.operate(&["status"]);
-    println!(
-        "\n   SESSIONS are running + suspended ones. The users of this demo log out within seconds, which\n   \
-         on a real server would be a sign of a broken desktop."
-    );
     demo.operate(&["undrain", name]);
     let mut logins = Vec::new();
     demo.check_soon(&format!("{name} gets new sessions again"), |demo| {
