@@ -14,8 +14,8 @@ use x11rb::connection::Connection as _;
 use x11rb::errors::ReplyError;
 use x11rb::protocol::Event;
 use x11rb::protocol::xproto::{
-    ChangeWindowAttributesAux, ConfigureWindowAux, ConnectionExt as _, EventMask, Window,
-    WindowClass,
+    CONFIGURE_NOTIFY_EVENT, ChangeWindowAttributesAux, ConfigureNotifyEvent, ConfigureWindowAux,
+    ConnectionExt as _, EventMask, Window, WindowClass,
 };
 use x11rb::rust_connection::RustConnection;
 
@@ -49,11 +49,16 @@ pub(super) fn keep_fitted(x: RustConnection) -> Result<watch::Receiver<Fit>> {
                     desktop = Some(it.window);
                 }
                 Event::UnmapNotify(it) if desktop == Some(it.window) => desktop = None,
-                Event::ConfigureNotify(it) if it.window == root || desktop == Some(it.window) => {}
+                Event::ConfigureNotify(it)
+                    if !event.sent_event() && (it.window == root || desktop == Some(it.window)) => {
+                }
                 _ => continue,
             }
             // The window may be gone already.
             let fit = desktop.and_then(|window| fit(&x, root, window).ok());
+            if fit == Some(Fit::Fits) {
+                let _is_closed = announce_size(&x, root);
+            }
             report.send_replace(fit.unwrap_or(Fit::NoWindow));
         }
     });
@@ -105,6 +110,24 @@ fn fit(x: &RustConnection, root: Window, window: Window) -> Result<Fit, ReplyErr
         .height(height);
     x.configure_window(window, &full)?.check()?;
     Ok(Fit::Fits)
+}
+
+/// Tells x2goagent that the screen has changed, whereupon it gives the desktop the size of its window.
+///
+/// It usually does that when the window changes. But a resume on a screen that is smaller than the desktop turns that off
+/// for the rest of the session.
+fn announce_size(x: &RustConnection, root: Window) -> Result<(), ReplyError> {
+    let screen = x.get_geometry(root)?.reply()?;
+    let event = ConfigureNotifyEvent {
+        response_type: CONFIGURE_NOTIFY_EVENT,
+        event: root,
+        window: root,
+        width: screen.width,
+        height: screen.height,
+        ..ConfigureNotifyEvent::default()
+    };
+    x.send_event(false, root, EventMask::STRUCTURE_NOTIFY, event)?
+        .check()
 }
 
 /// Longer than the pauses while a user drags the edge of a window.

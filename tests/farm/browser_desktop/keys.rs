@@ -92,6 +92,9 @@ fn phones_and_fine_screens_get_a_usable_desktop() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);
     let mut terminal = Terminal::open(&site, &user);
+    // The desktop is resumed in a smaller window, and must still follow that.
+    user.does("click('‹ Sessions'), see('Suspended'), resize(800, 500), click('Resume')");
+    assert_follows(&site, &user.does("desktop()"));
     user.does("click_desktop(50, 50), devices.hold(1000, 636, is_phone=False)");
     let canvas = "getComputedStyle(document.querySelector(`#screen canvas`))";
     user.does(&format!(
