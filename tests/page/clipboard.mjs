@@ -22,11 +22,10 @@ test("text is sent once for each connection, and does not come back", async () =
   assert.deepEqual([page.sent, page.written], [["мир\n", "мир\n"], []]);
 });
 
-test("an earlier paste that comes back late does not replace a later copy", async () => {
-  const { page, clipboard } = open();
+test("pasted text is not fetched, but the next copy is", () => {
+  const { clipboard } = open();
   for (const text of ["first", "second"]) clipboard.paste(text);
-  for (const text of ["first", "second", "first"]) await clipboard.copied(text);
-  assert.deepEqual(page.written, ["first"]);
+  assert.deepEqual([1, 2, 3].map(() => clipboard.admits(REQUEST)), [false, false, true]);
 });
 
 test("a paste that is too long is refused with a notice", () => {
@@ -37,11 +36,11 @@ test("a paste that is too long is refused with a notice", () => {
 
 test("only a copy that does not arrive gets a notice", async () => {
   const { page, clipboard } = open();
-  clipboard.watch(REQUEST);
+  clipboard.admits(REQUEST);
   await clipboard.copied("short");
   page.clock.advance(10_000);
   assert.deepEqual([page.written, page.notices], [["short"], []]);
-  clipboard.watch(REQUEST);
+  clipboard.admits(REQUEST);
   page.clock.advance(10_000);
   assert.match(page.notices[0], /256 KB/);
 });

@@ -3,9 +3,8 @@
 const MAX_PASTE_BYTES = 1_000_000;
 // The VNC server announces each copy, but sends only text that is short enough. This is the time that it has for that.
 const COPY_LIMIT = 4000;
-// Pasted text comes back as a copy within this time.
+// The server announces pasted text as a copy within this time.
 const RETURN_LIMIT = 3000;
-const MAX_SENT = 8;
 const CUT_TEXT = 6;
 
 /**
@@ -21,9 +20,8 @@ export class Clipboard {
   #page;
   /** The text of this computer's clipboard, as last seen. Sending it again would replace a newer copy in the desktop. */
   #local = "";
-  /** The texts that were sent lately, and have not come back yet. @type {string[]} */
-  #sent = [];
-  #sentAt = -Infinity;
+  /** When each text was sent that the server has not yet announced as a copy. @type {number[]} */
+  #sentAt = [];
   #cancelNotice = () => {};
 
   /** @param {Page} page */
@@ -58,29 +56,38 @@ export class Clipboard {
     new DataView(message.buffer).setUint32(4, bytes.length);
     message.set(bytes, 8);
     this.#page.sendVnc(message);
-    this.#sentAt = this.#page.clock.now();
-    this.#sent = [...this.#sent.slice(-MAX_SENT), text];
+    this.#sentAt = [...this.#recentlySent(), this.#page.clock.now()];
     this.#page.onText(text);
     return true;
   }
 
-  /** Looks at a message of noVNC, which asks for each copy that the server announces. @param {Uint8Array} message */
-  watch(message) {
+  /**
+   * Returns whether to send a message of noVNC, which asks for each copy that the server announces.
+   *
+   * Pasted text must not be fetched. It would replace what the user has copied since, and while x2goagent passes it on,
+   * that loses answers to the program that is pasting.
+   * @param {Uint8Array} message
+   */
+  admits(message) {
     const isRequest = message[0] === CUT_TEXT && message[4] >= 0x80 && message[8] === 2;
-    if (!isRequest || this.#page.clock.now() - this.#sentAt < RETURN_LIMIT) return;
+    if (!isRequest) return true;
+    this.#sentAt = this.#recentlySent();
+    if (this.#sentAt.shift() !== undefined) return false;
     this.#cancelNotice();
     const text = "What you have copied stays in the desktop: only text of up to 256 KB reaches this computer.";
     this.#cancelNotice = this.#page.clock.after(COPY_LIMIT, () => this.#page.notify(text));
+    return true;
+  }
+
+  #recentlySent() {
+    return this.#sentAt.filter((time) => this.#page.clock.now() - time < RETURN_LIMIT);
   }
 
   /** Handles a copy in the desktop. @param {string} text */
   async copied(text) {
     this.#cancelNotice();
-    // Pasted text comes back. It must replace neither an original with formatting, nor what the user has copied since.
-    const position = this.#sent.indexOf(text);
-    this.#sent = position < 0 ? [] : this.#sent.slice(position + 1);
-    if (position >= 0) return;
     this.#page.onText(text);
+    // The original may have formatting.
     if (text === this.#local) return;
     try {
       await this.#page.writeLocal(text);

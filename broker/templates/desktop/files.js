@@ -200,7 +200,7 @@ class Row {
   finish(text) {
     this.#state.textContent = text;
     this.#bar.hidden = true;
-    this.#offer({});
+    this.#offer({ Close: () => this.#line.remove() });
     setTimeout(() => this.#line.remove(), DONE_TIME);
   }
 

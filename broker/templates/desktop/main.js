@@ -73,8 +73,7 @@ const picture = new Picture({
   view: element("view", HTMLElement),
   settings: () => ({ quality: quality.value, pixels: pixels.value }),
   send(channel, content) {
-    if (channel === VNC) clipboard.watch(content);
-    connection.send(channel, content);
+    if (channel !== VNC || clipboard.admits(content)) connection.send(channel, content);
   },
   onReady() {
     keyboard.attach();

@@ -6,6 +6,7 @@ import { LEVELS, Quality } from "./quality.js";
 // A narrower window shows a larger desktop scaled down, instead of squeezing its programs.
 const MIN_WIDTH = 720;
 const MAX_ZOOM = 5;
+const DOUBLE_TAP_DISTANCE = 12;
 // Longer than the pauses while a user drags the edge of a window.
 const RESIZE_PAUSE = 150;
 // Asks for changes in an empty rectangle (RFC 6143, 7.5.3).
@@ -170,11 +171,22 @@ export class Picture {
   #readGestures() {
     const { screen } = this.#page;
     let start = { zoom: 1, distance: 1, left: 0, top: 0 };
+    let lastTap = { clientX: 0, clientY: 0 };
     /** @param {Gesture} event */
     const read = ({ detail, type }) => {
       const distance = Math.hypot(detail.magnitudeX, detail.magnitudeY);
-      if (type === "gesturestart") start = { zoom: this.#zoom, distance, left: screen.scrollLeft, top: screen.scrollTop };
-      if (detail.type === "pinch") this.#zoomAt((start.zoom * distance) / start.distance, detail);
+      if (type === "gesturestart") start = { zoom: this.#zoom, distance: 0, left: screen.scrollLeft, top: screen.scrollTop };
+      if (detail.type === "pinch" && type === "gesturemove") {
+        // noVNC recognises a pinch late. Counted from here, the zoom does not jump.
+        start.distance ||= distance;
+        this.#zoomAt((start.zoom * distance) / start.distance, detail);
+      }
+      if (detail.type === "onetap") {
+        // noVNC would move a tap to the last one from much further away, such as the next line of a menu.
+        const isNear = Math.hypot(detail.clientX - lastTap.clientX, detail.clientY - lastTap.clientY) < DOUBLE_TAP_DISTANCE;
+        if (!isNear && this.#viewer) Object.assign(this.#viewer, { _gestureLastTapTime: null });
+        lastTap = detail;
+      }
       if (detail.type !== "twodrag" || type !== "gesturemove") return;
       screen.scrollTo(start.left - detail.magnitudeX, start.top - detail.magnitudeY);
       detail.magnitudeX -= start.left - screen.scrollLeft;

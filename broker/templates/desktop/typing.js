@@ -46,6 +46,7 @@ export function readKeys(keyboard) {
 
   element("type", HTMLButtonElement).onclick = () => {
     extraKeys.hidden = !extraKeys.hidden;
+    element("type", HTMLElement).ariaPressed = `${!extraKeys.hidden}`;
     field.inputMode = extraKeys.hidden ? "none" : "text";
     // Phones look at the mode only when a field gets the focus.
     field.blur();

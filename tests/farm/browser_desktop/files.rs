@@ -31,17 +31,16 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
 
     // Each of these would replace the notes.
     site.script(CLIENT_HOST, "truncate -s 100G /tmp/notes");
-    user.does(
-        "devices.drop('notes'), click('Replace'), see('No space left on device.'), click('Close')",
-    );
+    user.does("devices.drop('notes'), click('Replace'), see('No space left on device.')");
     assert_eq!(on_desktop(), format!("{names}new"));
     site.script(SERVER, "mount -o remount,size=100g /home/alice/Desktop");
     user.does("devices.drop('notes'), click('Replace'), see('% of 107 GB'), click('Cancel'), see('Cancelled.')");
     user.does("devices.drop('notes'), click('Replace'), see('% of 107 GB')");
     site.script(SERVER, "pkill -KILL -f '/x2gobroker-scree[n]$'");
-    user.does("see('The connection was lost.'), desktop(), click('Close')");
+    user.does("see('The connection was lost.'), desktop()");
     assert_eq!(on_desktop(), format!("{names}new"));
 
+    user.does("devices.reload(), see('Files')");
     user.does("devices.drop('folder'), see('Folders can'), click('Files'), see('/home/alice'), see('Desktop/')");
     user.does("click('caf\\ufffd.html')");
     wait_until_equal(&site, "/tmp/downloads/caf*", "caf*");

@@ -116,7 +116,7 @@ fn phones_and_fine_screens_get_a_usable_desktop() {
     user.picture("phone-typing");
     user.does("devices.call('Input.insertText', text='Hello@'), devices.delete_on_android(), devices.tap('Esc')");
     terminal.gets("Hello@\x7f\x1b");
-    user.does("devices.tap('Ctrl'), wait(lambda: js('return document.querySelector(`[aria-pressed=true]`)'), 'Ctrl')");
+    user.does("devices.tap('Ctrl'), wait(lambda: js('return document.querySelector(`#extra [aria-pressed=true]`)'), 'Ctrl')");
     user.does("devices.compose('c'), devices.tap('↑')");
     terminal.gets("\x03\x1b[A");
     user.does("devices.pinch()");

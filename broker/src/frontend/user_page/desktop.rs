@@ -137,6 +137,9 @@ impl UserPage {
         if screen.has_reported(&Report::Replaced) {
             return Err(End::TakenOver);
         }
+        // Finding the reason can take seconds.
+        let text = "Your desktop is closing…";
+        opening.browser.tell(News::Progress { text }).await?;
         let is_young = desktop.resume.is_none() && shown_at.elapsed() < SETTLED;
         // Also after a failure: a page that reconnects would take the session back from whoever has it now.
         Err(
