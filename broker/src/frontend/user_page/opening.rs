@@ -6,7 +6,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use proto::notice::Cause;
-use proto::screen::{GO_ON, Keyboard, Report, ScreenRequest, ScreenSession, Size, Tab};
+use proto::screen::{
+    BrowserSshd, GO_ON, Keyboard, Report, ScreenRequest, ScreenSession, Size, Tab,
+};
 use proto::{SessionId, SessionState};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -49,6 +51,8 @@ pub(super) struct Choice {
     key: Option<LoginKeys>,
     /// The user's sessions on the server that the selection has counted.
     known: Vec<SessionId>,
+    /// What the selection knew of the server's sshd.
+    sshd: Option<BrowserSshd>,
     made_at: Instant,
 }
 
@@ -85,6 +89,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         let desktop = self.browser.wait_for(text, Box::pin(selection)).await??;
         Ok(Choice {
             known: sessions_of(&view, &desktop),
+            sshd: settings_of_sshd(&view, &desktop).cloned(),
             desktop,
             key: Some(key),
             made_at: Instant::now(),
@@ -103,7 +108,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
             let Some((mut turn, position)) = self.wait_for_turn(choice).await? else {
                 continue;
             };
-            let login = self.log_in(choice).await?;
+            let login = match self.log_in(choice).await {
+                Err(End::Server(_)) if has_other_sshd(self.page, choice).await => {
+                    *choice = self.select().await?;
+                    continue;
+                }
+                login => login?,
+            };
             turn.note_login();
             if choice.desktop.options.login != BrowserLogin::Key {
                 drop(turn);
@@ -401,9 +412,24 @@ fn purpose_of<'a>(view: &FarmView, desktop: &Desktop, profile: &'a str) -> Purpo
     Purpose::Resume
 }
 
+fn settings_of_sshd<'a>(view: &'a FarmView, desktop: &Desktop) -> Option<&'a BrowserSshd> {
+    view.node(&desktop.node)?.browser_sshd.as_ref().ok()
+}
+
+/// Returns whether sshd has just got other keys or algorithms. The agent looks at its settings at each login.
+async fn has_other_sshd(page: &UserPage, choice: &Choice) -> bool {
+    let is_other = |view: &FarmView| {
+        let now = settings_of_sshd(view, &choice.desktop);
+        now != choice.sshd.as_ref() && now.is_some_and(|sshd| sshd.login_key.is_some())
+    };
+    let mut views = page.feed.views();
+    let changed = timeout(SETTINGS_LIMIT, views.wait_for(|view| is_other(view))).await;
+    changed.is_ok_and(|changed| changed.is_ok())
+}
+
 fn sshd_of(view: &FarmView, desktop: &Desktop) -> Option<Sshd> {
     let agent = view.link(&desktop.node)?.address().ip();
-    let sshd = view.node(&desktop.node)?.browser_sshd.as_ref().ok()?;
+    let sshd = settings_of_sshd(view, desktop)?;
     Some(Sshd {
         routes: Routes::by_agent(agent, &sshd.ports, desktop.server.clone()),
         host_key: sshd.host_key.clone(),
@@ -418,5 +444,7 @@ const MAX_ROUNDS: usize = 5;
 const QUEUE_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// A small part of the life of a key.
 const CHOICE_LIFE: Duration = Duration::from_secs(2);
+/// An agent reads the settings of sshd in a fraction of this time.
+const SETTINGS_LIMIT: Duration = Duration::from_secs(1);
 /// An agent reports a new session within a second or two.
 const REPORT_LIMIT: Duration = Duration::from_secs(6);
