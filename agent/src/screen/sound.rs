@@ -72,8 +72,12 @@ impl Sound {
         match system {
             SoundSystem::PulseAudio => self.spawn(PULSEAUDIO, &PULSEAUDIO_OPTIONS)?,
             SoundSystem::PipeWire => {
+                for (name, text) in PIPEWIRE_FILES {
+                    let path = self.folder.join(name);
+                    fs::create_dir_all(path.parent().unwrap_or(&self.folder))?;
+                    fs::write(path, text)?;
+                }
                 let settings = self.folder.join("pipewire.conf");
-                fs::write(&settings, include_str!("pipewire.conf"))?;
                 self.spawn(PIPEWIRE, &["-c", &settings.to_string_lossy()])?;
             }
         }
@@ -107,6 +111,15 @@ const TETHER: &str = r#""$@" & read -r _; kill $!"#;
 const PULSEAUDIO: &str = "/usr/bin/pulseaudio";
 const PIPEWIRE: &str = "/usr/bin/pipewire";
 const WIREPLUMBER: &str = "/usr/bin/wireplumber";
+/// The last two keep WirePlumber 0.4 from looking for devices, for which it needs D-Bus and logind. Later versions do without.
+const PIPEWIRE_FILES: [(&str, &str); 3] = [
+    ("pipewire.conf", include_str!("pipewire.conf")),
+    (".config/wireplumber/bluetooth.lua.d/90-enable-all.lua", ""),
+    (
+        ".config/wireplumber/main.lua.d/90-enable-all.lua",
+        "load_module('metadata') device_defaults.enable()",
+    ),
+];
 const PULSEAUDIO_OPTIONS: [&str; 9] = [
     "-n",
     "--daemonize=no",

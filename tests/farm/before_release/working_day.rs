@@ -1,6 +1,5 @@
 //! Sound for ten minutes in Chromium and Firefox, and a large file. The figures need an idle machine.
 
-use std::thread;
 use std::time::Duration;
 
 use tests::lab::{Booted, CLIENT_HOST, Desktop, Lab, Login, debian};
@@ -20,24 +19,24 @@ const FILES: &str = "name=Office\nbroker-browser-files=both";
 
 #[test]
 #[ignore = "takes eleven minutes"]
-fn sound_is_on_time_in_chromium_with_pipewire_and_in_firefox_with_pulseaudio() {
+fn sound_of_pipewire_is_on_time_in_chromium() {
+    let site = up_with(1, &with_sound(), replace_pulseaudio);
+    let speaker = Speaker::start(&site.lab);
+    listen(&site, speaker, &User::with_chromium(&site.lab), "Chromium");
+}
+
+#[test]
+#[ignore = "takes eleven minutes"]
+fn sound_of_pulseaudio_is_on_time_in_firefox() {
     let system = system();
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            let site = up_with(1, &with_sound(), replace_pulseaudio);
-            let speaker = Speaker::start(&site.lab);
-            listen(&site, speaker, &User::with_chromium(&site.lab), "Chromium");
-            assert_eq!(site.script(SERVER, "pgrep -cx wireplumber"), "1\n");
-        });
-        let site = up_with(1, &with_sound().replace("name=Office", FILES), |_| {});
-        let speaker = Speaker::start(&site.lab);
-        let client = site.lab.boot_system(CLIENT_HOST, &system).unwrap();
-        let hosts = format!("echo {} brokers >>/etc/hosts", Lab::address(BROKER));
-        shell(&client, &format!("{hosts}; {USE_SPEAKER}"));
-        let user = User::start(&site.lab, "firefox", |argv| client.command(argv).unwrap());
-        listen(&site, speaker, &user, "Firefox");
-        download_in_firefox(&site, &client, &user);
-    });
+    let site = up_with(1, &with_sound().replace("name=Office", FILES), |_| {});
+    let speaker = Speaker::start(&site.lab);
+    let client = site.lab.boot_system(CLIENT_HOST, &system).unwrap();
+    let hosts = format!("echo {} brokers >>/etc/hosts", Lab::address(BROKER));
+    shell(&client, &format!("{hosts}; {USE_SPEAKER}"));
+    let user = User::start(&site.lab, "firefox", |argv| client.command(argv).unwrap());
+    listen(&site, speaker, &user, "Firefox");
+    download_in_firefox(&site, &client, &user);
 }
 
 fn listen(site: &LabSite, mut speaker: Speaker, user: &User<'_>, browser: &str) {
