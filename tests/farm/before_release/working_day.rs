@@ -1,5 +1,6 @@
 //! Sound for ten minutes in Chromium and Firefox, and a large file. The figures need an idle machine.
 
+use std::thread;
 use std::time::Duration;
 
 use tests::lab::{Booted, CLIENT_HOST, Desktop, Lab, Login, debian};
@@ -64,6 +65,21 @@ fn listen(site: &LabSite, mut speaker: Speaker, user: &User<'_>, browser: &str) 
     user.does("click('Open it here'), desktop()");
     drop(client);
     measure("after a visit to X2Go Client", 880, 5);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for (host, program) in [
+                (SERVER, "pulseaudio|pipewire|parec"),
+                (BROKER, "x2gobroker-daem"),
+                (CLIENT_HOST, "chromium|firefox|Isolated"),
+            ] {
+                site.script(
+                    host,
+                    &format!("sleep 3; pkill -STOP '{program}'; sleep 1; pkill -CONT '{program}'"),
+                );
+            }
+        });
+        measure("after stalls of a second", 1320, 20);
+    });
     assert!(measure("after ten minutes", 1100, 600) < 400.0);
 }
 
