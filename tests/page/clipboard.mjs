@@ -44,3 +44,12 @@ test("only a copy that does not arrive gets a notice", async () => {
   page.clock.advance(10_000);
   assert.match(page.notices[0], /256 KB/);
 });
+
+test("older local text does not replace a copy that has stayed in the desktop", () => {
+  const { page, clipboard } = open();
+  clipboard.admits(REQUEST);
+  assert(clipboard.paste("older"));
+  clipboard.leave();
+  clipboard.paste("newer");
+  assert.deepEqual(page.sent, ["newer"]);
+});

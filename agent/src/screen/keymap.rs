@@ -75,14 +75,14 @@ impl Keymap {
             .iter()
             .chain([&key])
             .map(|keysym| (KEY_PRESS_EVENT, *keysym));
+        // All at once, so that no release from the screen comes in between.
         for (kind, keysym) in presses.chain([(KEY_RELEASE_EVENT, key)]) {
             let key = self.keys.iter().find(|key| key.has(keysym));
             let code = key.context("the layout lacks a key")?.code;
-            let sent = self
-                .session
+            self.session
                 .xtest_fake_input(kind, code, CURRENT_TIME, NONE, 0, 0, 0)?;
-            sent.check()?;
         }
+        self.session.get_input_focus()?.reply()?;
         Ok(())
     }
 

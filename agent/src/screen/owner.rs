@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use proto::screen::{LINGER, ScreenRequest, ScreenSession};
 use tokio::net::UnixStream;
 use tokio::process::Child;
@@ -79,8 +79,9 @@ impl Desktop {
     /// A start is not abandoned if the connection is lost, since that would leave x2goagent waiting.
     async fn open(rendezvous: &Rendezvous, first: &mut Link) -> Result<Self> {
         let request = read_request(first).await?;
+        let reconnects = request.tab.is_some_and(|tab| tab.reconnects);
         if let ScreenSession::Resume(record) = &request.session
-            && request.tab.is_some_and(|tab| tab.reconnects)
+            && reconnects
             && !State::becomes_suspended(&record.id).await
         {
             bail!(Taken);
@@ -96,6 +97,7 @@ impl Desktop {
             }
             ScreenSession::Resume(record) => {
                 if request.known.is_some() && State::of(&record.id) != State::Suspended {
+                    ensure!(!reconnects, Taken);
                     first.send(&Status::InUse).await;
                     let Some(Order::GoOn) = first.receive().await? else {
                         bail!("the browser has left");

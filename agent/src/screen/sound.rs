@@ -24,6 +24,8 @@ pub(crate) enum SoundSystem {
 /// The place of a sound server. Dropping it ends the server.
 pub(super) struct Sound {
     folder: PathBuf,
+    /// None if this host has no sound server, or one that does not start.
+    system: Option<SoundSystem>,
     processes: Vec<Child>,
 }
 
@@ -42,6 +44,7 @@ impl Sound {
     pub(super) fn new(parent: &Path) -> Self {
         Self {
             folder: parent.join("sound"),
+            system: SoundSystem::installed(),
             processes: Vec::new(),
         }
     }
@@ -60,9 +63,10 @@ impl Sound {
             return;
         }
         self.processes.clear();
-        if let Some(system) = SoundSystem::installed().filter(|_| request.has_sound)
+        if let Some(system) = self.system.filter(|_| request.has_sound)
             && self.start(system).await.is_err()
         {
+            self.system = None;
             self.processes.clear();
         }
     }

@@ -22,6 +22,8 @@ export class Clipboard {
   #local = "";
   /** When each text was sent that the server has not yet announced as a copy. @type {number[]} */
   #sentAt = [];
+  /** The latest copy is in the desktop alone, as that of a file is. */
+  #isDesktopNewer = false;
   #cancelNotice = () => {};
 
   /** @param {Page} page */
@@ -32,14 +34,20 @@ export class Clipboard {
   /** Begins with a new connection, whose clipboard is empty. */
   attach() {
     this.#local = "";
+    this.#isDesktopNewer = false;
     this.#cancelNotice();
+  }
+
+  /** The user has left the page, and may copy something elsewhere. */
+  leave() {
+    this.#isDesktopNewer = false;
   }
 
   /** Handles a paste in the browser. Returns whether the desktop may paste now. @param {string} pasted */
   paste(pasted) {
     const text = pasted.replaceAll("\r\n", "\n");
     if (!text || text === this.#local) return true;
-    if (!this.send(text)) return false;
+    if (!this.#isDesktopNewer && !this.send(text)) return false;
     this.#local = text;
     return true;
   }
@@ -73,6 +81,7 @@ export class Clipboard {
     if (!isRequest) return true;
     this.#sentAt = this.#recentlySent();
     if (this.#sentAt.shift() !== undefined) return false;
+    this.#isDesktopNewer = true;
     this.#cancelNotice();
     const text = "What you have copied stays in the desktop: only text of up to 256 KB reaches this computer.";
     this.#cancelNotice = this.#page.clock.after(COPY_LIMIT, () => this.#page.notify(text));
@@ -88,10 +97,10 @@ export class Clipboard {
     this.#cancelNotice();
     this.#page.onText(text);
     // The original may have formatting.
-    if (text === this.#local) return;
     try {
-      await this.#page.writeLocal(text);
+      if (text !== this.#local) await this.#page.writeLocal(text);
       this.#local = text;
+      this.#isDesktopNewer = false;
     } catch {
       this.#page.notify('The browser has kept the copied text from your clipboard. You find it under "Clipboard".');
     }

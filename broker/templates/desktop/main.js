@@ -17,7 +17,7 @@ const KEY_EVENT = 4;
 /** @type {Record<import("./connection.js").Next, { label: string, run(): void }>} */
 const ACTIONS = {
   retry: { label: "Try again", run: () => connection.reopen() },
-  open: { label: "Open it here", run: () => connection.reopen() },
+  open: { label: "Open it here", run: () => connection.open() },
   start: { label: "Start a new desktop", run: () => connection.reopen() },
   // Without a login, this address shows the form, which leads back here.
   login: { label: "Log in", run: () => location.assign(`desktop?${connection.wanted}`) },
@@ -112,7 +112,11 @@ function showState(state) {
   prompts = null;
   picture.detach();
   accept({ sound: false, upload: false, download: false });
-  if (state.is === "shown") return picture.attach(Viewer);
+  if (state.is === "shown") {
+    // A reload must not ask for an earlier session.
+    if (new URLSearchParams(location.search).has("session")) history.replaceState(history.state, "", `?${connection.wanted}`);
+    return picture.attach(Viewer);
+  }
   showText(state.text, state.is === "ended" ? state.next : null);
   const stuck = state.is === "ended" && state.stuck;
   button("end").hidden = !stuck;
@@ -133,9 +137,10 @@ function showText(text, next) {
 
 /** Shows the controls for what the server offers. @param {{ sound: boolean, upload: boolean, download: boolean }} offer */
 function accept(offer) {
-  button("mute").hidden = !offer.sound;
+  const hasSound = offer.sound && "AudioContext" in globalThis;
+  button("mute").hidden = !hasSound;
   button("mute").textContent = isMuted ? "Unmute" : "Mute";
-  sound.want(offer.sound && !isMuted);
+  sound.want(hasSound && !isMuted);
   const hasFiles = offer.upload || offer.download;
   files.attach(hasFiles ? new Transfers(connection.send, () => performance.now()) : null, offer);
 }
@@ -157,8 +162,10 @@ async function endSession(place) {
 
 function changeLayout() {
   const { state } = connection;
-  if (state.is === "shown" && state.hasFrames) connection.send(CONTROL, toJson({ do: "layout", name: layout.value }));
-  else if (state.is !== "ended") connection.open("Changing the keyboard layout…");
+  // Otherwise, the next connection takes the layout along.
+  if (state.is !== "shown") return;
+  if (state.hasFrames) connection.send(CONTROL, toJson({ do: "layout", name: layout.value }));
+  else connection.open("Changing the keyboard layout…");
 }
 
 // Otherwise, the desktop would wait for a reload, and the list would call it running.
@@ -187,6 +194,7 @@ element("keys", HTMLElement).addEventListener("paste", (event) => {
   if (allowsPaste && clipboard.paste(event.clipboardData?.getData("text/plain") ?? "")) keyboard.pasted();
   else keyboard.cancelPaste();
 });
+addEventListener("blur", () => clipboard.leave());
 exchanged.onchange = () => clipboard.send(exchanged.value);
 document.getElementById("exchange")?.addEventListener("click", () => {
   element("dialog", HTMLDialogElement).showModal();

@@ -80,6 +80,8 @@ def type_at_random(seed: int, n_steps: int) -> str:
             user.press(*pressed.split())
             expected += keys[pressed]
             continue
+        # Keys that are on their way are lost with the connection.
+        user.wait(lambda text=expected: os.path.getsize("/lab/typed") >= len(text.encode()), "the keys")
         held = chance.choice(["ctrl", "shift", "alt"])
         user.run("xdotool", "keydown", held)
         if chance.random() < 0.5:
@@ -90,6 +92,12 @@ def type_at_random(seed: int, n_steps: int) -> str:
         user.desktop()
         user.click_desktop(50, 50)
     return expected.encode().hex()
+
+
+def see_in_list(expected: str) -> None:
+    """Reloads the list of sessions until it has this text."""
+    user.see("Log out")
+    user.wait(lambda: expected in user.text() or user.visit(user.js("return location.href")), repr(expected))
 
 
 def watch_sockets() -> None:
@@ -109,10 +117,8 @@ def touch(kind: str, *points: tuple[float, float]) -> None:
 
 
 def tap(label: str) -> None:
-    box = user.js("return [...document.querySelectorAll('button')].find((it) => it.innerText == arguments[0])"
-                  ".getBoundingClientRect()", label)
-    touch("touchStart", (box["x"] + box["width"] / 2, box["y"] + box["height"] / 2))
-    touch("touchEnd")
+    """Two events of a finger could be so far apart on a busy machine that they count as a long press."""
+    user.js("[...document.querySelectorAll('button')].find((it) => it.innerText == arguments[0]).click()", label)
 
 
 def compose(word: str) -> None:

@@ -58,8 +58,10 @@ fn what_is_typed_arrives_from_each_platform_and_after_interruptions() {
     terminal.gets_hex(&user.does("devices.type_at_random(1, 40)"));
 
     // x2goagent would take these for itself. The terminal reports Alt as Escape.
-    user.does("press('ctrl+alt+t', 'ctrl+alt+r', 'ctrl+alt+f', 'a')");
-    terminal.gets("\x1b\x14\x1b\x12\x1b\x06a");
+    for (key, expected) in [('t', "\x1b\x14a"), ('r', "\x1b\x12a"), ('f', "\x1b\x06a")] {
+        user.does(&format!("press('ctrl+alt+{key}', 'a')"));
+        terminal.gets(expected);
+    }
 
     let n_connections = || site.logged(BROKER, &["a browser shows a desktop"]).len();
     let before = n_connections();
@@ -81,7 +83,7 @@ fn what_is_typed_arrives_from_each_platform_and_after_interruptions() {
 
     // The first text after a resume has a capital, and Ctrl was down when the desktop was left.
     user.does("run('xdotool', 'keydown', 'ctrl'), js('document.querySelector(`#leave`).click()')");
-    user.does("see('Suspended for'), run('xdotool', 'keyup', 'ctrl'), click('Resume'), desktop()");
+    user.does("devices.see_in_list('Suspended for'), run('xdotool', 'keyup', 'ctrl'), click('Resume'), desktop()");
     user.does("click_desktop(50, 50), devices.call('Input.insertText', text='Hello'), press('a', 'ctrl+c')");
     terminal.gets("Helloa\x03");
 }
@@ -93,7 +95,7 @@ fn phones_and_fine_screens_get_a_usable_desktop() {
     let user = User::with_chromium(&site.lab);
     let mut terminal = Terminal::open(&site, &user);
     // The desktop is resumed in a smaller window, and must still follow that.
-    user.does("click('‹ Sessions'), see('Suspended'), resize(800, 500), click('Resume')");
+    user.does("click('‹ Sessions'), devices.see_in_list('Suspended for'), resize(800, 500), click('Resume')");
     assert_follows(&site, &user.does("desktop()"));
     user.does("click_desktop(50, 50), devices.hold(1000, 636, is_phone=False)");
     let canvas = "getComputedStyle(document.querySelector(`#screen canvas`))";
@@ -123,4 +125,4 @@ fn phones_and_fine_screens_get_a_usable_desktop() {
 }
 
 const RAW_TERMINAL: &str = "LANG=C.UTF-8 exec xterm -xrm '*metaSendsEscape: true' -xrm '*backarrowKey: false' \
-    -geometry 400x200+0+0 -e sh -c 'stty raw -echo; cat >~/typed'";
+    -geometry 400x200+0+0 -e sh -c 'stty raw -echo; tee /lab/typed >~/typed'";

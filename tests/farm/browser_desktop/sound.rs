@@ -49,7 +49,7 @@ fn sound_follows_the_desktop_between_a_browser_and_x2go_client() {
 
     site.script(SERVER, "rm /usr/bin/pulseaudio");
     site.wait_until_logged(BROKER, &["browsers get no sound on s1"]);
-    user.does("click('‹ Sessions'), see('Suspended')");
+    user.does("click('‹ Sessions'), devices.see_in_list('Suspended for')");
     wait_until_nothing_is_left(&site);
     user.does("click('Resume'), desktop()");
     assert!(!user.does("text()").contains("Mute"));

@@ -142,25 +142,26 @@ impl UserPage {
         opening.browser.tell(News::Progress { text }).await?;
         let is_young = desktop.resume.is_none() && shown_at.elapsed() < SETTLED;
         // Also after a failure: a page that reconnects would take the session back from whoever has it now.
-        Err(
-            match (
-                self.fate_of(desktop, &session, known).await,
-                screen.failure(),
-            ) {
-                (Some(Fate::Noticed(end)), _) => end,
-                (Some(Fate::Ended), _) if is_young => {
-                    End::on_server(desktop, Symptom::EndedAtOnce, None)
-                }
-                (Some(Fate::Ended), _) => End::Finished("Your session has ended.".to_owned()),
-                (_, Some(error)) => End::on_server(desktop, Symptom::Interrupted(error), None),
-                (Some(Fate::Suspended), None) => {
-                    End::Suspended("Your desktop was suspended.".to_owned())
-                }
-                (None, None) => {
-                    End::Suspended("Your desktop was suspended, or has ended.".to_owned())
-                }
-            },
-        )
+        let mut fate = self.fate_of(desktop, &session, known).await;
+        for _ in 0..MAX_FURTHER_WAITS {
+            // On a busy server, the scripts that end a session take longer.
+            if fate.is_none() && screen.failure().is_none() {
+                opening.browser.tell(News::Progress { text }).await?;
+                fate = self.fate_of(desktop, &session, known).await;
+            }
+        }
+        Err(match (fate, screen.failure()) {
+            (Some(Fate::Noticed(end)), _) => end,
+            (Some(Fate::Ended), _) if is_young => {
+                End::on_server(desktop, Symptom::EndedAtOnce, None)
+            }
+            (Some(Fate::Ended), _) => End::Finished("Your session has ended.".to_owned()),
+            (_, Some(error)) => End::on_server(desktop, Symptom::Interrupted(error), None),
+            (Some(Fate::Suspended), None) => {
+                End::Suspended("Your desktop was suspended.".to_owned())
+            }
+            (None, None) => End::Suspended("Your desktop was suspended, or has ended.".to_owned()),
+        })
     }
 
     /// Returns what the agent reports about the session after the notice `known`.
@@ -242,5 +243,6 @@ fn last_notice(view: &FarmView, node: &NodeId) -> u64 {
 
 /// An agent reports a suspension when x2goserver has recorded it.
 const NOTICE_LIMIT: Duration = Duration::from_secs(4);
+const MAX_FURTHER_WAITS: usize = 3;
 /// A desktop that is missing or crashes ends its session before this time.
 const SETTLED: Duration = Duration::from_secs(15);
