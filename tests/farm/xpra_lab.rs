@@ -231,8 +231,9 @@ for _ in 1 2 3; do
     echo "the connection is tried again"
 done
 exit $status"#;
-/// On a busy machine, xpra can miss the first drawing of a new window.
-const REDRAW: &str = "sh -c 'while sleep 1; do clear; done'";
+/// On a busy machine, xpra can miss the first drawing of a new window. On an idle one, xpra 6 can miss its first
+/// size, and shows a single character.
+const REDRAW: &str = "sh -c 'while sleep 1; do clear; printenv WINDOWID | xargs -I ID xdotool windowsize ID 244 134; done'";
 /// The command line of the gateway.
 const GATEWAY: [&str; 3] = [
     "/opt/under-test/x2gobroker-gateway",
