@@ -290,6 +290,8 @@ impl<'a> Performer<'_, 'a> {
         };
         peers.claims().admit(admitted.clone());
         feed.report(FarmEvent::Unasked(admitted));
+        // No agent counts this user, so the next request must find the reservation in the view.
+        feed.flush().await;
     }
 }
 
