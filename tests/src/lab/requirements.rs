@@ -1,6 +1,6 @@
 //! Check of whether this machine can run a lab.
 
-use std::path::Path;
+use std::fs;
 
 use anyhow::ensure;
 
@@ -35,8 +35,8 @@ pub(super) fn check() -> anyhow::Result<()> {
 
 /// Without dpkg, all packages count as missing.
 fn missing_packages() -> Vec<&'static str> {
-    // `create-system.sh` has made this system, with the packages for its purpose.
-    if Path::new("/packages").exists() {
+    // The demo's system, which `create-system.sh` makes with MATE, has no clients on purpose.
+    if fs::read_to_string("/packages").is_ok_and(|list| list.contains("mate-desktop")) {
         return Vec::new();
     }
     let query = ["-W", "-f", "${db:Status-Status} ${Package}\n"];
