@@ -117,7 +117,8 @@ mod tests {
     #[test]
     fn vnc_is_joined_and_other_channels_are_handed_on() {
         let frames = b"\0\0\0\0\x02ab\x01\0\0\0\x01e\0\0\0\0\0\x63\0\0\0\x01?\0\0\0\0\x01c";
-        let (mut vnc, mut others) = ([0; 3], Vec::new());
+        let mut vnc = [0; 3];
+        let mut others = Vec::new();
         let mut reader = VncReader::new(&frames[..], |channel, content| {
             others.push((channel, content));
         });

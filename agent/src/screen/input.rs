@@ -216,7 +216,9 @@ mod tests {
     #[test]
     fn keys_with_ctrl_and_alt_are_taken_out() {
         let key = |keysym: u32, is_down| [[4, is_down, 0, 0], keysym.to_be_bytes()].concat();
-        let (control, alt, t) = (0xffe3, 0xffe9, 0x74);
+        let control = 0xffe3;
+        let alt = 0xffe9;
+        let t = 0x74;
         let before = [key(control, 1), key(alt, 1)].concat();
         let after = [key(t, 0), key(alt, 0), key(t, 1)].concat();
         let (sent, actions) = forwarded(&[before.clone(), key(t, 1), after.clone()].concat());

@@ -150,11 +150,14 @@ fn watch(site: &LabSite, user: &User<'_>, begin: &str, done: &str) {
         ]
     };
     let before = memory();
-    let (mut most, mut echoes, begun) = (before, Vec::new(), now());
+    let mut most = before;
+    let mut echoes = Vec::new();
+    let begun = now();
     user.does(&format!("{begin}, see('% of'), click_desktop(50, 50)"));
     wait_for(Duration::from_secs(1200), || {
         echoes.push(user.does("devices.time_of_echo()").parse::<u32>().unwrap());
-        most = std::array::from_fn(|at| most[at].max(memory()[at]));
+        let used = memory();
+        most = std::array::from_fn(|at| most[at].max(used[at]));
         let text = user.does("text()");
         Progress::when(text.contains(done), || text)
     })

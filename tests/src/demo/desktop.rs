@@ -71,19 +71,19 @@ pub(super) fn main() -> ExitCode {
 
 Open the desktop, and then press Enter here to kill its broker. Ctrl-C ends the demo, and removes all its data."
     );
-    let (mut first, mut is_running) = (brokers[0], true);
+    let mut killed = None;
     for _ in io::stdin().lines() {
-        if is_running {
-            first = broker_of_desktop(&site).unwrap_or(first);
-            site.replica(first).kill().unwrap();
-            println!(
-                "{first} was killed. The page reconnects to the other broker by itself. Enter starts {first} again."
-            );
+        if let Some(broker) = killed.take() {
+            site.start_replica(broker);
+            println!("{broker} is starting. Enter kills the broker of your desktop again.");
         } else {
-            site.start_replica(first);
-            println!("{first} is starting. Enter kills the broker of your desktop again.");
+            let broker = broker_of_desktop(&site).unwrap_or(brokers[0]);
+            site.replica(broker).kill().unwrap();
+            println!(
+                "{broker} was killed. The page reconnects to the other broker by itself. Enter starts {broker} again."
+            );
+            killed = Some(broker);
         }
-        is_running = !is_running;
     }
     ExitCode::SUCCESS
 }
