@@ -51,7 +51,7 @@ impl Shown {
             SessionState::Suspended => "Suspended",
         };
         let state = match session.last_used {
-            0 => state.to_owned(),
+            since if since == 0 || since >= now => state.to_owned(),
             since => format!("{state} for {}", ago(since, now)),
         };
         Self {
