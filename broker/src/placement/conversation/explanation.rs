@@ -33,7 +33,7 @@ impl Placement<'_> {
         let n_servers = n + self.reserve.len();
         let Some(chosen) = self.chosen() else {
             let text = if n_servers == 0 && self.excluded.is_empty() {
-                "no server is known"
+                "no server is up and suits this client"
             } else if self.candidates.is_empty() {
                 "no server takes new sessions"
             } else {
@@ -173,6 +173,6 @@ mod tests {
             "on s0, the least loaded of 2 candidates: load 0.00 (cpu 0.00, memory 0.00, logins \
              0.00); next best s1 0.00; no server has reported its load",
         );
-        check(&[], 0, "no server is known");
+        check(&[], 0, "no server is up and suits this client");
     }
 }
