@@ -1,6 +1,7 @@
 //! The private sound server of a desktop. It takes the place of the server that X2Go Client brings along.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -57,15 +58,16 @@ impl Sound {
         !self.processes.is_empty() && UnixStream::connect(self.socket()).is_ok()
     }
 
-    /// Starts or ends the server, as the request says. If it does not start, the desktop is silent.
+    /// Starts or ends the server, as the request says. If it does not start, the desktop is silent, and `sound.log` says why.
     pub(super) async fn provide(&mut self, request: &ScreenRequest) {
         if request.has_sound && self.runs() {
             return;
         }
         self.processes.clear();
         if let Some(system) = self.system.filter(|_| request.has_sound)
-            && self.start(system).await.is_err()
+            && let Err(error) = self.start(system).await
         {
+            let _or_unlogged = self.log().and_then(|mut log| writeln!(log, "{error:#}"));
             self.system = None;
             self.processes.clear();
         }
@@ -96,6 +98,11 @@ impl Sound {
         Ok(())
     }
 
+    fn log(&self) -> io::Result<File> {
+        let path = self.folder.with_extension("log");
+        File::options().create(true).append(true).open(path)
+    }
+
     /// Starts a program that knows nothing of the user's other sound servers, settings and displays.
     fn spawn(&mut self, program: &str, options: &[&str]) -> Result<()> {
         let mut tether = command("/bin/sh");
@@ -104,6 +111,7 @@ impl Sound {
         for variable in ["HOME", "XDG_RUNTIME_DIR", "PULSE_RUNTIME_PATH"] {
             tether.env(variable, &self.folder);
         }
+        tether.stderr(self.log()?);
         tether.env("DBUS_SESSION_BUS_ADDRESS", "unix:path=/dev/null");
         self.processes.push(tether.spawn()?);
         Ok(())
