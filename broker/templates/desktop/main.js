@@ -135,12 +135,15 @@ function showText(text, next) {
   if (document.fullscreenElement) document.exitFullscreen();
 }
 
+function followMute() {
+  button("mute").textContent = isMuted ? "Unmute" : "Mute";
+  sound.want(!button("mute").hidden && !isMuted);
+}
+
 /** Shows the controls for what the server offers. @param {{ sound: boolean, upload: boolean, download: boolean }} offer */
 function accept(offer) {
-  const hasSound = offer.sound && "AudioContext" in globalThis;
-  button("mute").hidden = !hasSound;
-  button("mute").textContent = isMuted ? "Unmute" : "Mute";
-  sound.want(hasSound && !isMuted);
+  button("mute").hidden = !(offer.sound && "AudioContext" in globalThis);
+  followMute();
   const hasFiles = offer.upload || offer.download;
   files.attach(hasFiles ? new Transfers(connection.send, () => performance.now()) : null, offer);
 }
@@ -206,8 +209,7 @@ for (const dialog of document.querySelectorAll("dialog")) dialog.onclose = focus
 button("mute").onclick = () => {
   isMuted = !isMuted;
   store("sound", isMuted ? "off" : "on");
-  button("mute").textContent = isMuted ? "Unmute" : "Mute";
-  sound.want(!isMuted);
+  followMute();
   focusKeys();
 };
 button("full").onclick = async () => {
