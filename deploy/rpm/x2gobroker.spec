@@ -263,5 +263,5 @@ fi
 %license /usr/share/licenses/x2gobroker-ca
 
 %changelog
-* Sun Dec 27 2026 x2gobroker as a mesh - %{version}-%{release}
+* Wed Dec 30 2026 x2gobroker as a mesh - %{version}-%{release}
 - See docs/upgrading.md.

@@ -28,6 +28,14 @@ pub(crate) fn build(targets: &[&str]) -> Result<()> {
     run("build", cargo(&["build", "--workspace"]).args(targets))
 }
 
+/// Returns the option with which cargo runs each test program through a command.
+pub(crate) fn runner(command: impl IntoIterator<Item = PathBuf>) -> [String; 2] {
+    let quoted = |word: PathBuf| format!("'{}'", word.display());
+    let words = Vec::from_iter(command.into_iter().map(quoted)).join(", ");
+    let setting = format!("target.'cfg(unix)'.runner = [{words}]");
+    ["--config".to_owned(), setting]
+}
+
 /// Returns whether `cargo nextest` is installed.
 pub(crate) fn has_nextest() -> Result<bool> {
     let version = cargo(&["nextest", "--version"]).output();
@@ -46,7 +54,7 @@ fn cargo_path() -> OsString {
 
 /// Removes the variables that cargo sets about the xtask crate. Build scripts that read them (such as
 /// ring's) would run again and cause a rebuild of all dependent crates.
-fn without_crate_variables(mut command: Command) -> Command {
+pub(crate) fn without_crate_variables(mut command: Command) -> Command {
     let names = std::env::vars_os().map(|(name, _)| name);
     let is_about_xtask = |name: &OsString| {
         let name = name.to_string_lossy();

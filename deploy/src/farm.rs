@@ -1,5 +1,6 @@
 //! The systems with real software for `cargo xtask test --farm`: root folders below `target`.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -72,15 +73,11 @@ pub(crate) fn check_c_library() -> Result<()> {
     Ok(())
 }
 
-/// Returns the value of cargo's option `--config` that runs ignored tests in Debian 12.
-pub(crate) fn runner() -> Result<String> {
+/// Returns the command that runs ignored tests in Debian 12.
+pub(crate) fn runner() -> Result<[PathBuf; 4]> {
     let script = root().join("tests/farm/enter-system.sh");
     let system = programs()?.join(DEBIAN_12);
-    Ok(format!(
-        "target.'cfg(unix)'.runner = ['sh', '-e', '{}', '{}']",
-        script.display(),
-        system.display()
-    ))
+    Ok(["sh".into(), "-e".into(), script, system])
 }
 
 /// Returns whether xpra 6 is installed, which needs micromamba.

@@ -4,6 +4,7 @@
 //! same bytes.
 
 mod materials;
+pub(crate) mod passed;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,11 +12,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::{cargo, programs};
+use crate::cargo::{cargo, programs, without_crate_variables};
 use crate::package::Format;
 use crate::repository::{Signer, Signing};
 use crate::steps::{empty_folder, root, run, say};
 use crate::{git, machine, test};
+use passed::Passed;
 
 /// The options of the command.
 #[derive(Debug, clap::Args)]
@@ -33,8 +35,12 @@ pub(crate) struct Options {
 enum Check {
     /// Known vulnerabilities of the dependencies. This downloads the RustSec database from GitHub.
     Advisories,
-    /// All tests, which take about two hours.
+    /// Whether the oldest supported version of Rust builds the programs.
+    OldestRust,
+    /// All tests, which take hours.
     Tests,
+    /// The tests that have passed with an earlier commit of this version. Use it after a correction that can't affect them.
+    Repeats,
 }
 
 pub(crate) fn release(options: &Options) -> Result<()> {
@@ -63,8 +69,17 @@ pub(crate) fn release(options: &Options) -> Result<()> {
         "checks of the packages",
         lint.args(["-e", "source/deploy/release/check-packages.sh", REPOSITORY]),
     )?;
+    if !options.skip.contains(&Check::OldestRust) {
+        build.compile_with_oldest_rust()?;
+    }
     if !options.skip.contains(&Check::Tests) {
-        test::before_release(&repository)?;
+        let mut passed = build.passed()?;
+        if options.skip.contains(&Check::Repeats) {
+            passed = passed.with_other_commits();
+        }
+        test::before_release(&repository, passed).context(
+            "to continue, run the command again; after a new commit, add --skip repeats to keep the tests that have passed",
+        )?;
     }
 
     // Only a release that has passed its checks gets this name.
@@ -227,6 +242,20 @@ impl Build {
             )?;
         }
         Ok(())
+    }
+
+    /// Builds the programs as a user with the `rust-version` of the workspace would.
+    fn compile_with_oldest_rust(&self) -> Result<()> {
+        let version = env!("CARGO_PKG_RUST_VERSION");
+        let mut compile = without_crate_variables(Command::new("sh"));
+        compile.args(["-e", "deploy/release/oldest-rust.sh", version]);
+        compile.arg(self.dist.join(format!("rust-{version}")));
+        run(&format!("programs with Rust {version}"), &compile)
+    }
+
+    fn passed(&self) -> Result<Passed> {
+        let folder = self.dist.join("passed").join(env!("CARGO_PKG_VERSION"));
+        Passed::open(&folder, &self.commit)
     }
 
     /// Adds the sources, the bill of materials, and the licences of the dependencies.

@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use crate::cargo::{build, cargo, has_nextest, in_background, programs};
+use crate::cargo::{build, cargo, has_nextest, in_background, programs, runner};
+use crate::release::passed::Passed;
 use crate::steps::{run, say, together};
 use crate::{demo, farm, lint, machine};
 
@@ -27,6 +28,8 @@ pub(crate) struct Options {
     /// Run only the tests whose names contain one of these texts, and no other checks.
     #[arg(value_name = "NAME")]
     names: Vec<String>,
+    #[arg(skip)]
+    passed: Option<Passed>,
 }
 
 pub(crate) fn test(options: &Options) -> Result<()> {
@@ -37,21 +40,14 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     if options.scripts {
         return lint::check_scripts();
     }
-    let exclude = machine::unbuildable()?;
-    let build_all = || build(&[&["--bins", "--tests"], exclude].concat());
-    if options.farm {
-        together(build_all, farm::create_systems)?;
-        farm::check_c_library()?;
-    } else {
-        build_all()?;
-    }
+    build_all(options)?;
     if !options.names.is_empty() {
         return run_tests("tests", options, |tests| tests.args(&options.names));
     }
 
     // Most tests wait most of the time, so the source code is checked meanwhile.
     let check_all_sources = || {
-        check_source(exclude)?;
+        check_source(machine::unbuildable()?)?;
         if options.farm {
             lint::check_scripts()?;
         }
@@ -67,22 +63,37 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs all tests, also the long ones. Some of them install from this repository.
-pub(crate) fn before_release(repository: &Path) -> Result<()> {
+/// Runs all tests that have not passed yet, also the long ones. Some of them install from this repository.
+pub(crate) fn before_release(repository: &Path, passed: Passed) -> Result<()> {
+    let mut simulation = cargo(&["test", "--release", "-p", "tests", "--test", "sim"]);
+    simulation.args(runner(passed.runner()));
+    simulation.args(["--", "--ignored", LARGE_SIMULATION]);
     let options = Options {
         farm: true,
         no_install: false,
         scripts: false,
         names: Vec::new(),
+        passed: Some(passed),
     };
-    test(&options)?;
+    say("Tests that have passed in an earlier run pass at once.");
+    farm::prepare_machine(true)?;
+    build_all(&options)?;
+    // These come first, because CI has not run them.
     run_tests("tests before a release", &options, |tests| {
         tests.env("X2GOBROKER_RELEASE", repository);
         tests.args(["--skip", LARGE_SIMULATION, ON_REQUEST])
     })?;
-    let mut simulation = cargo(&["test", "--release", "-p", "tests", "--test", "sim"]);
-    simulation.args(["--", "--ignored", LARGE_SIMULATION]);
-    run("simulation of 5,000 servers", &simulation)
+    run("simulation of 5,000 servers", &simulation)?;
+    test(&options)
+}
+
+fn build_all(options: &Options) -> Result<()> {
+    let targets = [&["--bins", "--tests"], machine::unbuildable()?].concat();
+    if !options.farm {
+        return build(&targets);
+    }
+    together(|| build(&targets), farm::create_systems)?;
+    farm::check_c_library()
 }
 
 fn all_tests(options: &Options) -> Result<()> {
@@ -112,7 +123,8 @@ fn run_tests(
         tests.args(["--workspace", "--no-fail-fast"]);
         tests.args(machine::unbuildable()?);
         if options.farm {
-            tests.arg("--config").arg(farm::runner()?);
+            let once = options.passed.iter().flat_map(Passed::runner);
+            tests.args(runner(farm::runner()?.into_iter().chain(once)));
         }
         tests.env("X2GOBROKER_BIN_DIR", programs()?);
         run(name, select(tests.arg("--").args(test_args)))

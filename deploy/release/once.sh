@@ -1,0 +1,17 @@
+# shellcheck shell=sh
+# Runs a test, unless it has passed before: once.sh RECORD ACCEPTED TEST-PROGRAM [ARGUMENT...]
+#
+# A test that passes is added to the file RECORD. ACCEPTED is that file, or a folder with such files.
+
+record=$1 accepted=$2 program=$3
+shift 3
+case " $* " in
+*" --list "*) exec "$program" "$@" ;;
+esac
+
+# The name of the program ends with a hash.
+name=${program##*/}
+test="${name%-*} $* ${X2GOBROKER_FARM_SYSTEM-}"
+if grep --quiet --recursive --line-regexp --fixed-strings -- "$test" "$accepted"; then exit; fi
+"$program" "$@"
+echo "$test" >>"$record"
