@@ -1,19 +1,17 @@
 //! The first farm in README.md, set up with the commands as they stand there.
 
-use std::path::Path;
-
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::keys_and_tokens;
 use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
-use crate::repository::{self, from_the_lab};
+use crate::repository::{self, URL, from_the_lab};
 
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
 fn commands_of_the_readme_give_a_user_a_desktop() {
-    follow_the_readme(&up(1, 1), &repository::of_these_programs(), Mate::Small);
+    follow_the_readme(&up(1, 1), Mate::Small);
 }
 
 /// How much of the desktop the first host gets.
@@ -26,8 +24,8 @@ pub(crate) enum Mate {
 }
 
 /// Sets up the first host, logs a user in, and adds a server. Then follows the keys of both up to a purge.
-pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path, mate: Mate) {
-    let _web_server = repository::serve(lab, repository);
+pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
+    let _web_server = repository::serve(lab);
     let (name, desktop) = match mate {
         Mate::Complete => ("readme-system", "mate-desktop-environment"),
         Mate::Small => ("small-readme-system", SMALL_MATE),
@@ -38,13 +36,14 @@ pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path, mate: Mate) {
         shell(&first, &format!("apt-get install --yes {SMALL_MATE}"));
     }
     let server = boot(lab, HostName::server(1), &system);
-    let [on_first, on_client, on_server] = [1, 2, 3].map(commands_of_step);
+    // Step 1 builds the packages, which the repository of the lab already has.
+    let [on_first, on_client, on_server] = [2, 3, 4].map(commands_of_step);
     assert_eq!(
         [&on_first, &on_client, &on_server].map(|step| step.trim().lines().count()),
         [2; 3]
     );
 
-    let printed = shell(&first, &from_the_lab(&on_first));
+    let printed = run_beside_packages(&first, "target/package", &on_first);
     wait_until_ready(&first, "broker1");
 
     let (copy, client) = on_client.split_once("\nx2goclient --broker-url=").unwrap();
@@ -68,16 +67,28 @@ pub(crate) fn follow_the_readme(lab: &Lab, repository: &Path, mate: Mate) {
         .lines()
         .rfind(|line| line.contains("x2gobroker-join"));
     let on_server = on_server.replace("x2gobroker-join TOKEN", join.unwrap());
-    shell(
-        &server,
-        &from_the_lab(&on_server.replace(" mate-desktop-environment", "")),
-    );
+    let on_server = on_server.replace(" mate-desktop-environment", "");
+    run_beside_packages(&server, ".", &on_server);
     wait_until_ready(&first, "s1");
     assert_healthy(&server);
 
     // Here, because installing hosts for another test would take minutes.
+    for host in [&first, &server] {
+        let add_repository = format!("wget -qO- {URL}/install.sh | sh -s");
+        shell(host, &from_the_lab(&add_repository));
+    }
     check_package_scripts(&first, &server);
     keys_and_tokens::check_life_cycle(&first, &server);
+}
+
+/// Runs commands in root's shell, with the package files in a folder, and answers apt's question.
+fn run_beside_packages(host: &Booted<'_>, folder: &str, commands: &str) -> String {
+    let script = format!(
+        "cd /root; mkdir -p {folder}; cp /lab/repository/apt/*_all.deb /lab/repository/apt/*_amd64.deb {folder}
+        echo 'APT::Get::Assume-Yes \"true\";' >/etc/apt/apt.conf.d/yes
+        bash -ec '{commands}'"
+    );
+    shell(host, &script)
 }
 
 /// An update leaves a service running that would not start again, and a reinstallation restores what a removal has undone.
