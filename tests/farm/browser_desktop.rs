@@ -298,7 +298,7 @@ fn wait_until_nothing_is_left(site: &LabSite) {
 }
 
 /// A terminal that writes its input to a file, and uses the clipboard for selections.
-const DESK: &str = r#"#!/bin/sh
+pub(crate) const DESK: &str = r#"#!/bin/sh
 [ ! -e ~/broken ] || exit
 echo $DISPLAY >~/display
 echo $PULSE_CLIENTCONFIG >~/sound-settings

@@ -1,7 +1,7 @@
 //! Hosts with a Debian system and a systemd of their own, on which packages are installed.
 
-use std::fs;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use tests::binaries;
@@ -25,11 +25,20 @@ pub(crate) fn share(lab: &Lab, name: &str, packages: &[PathBuf]) -> String {
     format!("{}/{name}", Lab::SHARED)
 }
 
+/// Keeps other tests from creating a folder at the same time, until the result is dropped.
+pub(crate) fn lock(folder: &Path) -> File {
+    fs::create_dir_all(folder.parent().unwrap()).unwrap();
+    let file = File::create(folder.with_extension("lock")).unwrap();
+    file.lock().unwrap();
+    file
+}
+
 /// Creates a Debian system, unless the same script has created it before. Returns its path in the hosts of a lab.
 /// The script `create` gets the name of the release and the new folder.
 pub(crate) fn debian(name: &str, release: &str, create: &str) -> String {
     let root = binaries::own_folder().unwrap().join(name);
     let recipe = root.with_extension("recipe");
+    let _creating = lock(&root);
     if !root.exists() || fs::read_to_string(&recipe).ok().as_deref() != Some(create) {
         let new = root.with_extension("new");
         run(command("rm")
@@ -49,6 +58,13 @@ pub(crate) fn debian(name: &str, release: &str, create: &str) -> String {
 /// Returns a Debian 12 where the packages that ours need are installed.
 pub(crate) fn ready_system() -> String {
     debian("ready-system", "bookworm", READY_SYSTEM)
+}
+
+/// Like [`ready_system`], with what browsers need. Brokers of version 0.2.0 use the noVNC of their system.
+pub(crate) fn ready_system_for_browsers() -> String {
+    let more = "packages=tigervnc-standalone-server,nxproxy,novnc,pulseaudio,pulseaudio-utils,openssh-server";
+    let create = READY_SYSTEM.replace("packages=openssh-server", more);
+    debian("ready-browser-system", "bookworm", &create)
 }
 
 /// Starts a host with the system in this folder.

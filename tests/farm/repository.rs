@@ -6,47 +6,42 @@ use tests::binaries::{binary, folder};
 use tests::lab::{CLIENT_HOST, Lab};
 use tests::process::{Process, command, run};
 
+use crate::packaged_hosts::lock;
+
 /// The address of the repository in a lab.
 pub(crate) const URL: &str = "http://client:8000";
 /// The address of the repository in the documents.
 pub(crate) const EXAMPLE_URL: &str = "https://packages.example.org/x2gobroker";
 
-/// Builds a repository with Debian packages of the programs under test, and signs it with a new key.
-pub(crate) fn of_these_programs() -> PathBuf {
-    let keys = tempfile::tempdir().unwrap();
-    let mut create = command("sh");
-    create.args(["-ec", CREATE_KEY]).current_dir(&keys);
-    run(create.env("GNUPGHOME", keys.path())).unwrap();
-    let programs = folder().unwrap();
-    let mut build = command(binary("xtask").unwrap());
-    build.args([
-        "package",
-        "--url",
-        URL,
-        "--key=key",
-        "--passphrase-file=passphrase",
-    ]);
-    run(build.arg("--programs").arg(&programs).current_dir(&keys)).unwrap();
-    programs.with_file_name("package")
+/// Returns the repository that `cargo xtask release` has built, if the tests run for one.
+pub(crate) fn release_under_test() -> Option<PathBuf> {
+    std::env::var_os("X2GOBROKER_RELEASE").map(PathBuf::from)
 }
 
-/// Returns the repository that `cargo xtask release` has built.
-pub(crate) fn of_the_release() -> PathBuf {
-    let Some(folder) = std::env::var_os("X2GOBROKER_RELEASE") else {
-        panic!(
-            "set X2GOBROKER_RELEASE to the folder that `cargo xtask release --skip tests` writes"
-        );
+/// Serves the release under test, as [`serve`] does.
+pub(crate) fn serve_release(lab: &Lab) -> Process {
+    assert!(
+        release_under_test().is_some(),
+        "set X2GOBROKER_RELEASE to the folder that `cargo xtask release --skip tests` writes"
+    );
+    serve(lab)
+}
+
+/// Serves a copy of the release under test at [`URL`], until the result is dropped. Without one, it serves Debian
+/// packages of the programs under test. All hosts see the copy in `/lab/repository`.
+pub(crate) fn serve(lab: &Lab) -> Process {
+    let copy = |repository: &Path| {
+        let to = lab.shared().join("repository");
+        run(command("cp").arg("-rL").arg(repository).arg(to)).unwrap();
     };
-    folder.into()
-}
-
-/// Serves a copy of a repository at [`URL`], until the result is dropped. All hosts see it in `/lab/repository`.
-pub(crate) fn serve(lab: &Lab, repository: &Path) -> Process {
-    run(command("cp")
-        .arg("-r")
-        .arg(repository)
-        .arg(lab.shared().join("repository")))
-    .unwrap();
+    if let Some(release) = release_under_test() {
+        copy(&release);
+    } else {
+        let repository = folder().unwrap().with_file_name("package");
+        let _building = lock(&repository);
+        build();
+        copy(&repository);
+    }
     let serve = format!(
         "cd {}/repository; exec python3 -u -m http.server --bind :: 8000",
         Lab::SHARED
@@ -56,6 +51,24 @@ pub(crate) fn serve(lab: &Lab, repository: &Path) -> Process {
         .unwrap();
     server.wait_for_log(&["Serving"]).unwrap();
     server
+}
+
+/// Builds a repository beside the programs under test, and signs it with a new key.
+fn build() {
+    let keys = tempfile::tempdir().unwrap();
+    let mut create = command("sh");
+    create.args(["-ec", CREATE_KEY]).current_dir(&keys);
+    run(create.env("GNUPGHOME", keys.path())).unwrap();
+    let mut build = command(binary("xtask").unwrap());
+    build.args([
+        "package",
+        "--url",
+        URL,
+        "--key=key",
+        "--passphrase-file=passphrase",
+    ]);
+    build.arg("--programs").arg(folder().unwrap());
+    run(build.current_dir(&keys)).unwrap();
 }
 
 /// Points commands from the documents at the repository of the lab. A release can be built for any address.

@@ -4,31 +4,41 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tests::binaries::{binary, cargo, folder, own_folder, without_crate_variables};
+use tests::lab::Lab;
 use tests::process::{command, run};
 
+use crate::packaged_hosts::{lock, share};
 use crate::repository;
 
-/// Builds the packages of this version. Returns their files.
-pub(crate) fn build() -> Vec<PathBuf> {
+/// Gives the hosts of a lab the packages of the release under test, or else of the programs under test. Returns
+/// their folder there.
+pub(crate) fn share_new(lab: &Lab) -> String {
+    if let Some(release) = repository::release_under_test() {
+        let mut packages = packages_in(&release.join("apt"));
+        packages.retain(|file| !file.to_string_lossy().ends_with("_arm64.deb"));
+        return share(lab, "new", &packages);
+    }
     let programs = folder().unwrap();
+    let packages = programs.with_file_name("package");
+    let _building = lock(&packages);
     let mut build = command(binary("xtask").unwrap());
     run(build.args(["package", "--programs"]).arg(&programs)).unwrap();
-    packages_in(&programs.with_file_name("package"))
+    share(lab, "new", &packages_in(&packages))
 }
 
-/// Returns the packages for the hosts of a lab from the release under test.
-pub(crate) fn candidate() -> Vec<PathBuf> {
-    let mut packages = packages_in(&repository::of_the_release().join("apt"));
-    packages.retain(|file| file.to_string_lossy().ends_with("_amd64.deb"));
-    packages
-}
-
-/// Builds a program as it is shipped, for measurements. Returns its file.
-pub(crate) fn optimised(package: &str, program: &str) -> PathBuf {
-    let build = ["build", "--quiet", "--release", "-p", package];
-    run(cargo().args(build).args(["--bin", program])).unwrap();
-    let folder = own_folder().unwrap().with_file_name("release");
-    folder.join(program)
+/// Gives the hosts of a lab a program of a crate as it is shipped, for measurements. Returns its file there.
+pub(crate) fn share_optimised(lab: &Lab, of_crate: &str, program: &str) -> String {
+    if let Some(release) = repository::release_under_test() {
+        let mut unpack = command("sh");
+        unpack.args(["-ec", UNPACK, "unpack", program]);
+        run(unpack.arg(release).current_dir(lab.shared())).unwrap();
+    } else {
+        let build = ["build", "--quiet", "--release", "-p", of_crate];
+        run(cargo().args(build).args(["--bin", program])).unwrap();
+        let folder = own_folder().unwrap().with_file_name("release");
+        fs::copy(folder.join(program), lab.shared().join(program)).unwrap();
+    }
+    format!("{}/{program}", Lab::SHARED)
 }
 
 /// Builds the packages of the released version, unless they exist. Returns their files.
@@ -36,6 +46,7 @@ pub(crate) fn released() -> Vec<PathBuf> {
     let folder = own_folder().unwrap().with_file_name("released");
     let folder = folder.join(RELEASED);
     let packages = folder.join("packages");
+    let _building = lock(&folder);
     if !packages.exists() {
         let mut build = command("sh");
         without_crate_variables(&mut build);
@@ -64,6 +75,10 @@ fn packages_in(folder: &Path) -> Vec<PathBuf> {
 
 /// The commit of the last released version.
 const RELEASED: &str = "5f1e0168";
+
+const UNPACK: &str = r#"
+    for package in "$2"/apt/*_amd64.deb; do dpkg-deb --extract "$package" unpacked; done
+    cp unpacked/usr/*bin/"$1" ."#;
 
 /// The sources get the current time, so that cargo never takes programs of this version for theirs.
 const BUILD: &str = r#"

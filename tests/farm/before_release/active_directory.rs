@@ -6,8 +6,8 @@ mod faults;
 use tests::lab::{Booted, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, now, wait_until};
 
-use crate::packaged_hosts::{boot, debian, join_command, on_all, set_up, share, shell, up};
-use crate::versions::build;
+use crate::packaged_hosts::{boot, debian, join_command, on_all, set_up, shell, up};
+use crate::versions::share_new;
 
 /// The hosts. Their files and services are those of the packages.
 struct Farm<'a> {
@@ -148,7 +148,7 @@ fn check_outage(farm: &Farm<'_>) {
 
 impl<'a> Farm<'a> {
     fn up(lab: &'a Lab) -> Self {
-        let packages = share(lab, "new", &build());
+        let packages = share_new(lab);
         let system = system();
         let boot = |host| boot(lab, host, &system);
         let farm = Self {

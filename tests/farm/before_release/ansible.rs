@@ -17,7 +17,7 @@ use crate::versions::released;
 #[ignore = "needs ansible-core and a release, and builds packages of the released version"]
 fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
     let lab = up(2, 3);
-    let _web_server = repository::serve(&lab, &repository::of_the_release());
+    let _web_server = repository::serve_release(&lab);
     let released = share(&lab, "released", &released());
     let system = ready_system();
     let hosts = [lab.brokers(), lab.servers()].concat();
@@ -67,7 +67,7 @@ fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
 #[ignore = "needs ansible-core"]
 fn example_gives_two_brokers_with_https_and_a_server() {
     let lab = up(2, 1);
-    let _web_server = repository::serve(&lab, &repository::of_these_programs());
+    let _web_server = repository::serve(&lab);
     let system = ready_system();
     let hosts = [lab.brokers(), lab.servers()].concat();
     let hosts = Vec::from_iter(hosts.iter().map(|name| boot(&lab, *name, &system)));
@@ -87,7 +87,7 @@ fn example_gives_two_brokers_with_https_and_a_server() {
 #[ignore = "needs ansible-core and a release"]
 fn brokers_of_both_families_are_servers_too_and_a_check_changes_nothing() {
     let lab = up(2, 0);
-    let _web_server = repository::serve(&lab, &repository::of_the_release());
+    let _web_server = repository::serve_release(&lab);
     let hosts = [
         boot(&lab, HostName::broker(1), &enterprise_linux::system()),
         boot(&lab, HostName::broker(2), &ready_system()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests::lab::{Desktop, Lab, Login, SERVICE};
+use tests::lab::{Desktop, Login, SERVICE};
 use tests::wait::{Progress, now, wait_until};
 
 use crate::browser_desktop::user::User;
@@ -10,7 +10,7 @@ use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, kill_replica_of_deskt
 use crate::mesh::{STATE, program};
 use crate::requests::give_passwords;
 use crate::site::{BROKER, LabSite};
-use crate::versions::optimised;
+use crate::versions::share_optimised;
 
 #[test]
 #[ignore = "builds the daemon for a release, and measures time"]
@@ -108,13 +108,9 @@ fn relay_is_cheaper_than_websockify() {
 }
 
 fn up(brokers: u8) -> LabSite {
-    let daemon = optimised("broker", "x2gobroker-daemon");
     up_with(brokers, PROFILES, |lab| {
-        std::fs::copy(&daemon, lab.shared().join("daemon")).unwrap();
-        let (from, to) = (
-            format!("{}/daemon", Lab::SHARED),
-            program("x2gobroker-daemon"),
-        );
+        let from = share_optimised(lab, "broker", "x2gobroker-daemon");
+        let to = program("x2gobroker-daemon");
         for broker in lab.brokers() {
             lab.exec(broker, "root", &["mount", "--bind", &from, &to])
                 .unwrap();

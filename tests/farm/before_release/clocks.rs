@@ -7,13 +7,13 @@ use crate::packaged_hosts::{
     boot, on_all, ready_system, set_up, share, shell, up, wait_until_placing,
 };
 use crate::site::libfaketime;
-use crate::versions::build;
+use crate::versions::share_new;
 
 #[test]
 #[ignore = "builds packages"]
 fn farm_comes_back_without_a_command_after_its_certificates_have_expired() {
     let lab = up(1, 2);
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     let clock = share(&lab, "clock", &[libfaketime().into()]);
     let system = ready_system();
     let names = [

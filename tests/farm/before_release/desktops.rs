@@ -3,14 +3,14 @@
 use tests::lab::{Desktop, HostName, Login};
 
 use crate::notices::{OWN_WINDOW, assert_notified, save_screen};
-use crate::packaged_hosts::{boot, debian, join_command, set_up, share, shell, up};
-use crate::versions::build;
+use crate::packaged_hosts::{boot, debian, join_command, set_up, shell, up};
+use crate::versions::share_new;
 
 #[test]
 #[ignore = "creates a Debian system with two desktops"]
 fn messages_appear_in_xfce_and_mate() {
     let lab = up(1, 1);
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     let system = debian("desktops-system", "bookworm", WITH_DESKTOPS);
     let broker = boot(&lab, HostName::broker(1), &system);
     let server = boot(&lab, HostName::server(1), &system);

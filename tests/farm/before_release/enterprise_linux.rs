@@ -10,7 +10,7 @@ use crate::repository::{self, URL, from_the_lab};
 #[ignore = "needs a release, and creates a system"]
 fn rpms_serve_a_login_with_a_temporary_key_and_survive_an_update() {
     let lab = &up(1, 1);
-    let _web_server = repository::serve(lab, &repository::of_the_release());
+    let _web_server = repository::serve_release(lab);
     let [broker, server] =
         &[HostName::broker(1), HostName::server(1)].map(|name| boot(lab, name, &system()));
     assert_eq!(

@@ -11,7 +11,7 @@ use tests::wait::{Progress, now, wait_for};
 
 use crate::packaged_hosts::{boot, join_command, ready_system, set_up, share, shell, up};
 use crate::site::libfaketime;
-use crate::versions::build;
+use crate::versions::share_new;
 use table::{B1, B2, FAULTS, Fault, Repair, S1, S2, S3};
 
 /// The hosts of the farm. Their files and services are those of the packages.
@@ -43,7 +43,7 @@ fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
 
 /// Sets up two brokers, of which the first has the CA, and three X2Go servers.
 fn farm(lab: &Lab) -> Hosts<'_> {
-    let packages = share(lab, "new", &build());
+    let packages = share_new(lab);
     share(lab, "clock", &[libfaketime().into()]);
     let system = ready_system();
     let hosts = [B1, B2, S1, S2, S3].map(|name| (name, boot(lab, name, &system)));

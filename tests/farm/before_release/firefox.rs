@@ -4,14 +4,14 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, debian, set_up, share, shell, up};
-use crate::versions::build;
+use crate::packaged_hosts::{boot, debian, set_up, shell, up};
+use crate::versions::share_new;
 
 #[test]
 #[ignore = "creates a Debian system with MATE and Firefox"]
 fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     let lab = up(1, 1);
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     let system = system();
     let broker = boot(&lab, HostName::broker(1), &system);
     let server = boot(&lab, HostName::server(1), &system);

@@ -8,14 +8,14 @@ use tests::wait::{Progress, wait_until};
 
 use super::firefox::system;
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, install, join_command, share, shell, up, wait_until_ready};
-use crate::versions::build;
+use crate::packaged_hosts::{boot, install, join_command, shell, up, wait_until_ready};
+use crate::versions::share_new;
 
 #[test]
 #[ignore = "creates a Debian system with MATE and Firefox"]
 fn farm_grows_without_an_editor_and_outlives_its_first_broker() {
     let lab = up(2, 2);
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     let system = system();
     let names = [lab.brokers(), lab.servers()].concat();
     let hosts = Vec::from_iter(names.iter().map(|name| boot(&lab, *name, &system)));

@@ -6,19 +6,15 @@ use std::time::Duration;
 use tests::lab::{Booted, CLIENT_HOST, HostName};
 use tests::wait::{Progress, now, wait_until};
 
-use crate::packaged_hosts::{boot, join_command, on_all, ready_system, set_up, share, shell, up};
-use crate::versions::{build, optimised};
+use crate::packaged_hosts::{boot, join_command, on_all, ready_system, set_up, shell, up};
+use crate::versions::{share_new, share_optimised};
 
 #[test]
 #[ignore = "creates a Debian system, builds packages, and takes half an hour"]
 fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent() {
     let lab = up(1, 3);
-    let packages = share(&lab, "new", &build());
-    let optimised = share(
-        &lab,
-        "optimised",
-        &[optimised("agent", "x2gobroker-agentd")],
-    );
+    let packages = share_new(&lab);
+    let optimised = share_optimised(&lab, "agent", "x2gobroker-agentd");
     let system = ready_system();
     let broker = boot(&lab, HostName::broker(1), &system);
     let [s1, s2, idle] = [1, 2, 3].map(|number| boot(&lab, HostName::server(number), &system));
@@ -30,7 +26,7 @@ fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent()
     );
     shell(
         &idle,
-        &format!("install {optimised}/* /usr/sbin; systemctl restart x2gobroker-agentd"),
+        &format!("install {optimised} /usr/sbin; systemctl restart x2gobroker-agentd"),
     );
     shell(&broker, PREPARE_BROKER);
 

@@ -3,12 +3,11 @@
 use crate::addresses::use_only_ipv6;
 use crate::packaged_hosts::up;
 use crate::readme::{Mate, follow_the_readme};
-use crate::repository;
 
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
 fn commands_of_the_readme_give_a_user_a_desktop_without_ipv4() {
     let lab = up(1, 1);
     use_only_ipv6(&lab);
-    follow_the_readme(&lab, &repository::of_the_release(), Mate::Complete);
+    follow_the_readme(&lab, Mate::Small);
 }

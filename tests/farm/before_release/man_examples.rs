@@ -10,9 +10,9 @@ use tests::wait::{Progress, wait_until};
 use self::Host::{Broker, Ca, Server};
 use super::migration::legacy_system;
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, install, join_command, share, shell, up, wait_until_ready,
+    ON_BROKER, ON_SERVER, boot, install, join_command, shell, up, wait_until_ready,
 };
-use crate::versions::build;
+use crate::versions::share_new;
 
 #[derive(Clone, Copy)]
 enum Host {
@@ -105,7 +105,7 @@ const ELSEWHERE: [&str; 4] = [
 #[ignore = "creates a Debian system"]
 fn each_example_works() {
     let lab = up(2, 1);
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     let system = legacy_system();
     let names = [
         HostName::broker(1),

@@ -4,15 +4,15 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::packaged_hosts::{
-    boot, debian, install, join_command, list_sessions, share, shell, up, wait_until_ready,
+    boot, debian, install, join_command, list_sessions, shell, up, wait_until_ready,
 };
-use crate::versions::build;
+use crate::versions::share_new;
 
 #[test]
 #[ignore = "creates a Debian system"]
 fn suspended_session_resumes_after_each_step() {
     let lab = up(1, 1);
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     let system = legacy_system();
     let (broker, server) = (HostName::broker(1), HostName::server(1));
     // Only the client has a route to this address.
@@ -59,7 +59,7 @@ fn suspended_session_resumes_after_each_step() {
 #[ignore = "creates a Debian system"]
 fn packages_with_the_old_names_keep_the_new_broker() {
     let lab = up(1, 0);
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     let broker = boot(&lab, HostName::broker(1), &legacy_system());
     shell(&broker, ORIGINAL_BROKER);
     shell(

@@ -10,7 +10,7 @@ use crate::packaged_hosts::{
     ON_BROKER, ON_SERVER, boot, debian, install, list_sessions, ready_system, set_up, share, shell,
     up,
 };
-use crate::versions::build;
+use crate::versions::share_new;
 
 const BROKER: HostName = HostName::broker(1);
 
@@ -20,7 +20,7 @@ const BROKER: HostName = HostName::broker(1);
 fn farm_works_after_few_commands_on_new_systems_and_purge_leaves_nothing() {
     for suite in ["bookworm", "trixie"] {
         let lab = up(1, 2);
-        let packages = share(&lab, "new", &build());
+        let packages = share_new(&lab);
         let system = debian(&format!("bare-{suite}"), suite, NEW_SYSTEM);
         let names = [BROKER, HostName::server(1), HostName::server(2)];
         let hosts = names.map(|name| boot(&lab, name, &system));
@@ -93,7 +93,7 @@ fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
         Err(error) => Progress::NotYet(format!("{error:#}")),
     });
 
-    let packages = share(&lab, "new", &build());
+    let packages = share_new(&lab);
     install(&host, &packages, &["daemon"]);
     let answer = list_sessions(&host).unwrap();
     assert!(answer.contains(PROFILE), "{answer}");
@@ -105,7 +105,7 @@ fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
 fn ca_of_the_first_version_moves_with_the_command_in_the_log_of_its_service() {
     let lab = up(1, 0);
     let host = boot(&lab, BROKER, &ready_system());
-    install(&host, &share(&lab, "new", &build()), &["ca"]);
+    install(&host, &share_new(&lab), &["ca"]);
     shell(&host, "x2gobroker-ca init --farm office --dir /etc/x2go/ca");
     shell(&host, "! systemctl start x2gobroker-ca");
     let log = host.journal("x2gobroker-ca").unwrap();

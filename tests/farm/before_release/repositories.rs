@@ -10,16 +10,16 @@ use crate::readme::{Mate, follow_the_readme};
 use crate::repository::{self, URL, from_the_lab};
 
 #[test]
-#[ignore = "needs a release, and creates a Debian system with a desktop"]
-fn commands_of_the_readme_install_the_release() {
-    follow_the_readme(&up(1, 1), &repository::of_the_release(), Mate::Complete);
+#[ignore = "creates a Debian system with a desktop"]
+fn commands_of_the_readme_install_a_complete_desktop() {
+    follow_the_readme(&up(1, 1), Mate::Complete);
 }
 
 #[test]
 #[ignore = "needs a release, and creates systems"]
 fn signatures_cover_all_files_and_changed_lists_of_packages_are_refused() {
     let lab = &up(1, 1);
-    let _web_server = repository::serve(lab, &repository::of_the_release());
+    let _web_server = repository::serve_release(lab);
     let debian = boot(lab, HostName::broker(1), &ready_system());
     let el = boot(lab, HostName::server(1), &enterprise_linux::system());
     shell(&el, VERIFY);

@@ -4,11 +4,14 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tests::lab::{CLIENT_HOST, Lab};
 use tests::process::Process;
 
 use crate::operator_page::save_pictures;
+
+static N_STARTED: AtomicUsize = AtomicUsize::new(0);
 
 pub(crate) struct User<'a> {
     lab: &'a Lab,
@@ -28,14 +31,15 @@ impl<'a> User<'a> {
     pub(crate) fn start(lab: &'a Lab, browser: &str, command: impl Fn(&[&str]) -> Command) -> Self {
         fs::write(lab.shared().join("user.py"), include_str!("user.py")).unwrap();
         fs::write(lab.shared().join("devices.py"), include_str!("devices.py")).unwrap();
-        let [script, socket] = ["user.py", "user"].map(|name| format!("{}/{name}", Lab::SHARED));
+        let name = format!("user{}", N_STARTED.fetch_add(1, Ordering::Relaxed));
+        let [script, socket] = ["user.py", &name].map(|name| format!("{}/{name}", Lab::SHARED));
         let mut python = command(&["/usr/bin/python3", &script, browser, &socket]);
-        let log = lab.shared().join("user.log");
+        let log = lab.shared().join(format!("{name}.log"));
         let mut process = Process::start("user", &mut python, &log).unwrap();
         process.wait_for_log(&["the user is ready"]).unwrap();
         Self {
             lab,
-            orders: UnixStream::connect(lab.shared().join("user")).unwrap(),
+            orders: UnixStream::connect(lab.shared().join(name)).unwrap(),
             process,
         }
     }

@@ -5,8 +5,8 @@ use tests::wait::{Progress, wait_until};
 
 use super::{CONTROLLER, REMEDY, create_domain, system};
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, install, share, shell, up, wait_until_ready};
-use crate::versions::candidate;
+use crate::packaged_hosts::{boot, install, shell, up, wait_until_ready};
+use crate::versions::share_new;
 
 #[test]
 #[ignore = "needs a release, and creates a Debian system with Samba"]
@@ -17,7 +17,7 @@ fn directory_user_without_a_home_gets_a_desktop_in_a_browser() {
     create_domain(controller, &[host]);
     shell(controller, "samba-tool user add dora pw-Dora@corp.example");
 
-    let packages = share(&lab, "new", &candidate());
+    let packages = share_new(&lab);
     install(host, &packages, &["common", "ca", "daemon", "agent"]);
     shell(host, USE_A_TERMINAL_AS_DESKTOP);
     shell(host, "x2gobroker-setup");
