@@ -284,6 +284,32 @@ fn hosts_that_join_first_learn_which_brokers_come_and_go() {
     wait_for([1, 1, 0]);
 }
 
+#[test]
+fn revoked_broker_is_reported_as_down_only_if_it_has_started_again() {
+    let farm = SmallFarm::up(Plan::ONE_SERVER);
+    let mut second = farm.start_replica("broker2", &[]);
+    let wait_for = |command: &str, text: &str, is_shown: bool| {
+        wait_until(|| {
+            let output = farm.site.ctl(&[farm.seed]).arg(command).output().unwrap();
+            let printed = String::from_utf8(output.stdout).unwrap();
+            let has_answered = !printed.is_empty();
+            Progress::when(has_answered && printed.contains(text) == is_shown, || {
+                printed
+            })
+        });
+    };
+    wait_for("status", "broker2", true);
+    second.process.kill().unwrap();
+    // As x2gobroker-renew stores the list of the CA.
+    let list = farm.site.issue("broker", BROKER).join("revoked");
+    std::fs::write(&list, "broker2@1000\n").unwrap();
+    wait_for("doctor", "this broker is down", true);
+    let time = runtime::Clock::system().since_epoch().as_secs();
+    std::fs::write(&list, format!("broker2@{time}\n")).unwrap();
+    wait_for("doctor", "this broker is down", false);
+    wait_for("status", "broker2", true);
+}
+
 /// The brokers have ports of their own here, so the list of the CA is of no use.
 #[test]
 fn server_finds_the_farm_after_its_only_seed_was_replaced() {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use pki::{ConnectError, Role};
+use gossip::Member;
+use pki::{ConnectError, Identity, NodeName, Role};
 use proto::{Code, MAX_SKEW, NodeId, Problem};
 use runtime::{Checks, Schedule, milliseconds};
 use tokio::runtime::Handle;
@@ -42,9 +43,11 @@ impl Replicas {
     async fn unreachable(&self) -> Vec<Problem> {
         let farm = &self.farm;
         let members = farm.members();
+        let identity = Arc::clone(&farm.clients.identity.borrow());
         let down = members
             .iter()
-            .filter(|member| member.role == Role::Broker && !member.live);
+            .filter(|member| member.role == Role::Broker && !member.live)
+            .filter(|member| !is_retired(member, &identity));
         let mut problems: Vec<Problem> = down
             .map(|member| {
                 let node = member.node.as_str();
@@ -87,6 +90,13 @@ impl Replicas {
         }
         problems
     }
+}
+
+/// Returns whether the host of a member was revoked after the member had started. A generation is the time of a start.
+fn is_retired(member: &Member, identity: &Identity) -> bool {
+    let name = NodeName::parse(member.node.as_str()).ok();
+    let revoked = name.and_then(|name| identity.revocation_of(&name));
+    revoked.is_some_and(|time| time.as_secs() >= member.generation.0 / 1000)
 }
 
 /// Describes why a live replica does not answer. Gossip hears it, so it runs.

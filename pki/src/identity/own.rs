@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 
 use crate::certificate::create::is_key_of;
 use crate::certificate::{CertificateFacts, FactsError};
-use crate::name::Subject;
+use crate::name::{NodeName, Subject};
 use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::revocation::Revocations;
 use crate::store::{self, KeyAccess, LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
@@ -147,6 +147,11 @@ impl Identity {
     /// The trusted roots.
     pub fn roots(&self) -> &[CertificateDer<'static>] {
         &self.roots
+    }
+
+    /// Returns the last time at which the CA has revoked all certificates of a host.
+    pub fn revocation_of(&self, node: &NodeName) -> Option<UnixTime> {
+        self.revocations.of_host(node).max()
     }
 
     /// The revoked certificates of the farm.
