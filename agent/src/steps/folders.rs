@@ -9,6 +9,7 @@ use std::sync::Mutex;
 
 use proto::{Code, Step, StepResult, Username};
 use runtime::locked;
+use runtime::pam_stack::{SERVICES, creates_homes};
 use shim::folder_state::FolderState;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -158,6 +159,11 @@ pub(super) fn of_home(home: &Path, state: &Probed<FolderState>, others_answer: b
         }
         (_, Some(fault)) => Step::Home.failed(Code::HomeUnusable, format!("{home} {fault}")),
         (Probed::Answer(FolderState::Usable), _) => Step::Home.passed(home.to_string()),
+        (Probed::Answer(FolderState::Missing), _)
+            if creates_homes(&SERVICES.map(PathBuf::from), "sshd") =>
+        {
+            Step::Home.passed(format!("PAM creates {home} at the first login"))
+        }
         (Probed::Answer(FolderState::Missing), _) => {
             Step::Home.warning(Code::HomeMissing, format!("{home} does not exist yet"))
         }

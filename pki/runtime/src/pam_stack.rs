@@ -24,6 +24,26 @@ pub fn unreached_factor(directories: &[PathBuf], service: &str) -> Option<String
         .cloned()
 }
 
+/// Returns whether a service creates a missing home directory when it opens a session.
+pub fn creates_homes(directories: &[PathBuf], service: &str) -> bool {
+    let mut names = vec![service.to_owned()];
+    for _ in 0..MAX_FILES {
+        let Some(name) = names.pop() else { break };
+        let bytes = find(directories, &name).and_then(|path| files::read(&path, |_| Ok(())).ok());
+        for line in lines(&String::from_utf8_lossy(&bytes.unwrap_or_default())) {
+            // That of oddjob has the same ending. Both are usually optional.
+            if line.trim_start_matches('-').starts_with("session") && line.contains("_mkhomedir.so")
+            {
+                return true;
+            }
+            if let Some(Need::File(name)) = need(&line, "session") {
+                names.push(name.to_owned());
+            }
+        }
+    }
+    false
+}
+
 #[derive(Default)]
 struct Walk {
     all: BTreeSet<String>,
@@ -168,6 +188,23 @@ mod tests {
         fs::write(folder.path().join("sshd"), service).unwrap();
         let factors = Walk::of(&[folder.path().to_owned()], "sshd").all;
         assert_eq!(Vec::from_iter(factors), ["pam_duo", "pam_oath"]);
+    }
+
+    #[test]
+    fn homes_are_created_by_a_session_module_in_any_included_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let service = "@include sshd\n@include missing\nsession include common";
+        fs::write(folder.path().join("sshd"), service).unwrap();
+        for (common, expected) in [
+            ("session optional pam_mkhomedir.so umask=077", true),
+            ("-session required pam_oddjob_mkhomedir.so", true),
+            ("# session optional pam_mkhomedir.so", false),
+            ("auth optional pam_mkhomedir.so", false),
+        ] {
+            fs::write(folder.path().join("common"), common).unwrap();
+            let found = super::creates_homes(&[folder.path().to_owned()], "sshd");
+            assert_eq!(found, expected, "{common}");
+        }
     }
 
     #[test]
