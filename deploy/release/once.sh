@@ -9,9 +9,9 @@ case " $* " in
 *" --list "*) exec "$program" "$@" ;;
 esac
 
-# The name of the program ends with a hash.
+# The name of the program ends with a hash. Crates can have programs and tests with the same names.
 name=${program##*/}
-test="${name%-*} $* ${X2GOBROKER_FARM_SYSTEM-}"
+test="${CARGO_PKG_NAME-} ${name%-*} $* ${X2GOBROKER_FARM_SYSTEM-}"
 if grep --quiet --recursive --line-regexp --fixed-strings -- "$test" "$accepted"; then exit; fi
 "$program" "$@"
 echo "$test" >>"$record"

@@ -11,7 +11,7 @@ use crate::packaged_hosts::shell;
 use crate::site::{BROKER, LabSite, Setup};
 
 const SERVER: HostName = HostName::server(1);
-pub(crate) const TEXT: &str = "Grüße: Обновление в 20:00 <b>&</b> C:\\new";
+const TEXT: &str = "Grüße: Обновление в 20:00 <b>&</b> C:\\new";
 
 #[test]
 #[ignore = "needs root and X2Go software"]
@@ -128,13 +128,7 @@ fn wait_for_mail(site: &LabSite, start: &str) {
 }
 
 /// Sends a message to a user whose desktop is starting, and checks that a window of this class shows it there.
-pub(crate) fn assert_notified(
-    broker: &Booted<'_>,
-    server: &Booted<'_>,
-    user: &str,
-    text: &str,
-    class: &str,
-) {
+pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &str, class: &str) {
     let on_display = format!(
         "session=$(x2golistsessions_root | grep -F '|{user}|'); display=$(echo \"$session\" | cut -d '|' -f 3)
         runuser -u {user} -- env DISPLAY=:$display xwininfo -root -tree"
@@ -152,7 +146,7 @@ pub(crate) fn assert_notified(
     wait_for_window("-panel\"");
     let shown = shell(
         broker,
-        &format!("x2gobrokerctl message --all --user {user} '{text}'"),
+        &format!("x2gobrokerctl message --all --user {user} '{TEXT}'"),
     );
     let name = shell(server, "hostname");
     assert_eq!(shown, format!("{}: shown in 1 session\n", name.trim()));

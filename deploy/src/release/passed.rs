@@ -52,12 +52,16 @@ mod tests {
 
     use super::Passed;
 
-    /// Returns the output of a test that prints its arguments, or `None` if it fails.
-    fn run(passed: &Passed, script: &str, system: &str) -> Option<String> {
+    /// Returns the output of a test that prints its arguments, or `None` if it fails. It gets another value for
+    /// `variable`, unless that is empty.
+    fn run(passed: &Passed, script: &str, variable: &str) -> Option<String> {
         let [shell, arguments @ ..] = passed.runner();
         let mut test = Command::new(shell);
         test.args(arguments).args(["sh", "-c", script]);
-        let done = test.env("X2GOBROKER_FARM_SYSTEM", system).output().unwrap();
+        if !variable.is_empty() {
+            test.env(variable, "other");
+        }
+        let done = test.output().unwrap();
         let printed = String::from_utf8(done.stdout).unwrap();
         done.status.success().then_some(printed)
     }
@@ -74,7 +78,9 @@ mod tests {
         assert_eq!(run(&open("first"), "echo ran", "").unwrap(), "ran\n");
         assert_eq!(run(&open("first"), "echo ran", "").unwrap(), "");
         assert_eq!(run(&open("first"), "echo ra", "").unwrap(), "ra\n");
-        assert_eq!(run(&open("first"), "echo ran", "other").unwrap(), "ran\n");
+        for variable in ["X2GOBROKER_FARM_SYSTEM", "CARGO_PKG_NAME"] {
+            assert_eq!(run(&open("first"), "echo ran", variable).unwrap(), "ran\n");
+        }
 
         let second = open("second");
         let lenient = second.clone().with_other_commits();
