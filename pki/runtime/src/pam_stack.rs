@@ -29,8 +29,7 @@ pub fn creates_homes(directories: &[PathBuf], service: &str) -> bool {
     let mut names = vec![service.to_owned()];
     for _ in 0..MAX_FILES {
         let Some(name) = names.pop() else { break };
-        let bytes = find(directories, &name).and_then(|path| files::read(&path, |_| Ok(())).ok());
-        for line in lines(&String::from_utf8_lossy(&bytes.unwrap_or_default())) {
+        for line in lines_of(directories, &name) {
             // That of oddjob has the same ending. Both are usually optional.
             if line.trim_start_matches('-').starts_with("session") && line.contains("_mkhomedir.so")
             {
@@ -62,11 +61,10 @@ impl Walk {
 
     fn read(&mut self, directories: &[PathBuf], name: &str) {
         self.n_files += 1;
-        let Some(path) = find(directories, name).filter(|_| self.n_files <= MAX_FILES) else {
+        if self.n_files > MAX_FILES {
             return;
-        };
-        let bytes = files::read(&path, |_| Ok(())).unwrap_or_default();
-        for line in lines(&String::from_utf8_lossy(&bytes)) {
+        }
+        for line in lines_of(directories, name) {
             let has = |word| line.split([' ', '\t', '[', ']']).any(|it| it == word);
             match need(&line, "auth") {
                 Some(Need::File(name)) => {
@@ -97,6 +95,12 @@ impl Walk {
             }
         }
     }
+}
+
+/// Returns the [`lines`] of a service, or none if its file can't be read.
+fn lines_of(directories: &[PathBuf], name: &str) -> Vec<String> {
+    let bytes = find(directories, name).and_then(|path| files::read(&path, |_| Ok(())).ok());
+    lines(&String::from_utf8_lossy(&bytes.unwrap_or_default()))
 }
 
 /// What a line of a service needs.
