@@ -144,9 +144,15 @@ pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &s
         });
     };
     wait_for_window("-panel\"");
+    let is_for_manual = std::env::var_os("X2GOBROKER_PICTURES").is_some();
+    let text = if is_for_manual {
+        "Update at 20:00"
+    } else {
+        TEXT
+    };
     let shown = shell(
         broker,
-        &format!("x2gobrokerctl message --all --user {user} '{TEXT}'"),
+        &format!("x2gobrokerctl message --all --user {user} '{text}'"),
     );
     let name = shell(server, "hostname");
     assert_eq!(shown, format!("{}: shown in 1 session\n", name.trim()));

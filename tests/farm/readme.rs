@@ -4,7 +4,7 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::keys_and_tokens;
-use crate::notices::{TEXT, assert_notified};
+use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
 
@@ -57,7 +57,7 @@ pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
     let mut desktop = Desktop::log_in_with(lab, login, &["--no-menu", trust]).unwrap();
     desktop.wait_until_seen("X2GO-alice").unwrap();
     wait_until(|| Progress::retry(first.exec(&["sh", "-ec", START_NOTIFICATIONS])));
-    assert_notified(&first, &first, "alice", TEXT, "mate-notification-daemon");
+    assert_notified(&first, &first, "alice", "mate-notification-daemon");
     assert_healthy(&first);
     let checked = shell(&first, "! x2gobrokerctl check-login no-such-user");
     assert!(checked.contains("the name that `id` accepts"), "{checked}");
@@ -87,7 +87,7 @@ fn run_beside_packages(host: &Booted<'_>, folder: &str, commands: &str) -> Strin
         "cd /root; mkdir -p {folder}; cp /lab/repository/apt/*_all.deb /lab/repository/apt/*_amd64.deb {folder}
         echo 'APT::Get::Assume-Yes \"true\";' >/etc/apt/apt.conf.d/yes
         bash -ec '{commands}'
-        rm {folder}/*.deb"
+        rm {folder}/*.deb /etc/apt/apt.conf.d/yes"
     );
     shell(host, &script)
 }

@@ -32,7 +32,7 @@ pub(crate) fn serve_release(lab: &Lab) -> Process {
 pub(crate) fn serve(lab: &Lab) -> Process {
     let copy = |repository: &Path| {
         let to = lab.shared().join("repository");
-        run(command("cp").arg("-rL").arg(repository).arg(to)).unwrap();
+        run(command("cp").arg("-r").arg(repository).arg(to)).unwrap();
     };
     if let Some(release) = release_under_test() {
         copy(&release);

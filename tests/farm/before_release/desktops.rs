@@ -2,7 +2,7 @@
 
 use tests::lab::{Desktop, HostName, Login};
 
-use crate::notices::{OWN_WINDOW, TEXT, assert_notified, save_screen};
+use crate::notices::{OWN_WINDOW, assert_notified, save_screen};
 use crate::packaged_hosts::{boot, debian, join_command, set_up, shell, up};
 use crate::versions::share_new;
 
@@ -40,13 +40,7 @@ fn messages_appear_in_xfce_and_mate() {
         let mut desktop = Desktop::log_in(&lab, Login::new(user, profile)).unwrap();
         desktop.wait_until_seen(&format!("X2GO-{user}")).unwrap();
         shell(&server, &format!("test -S /run/user/$(id -u {user})/bus"));
-        // The manual shows the picture of MATE. The README's test sends the other text there.
-        let text = if class == mate {
-            "Update at 20:00"
-        } else {
-            TEXT
-        };
-        assert_notified(&broker, &server, user, text, class);
+        assert_notified(&broker, &server, user, class);
         save_screen(&desktop, picture);
     }
 }

@@ -9,7 +9,7 @@ use crate::packaged_hosts::{boot, install, shell, up, wait_until_ready};
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "needs a release, and creates a Debian system with Samba"]
+#[ignore = "creates a Debian system with Samba"]
 fn directory_user_without_a_home_gets_a_desktop_in_a_browser() {
     let lab = up(2, 0);
     let [controller, host] =
