@@ -54,10 +54,28 @@ test("old messages do not make a tab that wakes up reconnect", () => {
   assert.equal(page.sockets.length, 1);
 });
 
-test("nothing is repeated that has never worked, or for which sshd asks questions", () => {
-  for (const before of [[], [{ is: "prompt" }, SHOWN]]) {
+test("an opening that loses its broker is repeated for two minutes, with the user's claim", () => {
+  for (const before of [[], [{ is: "address", address: "192.0.2.1" }]]) {
     const page = open();
     page.tell(...before);
+    page.socket.onclose();
+    page.clock.advance(250);
+    assert.deepEqual(page.sockets.map(({ query }) => query.get("reconnects")), ["", ""]);
+    page.clock.advance(150_000);
+    assert.equal(page.connection.state.next, "retry");
+  }
+});
+
+test("an opening that a broker has refused is not repeated", () => {
+  const page = open();
+  page.tell({ is: "end", text: "Why.", may_pass: true, next: "retry" });
+  assert.equal(page.connection.state.next, "retry");
+});
+
+test("nothing is repeated for which sshd asks questions", () => {
+  for (const after of [[], [SHOWN]]) {
+    const page = open();
+    page.tell({ is: "prompt" }, ...after);
     page.socket.onclose();
     assert.equal(page.connection.state.next, "retry");
   }

@@ -39,8 +39,10 @@ export class Connection {
   #socket = null;
   #frames = new FrameReader();
   #cancelTimer = () => {};
-  /** When the desktop was last shown; null if it was not since the user asked for it. @type {number | null} */
-  #lastShown = null;
+  /** Whether the desktop was shown since the user asked for it. */
+  #wasShown = false;
+  /** When the user has last asked for the desktop, or seen it. */
+  #lastUse = 0;
   #nAttempts = 0;
   /** sshd would ask again, so only a person who is there may reconnect. */
   #wasAsked = false;
@@ -55,7 +57,9 @@ export class Connection {
 
   /** Opens the desktop on the user's behalf, also if another client has it. */
   open(text = "Connecting…") {
-    this.#lastShown = null;
+    this.#wasShown = false;
+    this.#lastUse = this.#page.clock.now();
+    this.#nAttempts = 0;
     this.#connect(text);
   }
 
@@ -84,7 +88,7 @@ export class Connection {
     this.#enter({ is: "opening", text });
     const query = new URLSearchParams(this.wanted);
     query.set("tab", `${this.#tab}`);
-    query.set("reconnects", this.#lastShown === null ? "" : "yes");
+    query.set("reconnects", this.#wasShown ? "yes" : "");
     const socket = this.#page.openSocket(query);
     socket.binaryType = "arraybuffer";
     socket.onclose = () => this.#lose();
@@ -99,7 +103,7 @@ export class Connection {
     if (this.state.is === "shown") {
       // A page that wakes up still gets the messages from before its sleep.
       if (!this.#isRecent()) return this.end("The connection was lost while this page was asleep.", "open");
-      this.#lastShown = this.#page.clock.now();
+      this.#lastUse = this.#page.clock.now();
     }
     this.#after(SILENCE_LIMIT, () => this.#lose());
     if (typeof data === "string") return this.#read(JSON.parse(data), socket);
@@ -130,11 +134,12 @@ export class Connection {
       case "shown":
         // A reconnection must not start a new session.
         this.wanted.set("session", news.session);
-        this.#lastShown = this.#page.clock.now();
+        this.#wasShown = true;
+        this.#lastUse = this.#page.clock.now();
         this.#addresses = this.#addresses.slice(-1);
         return this.#enter({ is: "shown", place: { server: news.server, session: news.session }, hasFrames: Boolean(news.has_frames) });
       case "end":
-        if (news.may_pass) return this.#fail(news.text);
+        if (news.may_pass && this.#wasShown) return this.#fail(news.text);
         this.#close();
         // A broker of version 0.2.0 names no next step.
         return this.#enter({
@@ -154,7 +159,7 @@ export class Connection {
   }
 
   #lose() {
-    const hasReached = this.#lastShown !== null || this.#addresses.length > 0;
+    const hasReached = this.#wasShown || this.#addresses.length > 0;
     this.#fail(hasReached ? "The connection was lost." : "The broker can't be reached, or a proxy blocks WebSockets.");
   }
 
@@ -170,7 +175,7 @@ export class Connection {
   }
 
   #isRecent() {
-    return this.#lastShown !== null && this.#page.clock.now() - this.#lastShown <= RECONNECT_LIMIT;
+    return this.#page.clock.now() - this.#lastUse <= RECONNECT_LIMIT;
   }
 
   #close() {
