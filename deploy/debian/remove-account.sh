@@ -1,3 +1,14 @@
+	# The administrator's files, such as the HTTPS key, must not go to the next user or group with the same ID. Root gets
+	# those in the folders that no other account can change. For any others, the name stays.
+	is_unused() {
+		for folder in /etc/x2go /etc/x2go/broker /etc/x2go/broker/ssl; do
+			chown --no-dereference --from="$1" root "$folder" "$folder"/* 2>/dev/null || true
+			chown --no-dereference --from=":$1" :root "$folder" "$folder"/* 2>/dev/null || true
+		done
+		left=$(for kind in -user -group; do find /etc/x2go "$kind" "$1" 2>/dev/null || true; done | head -n 1)
+		[ -z "$left" ] || echo "$1 is not removed, because $left belongs to it." >&2
+		[ -z "$left" ]
+	}
 	# It would try to renew the removed certificates until the next start.
 	[ ! -d /run/systemd/system ] || systemctl try-restart x2gobroker-renew.service 2>/dev/null || true
 	# The account and its files belong to x2gobroker-daemon and x2gobroker-agent. A package that was
@@ -13,13 +24,8 @@
 			esac
 		done
 		rm -rf /var/lib/x2gobroker /var/log/x2gobroker
-		# The administrator's files, such as the HTTPS key, must not go to the next account with these IDs.
-		chown --recursive --from=x2gobroker root /etc/x2go 2>/dev/null || true
-		for group in x2gobroker x2gobroker-users; do
-			chown --recursive --from=:$group :root /etc/x2go 2>/dev/null || true
-		done
-		userdel x2gobroker || true
-		groupdel x2gobroker-users || true
+		! is_unused x2gobroker || userdel x2gobroker || true
+		! is_unused x2gobroker-users || groupdel x2gobroker-users || true
 	fi
 	for folder in /etc/x2go/broker /etc/x2go/pki /etc/x2go; do
 		[ ! -d "$folder" ] || rmdir --ignore-fail-on-non-empty "$folder"

@@ -49,8 +49,14 @@ fn check_purge(first: &Booted<'_>) {
         first,
         &format!("{of_gateway} /root/both.pem /etc/x2go/gateway.key"),
     );
+    shell(
+        first,
+        "install -D --group=x2gobroker-users /dev/null /etc/x2go/own/file",
+    );
     shell(first, &logged("apt-get purge --yes 'x2gobroker*'"));
     assert_no_leak(first, "a purge");
+    let names = "cut -d: -f1 /etc/passwd /etc/group | grep ^x2gobroker";
+    assert_eq!(shell(first, names), "x2gobroker-users\n");
 
     shell(first, "useradd --system later");
     shell(
