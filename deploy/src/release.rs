@@ -212,12 +212,27 @@ impl Build {
         let mut tar = Command::new("tar");
         tar.args(["--extract", "--touch", "--strip-components=1", "--file"]);
         run("sources", tar.arg(archive).current_dir(source))?;
+        self.copy_dependencies()?;
+        fs::write(&done, "").with_context(|| format!("can't write {}", done.display()))
+    }
+
+    /// Keeps the crates of an earlier run with the same `Cargo.lock`. New copies would be compiled again.
+    fn copy_dependencies(&self) -> Result<()> {
+        let wanted = fs::read(root().join("Cargo.lock")).context("can't read Cargo.lock")?;
+        let copied = self.folder().join("vendor.lock");
+        if fs::read(&copied).is_ok_and(|it| it == wanted) {
+            return Ok(());
+        }
+        let record = |lock: &[u8]| {
+            fs::write(&copied, lock).with_context(|| format!("can't write {}", copied.display()))
+        };
+        record(b"")?;
         let mut vendor = cargo(&["vendor", "--quiet", "--locked", "--versioned-dirs"]);
         run(
             "sources of the dependencies",
             vendor.arg(self.folder().join("vendor")),
         )?;
-        fs::write(&done, "").with_context(|| format!("can't write {}", done.display()))
+        record(&wanted)
     }
 
     fn compile_and_package(&self, cpu: &str) -> Result<()> {
