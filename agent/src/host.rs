@@ -3,6 +3,7 @@
 //! The submodules read its [`load`], listening `sockets` and installed `programs`, and answer its
 //! programs on a [`local_socket`].
 
+pub(crate) mod cleaner;
 pub mod load;
 pub mod local_socket;
 pub(crate) mod programs;

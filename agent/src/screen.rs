@@ -47,6 +47,9 @@ struct Options {
     /// Wait until x2gocleansessions has finished with a suspended session. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     await_cleaner: Option<SessionId>,
+    /// Stop x2gocleansessions from suspending a session that was just resumed. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    keep_resumed: Option<SessionId>,
 }
 
 pub fn main() -> ExitCode {
@@ -59,6 +62,10 @@ pub fn main() -> ExitCode {
             await_cleaner: Some(session),
             ..
         } => runtime::process::block_on(hook::await_cleaner(&session)),
+        Options {
+            keep_resumed: Some(session),
+            ..
+        } => runtime::process::block_on(hook::keep_resumed(&session)),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };

@@ -171,7 +171,7 @@ fi
 
 %post agent
 # x2goserver looks for hooks in a directory that depends on its build.
-for event in post-start pre-resume post-resume; do
+for event in post-start pre-resume post-resume pre-suspend; do
     hooks=$(x2gopath libexec)/extensions/$event.d
     if [ ! -e "$hooks/%{wake_hook}" ]; then
         mkdir -p "$hooks" && ln -s /usr/lib/x2go/extensions/$event.d/%{wake_hook} "$hooks" || :

@@ -157,6 +157,50 @@ fn clients_take_over_a_session_that_the_agent_cannot_suspend() {
     });
 }
 
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn cleaner_suspends_no_session_whose_resume_it_has_missed() {
+    let site = LabSite::up(Setup {
+        servers: 1,
+        ..Setup::default()
+    });
+    let (_desktop, session) = site.start_session(FIRST, "alice", "Farm");
+    let script = |script: &str| site.script(session.server, script);
+    let record_suspension = || {
+        let argv = ["/usr/lib/x2go/x2gochangestatus", "S", &session.id];
+        site.lab.exec(session.server, "alice", &argv).unwrap();
+    };
+    let state_when_cleaner_is_done =
+        "test -e /tmp/resumed && ! pgrep -f 'x2gosuspend-sessio[n]' >/dev/null &&
+        cat /tmp/.x2go-alice/C-*/state";
+
+    script(LATE_RECORD);
+    record_suspension();
+    let argv = ["sh", "-c", state_when_cleaner_is_done];
+    let state = wait_until(|| Progress::retry(site.lab.exec(session.server, "root", &argv)));
+    assert_eq!(state, "RUNNING");
+    assert_eq!(
+        site.lab.sessions(session.server, "alice").unwrap(),
+        [session.clone()]
+    );
+
+    // A legacy agent still suspends through the record. A new cleaner counts its looks from the start.
+    script("rm /usr/lib/x2go/extensions/pre-suspend.d/000_late");
+    script("pkill -x x2gocleansessio; while pgrep -x x2gocleansessio; do sleep 0.1; done");
+    record_suspension();
+    site.lab.start_session_cleaner(session.server).unwrap();
+    wait_until(|| {
+        let state = script("cat /tmp/.x2go-alice/C-*/state");
+        Progress::when(state == "SUSPENDED", || state)
+    });
+}
+
+/// Records a session as running when the cleaner has already decided to suspend it, as x2goresume-session can.
+const LATE_RECORD: &str = r#"
+hook=/usr/lib/x2go/extensions/pre-suspend.d/000_late
+printf '#!/bin/sh\n/usr/lib/x2go/x2gochangestatus R "$1"; touch /tmp/resumed\n' >$hook
+chmod 755 $hook"#;
+
 /// Lets a program of bob listen on a port of a suspended session, which x2goserver has to replace.
 fn use_port(site: &LabSite, session: &ListedSession) -> Process {
     let port = format!(

@@ -33,6 +33,14 @@ pub(super) fn command(program: &str) -> Command {
     command
 }
 
+/// Like [`command`], for one of the programs that x2goserver keeps outside the search path.
+pub(super) async fn internal_command(program: &str) -> Result<Command> {
+    let mut find = command("x2gopath");
+    find.arg("libexec");
+    let folder = run(find, &[]).await?;
+    Ok(command(&format!("{folder}/{program}")))
+}
+
 /// Runs a command with this input, and returns what it prints.
 pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<String> {
     let name = command.as_std().get_program().display().to_string();

@@ -1,16 +1,21 @@
-//! The hook that x2goserver runs when it starts or resumes a session, for all kinds of client.
+//! The hook that x2goserver runs when it starts, resumes or suspends a session, for all kinds of client.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
-use nix::unistd::getuid;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, getppid, getuid};
 use proto::SessionId;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
+use super::commands::{internal_command, run};
 use super::session::{folder_of, processes};
 use super::vnc_server::socket_of;
+use crate::host::cleaner::is_cleaner;
 use crate::host::sockets::tcp_ports;
 
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
@@ -35,6 +40,49 @@ pub(super) async fn await_cleaner(session: &SessionId) -> Result<()> {
         };
     }
     Ok(())
+}
+
+/// Ends the suspension that runs this hook, if x2gocleansessions has begun it by mistake.
+///
+/// The cleaner suspends a running session that is recorded as suspended. x2goresume-session changes the record only after
+/// x2goagent runs again, so a user who resumes within seconds of a suspension could lose the desktop at once.
+pub(super) async fn keep_resumed(session: &SessionId) -> Result<()> {
+    let Some(suspension) = callers_below_cleaner() else {
+        return Ok(());
+    };
+    let is_resuming = processes().any(|(uid, command_line)| {
+        uid == getuid().as_raw() && command_line.contains(&format!("x2goresume-session\0{session}"))
+    });
+    let mut status = internal_command("x2gogetstatus").await?;
+    status.arg(session.as_str());
+    if is_resuming || run(status, &[]).await?.trim() == "R" {
+        // From the top, since a shell goes on when its child has ended.
+        for process in suspension.into_iter().rev() {
+            let _has_ended = kill(process, Signal::SIGTERM);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the user's processes that have led to this one, if x2gocleansessions has started them with su.
+fn callers_below_cleaner() -> Option<Vec<Pid>> {
+    let mut callers = Vec::new();
+    let mut process = getppid();
+    while fs::metadata(folder_of_process(process)).ok()?.uid() == getuid().as_raw() {
+        callers.push(process);
+        process = parent_of(process)?;
+    }
+    is_cleaner(&folder_of_process(parent_of(process)?)).then_some(callers)
+}
+
+fn parent_of(process: Pid) -> Option<Pid> {
+    let status = fs::read_to_string(folder_of_process(process).join("status")).ok()?;
+    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
+    parent.trim().parse().ok().map(Pid::from_raw)
+}
+
+fn folder_of_process(process: Pid) -> PathBuf {
+    format!("/proc/{process}").into()
 }
 
 /// Connects to the session's display until x2goagent listens for a client. If it never does, the client reports that.

@@ -18,7 +18,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 use x11rb::rust_connection::RustConnection;
 
-use super::commands::{command, run};
+use super::commands::{command, internal_command, run};
 use super::vnc_server::{VncServer, last_words, set_layout, socket_of};
 
 /// A session of the user on this server.
@@ -182,10 +182,7 @@ impl Session {
     ///
     /// x2gosuspend-session won't do: a broker may run it at the same time, and a second signal resumes the session.
     pub(super) async fn record_suspension(&self) -> Result<()> {
-        let mut find = command("x2gopath");
-        find.arg("libexec");
-        let folder = run(find, &[]).await?;
-        let mut record = command(&format!("{folder}/x2gochangestatus"));
+        let mut record = internal_command("x2gochangestatus").await?;
         record.args(["S", self.id.as_str()]);
         run(record, &[]).await.map(drop)
     }

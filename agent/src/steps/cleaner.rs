@@ -1,13 +1,14 @@
 //! The step [`Step::Cleaner`].
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use proto::{Code, Step, StepResult};
 use runtime::locked;
 use tokio::task::spawn_blocking;
+
+use crate::host::cleaner::is_cleaner;
 
 /// Looks for the process of x2gocleansessions.
 #[derive(Debug, Default)]
@@ -44,12 +45,6 @@ fn search() -> Option<PathBuf> {
     processes
         .map(|entry| entry.path())
         .find(|process| is_cleaner(process))
-}
-
-fn is_cleaner(process: &Path) -> bool {
-    // The kernel keeps 15 bytes of a name.
-    fs::read(process.join("comm")).is_ok_and(|name| name == b"x2gocleansessio\n")
-        && process.metadata().is_ok_and(|it| it.uid() == 0)
 }
 
 const PROGRAM: &str = "/usr/sbin/x2gocleansessions";

@@ -106,7 +106,7 @@ fn each_file_is_in_one_package() {
             // Hosts without a farm have a copy that is not setuid.
             "programs/x2gobroker-agent" => 2,
             // One for each event.
-            "x2goserver/000_x2gobroker-wake" => 3,
+            "x2goserver/000_x2gobroker-wake" => 4,
             _ => 1,
         };
         assert_eq!(n_rows, expected, "{file}");

@@ -113,7 +113,7 @@ const INSTALL: &str = r#"
     install -D -o root -g "$2" -m 4750 "$1/x2gobroker-agent" /usr/lib/x2go/x2gobroker-agent
     install -D -m 755 -t /usr/lib/x2gobroker /run/show-message /run/suspend-session
     ln -sf "$1/x2gobroker-screen" /usr/lib/x2gobroker
-    for event in post-start pre-resume post-resume; do
+    for event in post-start pre-resume post-resume pre-suspend; do
         install -D -m 755 -t /usr/lib/x2go/extensions/$event.d /run/000_x2gobroker-wake
     done
     install -d -o "$2" -m 755 /run/x2gobroker-agent
