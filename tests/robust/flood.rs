@@ -50,14 +50,24 @@ fn connection_flood_from_one_address_is_limited() {
     });
     // The earlier connection counts towards the limit.
     wait_until_limited(&idle, MAX_PER_CLIENT - 1);
-    let (rss_held, n_held) = (farm.daemon.rss_kb().unwrap(), n_descriptors(&farm.daemon));
+    // The last login may still hold descriptors. The flood must be open after they were counted.
+    let n_held = wait_until(|| {
+        let n_held = n_descriptors(&farm.daemon);
+        if idle.iter().all(is_closed) {
+            Progress::Failed("the flood has timed out first".to_owned())
+        } else if n_held - n_files > MAX_PER_CLIENT {
+            Progress::NotYet(format!("{n_held} descriptors"))
+        } else {
+            Progress::Ready(n_held)
+        }
+    });
+    let rss_held = farm.daemon.rss_kb().unwrap();
     let afterwards = log_in_from_elsewhere(&farm, "elsewhere");
     println!(
         "{n_connections} connections: {} more descriptors, RSS {rss} KB, then {rss_held} KB; the \
          slowest login from another address took {meanwhile:.1?}, one afterwards {afterwards:.1?}",
         n_held - n_files
     );
-    assert!(n_held - n_files <= MAX_PER_CLIENT);
     assert!(rss_held < rss + MAX_GROWTH_KB);
     assert_eq!(kept.get("/").unwrap().status, 200, "{kept_open}");
     drop(idle);
