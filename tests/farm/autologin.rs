@@ -135,6 +135,8 @@ fn check_choice(site: &LabSite) {
         select(site, "user002", None);
         wait_for_keys(site, S1, "user002", 0);
         desktop.wait_until_seen("XTerm").unwrap();
+        let session = desktop.wait_until_running("alice").unwrap();
+        site.lab.wait_until_connected(&session);
     }
 }
 

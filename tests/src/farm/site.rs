@@ -336,6 +336,7 @@ pub fn start_session<'a>(
         }
         seen.unwrap();
         let session = desktop.wait_until_running(user).unwrap();
+        lab.wait_until_connected(&session);
         return (desktop, session);
     }
 }

@@ -1,6 +1,7 @@
 //! Setup of the X2Go servers of a lab, and access to their sessions.
 
 use super::{HostName, Lab};
+use crate::wait::{Progress, wait_until};
 
 /// A session in an X2Go server's session database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +55,17 @@ impl Lab {
             .lines()
             .filter_map(|line| parse_line(server, line))
             .collect())
+    }
+
+    /// Waits until x2goagent has finished to connect its client. It shows windows before that. If it loses the client
+    /// meanwhile, it can hang for two minutes, and then end the session.
+    pub fn wait_until_connected(&self, session: &ListedSession) {
+        let ask = r#"cat /tmp/.x2go-*/"C-$0"/state"#;
+        wait_until(|| {
+            let state = self.exec(session.server, "root", &["sh", "-c", ask, &session.id]);
+            let is_running = state.as_ref().is_ok_and(|it| it.trim() == "RUNNING");
+            Progress::when(is_running, || format!("{state:?}"))
+        });
     }
 
     /// Starts x2gocleansessions on a server. It removes sessions from the database whose start takes more than ten
