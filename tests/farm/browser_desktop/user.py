@@ -167,14 +167,25 @@ def reply(label, typed):
     type_in(typed)
 
 
-def desktop():
-    """Waits for the picture of a desktop that fills the page. Returns its size."""
+def desktop_size():
+    """Returns the size of the desktop, if its picture fills the page."""
     size = """const canvas = document.querySelector('#screen canvas'), screen = document.querySelector('#screen');
               const pixels = canvas.getContext('2d').getImageData(0, 0, 60, 60).data;
               const fits = canvas.width == screen.clientWidth || screen.clientWidth < 720;
               return document.querySelector('#status').hidden && fits
                   && pixels.some((value, at) => at % 4 < 3 && value) && `${canvas.width}x${canvas.height}`"""
-    return wait(lambda: js(size), "a desktop")
+    return js(size)
+
+
+def desktop():
+    return wait(desktop_size, "a desktop")
+
+
+def failure():
+    """Waits until a page has opened its desktop, or has given up. Returns its reason then."""
+    reason = "return document.querySelector('#again').checkVisibility() && document.querySelector('#text').innerText"
+    wait(lambda: js(reason) or desktop_size(), "a desktop or a reason")
+    return js(reason) or ""
 
 
 def click_desktop(x, y, times=1):

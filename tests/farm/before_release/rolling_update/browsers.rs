@@ -82,13 +82,32 @@ impl<'a> Browsers<'a> {
                 "visit('{FRONT_DOOR}'), click('Log out'), see('Password')"
             ));
             erin.does(&format!("log_in('{FRONT_DOOR}', 'erin')"));
-            erin.does(&format!(
-                "visit('{FRONT_DOOR}sessions/desktop?profile=office'), desktop()"
-            ));
+            self.open_desktop();
             n_logins += 1;
             self.type_line(erin, "erin", n_logins);
         }
         n_logins
+    }
+
+    /// A restart can interrupt the opening. erin has to click if her server has said so, or if her page is that of the
+    /// released version. Only that page lacks the button that ends a session.
+    fn open_desktop(&self) {
+        let erin = &self.erin;
+        let mut failure = erin.does(&format!(
+            "visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure()"
+        ));
+        wait_until(|| {
+            if !failure.is_empty() {
+                let is_new = erin.does("js('return !!document.querySelector(`#end`)')") == "True";
+                println!("erin clicks after \"{failure}\"; new page: {is_new}");
+                let is_about_broker = ["The connection was lost", "The broker can't be reached"]
+                    .iter()
+                    .any(|text| failure.contains(text));
+                assert!(!(is_new && is_about_broker), "{failure}");
+                failure = erin.does("js('document.querySelector(`#again`).click()'), failure()");
+            }
+            Progress::when(failure.is_empty(), || failure.clone())
+        });
     }
 
     /// Types the number of a line, until it arrives. A page that is reconnecting loses keys. A second desktop of the user
