@@ -15,5 +15,5 @@ cd "$work/BUILD"
 rpmbuild -bb --quiet --target "$cpu-linux" --define "_topdir $work" --define "_sourcedir $PWD" \
     --define "program_version $(sed -n '1s/.*(\(.*\)).*/\1/p' debian/changelog)" --define "build_id $build" \
     rpm/x2gobroker.spec
-mv "$work/RPMS/$cpu"/*.rpm "$folder"
+mv "$work"/RPMS/*/*.rpm "$folder"
 rm -r "$work"

@@ -5,6 +5,8 @@ grep '^x2go' files.txt | while read -r package mode owner group source folder; d
     for file in $source; do
         path=$folder/${file##*/} kind=
         case $path in
+        # connect-agent links these.
+        /usr/lib/x2go/extensions/*) continue ;;
         /lib/*) path=/usr$path ;;
         /usr/lib/pam.d/*) path=/etc${path#/usr/lib} ;;
         /usr/share/x2gobroker-daemon/etc/*) path=${path#/usr/share/x2gobroker-daemon} ;;

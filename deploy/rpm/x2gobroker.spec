@@ -31,7 +31,6 @@ if [ $1 -eq 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl stop %* || :
 fi
 }
-%global wake_hook 000_x2gobroker-wake
 %global broker_config /etc/x2go/x2gobroker.conf
 %global new_marker /run/x2gobroker-new-profiles
 %global profiles /etc/x2go/broker/x2gobroker-sessionprofiles.conf
@@ -80,6 +79,7 @@ temporary SSH keys.
 
 %package browser
 Summary: X2Go session broker: desktops in a browser
+BuildArch: noarch
 Requires: x2gobroker-agent >= %{version}-%{release}, nxproxy, tigervnc-server-minimal
 Recommends: pulseaudio-utils, (pulseaudio or wireplumber)
 
@@ -109,7 +109,9 @@ recognise each other. One host of the farm needs it.
 %install
 sh -e install.sh %{buildroot} "$PWD/programs" >/dev/null
 sh -e rpm/file-lists.sh
-rm -r %{buildroot}/usr/lib/pam.d
+rm -r %{buildroot}/usr/lib/pam.d %{buildroot}/usr/lib/x2go/extensions
+install -m 755 -t %{buildroot}/usr/lib/x2gobroker rpm/connect-agent x2goserver/000_x2gobroker-wake
+install -D -m 644 rpm/README.browser %{buildroot}/usr/share/doc/x2gobroker-browser/README
 install -m 644 -t %{buildroot}/etc/pam.d rpm/pam.d/*
 install -D -m 644 -t %{buildroot}/usr/lib/firewalld/services rpm/firewalld/*
 install -D -m 644 -t %{buildroot}/usr/share/selinux/packages rpm/x2gobroker-keys-command.cil
@@ -139,11 +141,11 @@ if [ -e %{rsa_marker} ]; then
     if grep -qx 'autologin-key-type = ecdsa' %{broker_config}; then
         sed -i 's/^autologin-key-type = ecdsa$/autologin-key-type = rsa/' %{broker_config}
     fi
-    rm %{rsa_marker}
+    unlink %{rsa_marker}
 fi
 if [ -e %{new_marker} ]; then
     sed -i 's/^#\(broker-browser-files=both\)$/\1/' %{profiles}
-    rm %{new_marker}
+    unlink %{new_marker}
 fi
 systemd-tmpfiles --create x2gobroker-daemon.conf || :
 # x2gobroker-setup 0.2.0 could copy the private key into the certificate file, which all users can read.
@@ -170,19 +172,7 @@ fi
 %create_accounts x2gobroker-agent.conf
 
 %post agent
-# x2goserver looks for hooks in a directory that depends on its build.
-for event in post-start pre-resume post-resume pre-suspend; do
-    hooks=$(x2gopath libexec)/extensions/$event.d
-    if [ ! -e "$hooks/%{wake_hook}" ]; then
-        mkdir -p "$hooks" && ln -s /usr/lib/x2go/extensions/$event.d/%{wake_hook} "$hooks" || :
-    fi
-done
-settings=/etc/ssh/sshd_config.d/01-x2gobroker.conf
-if [ -e $settings.removed ]; then
-    mv $settings.removed $settings
-    systemctl start x2gobroker-sshd-settings.service || :
-    systemctl try-reload-or-restart sshd || :
-fi
+/usr/lib/x2gobroker/connect-agent on || :
 if [ -e /etc/x2go/x2gobroker-agentd.toml ] && ! x2gobroker-agentd --show-config >/dev/null; then
     echo "The agent is not restarted. Correct the error, and run: systemctl try-restart x2gobroker-agentd" >&2
     exit 0
@@ -190,23 +180,8 @@ fi
 %restart_units x2gobroker-agentd.service
 
 %preun agent
-if [ $1 -eq 0 ]; then
-    find "$(x2gopath libexec)/extensions" -type l -name %{wake_hook} -delete || :
-fi
 %remove_units x2gobroker-agentd.service x2gobroker-task.socket x2gobroker-xpra.socket
-
-%postun agent
-# sshd would run a program that no longer exists.
-settings=/etc/ssh/sshd_config.d/01-x2gobroker.conf
-if [ $1 -eq 0 ] && [ -e $settings ]; then
-    # The next installation puts it back.
-    mv $settings $settings.removed
-    systemctl try-reload-or-restart sshd || :
-fi
-if [ $1 -eq 0 ]; then
-    rm -f /etc/ssh/sshd_config.d/01-x2gobroker-brokers.conf
-    semodule --remove x2gobroker-keys-command >/dev/null 2>&1 || :
-fi
+[ $1 -ne 0 ] || /usr/lib/x2gobroker/connect-agent off || :
 
 %post common
 %restart_units x2gobroker-renew.service
@@ -243,9 +218,12 @@ fi
 %dir /usr/share/doc/x2gobroker-agent/examples
 %dir /usr/share/selinux
 %dir /usr/share/selinux/packages
+/usr/lib/x2gobroker/000_x2gobroker-wake
+/usr/lib/x2gobroker/connect-agent
 /usr/share/selinux/packages/x2gobroker-keys-command.cil
 
 %files browser
+%doc /usr/share/doc/x2gobroker-browser
 
 %files common -f x2gobroker-common.files
 %license /usr/share/licenses/x2gobroker-common
