@@ -57,7 +57,7 @@ const WITHOUT_COMPOSITOR: &str = r#"
 
 const WITH_DESKTOPS: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
-    packages=$packages,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
+    packages=$packages,x2goserver-extensions,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
     packages=$packages,xfce4,xfce4-notifyd,mate-desktop-environment-core,mate-notification-daemon
     mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
         --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

@@ -140,7 +140,8 @@ const NEW_SYSTEM: &str = r#"
     mmdebstrap --quiet --variant=important --include=openssh-server,xterm,curl "$1" "$2"
     cp /etc/resolv.conf "$2/etc"
     chroot "$2" apt-get update
-    chroot "$2" apt-get install --yes --download-only x2goserver openssh-client libencode-locale-perl libnotify-bin
+    chroot "$2" apt-get install --yes --download-only x2goserver x2goserver-extensions openssh-client \
+        libencode-locale-perl libnotify-bin
 "#;
 
 /// Hosts of a lab can't download them.
