@@ -111,6 +111,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "inventory",
             "shim_client",
             "host",
+            "host/cleaner",
             "host/local_socket",
             "host/sockets",
             "host/programs",

@@ -1,7 +1,7 @@
 # Creates a Debian system in the folder $2 that is arranged as Enterprise Linux 8: its package manager, paths, modes,
 # names of PAM files and units, and no close_range(2). It still has Debian's builds of all programs, and no SELinux.
 
-packages=openssh-server,openssh-client,xterm,curl,wget,x2goserver,libnotify-bin,x11-utils,libpam-systemd,dbus
+packages=openssh-server,openssh-client,xterm,curl,wget,x2goserver,x2goserver-extensions,libnotify-bin,x11-utils,libpam-systemd,dbus
 mmdebstrap --quiet --variant=important --dpkgopt=force-unsafe-io \
     --include=$packages,dnf,rpm,gnupg,firewalld,python3-seccomp "$1" "$2"
 

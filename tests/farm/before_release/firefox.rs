@@ -93,6 +93,6 @@ const WITH_MATE_AND_FIREFOX: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-extensions,x2goserver-xsession,libencode-locale-perl,x11-utils
     packages=$packages,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
     packages=$packages,mate-desktop-environment-core,tigervnc-standalone-server,nxproxy,nginx-light,openssl
-    packages=$packages,firefox-esr,xvfb,xdotool,xclip,python3,certbot,pebble,jq
+    packages=$packages,firefox-esr,xvfb,xdotool,xclip,python3,certbot,pebble,jq,pulseaudio,pulseaudio-utils
     mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
         --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

@@ -70,8 +70,11 @@ fn packages_with_the_old_names_keep_the_new_broker() {
         &broker,
         "dpkg-statoverride --force-all --add x2gobroker root 4550 /usr/bin/x2gobroker-ssh",
     );
-    let ours = format!("{packages}/*_all.deb {packages}/*-common_*.deb {packages}/*-daemon_*.deb");
-    shell(&broker, &format!("apt-get install --yes {ours}"));
+    let ours = "$(ls ./*_all.deb | grep -v browser) ./*-common_*.deb ./*-daemon_*.deb";
+    shell(
+        &broker,
+        &format!("cd {packages}; apt-get install --yes {ours}"),
+    );
     shell(
         &broker,
         "apt-get install --yes x2gobroker x2gobroker-authservice x2gobroker-ssh x2gobroker-wsgi",
