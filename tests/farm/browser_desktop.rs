@@ -48,14 +48,19 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
         "press('space', 'Adiaeresis', 'z', 'dead_acute', 'e', 'dead_circumflex', 'a', 'Return')",
     );
     wait_until_typed(&site, "äöü€@ Äzéâ\n");
-    assert_follows(&site, &user.does("resize(1000, 600), desktop()"));
+    let in_window = user.does("resize(1000, 600), desktop()");
+    assert_follows(&site, &in_window);
     user.does("click_desktop(20, 8, 3), wait_for_clipboard('äöü€@')");
     user.does("copy('Grüße, мир\\n'), press('shift+Insert')");
     wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\n");
-    let size = user.does(
-        "click('Full screen'), wait(lambda: 'Sessions' not in text(), 'full screen'), desktop()",
-    );
-    assert_follows(&site, &size);
+    user.does("click('Full screen'), wait(lambda: 'Sessions' not in text(), 'full screen')");
+    // The page grows later, and in steps.
+    wait_until(|| {
+        let size = user.does("desktop()");
+        let found = in_session(&site, "xdpyinfo | grep dimensions");
+        let follows = size != in_window && found.contains(&format!(" {size} "));
+        Progress::when(follows, || format!("{size}: {found}"))
+    });
     assert_screen_is_private(&site);
 
     // The owner records the suspension itself, instead of waiting for x2goserver's cleaner.

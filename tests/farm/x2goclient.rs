@@ -181,7 +181,7 @@ fn cleaner_suspends_no_session_whose_resume_it_has_missed() {
     assert_eq!(state, "RUNNING");
     assert_eq!(
         site.lab.sessions(session.server, "alice").unwrap(),
-        [session.clone()]
+        std::slice::from_ref(&session)
     );
 
     // A legacy agent still suspends through the record. A new cleaner counts its looks from the start.

@@ -60,7 +60,9 @@ impl Lab {
     /// Waits until x2goagent has finished to connect its client. It shows windows before that. If it loses the client
     /// meanwhile, it can hang for two minutes, and then end the session.
     pub fn wait_until_connected(&self, session: &ListedSession) {
-        let ask = r#"cat /tmp/.x2go-*/"C-$0"/state"#;
+        // The session can have a /tmp of its own.
+        let ask = r#"cat /tmp/.x2go-*/"C-$0"/state ||
+            for pid in $(pgrep -x x2goagent); do cat /proc/$pid/root/tmp/.x2go-*/"C-$0"/state && break; done"#;
         wait_until(|| {
             let state = self.exec(session.server, "root", &["sh", "-c", ask, &session.id]);
             let is_running = state.as_ref().is_ok_and(|it| it.trim() == "RUNNING");
