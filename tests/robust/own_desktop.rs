@@ -225,9 +225,15 @@ fn new_replica_learns_from_another_one_of_a_session_whose_agent_is_dead() {
     let (mut farm, _s1) = up(plan);
     lose_agent(&mut farm);
     let other = farm.start_replica("broker2", &[("global", "other-server-after", "never")]);
-    let mut client = HttpClient::new(other.http);
-    let answer = tests::plain::select_session(&mut client, "alice", "pw", "farm").unwrap();
-    assert!(is_told_to_wait(&answer), "{}", answer.text);
+    // On a busy machine, the replica can start before it knows any server. No answer may name another one.
+    wait_until(|| {
+        let mut client = HttpClient::new(other.http);
+        match tests::plain::select_session(&mut client, "alice", "pw", "farm") {
+            Ok(answer) if is_on_s2(&answer) => Progress::Failed(answer.text),
+            Ok(answer) => Progress::when(is_told_to_wait(&answer), || answer.text.clone()),
+            Err(refused) => Progress::NotYet(format!("{refused:#}")),
+        }
+    });
 }
 
 #[test]

@@ -281,4 +281,5 @@ const WITH_DIRECTORY: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,libencode-locale-perl,libnotify-bin,x11-utils,nftables
     packages=$packages,libpam-systemd,samba,samba-ad-provision,samba-dsdb-modules,samba-vfs-modules,winbind,sssd-ad
     packages=$packages,libnss-sss,libpam-sss,adcli,x2goserver-extensions,tigervnc-standalone-server,nxproxy
+    packages=$packages,pulseaudio,pulseaudio-utils
     mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io "$1" "$2""#;
