@@ -244,5 +244,6 @@ fn last_notice(view: &FarmView, node: &NodeId) -> u64 {
 /// An agent reports a suspension when x2goserver has recorded it.
 const NOTICE_LIMIT: Duration = Duration::from_secs(4);
 const MAX_FURTHER_WAITS: usize = 3;
-/// A desktop that is missing or crashes ends its session before this time.
-const SETTLED: Duration = Duration::from_secs(15);
+/// A desktop that is missing or crashes has gone from the page before this time. On a busy server, x2goserver's scripts
+/// alone take 15 s to end its session. An agent waits less, because it draws conclusions about the whole server.
+const SETTLED: Duration = Duration::from_secs(45);
