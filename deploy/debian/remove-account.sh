@@ -1,6 +1,6 @@
 	# The administrator's files, such as the HTTPS key, must not go to the next user or group with the same ID. Root gets
 	# those in the folders that no other account can change. For any others, the name stays.
-	is_unused() {
+	give_up_files_of() {
 		for folder in /etc/x2go /etc/x2go/broker /etc/x2go/broker/ssl; do
 			chown --no-dereference --from="$1" root "$folder" "$folder"/* 2>/dev/null || true
 			chown --no-dereference --from=":$1" :root "$folder" "$folder"/* 2>/dev/null || true
@@ -24,8 +24,8 @@
 			esac
 		done
 		rm -rf /var/lib/x2gobroker /var/log/x2gobroker
-		! is_unused x2gobroker || userdel x2gobroker || true
-		! is_unused x2gobroker-users || groupdel x2gobroker-users || true
+		! give_up_files_of x2gobroker || userdel x2gobroker || true
+		! give_up_files_of x2gobroker-users || groupdel x2gobroker-users || true
 	fi
 	for folder in /etc/x2go/broker /etc/x2go/pki /etc/x2go; do
 		[ ! -d "$folder" ] || rmdir --ignore-fail-on-non-empty "$folder"
