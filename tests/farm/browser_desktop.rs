@@ -57,8 +57,8 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     // The page grows later, and in steps.
     wait_until(|| {
         let size = user.does("desktop()");
-        let found = in_session(&site, "xdpyinfo | grep dimensions");
-        let follows = size != in_window && found.contains(&format!(" {size} "));
+        let found = session_size(&site);
+        let follows = size != in_window && size == found;
         Progress::when(follows, || format!("{size}: {found}"))
     });
     assert_screen_is_private(&site);
@@ -256,11 +256,14 @@ pub(crate) fn in_session(site: &LabSite, script: &str) -> String {
 #[track_caller]
 fn assert_follows(site: &LabSite, size: &str) {
     wait_until(|| {
-        let found = in_session(site, "xdpyinfo | grep dimensions");
-        Progress::when(found.contains(&format!(" {size} ")), || {
-            format!("{size}: {found}")
-        })
+        let found = session_size(site);
+        Progress::when(found == size, || format!("{size}: {found}"))
     });
+}
+
+/// Returns the size of the session's screen, as `WIDTHxHEIGHT`.
+fn session_size(site: &LabSite) -> String {
+    in_session(site, "xdpyinfo | awk '/dimensions/ { printf $2 }'")
 }
 
 #[track_caller]
