@@ -42,6 +42,7 @@ pub(crate) async fn serve(
     let (reloader, identity) = Reloader::open(&options.dir.join(SERVICE), clock.clone())?;
     let limits = ListenerLimits {
         connections: CONNECTIONS,
+        after_revocation: LAST_ANSWER,
         ..ListenerLimits::default()
     };
     let listener =
@@ -133,6 +134,8 @@ const WARN_PERIOD: Duration = Duration::from_secs(1);
 const MAX_REQUEST_BYTES: usize = 16 * 1024;
 /// A call signs with a P-256 key and syncs a few files to disk.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
+/// A server that leaves revokes its own certificate, and still needs the answer to that call.
+const LAST_ANSWER: Duration = Duration::from_secs(5);
 /// Members watch the list of revoked certificates, so calls never all end.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(2);
 /// More than members need, which make one call over each connection.

@@ -79,7 +79,8 @@ impl CertificateAuthority for CaService {
         request: Request<WatchRevocationsRequest>,
     ) -> Result<Response<Self::WatchRevocationsStream>, Status> {
         let caller = request.extensions().get::<Caller>();
-        let member = caller.and_then(|caller| Some(caller.member.as_ref()?.subject.clone()));
+        let member = caller.and_then(|caller| caller.member.clone());
+        let serial = member.as_ref().map(|member| member.serial.clone());
         // The identity gets new revocations within a second, but a member that starts must know all.
         let first = self
             .run("list of revocations", request, Self::revocation_list)
@@ -90,7 +91,15 @@ impl CertificateAuthority for CaService {
         let service = self.clone();
         let later = changes.map(move |()| RevocationList {
             serials: Vec::from_iter(service.identity.borrow().revocations().iter().cloned()),
-            roster: member.as_ref().map(|member| service.roster_for(member)),
+            roster: member
+                .as_ref()
+                .map(|member| service.roster_for(&member.subject)),
+        });
+        // The connection of a revoked member stays open for some seconds.
+        let later = later.take_while(move |list| {
+            serial
+                .as_ref()
+                .is_none_or(|own| !list.serials.contains(own))
         });
         let lists = tokio_stream::once(first).chain(later).map(Ok);
         Ok(Response::new(Box::pin(lists)))

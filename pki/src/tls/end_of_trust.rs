@@ -55,6 +55,17 @@ impl EndOfTrust {
         }
     }
 
+    /// Makes the end later by this time.
+    pub(super) fn delayed(mut self, delay: Duration) -> Self {
+        if let Some(waiting) = self.waiting.take_if(|_| !delay.is_zero()) {
+            self.waiting = Some(Box::pin(async move {
+                waiting.await;
+                tokio::time::sleep(delay).await;
+            }));
+        }
+        self
+    }
+
     /// Returns the reason after the end of the trust, also when called again.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<HandshakeFailure> {
         if let Some(waiting) = &mut self.waiting {

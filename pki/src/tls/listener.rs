@@ -38,7 +38,7 @@ pub struct MeshListener<P = PeerIdentity> {
 /// Decides about a peer. It has no identity if it has sent no certificate.
 type Admit<P> = fn(Option<PeerIdentity>, SocketAddr) -> Result<P, HandshakeFailure>;
 
-/// The limits of a listener, each at least 1. A single source address can use at most half of
+/// The limits of a listener. Each number is at least 1. A single source address can use at most half of
 /// `unfinished` and `handshakes`, and a single member at most half of `connections`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListenerLimits {
@@ -51,6 +51,8 @@ pub struct ListenerLimits {
     pub connections: usize,
     /// Timeout from the TCP connection to the end of the handshake.
     pub handshake_timeout: Duration,
+    /// How long a connection stays open after the revocation of its peer. Zero, unless each call checks for that.
+    pub after_revocation: Duration,
 }
 
 /// The connections of members, as a stream for tonic. Dropping it closes the listener, but not the
@@ -69,6 +71,7 @@ impl Default for ListenerLimits {
             handshakes: HANDSHAKES,
             connections: CONNECTIONS,
             handshake_timeout: HANDSHAKE_TIMEOUT,
+            after_revocation: Duration::ZERO,
         }
     }
 }
@@ -328,7 +331,9 @@ impl<P: fmt::Debug> Shared<P> {
             Err(failure) => return Err(failure),
         };
         let end_of_trust = match &member {
-            Some(member) => member.end_of_trust(&self.identity),
+            Some(member) => member
+                .end_of_trust(&self.identity)
+                .delayed(self.limits.after_revocation),
             None => EndOfTrust::of_stranger(),
         };
         let connection_limits = self.connection_limits(member.as_ref());

@@ -403,6 +403,33 @@ async fn revocation_ends_open_connections_and_refuses_new_ones() {
 }
 
 #[tokio::test]
+async fn listener_can_give_a_revoked_member_time_for_its_last_answer() {
+    let farm = Farm::new("office");
+    let leaving = farm.member(Role::Agent, "s1");
+    let dir = farm.issue(Role::Broker, "srv", DAY).directory;
+    let load = || pki::load_identity(&dir, &farm.clock).unwrap();
+    let (publisher, server) = IdentityPublisher::new(load());
+    let limits = pki::ListenerLimits {
+        after_revocation: DAY,
+        ..Default::default()
+    };
+    let echo = Echo::start_with(server, limits);
+    let begin = async || Talk::begin(echo.address, &any_member(), &leaving).await;
+    let (mut talk, _) = begin().await.unwrap();
+
+    farm.run_ca("revoke s1");
+    std::fs::copy(farm.ca().join("service/revoked"), dir.join("revoked")).unwrap();
+    publisher.publish(load());
+
+    begin().await.unwrap_err();
+    assert_eq!(talk.ask("done?").await.unwrap(), "done?");
+    tokio::time::pause();
+    tokio::time::advance(DAY).await;
+    tokio::time::resume();
+    assert!(talk.is_closed().await);
+}
+
+#[tokio::test]
 async fn revocation_ends_a_connection_that_has_outlived_its_certificate() {
     let farm = Farm::new("office");
     let dir = farm.issue(Role::Broker, "srv", 300 * DAY).directory;
