@@ -63,6 +63,7 @@ fn farm(lab: &Lab) -> Hosts<'_> {
         shell(&hosts[&observer], &join);
     }
     for broker in [B1, B2] {
+        run(&hosts[&broker], NAME_OPERATORS);
         run(&hosts[&broker], LOG_IN_WITH_KEYS);
     }
     hosts
@@ -221,6 +222,11 @@ const NAMES: &str = r#"
         curl -sS -d "task=selectsession&sid=farm&user=$1&password=pw-$1" http://broker1:8080/plain/
         x2gobrokerctl undrain s1 s3
     }"#;
+
+const NAME_OPERATORS: &str = "
+    groupadd wardens
+    printf '\\n[operators]\\ngroup = wardens\\n' >>$settings
+    systemctl restart x2gobroker-daemon";
 
 const LOG_IN_WITH_KEYS: &str = "
     sed -i 's/^usebrokerpass=.*/broker-session-autologin=true/' $profiles

@@ -72,8 +72,7 @@ const IN_FILES: [Fault; 14] = [
     Fault::new(
         "the group of the operators is missing",
         B2,
-        "printf '\\n[operators]\\ngroup = wardens\\n' >>$settings
-        $restart x2gobroker-daemon",
+        "groupdel wardens; $restart x2gobroker-daemon",
         &["[operators]", "wardens", "groupadd"],
         Printed("groupadd wardens"),
     ),
@@ -115,7 +114,7 @@ const IN_FILES: [Fault; 14] = [
         "brokers have different profiles",
         B2,
         "printf '\\n[second]\\nname=Second\\nhost=s2\\n' >>$profiles",
-        &["profiles", "broker1", "copy the file"],
+        &["profiles", "broker1", "x2gobroker-setup --from"],
         Command("cp /root/x2gobroker-sessionprofiles.conf $profiles"),
     ),
     Fault::new(
@@ -167,7 +166,7 @@ const IN_FILES: [Fault; 14] = [
         "x2goserver lacks a Perl module",
         S3,
         "mv /usr/share/perl5/X2Go/Utils.pm /root; $restart x2gobroker-agentd",
-        &["X2Go::Utils", "apt-get install"],
+        &["X2Go::Utils", "install it"],
         Command("mv /root/Utils.pm /usr/share/perl5/X2Go"),
     ),
     Fault::new(
