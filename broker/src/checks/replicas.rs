@@ -64,7 +64,7 @@ impl Replicas {
                     let now = milliseconds(farm.clock.since_epoch());
                     clock_problem(&farm.replica, &node, answer.time.abs_diff(now))
                 }
-                Err(status) => Some(silence(&status)),
+                Err(status) => Some(silence(node.as_str(), &status)),
             };
             problems.extend(found.map(|problem| problem.on_host(node.as_str())));
         }
@@ -100,9 +100,9 @@ fn is_retired(member: &Member, identity: &Identity) -> bool {
 }
 
 /// Describes why a live replica does not answer. Gossip hears it, so it runs.
-fn silence(status: &Status) -> Problem {
+fn silence(node: &str, status: &Status) -> Problem {
     match ConnectError::find_in(status) {
-        Some(error) => error.problem(),
+        Some(error) => error.problem(node),
         None => Problem::new(Code::ReplicaFails, runtime::printable(status.message())),
     }
 }

@@ -11,11 +11,11 @@ use super::failure::HandshakeFailure;
 use crate::name::Role;
 
 impl ConnectError {
-    /// Describes why there is no connection. Without an expected node, the caller has to name the host.
-    pub fn problem(&self) -> Problem {
-        let (role, node) = match &self.wanted {
-            Expect::Node { role, node } => (*role, node.as_str()),
-            Expect::AnyOf(roles) => (roles.first().copied().unwrap_or(Role::Broker), "HOST"),
+    /// Describes why there is no connection to the host `node`.
+    pub fn problem(&self, node: &str) -> Problem {
+        let role = match &self.wanted {
+            Expect::Node { role, .. } => *role,
+            Expect::AnyOf(roles) => roles.first().copied().unwrap_or(Role::Broker),
         };
         let (code, remedy) = advice(&self.source, role, node);
         let cause = runtime::chain_text(&self.source);

@@ -185,8 +185,11 @@ impl Follower {
         if let AskError::Failed { status, .. } = &error {
             report_version(node, status, &self.events).await;
         }
-        self.send(FarmEvent::Unreachable(node.clone(), problem(&error)))
-            .await;
+        self.send(FarmEvent::Unreachable(
+            node.clone(),
+            problem(node.as_str(), &error),
+        ))
+        .await;
     }
 
     /// Returns whether there are signs of the server's life.
@@ -217,9 +220,9 @@ fn jittered(backoff: Duration) -> Duration {
 }
 
 /// Describes why a server can't be followed.
-fn problem(error: &AskError) -> Problem {
+fn problem(node: &str, error: &AskError) -> Problem {
     match ConnectError::find_in(error) {
-        Some(error) => error.problem(),
+        Some(error) => error.problem(node),
         None => Problem::new(Code::AgentFails, runtime::chain_text(error)),
     }
 }

@@ -221,9 +221,9 @@ const BETWEEN_HOSTS: [Fault; 7] = [
     Fault::new(
         "a broker advertises a wrong address",
         B2,
-        "sed -i '/^\\[mesh\\]/a advertise = 10.77.0.99:7465' $settings
+        "printf '\\n[mesh]\\nadvertise = 10.77.0.99:7465\\n' >>$settings
         $restart x2gobroker-daemon",
-        &["10.77.0.99:7465", "advertise"],
+        &["10.77.0.99:7465", "check on broker2", "advertise"],
         Command("sed -i '/^advertise/d' $settings; $restart x2gobroker-daemon"),
     ),
     Fault::new(
