@@ -5,6 +5,8 @@ for cpu in x86_64 aarch64; do
     export "CC_${cpu}_unknown_linux_gnu=$tools-gcc" "AR_${cpu}_unknown_linux_gnu=$tools-ar"
     export "CARGO_TARGET_$(echo $cpu | tr a-z A-Z)_UNKNOWN_LINUX_GNU_LINKER=$tools-gcc"
 done
+# Any fixed time, instead of that of the commit. Cargo compiles all C libraries again when it changes.
+export SOURCE_DATE_EPOCH=1798674396
 cd /build/source
 exec cargo build --frozen --release --workspace --exclude tests --exclude fuzz --exclude xtask --bins \
     --target "$1-unknown-linux-gnu" --target-dir /build/target \
