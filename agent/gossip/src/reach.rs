@@ -128,6 +128,17 @@ async fn problem(seed: String, identity: Option<IdentityWatch>) -> Option<Proble
 }
 
 async fn check(address: SocketAddr, identity: Option<IdentityWatch>) -> Result<(), Problem> {
+    match check_once(address, identity.as_ref()).await {
+        // A broker that is restarted closes the connections that it has just accepted.
+        Err(problem) if problem.code == Code::HandshakeFails => {
+            sleep(PAUSE).await;
+            check_once(address, identity.as_ref()).await
+        }
+        result => result,
+    }
+}
+
+async fn check_once(address: SocketAddr, identity: Option<&IdentityWatch>) -> Result<(), Problem> {
     connect(address)
         .await
         .map_err(|error| Problem::new(Code::PortClosed, format!("no connection: {error}")))?;
@@ -135,7 +146,7 @@ async fn check(address: SocketAddr, identity: Option<IdentityWatch>) -> Result<(
         return Ok(());
     };
     let connecting =
-        pki::connect_until_accepted(address, &Expect::AnyOf(&[Role::Broker]), &identity);
+        pki::connect_until_accepted(address, &Expect::AnyOf(&[Role::Broker]), identity);
     let stalled = HandshakeFailure::TimedOut {
         after: HANDSHAKE_TIMEOUT,
     };

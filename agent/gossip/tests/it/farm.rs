@@ -64,6 +64,11 @@ impl Pki {
 
     /// Returns the certificate of a member with this validity. Issues it at the first call.
     pub(crate) fn issue(&self, role: Role, node: &str, validity: Duration) -> Identity {
+        pki::load_identity(&self.directory(role, node, validity), &self.clock).unwrap()
+    }
+
+    /// Like [`Self::issue`], but returns the directory of the certificate.
+    pub(crate) fn directory(&self, role: Role, node: &str, validity: Duration) -> PathBuf {
         let name = format!("{role}-{node}-{}", validity.as_secs());
         let out: PathBuf = self.dir.path().join(name);
         if !out.exists() {
@@ -73,7 +78,7 @@ impl Pki {
             };
             pki::issue(&self.dir.path().join("ca"), &request, &out, &self.clock).unwrap();
         }
-        pki::load_identity(&out, &self.clock).unwrap()
+        out
     }
 }
 

@@ -14,4 +14,5 @@ mod farm;
 mod forge;
 mod hostile;
 mod memory;
+mod seed_check;
 mod suite;
