@@ -184,9 +184,10 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
 const ON_REQUEST: &str = "before_release::";
 /// One of these, which takes minutes even in a release build.
 const LARGE_SIMULATION: &str = "lecture_on_5000_servers";
-/// Farm tests that run a second time, on hosts with Debian 13: sessions, temporary keys and systemd units.
-const ON_DEBIAN_13: [&str; 5] = [
+/// Farm tests that run a second time, on hosts with Debian 13: sessions, browsers, temporary keys and systemd units.
+const ON_DEBIAN_13: [&str; 6] = [
     "autologin::clients_start_and_take_over_sessions_without_a_password",
+    "browser_desktop::keys::arrows_arrive_after_a_resume",
     "sshd_settings::sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory",
     "units::systemd_analyze_accepts_the_units_and_the_drop_in",
     "units::daemon_can_run_the_setuid_agent_only_with_the_drop_in",

@@ -164,7 +164,9 @@ impl Session {
         allow_other_displays(&self.id);
         let mut resume = of_client("x2goresume-session", request);
         resume.args([self.id.to_string(), request.size.to_string()]);
-        resume.args(LINK).args(KEYBOARD);
+        resume.args(LINK).args(KEYBOARD_AT_RESUME);
+        // For that type, x2goserver 4.1.0.6 runs setxkbmap, on a display that may be waiting for our nxproxy.
+        resume.env("BASH_FUNC_setxkbmap%%", "() { :; }");
         resume.arg(request.clipboard.mode());
         // This command ignores X2GO_CLIENT.
         resume.env("SSH_CLIENT", format!("{} 0 0", request.client));
@@ -329,6 +331,9 @@ fn name_of(command: &str) -> &str {
 const LINK: [&str; 2] = ["lan", "nopack"];
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
+/// The same effect, by x2goagent's own name. x2goserver 4.1.0.6 misspells it for "auto" at a resume. x2goagent then
+/// converts key codes, and arrows become other keys.
+const KEYBOARD_AT_RESUME: [&str; 3] = ["us", "clone", "1"];
 const PROXY_LOG: &str = "nxproxy.log";
 /// Far longer than the command line of x2goagent.
 const MAX_COMMAND_BYTES: u64 = 4096;

@@ -4,7 +4,8 @@ use tests::wait::{Progress, wait_until};
 
 use super::user::User;
 use super::{
-    PROFILES, assert_follows, in_session, open_office, replace_desk, up, wait_until_typed,
+    PROFILES, assert_follows, in_session, only_session, open_office, replace_desk, up,
+    wait_until_typed,
 };
 use crate::site::{BROKER, LabSite};
 
@@ -46,6 +47,22 @@ impl<'a> Terminal<'a> {
         });
         assert_eq!(typed, self.expected);
     }
+}
+
+/// Unlike letters, arrows get other key codes if x2goagent converts them.
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn arrows_arrive_after_a_resume() {
+    let site = up(1, PROFILES);
+    let user = User::with_chromium(&site.lab);
+    let mut terminal = Terminal::open(&site, &user);
+    in_session(
+        &site,
+        &format!("x2gosuspend-session {}", only_session(&site, "R")),
+    );
+    user.does("see('Your desktop was suspended.'), click('Open it here'), desktop()");
+    user.does("click_desktop(50, 50), press('Up', 'a')");
+    terminal.gets("\x1b[Aa");
 }
 
 #[test]
