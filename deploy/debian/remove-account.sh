@@ -24,7 +24,10 @@
 			esac
 		done
 		rm -rf /var/lib/x2gobroker /var/log/x2gobroker
-		! give_up_files_of x2gobroker || userdel x2gobroker || true
+		# The gateway first, since it is a member of the other group.
+		for account in x2gobroker-gateway x2gobroker; do
+			! getent passwd $account >/dev/null || ! give_up_files_of $account || userdel $account || true
+		done
 		! give_up_files_of x2gobroker-users || groupdel x2gobroker-users || true
 	fi
 	for folder in /etc/x2go/broker /etc/x2go/pki /etc/x2go; do
