@@ -32,9 +32,13 @@ fn rpms_serve_a_login_with_a_temporary_key_and_survive_an_update() {
         shell(broker, PORTS_FOR_FIREWALLD),
         "8443/tcp\n7464/tcp 7465/tcp 7467/tcp\n14500/tcp\n"
     );
-    shell(
-        broker,
-        "rpm --verify x2gobroker-ca x2gobroker-common x2gobroker-daemon",
+    // A first installation turns file transfers on.
+    assert_eq!(
+        shell(
+            broker,
+            "! rpm --verify x2gobroker-ca x2gobroker-common x2gobroker-daemon"
+        ),
+        "S.5....T.  c /etc/x2go/broker/x2gobroker-sessionprofiles.conf\n"
     );
     shell(broker, USE_TEMPORARY_KEYS);
     let printed = shell(broker, "x2gobroker-setup");
