@@ -104,7 +104,7 @@ impl<'a> Browsers<'a> {
                     .iter()
                     .any(|text| failure.contains(text));
                 assert!(!(is_new && is_about_broker), "{failure}");
-                failure = erin.does("js('document.querySelector(`#again`).click()'), failure()");
+                failure = erin.does(&format!("{CLICK_AGAIN}, failure()"));
             }
             Progress::when(failure.is_empty(), || failure.clone())
         });
@@ -115,19 +115,40 @@ impl<'a> Browsers<'a> {
     fn type_line(&self, user: &User<'_>, name: &str, number: usize) {
         let read = format!("cat /home/{name}/typed 2>&- || :");
         wait_until(|| {
+            let failure = user.does("failure()");
+            if !failure.is_empty() {
+                // Only our hook keeps x2gocleansessions from suspending a session right after its resume.
+                let version = shell(self.server_of(name), "x2gobrokerctl --version");
+                let is_old = !version.contains(env!("CARGO_PKG_VERSION"));
+                assert!(
+                    is_old && failure.contains("was suspended"),
+                    "{version}: {failure}"
+                );
+                println!("{name} clicks after \"{failure}\", on a server of the released version");
+                user.does(CLICK_AGAIN);
+                return Progress::NotYet(failure);
+            }
             user.does(&format!(
-                "desktop(), click_desktop(50, 50), press('ctrl+u'), type_in('{number}.')"
+                "click_desktop(50, 50), press('ctrl+u'), type_in('{number}.')"
             ));
             let typed = String::from_iter(self.servers.iter().map(|it| shell(it, &read)));
             let has = |number| typed.lines().any(|line| line == format!("{number}."));
             Progress::when((1..=number).all(has), || typed.clone())
         });
-        let count = format!("pgrep --count -u {name} -x x2goagent || :");
-        let mut n_desktops = Vec::from_iter(self.servers.iter().map(|it| shell(it, &count)));
-        n_desktops.sort();
-        assert_eq!(n_desktops, ["0\n", "1\n"]);
+        self.server_of(name);
+    }
+
+    /// Asserts that a user has exactly one desktop, and returns its server.
+    fn server_of(&self, name: &str) -> &Booted<'_> {
+        let list = format!("pgrep -u {name} -x x2goagent || :");
+        let once_per_desktop = |server| vec![server; shell(server, &list).lines().count()];
+        let servers = Vec::from_iter(self.servers.iter().copied().flat_map(once_per_desktop));
+        assert_eq!(servers.len(), 1, "desktops of {name}");
+        servers[0]
     }
 }
+
+const CLICK_AGAIN: &str = "js('document.querySelector(`#again`).click()')";
 
 const ADD_USERS: &str = "
     for user in dave erin; do
