@@ -165,13 +165,14 @@ class Row {
   #state = create("span", { role: "status", textContent: "Waiting…" });
   #bar = create("progress", { hidden: true });
   #buttons = create("div");
+  #list = element("transfers", HTMLElement);
   #line;
 
   /** @param {string} name */
   constructor(name) {
     this.#bar.ariaLabel = name;
     this.#line = line(create("b", { textContent: name }), this.#state, this.#bar, this.#buttons);
-    element("transfers", HTMLElement).append(this.#line);
+    this.#list.insertBefore(this.#line, this.#list.querySelector(".done"));
     this.#offerCancel();
   }
 
@@ -201,6 +202,9 @@ class Row {
     this.#state.textContent = text;
     this.#bar.hidden = true;
     this.#offer({ Close: () => this.#line.remove() });
+    // At the end of the list, its removal moves no button of another transfer away from the pointer.
+    this.#line.classList.add("done");
+    this.#list.append(this.#line);
     setTimeout(() => this.#line.remove(), DONE_TIME);
   }
 

@@ -22,6 +22,9 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
     user.does(r#"devices.accept_downloads(), see('Files'), devices.drop('large', 'empty', """a 'b' "c" <img src=x>""")"#);
     wait_until_equal(&site, "/tmp/large", "Desktop/large");
     user.does("devices.drop('notes'), see('A file with this name exists.')");
+    let first =
+        user.does("'exists' in js('return document.querySelector(`#transfers li`).innerText')");
+    assert_eq!(first, "True", "finished transfers must not be above it");
     user.picture("files-question");
     user.does("click('Keep it'), see('The existing file was kept.')");
     let names = "a 'b' \"c\" <img src=x>\nempty\nlarge\nnotes\n";
