@@ -166,7 +166,7 @@ const IN_FILES: [Fault; 14] = [
         "x2goserver lacks a Perl module",
         S3,
         "mv /usr/share/perl5/X2Go/Utils.pm /root; $restart x2gobroker-agentd",
-        &["X2Go::Utils", "install it"],
+        &["X2Go::Utils", "install it; x2gobrokerctl doctor on this server names the package"],
         Command("mv /root/Utils.pm /usr/share/perl5/X2Go"),
     ),
     Fault::new(
