@@ -165,7 +165,8 @@ impl Session {
         let mut resume = of_client("x2goresume-session", request);
         resume.args([self.id.to_string(), request.size.to_string()]);
         resume.args(LINK).args(KEYBOARD_AT_RESUME);
-        // For that type, x2goserver 4.1.0.6 runs setxkbmap, on a display that may be waiting for our nxproxy.
+        // For that type, x2goserver 4.1.0.6 runs setxkbmap, on a display that may be waiting for our nxproxy. This
+        // gives its bash script an empty function of that name.
         resume.env("BASH_FUNC_setxkbmap%%", "() { :; }");
         resume.arg(request.clipboard.mode());
         // This command ignores X2GO_CLIENT.
