@@ -72,10 +72,19 @@ export function setting(id, onChange) {
 /** Fills the menu of layouts. The default is the profile's layout, or else one for the language of the browser. */
 export function offerLayouts() {
   const { keyboard } = document.body.dataset;
-  const { language, region } = new Intl.Locale(navigator.language.split("@")[0]).maximize();
-  const guess = [region?.toLowerCase(), language].find((name) => name && name in LAYOUTS) ?? "us";
   const layouts = { ...(keyboard && { [keyboard]: keyboard }), ...LAYOUTS };
   const menu = element("layout", HTMLSelectElement);
   menu.append(...Object.entries(layouts).map(([name, title]) => new Option(title, name)));
-  menu.value = keyboard || guess;
+  menu.value = keyboard || guessLayout(navigator.language);
+}
+
+/** @param {string} tag the language of the browser */
+export function guessLayout(tag) {
+  try {
+    const { language, region } = new Intl.Locale(tag.split("@")[0]).maximize();
+    return [region?.toLowerCase(), language].find((name) => name && name in LAYOUTS) ?? "us";
+  } catch {
+    // Some browsers report a POSIX locale such as "C", which is no language tag.
+    return "us";
+  }
 }
