@@ -48,6 +48,19 @@ test("a download is handed over only when it is whole", async () => {
   }
 });
 
+test("both directions use the CRC-32 of the server", async () => {
+  const [text, crc32] = ["123456789", 0xcbf43926];
+  const up = connect((order) => ({ is: order.do === "finish" && order.crc32 !== crc32 ? "failed" : "done" }));
+  await up.transfers.upload(new Blob([text]), null, up.watcher);
+  for (const [arrives, expected] of [[text, "finish"], ["123456780", "discard"]]) {
+    const { transfers, watcher } = connect((order) => (order.length ? new TextEncoder().encode(arrives) : { size: 9, crc32 }));
+    let end = "";
+    const sink = { write() {}, finish: () => (end = "finish"), discard: () => (end = "discard") };
+    await transfers.download("/a", async () => sink, watcher).catch(() => {});
+    assert.equal(end, expected);
+  }
+});
+
 test("a transfer fills the line, but not its queue", () => {
   for (const bytesPerMs of [250, 12_500]) {
     const window = new Window();

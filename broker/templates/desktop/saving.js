@@ -1,6 +1,6 @@
 // Collects a download, and hands it to the browser when it is complete.
 //
-// A large file is collected in the site's private storage on the disk, so that it takes no memory.
+// A large file is collected in the site's private storage on the disk, so that it takes no memory. login.js removes it after a logout.
 
 import { create } from "../prompts.js";
 
@@ -24,7 +24,7 @@ export async function openSink(name, size) {
   const pieces = [];
   return {
     write: async (bytes) => void pieces.push(bytes),
-    finish: async () => save(name, pieces),
+    finish: (verify) => save(name, pieces, verify),
     discard: async () => {},
   };
 }
@@ -52,7 +52,8 @@ async function onDisk(name) {
   const batch = new Uint8Array(BATCH_BYTES);
   let nFilled = 0;
   const flush = async () => {
-    await stream.write(batch.subarray(0, nFilled));
+    // A copy, because WebKit writes the whole buffer of a view.
+    await stream.write(batch.slice(0, nFilled));
     nFilled = 0;
   };
   return {
@@ -61,10 +62,10 @@ async function onDisk(name) {
       batch.set(bytes, nFilled);
       nFilled += bytes.length;
     },
-    async finish() {
+    async finish(verify) {
       await flush();
       await stream.close();
-      save(name, [await handle.getFile()]);
+      await save(name, [await handle.getFile()], verify);
       setTimeout(remove, COPY_LIMIT);
     },
     async discard() {
@@ -74,9 +75,16 @@ async function onDisk(name) {
   };
 }
 
-/** Saves an attachment. With another type, a file could run scripts in the name of this site. @param {string} name @param {BlobPart[]} parts */
-function save(name, parts) {
-  const href = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
+/**
+ * Saves an attachment. With another type, a file could run scripts in the name of this site.
+ * @param {string} name
+ * @param {BlobPart[]} parts
+ * @param {(stored: Blob) => Promise<void>} [verify] Missing if transfers.js comes from a broker of version 0.3.0.
+ */
+async function save(name, parts, verify) {
+  const file = new Blob(parts, { type: "application/octet-stream" });
+  await verify?.(file);
+  const href = URL.createObjectURL(file);
   create("a", { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), COPY_LIMIT);
 }

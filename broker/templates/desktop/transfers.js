@@ -9,12 +9,19 @@ const MAX_WINDOW = 1 << 20;
 // In ms: how long pieces may wait in queues. Keys and pictures wait behind them.
 const MAX_WAIT = 40;
 const LOST = "The connection was lost";
+// The page does not respond while it checks this much of a stored file.
+const VERIFY_BYTES = 2 << 20;
+const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
+  let crc = byte;
+  for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
+  return crc;
+});
 
 /** @typedef {import("./frames.js").Bytes} Bytes */
 /** @typedef {{ folder: string, entries: { name: string, size: number | null }[], n_omitted: number }} Listing */
-/** @typedef {Listing & { is: string, text: string, size: number, bytes: Bytes }} Answer Has only the fields of its kind. */
+/** @typedef {Listing & { is: string, text: string, size: number, bytes: Bytes, crc32?: number }} Answer Has only the fields of its kind. */
 /** @typedef {{ signal: AbortSignal, onProgress(nDone: number, size: number): void }} Watcher */
-/** @typedef {{ write(bytes: Bytes): Promise<void>, finish(): Promise<void>, discard(): Promise<void> }} Sink */
+/** @typedef {{ write(bytes: Bytes): Promise<void>, finish(verify?: (stored: Blob) => Promise<void>): Promise<void>, discard(): Promise<void> }} Sink */
 
 /** @param {string} raw */
 export const readable = (raw) => new TextDecoder().decode(Uint8Array.from(raw, (byte) => byte.charCodeAt(0)));
@@ -81,14 +88,19 @@ export class Transfers {
         if (!(await watcher.mayReplace())) return null;
         created = await create(true);
       }
+      let sent = 0;
       await this.#pump(file.size, watcher, {
         channel: FILE_DATA,
-        request: async (offset, length) => new Uint8Array(await file.slice(offset, offset + length).arrayBuffer()),
+        request: async (offset, length) => {
+          const bytes = await read(file, offset, length);
+          sent = crc32(bytes, sent);
+          return bytes;
+        },
         take: async () => {},
       });
       watcher.onProgress(file.size, file.size);
       // It is too late to cancel. The server checks the size, since a file that has shrunk may be read without an error.
-      await settled(this.#order({ do: "finish", size: file.size })).catch((error) => {
+      await settled(this.#order({ do: "finish", size: file.size, crc32: sent })).catch((error) => {
         throw error.message === LOST ? new Error(`${LOST} at the very end, so the file may have arrived`) : error;
       });
       return created.folder;
@@ -105,20 +117,24 @@ export class Transfers {
       const { size } = await settled(this.#order({ do: "open", path }), watcher.signal);
       if (!Number.isSafeInteger(size) || size < 0) throw new Error("The server has sent a wrong size");
       sink = await openSink(size);
+      let received = 0;
       await this.#pump(size, watcher, {
         channel: FILE_ORDER,
         request: async (_offset, length) => toJson({ do: "read", length }),
         take: async ({ bytes }, length) => {
           if (bytes?.length !== length) throw new Error("The server has sent a wrong piece");
+          received = crc32(bytes, received);
           await sink?.write(bytes);
         },
       });
-      await sink.finish();
+      // Servers of version 0.3.0 send no checksum.
+      const { crc32: sent = received } = await settled(this.#order({ do: "close" }), watcher.signal);
+      if (sent !== received) throw new Error("The file was damaged on its way");
+      await sink.finish((stored) => verify(stored, size, sent));
     } catch (error) {
+      this.#order({ do: "close" });
       await sink?.discard();
       throw error;
-    } finally {
-      this.#order({ do: "close" });
     }
   }
 
@@ -163,6 +179,25 @@ export class Transfers {
       this.#send(channel, content);
     });
   }
+}
+
+/** Continues a CRC-32, as zlib does. Web Crypto can't hash a file in pieces. @param {Bytes} bytes @param {number} previous */
+function crc32(bytes, previous) {
+  let crc = ~previous;
+  for (let index = 0; index < bytes.length; index++) crc = (crc >>> 8) ^ CRC_TABLE[(crc ^ bytes[index]) & 0xff];
+  return ~crc >>> 0;
+}
+
+/** @param {Blob} file @param {number} offset @param {number} length */
+async function read(file, offset, length) {
+  return new Uint8Array(await file.slice(offset, offset + length).arrayBuffer());
+}
+
+/** Reads a download back, and throws if it differs. @param {Blob} stored @param {number} size @param {number} checksum */
+async function verify(stored, size, checksum) {
+  let found = 0;
+  for (let offset = 0; offset < size; offset += VERIFY_BYTES) found = crc32(await read(stored, offset, VERIFY_BYTES), found);
+  if (stored.size !== size || found !== checksum) throw new Error("The browser has not stored the file correctly; try another browser");
 }
 
 /** Waits for an answer. Throws if that is a failure, or if the user cancels. @param {Promise<Answer>} answer @param {AbortSignal} [signal] @returns {Promise<Answer>} */
