@@ -90,3 +90,14 @@ function post(fields) {
 addEventListener("pageshow", () => {
   button.disabled = false;
 });
+
+/** Removes the copies that desktop/saving.js has stored. Clear-Site-Data would also remove settings, and other applications' data. */
+async function removeDownloads() {
+  const storage = await navigator.storage.getDirectory();
+  const names = [];
+  for await (const name of storage.keys()) if (name.startsWith("download-")) names.push(name);
+  await Promise.all(names.map((name) => storage.removeEntry(name)));
+}
+
+// "Log out" leads to this form. Not all browsers have the storage.
+removeDownloads().catch(() => {});

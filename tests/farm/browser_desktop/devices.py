@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import struct
 import time
 
 import __main__ as user
@@ -106,6 +107,12 @@ def watch_sockets() -> None:
     call("Page.addScriptToEvaluateOnNewDocument", source=source)
 
 
+def send_cut_text(text: str) -> None:
+    """Pastes whatever the server has offered, as a page of version 0.3.0 does. Needs watch_sockets."""
+    message = struct.pack(">B3xI", 6, len(text)) + text.encode()
+    user.js("lastSocket.send(Uint8Array.from(arguments[0]))", list(struct.pack(">BI", 0, len(message)) + message))
+
+
 def hold(width: int, height: int, ratio: int = 2, is_phone: bool = True) -> None:
     call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=ratio, mobile=is_phone)
     call("Emulation.setTouchEmulationEnabled", enabled=is_phone)
@@ -153,6 +160,10 @@ def drop(*names: str, x: int = 100, y: int = 300) -> None:
 def accept_downloads() -> None:
     os.makedirs(DOWNLOADS, exist_ok=True)
     call("Browser.setDownloadBehavior", behavior="allow", downloadPath=DOWNLOADS)
+
+
+def count_stored_files() -> int:
+    return len(user.js("return navigator.storage.getDirectory().then((storage) => Array.fromAsync(storage.keys()))"))
 
 
 def entries() -> str:

@@ -62,6 +62,12 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
     ));
     user.does("devices.drop('empty'), see('does not accept files')");
     assert!(!user.does("text()").contains("Files"));
+
+    assert_eq!(user.does("devices.count_stored_files()"), "1");
+    user.does(&format!("visit('{FRONT_DOOR}'), click('Log out')"));
+    user.does(
+        "see('Password'), wait(lambda: devices.count_stored_files() == 0, 'an empty storage')",
+    );
 }
 
 /// Waits until a file of the client equals one in alice's home folder.
