@@ -16,11 +16,13 @@ mod keymap;
 mod link;
 mod opus;
 mod owner;
+mod processes;
 mod recorder;
 mod relay;
 mod rendezvous;
 mod session;
 mod sound;
+mod umask;
 mod vnc_server;
 mod window;
 

@@ -8,6 +8,7 @@ mod keys;
 mod modules;
 mod refusals;
 mod reloads;
+mod server_rules;
 pub(crate) mod sound;
 pub(crate) mod tab;
 pub(crate) mod take_overs;

@@ -106,7 +106,7 @@ async fn wait_for_answer(owner: &mut Link) -> Result<Option<Status>> {
 async fn serve(owner: &mut Link, place: Place, request: ScreenRequest) -> Result<()> {
     let started = timeout(
         SILENCE_LIMIT,
-        spawn_blocking(move || Relay::start(place, &request)),
+        spawn_blocking(move || Relay::start(place, request)),
     )
     .await;
     let mut relay = started.context("the session's display does not answer")???;

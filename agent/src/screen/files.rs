@@ -3,6 +3,7 @@
 //! Each order and each piece of an upload gets one answer, in their order. The page decides how many are on their way.
 
 mod folders;
+mod permissions;
 mod upload;
 
 use std::fs::{File, Metadata};
@@ -12,7 +13,9 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use flate2::Crc;
 use nix::fcntl::OFlag;
+use nix::sys::stat::Mode;
 use proto::screen::Files;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +41,8 @@ enum Order {
     /// Gives a complete upload its name.
     Finish {
         size: u64,
+        /// Pages of version 0.3.0 send none.
+        crc32: Option<u32>,
     },
     /// Begins a download.
     Open {
@@ -65,6 +70,10 @@ enum Answer {
     #[serde(skip)]
     Data(Vec<u8>),
     Done,
+    /// The end of a download, with the checksum of the bytes that were sent.
+    Closed {
+        crc32: u32,
+    },
     /// With the reason, for the user. The transfer has ended.
     Failed {
         text: String,
@@ -75,13 +84,15 @@ enum Transfer {
     None,
     Upload(Upload),
     /// With the state of the file at the beginning.
-    Download(File, Metadata),
+    Download(File, Metadata, Crc),
 }
 
 struct Server {
     allowed: Files,
     transfer: Transfer,
     slot: Slot,
+    /// Called for each upload, since the desktop may start after the connection.
+    desktop_umask: Box<dyn Fn() -> Mode + Send>,
 }
 
 /// Starts the thread that answers the frames about files.
@@ -89,9 +100,10 @@ pub(super) fn serve(
     allowed: Files,
     output: Output,
     leftover: &Leftover,
+    desktop_umask: impl Fn() -> Mode + Send + 'static,
 ) -> SyncSender<(Channel, Vec<u8>)> {
     let (sender, frames) = sync_channel::<(Channel, Vec<u8>)>(MAX_WAITING);
-    let mut server = Server::new(allowed, leftover);
+    let mut server = Server::new(allowed, leftover, desktop_umask);
     thread::spawn(move || {
         frames.iter().try_for_each(
             |(channel, content)| match server.answer(channel, &content) {
@@ -104,11 +116,16 @@ pub(super) fn serve(
 }
 
 impl Server {
-    fn new(allowed: Files, leftover: &Leftover) -> Self {
+    fn new(
+        allowed: Files,
+        leftover: &Leftover,
+        desktop_umask: impl Fn() -> Mode + Send + 'static,
+    ) -> Self {
         Self {
             allowed,
             transfer: Transfer::None,
             slot: leftover.slot(),
+            desktop_umask: Box::new(desktop_umask),
         }
     }
 
@@ -149,8 +166,8 @@ impl Server {
                 drop(previous);
                 ensure!(self.allowed.allows_upload, FORBIDDEN);
                 let folder = folder.map_or_else(folders::desktop, |folder| Ok(folder.0))?;
-                let Some(upload) = Upload::begin(&folder, &name, replaces, self.slot.clone())?
-                else {
+                let (umask, slot) = ((self.desktop_umask)(), self.slot.clone());
+                let Some(upload) = Upload::begin(&folder, &name, replaces, umask, slot)? else {
                     return Ok(Answer::Exists);
                 };
                 self.transfer = Transfer::Upload(upload);
@@ -158,8 +175,8 @@ impl Server {
                     folder: RawPath(folder),
                 })
             }
-            (Order::Finish { size }, Transfer::Upload(upload)) => {
-                upload.finish(size).map(|()| Answer::Done)
+            (Order::Finish { size, crc32 }, Transfer::Upload(upload)) => {
+                upload.finish(size, crc32).map(|()| Answer::Done)
             }
             (Order::Open { path }, _) => {
                 ensure!(self.allowed.allows_download, FORBIDDEN);
@@ -171,10 +188,10 @@ impl Server {
                 let found = file.metadata()?;
                 ensure!(found.is_file(), "This is not an ordinary file");
                 let size = found.len();
-                self.transfer = Transfer::Download(file, found);
+                self.transfer = Transfer::Download(file, found, Crc::new());
                 Ok(Answer::Opened { size })
             }
-            (Order::Read { length }, Transfer::Download(mut file, before))
+            (Order::Read { length }, Transfer::Download(mut file, before, mut sent))
                 if length <= MAX_READ_BYTES =>
             {
                 let mut bytes = vec![0; length];
@@ -183,8 +200,12 @@ impl Server {
                 let is_same = now.len() == before.len() && now.modified()? == before.modified()?;
                 ensure!(is_same, "The file has changed during the download");
                 read?;
-                self.transfer = Transfer::Download(file, before);
+                sent.update(&bytes);
+                self.transfer = Transfer::Download(file, before, sent);
                 Ok(Answer::Data(bytes))
+            }
+            (Order::Close, Transfer::Download(_, _, sent)) => {
+                Ok(Answer::Closed { crc32: sent.sum() })
             }
             (Order::Close, _) => Ok(Answer::Done),
             (Order::List { .. } | Order::Finish { .. } | Order::Read { .. }, _) => {

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -13,7 +12,8 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
 use super::commands::{internal_command, run};
-use super::session::{folder_of, processes};
+use super::processes::{Process, folder_of_process, own_processes, parent_of, processes};
+use super::session::folder_of;
 use super::vnc_server::socket_of;
 use crate::host::cleaner::is_cleaner;
 use crate::host::sockets::tcp_ports;
@@ -21,12 +21,12 @@ use crate::host::sockets::tcp_ports;
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.
 pub(super) async fn await_cleaner(session: &SessionId) -> Result<()> {
-    let is_cleaning = |(uid, command_line): (u32, String)| {
-        [0, getuid().as_raw()].contains(&uid)
-            && command_line.contains(session.as_str())
+    let is_cleaning = |process: Process| {
+        [0, getuid().as_raw()].contains(&process.uid)
+            && process.command_line.contains(session.as_str())
             && CLEANING
                 .iter()
-                .any(|command| command_line.contains(command))
+                .any(|command| process.command_line.contains(command))
     };
     let until = Instant::now() + LIMIT;
     // The second look covers the moment between two commands.
@@ -50,9 +50,8 @@ pub(super) async fn keep_resumed(session: &SessionId) -> Result<()> {
     let Some(suspension) = callers_below_cleaner() else {
         return Ok(());
     };
-    let is_resuming = processes().any(|(uid, command_line)| {
-        uid == getuid().as_raw() && command_line.contains(&format!("x2goresume-session\0{session}"))
-    });
+    let resume = format!("x2goresume-session\0{session}");
+    let is_resuming = own_processes().any(|process| process.command_line.contains(&resume));
     let mut status = internal_command("x2gogetstatus").await?;
     status.arg(session.as_str());
     if is_resuming || run(status, &[]).await?.trim() == "R" {
@@ -73,16 +72,6 @@ fn callers_below_cleaner() -> Option<Vec<Pid>> {
         process = parent_of(process)?;
     }
     is_cleaner(&folder_of_process(parent_of(process)?)).then_some(callers)
-}
-
-fn parent_of(process: Pid) -> Option<Pid> {
-    let status = fs::read_to_string(folder_of_process(process).join("status")).ok()?;
-    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
-    parent.trim().parse().ok().map(Pid::from_raw)
-}
-
-fn folder_of_process(process: Pid) -> PathBuf {
-    format!("/proc/{process}").into()
 }
 
 /// Connects to the session's display until x2goagent listens for a client. If it never does, the client reports that.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::link::{Link, Order, Place, Status};
 use super::rendezvous::{Entrance, Rendezvous};
-use super::session::{self, Hangs, Session, State};
+use super::session::{self, Hangs, Session, State, allowed_clipboard};
 use super::sound::Sound;
 use super::vnc_server::VncServer;
 use super::window::{self, Fit};
@@ -78,7 +78,7 @@ pub(super) async fn run(stop: CancellationToken) -> Result<()> {
 impl Desktop {
     /// A start is not abandoned if the connection is lost, since that would leave x2goagent waiting.
     async fn open(rendezvous: &Rendezvous, first: &mut Link) -> Result<Self> {
-        let request = read_request(first).await?;
+        let mut request = read_request(first).await?;
         let reconnects = request.tab.is_some_and(|tab| tab.reconnects);
         if let ScreenSession::Resume(record) = &request.session
             && reconnects
@@ -93,7 +93,9 @@ impl Desktop {
         sound.provide(&request).await;
         let (session, proxy) = match &request.session {
             ScreenSession::Start(program) => {
-                start(program, &request, &vnc, &sound, &mut fit).await?
+                let (session, proxy) = start(program, &request, &vnc, &sound, &mut fit).await?;
+                request.clipboard = allowed_clipboard(&session.id, request.clipboard);
+                (session, proxy)
             }
             ScreenSession::Resume(record) => {
                 if request.known.is_some() && State::of(&record.id) != State::Suspended {
@@ -218,10 +220,15 @@ impl Viewer {
 }
 
 async fn read_request(link: &mut Link) -> Result<ScreenRequest> {
-    match timeout(REQUEST_LIMIT, link.receive()).await?? {
-        Some(Order::Show(bytes)) => Ok(ScreenRequest::from_bytes(&bytes)?),
-        Some(Order::GoOn | Order::Suspend) | None => bail!("no request has arrived"),
+    let Some(Order::Show(bytes)) = timeout(REQUEST_LIMIT, link.receive()).await?? else {
+        bail!("no request has arrived");
+    };
+    let mut request = ScreenRequest::from_bytes(&bytes)?;
+    if let ScreenSession::Resume(record) = &request.session {
+        // At a resume, x2goagent would prefer the client's rule to the server's.
+        request.clipboard = allowed_clipboard(&record.id, request.clipboard);
     }
+    Ok(request)
 }
 
 /// x2gocleansessions removes the record of a slow start, but not its processes. Such a desktop would count for no limit,

@@ -21,7 +21,8 @@ use super::input::{self, Action};
 use super::keymap::Keymap;
 use super::link::Place;
 use super::recorder::{Codec, Recorder};
-use super::session::{connect_x, set_layout_of};
+use super::session::{allowed_clipboard, connect_x, set_layout_of};
+use super::umask::desktop_umask;
 use super::window::size_of;
 
 /// The threads of a connection, which end with the process.
@@ -47,6 +48,8 @@ struct Offer {
     sound: bool,
     upload: bool,
     download: bool,
+    paste: bool,
+    copy: bool,
 }
 
 /// A message of the page on [`Channel::Control`].
@@ -64,7 +67,9 @@ enum Control {
 
 impl Relay {
     /// Announces the session, and starts the threads. Blocks.
-    pub(super) fn start(place: Place, request: &ScreenRequest) -> Result<Self> {
+    pub(super) fn start(place: Place, mut request: ScreenRequest) -> Result<Self> {
+        let session = SessionId::parse(&place.session)?;
+        request.clipboard = allowed_clipboard(&session, request.clipboard);
         let mut keymap = Keymap::new(&place.session_display, &place.screen)?;
         let clipboard = Clipboard::start(connect_x(&place.session_display)?)?;
         let allows_paste = request.clipboard.allows_paste;
@@ -75,11 +80,10 @@ impl Relay {
         let from_vnc = to_vnc.try_clone()?;
         // Unlike standard output, a file has no line buffer.
         let output = Output::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
-        let session = SessionId::parse(&place.session)?;
         let leftover = Leftover::default();
         let from_page: Box<dyn Read + Send> = if request.tab.is_some() {
-            output.send_plain(format!("{}\n", Report::Frames(session)).as_bytes())?;
-            let mut extras = Extras::start(place, request, &output, &leftover)?;
+            output.send_plain(format!("{}\n", Report::Frames(session.clone())).as_bytes())?;
+            let mut extras = Extras::start(place, session, &request, &output, &leftover)?;
             copy_picture(from_vnc, move |bytes| output.send(Channel::Vnc, bytes));
             Box::new(VncReader::new(io::stdin(), move |channel, content| {
                 extras.receive(channel, content);
@@ -112,6 +116,7 @@ impl Relay {
 impl Extras {
     fn start(
         place: Place,
+        session: SessionId,
         request: &ScreenRequest,
         output: &Output,
         leftover: &Leftover,
@@ -120,6 +125,8 @@ impl Extras {
             sound: place.sound.is_some(),
             upload: request.files.allows_upload,
             download: request.files.allows_download,
+            paste: request.clipboard.allows_paste,
+            copy: request.clipboard.allows_copy,
         };
         output.send_json(Channel::Control, &offer)?;
         // The thread that reads keys must not wait for the output.
@@ -134,7 +141,9 @@ impl Extras {
             place,
             output: output.clone(),
             echoes,
-            files: files::serve(request.files, output.clone(), leftover),
+            files: files::serve(request.files, output.clone(), leftover, move || {
+                desktop_umask(&session)
+            }),
             recorder: None,
             runtime: Handle::current(),
         })

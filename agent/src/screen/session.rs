@@ -2,15 +2,13 @@
 
 use std::fs;
 use std::future::pending;
-use std::io::Read as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, getuid};
-use proto::screen::{Keyboard, ScreenRequest};
+use nix::unistd::Pid;
+use proto::screen::{Clipboard, Keyboard, ScreenRequest};
 use proto::{Secret, SessionId, SessionRecord};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -19,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, internal_command, run};
+use super::processes::{Process, own_processes};
 use super::vnc_server::{VncServer, last_words, set_layout, socket_of};
 
 /// A session of the user on this server.
@@ -248,31 +247,33 @@ fn read_state(id: &SessionId) -> String {
 
 /// Returns the sessions for which the user has an x2goagent, except those that show the desktop to others.
 pub(super) fn own_sessions() -> Vec<SessionId> {
-    let session_of = |(_, command_line): (u32, String)| {
-        let (_, rest) = command_line.split_once("\0-name\0X2GO-")?;
-        let id = rest.split('\0').next().filter(|id| !id.contains("XSHAD"))?;
-        SessionId::parse(id).ok()
-    };
-    let own = processes().filter(|(uid, _)| *uid == getuid().as_raw());
-    own.filter_map(session_of).collect()
+    let sessions = own_processes().filter_map(|process| session_of(&process));
+    sessions
+        .filter(|id| !id.as_str().contains("XSHAD"))
+        .collect()
 }
 
-/// Returns the user ID and the start of the command line of each process.
-pub(super) fn processes() -> impl Iterator<Item = (u32, String)> {
-    let read = |process: fs::DirEntry| {
-        let mut bytes = Vec::new();
-        let file = fs::File::open(process.path().join("cmdline")).ok()?;
-        file.take(MAX_COMMAND_BYTES).read_to_end(&mut bytes).ok()?;
-        Some((
-            process.metadata().ok()?.uid(),
-            String::from_utf8_lossy(&bytes).into_owned(),
-        ))
-    };
-    fs::read_dir("/proc")
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(read)
+/// Returns the session of an x2goagent.
+fn session_of(process: &Process) -> Option<SessionId> {
+    let (_, rest) = process.command_line.split_once("\0-name\0X2GO-")?;
+    SessionId::parse(rest.split('\0').next()?).ok()
+}
+
+/// Returns the directions that both the profile and the server allow.
+pub(super) fn allowed_clipboard(id: &SessionId, profile: Clipboard) -> Clipboard {
+    let agent = own_processes().find(|process| session_of(process).as_ref() == Some(id));
+    agent.map_or_else(Clipboard::default, |agent| {
+        restrict_clipboard(profile, &agent)
+    })
+}
+
+/// The server's rule in /etc/x2go/x2goagent.options becomes an option of x2goagent. An unknown rule allows nothing.
+fn restrict_clipboard(profile: Clipboard, agent: &Process) -> Clipboard {
+    let server = Clipboard::parse(agent.option("-clipboard").unwrap_or("both")).unwrap_or_default();
+    Clipboard {
+        allows_paste: profile.allows_paste && server.allows_paste,
+        allows_copy: profile.allows_copy && server.allows_copy,
+    }
 }
 
 /// Opens the display of a session.
@@ -336,8 +337,6 @@ const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
 /// converts key codes, and arrows become other keys.
 const KEYBOARD_AT_RESUME: [&str; 3] = ["us", "clone", "1"];
 const PROXY_LOG: &str = "nxproxy.log";
-/// Far longer than the command line of x2goagent.
-const MAX_COMMAND_BYTES: u64 = 4096;
 const LEAVING_LIMIT: Duration = Duration::from_secs(3);
 const END_PAUSE: Duration = Duration::from_millis(100);
 /// x2goagent answers within milliseconds, and within seconds if its memory was swapped out.
@@ -347,7 +346,28 @@ const SUSPENDING_LIMIT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use super::{Session, name_of};
+    use super::{Clipboard, Pid, Process, Session, name_of, restrict_clipboard};
+
+    #[test]
+    fn stricter_clipboard_rule_wins() {
+        for (profile, options, expected) in [
+            ("both", "-D", "both"),
+            ("both", "-clipboard none", "none"),
+            ("both", "-clipboard client", "client"),
+            ("server", "-clipboard both", "server"),
+            ("server", "-clipboard client", "none"),
+            ("both", "-clipboard none -clipboard server", "server"),
+            ("both", "-clipboard off", "none"),
+        ] {
+            let agent = Process {
+                pid: Pid::this(),
+                uid: 0,
+                command_line: format!("x2goagent {options} :50 ").replace(' ', "\0"),
+            };
+            let allowed = restrict_clipboard(Clipboard::parse(profile).unwrap(), &agent);
+            assert_eq!(allowed.mode(), expected, "{profile}, {options}");
+        }
+    }
 
     #[test]
     fn answer_of_x2gostartagent_is_read_after_other_output() {

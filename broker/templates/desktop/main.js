@@ -27,7 +27,8 @@ const button = (/** @type {string} */ id) => element(id, HTMLButtonElement);
 const status = element("status", HTMLElement);
 const statusText = element("text", HTMLElement);
 const exchanged = element("clipboard", HTMLTextAreaElement);
-const allowsPaste = "paste" in document.body.dataset;
+const profileAllowsPaste = "paste" in document.body.dataset;
+let allowsPaste = profileAllowsPaste;
 
 /** @param {string} name */
 const fromNovnc = async (name) => (await import(`../novnc/core/${name}.js`)).default;
@@ -89,7 +90,9 @@ const sendVnc = (message) => picture.isReady && connection.send(VNC, message);
 /** @type {Keyboard} */
 const keyboard = new Keyboard({
   isApple: /^(Mac|iP)/.test(navigator.platform),
-  allowsPaste,
+  get allowsPaste() {
+    return allowsPaste;
+  },
   keysymOf: keysyms.lookup,
   send: (keysym, isDown) => sendVnc(Uint8Array.of(KEY_EVENT, +isDown, 0, 0, keysym >> 24, keysym >> 16, keysym >> 8, keysym)),
   onLatch: () => showLatches(keyboard.latched),
@@ -140,8 +143,16 @@ function followMute() {
   sound.want(!button("mute").hidden && !isMuted);
 }
 
-/** Shows the controls for what the server offers. @param {{ sound: boolean, upload: boolean, download: boolean }} offer */
+/**
+ * Shows the controls for what the server offers. Servers of version 0.3.0 don't mention the clipboard.
+ * @param {{ sound: boolean, upload: boolean, download: boolean, paste?: boolean, copy?: boolean }} offer
+ */
 function accept(offer) {
+  allowsPaste = offer.paste ?? profileAllowsPaste;
+  exchanged.readOnly = !allowsPaste;
+  document.getElementById("exchange")?.toggleAttribute("hidden", !allowsPaste && offer.copy === false);
+  document.getElementById("paste-hint")?.toggleAttribute("hidden", !allowsPaste);
+  document.getElementById("copy-hint")?.toggleAttribute("hidden", offer.copy === false);
   button("mute").hidden = !(offer.sound && "AudioContext" in globalThis);
   followMute();
   const hasFiles = offer.upload || offer.download;

@@ -1,3 +1,5 @@
+mod access;
+
 use std::ffi::OsStr;
 use std::fs::{self, Permissions};
 use std::os::unix::ffi::OsStrExt as _;
@@ -24,7 +26,7 @@ impl Site {
     fn new(mode: &str) -> Self {
         let leftover = Leftover::default();
         Self {
-            server: Server::new(Files::parse(mode).unwrap(), &leftover),
+            server: Server::new(Files::parse(mode).unwrap(), &leftover, || Mode::S_IWOTH),
             folder: tempfile::tempdir().unwrap(),
             _leftover: leftover,
         }
@@ -104,6 +106,60 @@ fn existing_file_changes_only_when_its_replacement_is_complete() {
         0o660
     );
     assert_eq!(site.n_files(), 1);
+}
+
+#[test]
+fn checksums_cover_both_directions() {
+    // The check value of CRC-32.
+    let crc32 = 0xcbf4_3926_u32;
+    let mut site = Site::new("both");
+    for (text, expected) in [
+        ("123456780", failed("The file was damaged on its way")),
+        ("123456789", Answer::Done),
+    ] {
+        assert_eq!(site.n_files(), 0);
+        site.create("notes", false);
+        site.write(text);
+        let finish = json!({"do": "finish", "size": 9, "crc32": crc32});
+        assert_eq!(site.order(&finish), expected);
+    }
+    site.open("notes");
+    for length in [4, 5] {
+        site.order(&json!({"do": "read", "length": length}));
+    }
+    let closed = site.order(&json!({"do": "close"}));
+    assert_eq!(json!(closed), json!({"is": "closed", "crc32": crc32}));
+}
+
+#[test]
+fn upload_that_is_stored_incorrectly_gets_no_name() {
+    let mut site = Site::new("upload");
+    site.create("notes", false);
+    site.write("good");
+    let is_upload = |descriptor: &PathBuf| {
+        fs::read_link(descriptor).is_ok_and(|file| file.parent() == Some(site.folder.path()))
+    };
+    let descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten();
+    let upload = descriptors.map(|entry| entry.path()).find(is_upload);
+    fs::write(upload.unwrap(), "gold").unwrap();
+    assert_eq!(
+        site.finish(4),
+        failed("The server has not stored the file correctly")
+    );
+    assert_eq!(site.n_files(), 0);
+}
+
+#[test]
+fn file_that_becomes_private_during_an_upload_stays_private() {
+    let mut site = Site::new("upload");
+    let path = site.path("notes");
+    fs::write(&path, "old").unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+    site.create("notes", true);
+    fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
+    assert_eq!(site.finish(0), Answer::Done);
+    let mode = fs::metadata(&path).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
 }
 
 #[test]

@@ -1,29 +1,32 @@
 //! A file that is being received. It gets its name only when it is complete and on the disk.
 
-use std::fs::{self, File, Metadata, Permissions};
-use std::io::{self, Write as _};
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
+use flate2::{Crc, CrcWriter};
 use nix::fcntl::OFlag;
-use nix::unistd::getuid;
+use nix::sys::stat::{self, Mode};
 use runtime::locked;
-use rustix::fs::{
-    Access, AtFlags, CWD, XattrFlags, access, fremovexattr, fsetxattr, lgetxattr, linkat,
-};
+use rustix::fs::{Access, AtFlags, CWD, access, linkat};
 use tempfile::TempPath;
+
+use super::permissions::{self, has_default_acl};
 
 /// Dropping it discards the file.
 pub(super) struct Upload {
     file: File,
+    received: Crc,
+    /// Precedes `folder`, whose descriptor is needed to remove the name.
+    temporary: Leftover,
     /// Below the descriptor of the folder, which nobody can exchange during the upload.
     target: PathBuf,
-    _folder: File,
+    folder: File,
     replaces: bool,
-    slot: Slot,
 }
 
 /// Holds the temporary name of an upload, on file systems that have no files without a name, such as NFS.
@@ -39,6 +42,7 @@ impl Upload {
         folder: &Path,
         name: &str,
         replaces: bool,
+        umask: Mode,
         slot: Slot,
     ) -> Result<Option<Self>> {
         let is_plain = Path::new(name).file_name().is_some_and(|last| last == name);
@@ -50,103 +54,90 @@ impl Upload {
             .open(folder)?;
         let folder = &path_of(&opened);
         let target = folder.join(name);
-        let old = match fs::symlink_metadata(&target) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            found => Some(found?),
-        };
-        if let Some(old) = &old {
-            // Somebody else may have put a link there, to a file that the user does not mean.
-            ensure!(old.is_file(), "A folder or a link has this name");
-            if !replaces {
-                return Ok(None);
-            }
-            ensure!(
-                access(&target, Access::WRITE_OK).is_ok(),
-                "The existing file is write-protected"
-            );
+        let exists = existing_file(&target)?.is_some();
+        if exists && !replaces {
+            return Ok(None);
         }
-        // Somebody else's file must not decide who can read the user's.
-        let old = old.filter(|old| old.uid() == getuid().as_raw());
-        let mode = if old.is_some() { 0o600 } else { 0o666 };
-        let mut unnamed = File::options();
-        unnamed
-            .write(true)
-            .mode(mode)
-            .custom_flags(OFlag::O_TMPFILE.bits());
+        let mode = if exists { 0o600 } else { 0o666 };
         let upload = Self {
-            file: unnamed
-                .open(folder)
-                .or_else(|_unsupported| create_named(folder, mode, &slot))?,
+            file: create(folder, mode, umask, &slot)?,
+            received: Crc::new(),
+            temporary: Leftover(slot),
             target,
-            _folder: opened,
-            replaces,
-            slot,
+            folder: opened,
+            replaces: exists,
         };
-        if let Some(old) = old {
-            let _or_private = upload.copy_rights(&old);
-        }
+        upload.prepare_replacement()?;
         Ok(Some(upload))
     }
 
-    /// Gives the same people access as the old file does. The mode comes last, since it means others without the rest.
-    fn copy_rights(&self, old: &Metadata) -> io::Result<()> {
-        fchown(&self.file, None, Some(old.gid()))?;
-        let mut acl = vec![0; MAX_ACL_BYTES];
-        match lgetxattr(&self.target, ACL, acl.as_mut_slice()) {
-            Ok(length) => fsetxattr(
-                &self.file,
-                ACL,
-                acl.get(..length).unwrap_or_default(),
-                XattrFlags::empty(),
-            )?,
-            // The folder may have given the new file one.
-            Err(_has_none) => fremovexattr(&self.file, ACL).unwrap_or_default(),
-        }
-        self.file
-            .set_permissions(Permissions::from_mode(old.mode() & 0o777))
+    /// Checks that the user may replace the existing file, if any, and copies its permissions.
+    fn prepare_replacement(&self) -> Result<()> {
+        let Some(old) = existing_file(&self.target)? else {
+            return Ok(());
+        };
+        ensure!(self.replaces, NAME_TAKEN);
+        ensure!(
+            access(&self.target, Access::WRITE_OK).is_ok(),
+            "The existing file is write-protected"
+        );
+        let folder = self.folder.metadata()?;
+        let is_sticky = folder.mode() & Mode::S_ISVTX.bits() != 0;
+        ensure!(
+            !is_sticky || [old.uid(), folder.uid()].contains(&self.file.metadata()?.uid()),
+            "In this folder, only the owner of a file may replace it"
+        );
+        permissions::copy(&self.target, &old, &self.file)
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.received.update(bytes);
         self.file.write_all(bytes)
     }
 
-    pub(super) fn finish(self, size: u64) -> Result<()> {
+    pub(super) fn finish(self, size: u64, crc32: Option<u32>) -> Result<()> {
         ensure!(
             self.file.metadata()?.len() == size,
             "The file has changed during the upload"
         );
+        let received = self.received.sum();
+        ensure!(
+            crc32.is_none_or(|sent| sent == received),
+            "The file was damaged on its way"
+        );
         // NFS may report a full quota only now.
         self.file.sync_all()?;
-        let named = locked(&self.slot).take();
-        let temporary = named.map_or_else(|| self.link(), Ok)?;
-        let renamed = if self.replaces {
-            temporary.persist(&self.target)
+        // The existing file may have changed during the upload.
+        self.prepare_replacement()?;
+        let slot = &self.temporary.0;
+        let name = locked(slot).as_deref().map(Path::to_owned);
+        let temporary = if let Some(name) = name {
+            // Some FUSE file systems store a file only when it is closed.
+            drop(self.file);
+            verify(&name, size, received)?;
+            locked(slot).take().context("The connection was lost")?
         } else {
-            temporary.persist_noclobber(&self.target)
+            verify(&path_of(&self.file), size, received)?;
+            self.link()?
         };
-        match renamed.map_err(io::Error::from) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                bail!("Another file has got this name during the upload")
-            }
-            renamed => Ok(renamed?),
+        if self.replaces {
+            return Ok(temporary.persist(&self.target)?);
         }
+        temporary.persist_noclobber(&self.target).or_else(|failed| {
+            ensure!(existing_file(&self.target)?.is_none(), NAME_TAKEN);
+            // Some file systems, such as rclone, have neither RENAME_NOREPLACE nor hard links.
+            Ok(failed.path.persist(&self.target)?)
+        })
     }
 
     /// Gives a temporary name to a file that has none.
     fn link(&self) -> Result<TempPath> {
         let own = path_of(&self.file);
-        let folder = self.target.parent().context("There is no such folder")?;
         let link = |path: &Path| Ok(linkat(CWD, &own, CWD, path, AtFlags::SYMLINK_FOLLOW)?);
         Ok(tempfile::Builder::new()
             .prefix(PREFIX)
-            .make_in(folder, link)?
+            .make_in(path_of(&self.folder), link)?
             .into_temp_path())
-    }
-}
-
-impl Drop for Upload {
-    fn drop(&mut self) {
-        *locked(&self.slot) = None;
     }
 }
 
@@ -166,6 +157,54 @@ fn path_of(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
+fn existing_file(path: &Path) -> Result<Option<Metadata>> {
+    let found = match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        found => found?,
+    };
+    // Somebody else may have put a link there, to a file that the user does not mean.
+    ensure!(found.is_file(), "A folder or a link has this name");
+    Ok(Some(found))
+}
+
+/// Reads a file back, unless the user may only write it, as in a drop box.
+fn verify(path: &Path, size: u64, crc32: u32) -> Result<()> {
+    let opened = File::options()
+        .read(true)
+        .custom_flags(OFlag::O_NONBLOCK.bits())
+        .open(path);
+    let file = match opened {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
+        opened => opened?,
+    };
+    let mut stored = CrcWriter::new(io::sink());
+    let length = io::copy(&mut file.take(size + 1), &mut stored)?;
+    ensure!(
+        length == size && stored.crc().sum() == crc32,
+        "The server has not stored the file correctly"
+    );
+    Ok(())
+}
+
+/// Leaves the choice between the umask and an inherited ACL to the file system. No other thread creates files.
+fn create(folder: &Path, mode: u32, umask: Mode, slot: &Slot) -> io::Result<File> {
+    // Before Linux 6.0, O_TMPFILE ignores the umask on file systems without ACLs.
+    let unnamed_mode = if has_default_acl(folder) {
+        mode
+    } else {
+        mode & !umask.bits()
+    };
+    let previous = stat::umask(umask);
+    let file = File::options()
+        .write(true)
+        .mode(unnamed_mode)
+        .custom_flags(OFlag::O_TMPFILE.bits())
+        .open(folder)
+        .or_else(|_unsupported| create_named(folder, mode, slot));
+    stat::umask(previous);
+    file
+}
+
 pub(super) fn create_named(folder: &Path, mode: u32, slot: &Slot) -> io::Result<File> {
     let create = |path: &Path| {
         File::options()
@@ -182,7 +221,5 @@ pub(super) fn create_named(folder: &Path, mode: u32, slot: &Slot) -> io::Result<
     Ok(file)
 }
 
-const ACL: &str = "system.posix_acl_access";
-/// The limit of the kernel.
-const MAX_ACL_BYTES: usize = 64 * 1024;
+const NAME_TAKEN: &str = "Another file has got this name during the upload";
 const PREFIX: &str = ".x2gobroker-upload-";

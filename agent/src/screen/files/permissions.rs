@@ -1,0 +1,95 @@
+//! The permissions of a file that replaces another.
+
+use std::fs::{File, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use rustix::fs::{
+    Access, XattrFlags, access, fgetxattr, fremovexattr, fsetxattr, getxattr, lgetxattr,
+};
+use rustix::io::Errno;
+
+/// Gives `new` the group, ACL and mode of the `old` file at `path`. Fails if the group would lose access, or anyone
+/// would gain some.
+///
+/// Some file systems refuse or ignore changes of group and mode, so only the result counts.
+pub(super) fn copy(path: &Path, old: &Metadata, new: &File) -> Result<()> {
+    let old_acl = |name| read_acl(|buffer| lgetxattr(path, name, buffer));
+    let (posix_acl, nfs_acl) = (old_acl(POSIX_ACL)?, old_acl(NFS_ACL)?);
+    let [mut owner, group, others] = [6, 3, 0].map(|shift| (old.mode() >> shift) & 0o7);
+
+    let _checked_below = fchown(new, None, Some(old.gid()));
+    let created = new.metadata()?;
+    let is_group_irrelevant = posix_acl.is_none() && group == others;
+    ensure!(
+        created.gid() == old.gid() || is_group_irrelevant,
+        FOREIGN_GROUP
+    );
+    if created.uid() != old.uid() {
+        // The previous owner becomes one of the group or of the others.
+        ensure!((group | others) & !owner == 0, NOT_KEPT);
+        owner = own_access(path);
+    }
+
+    // Before the mode, which would activate the entries that the file has inherited from its folder.
+    ensure!(
+        set_acl(new, POSIX_ACL, posix_acl.as_deref()).is_ok(),
+        NOT_KEPT
+    );
+    let mode = (owner << 6) | (group << 3) | others;
+    let _checked_below = new.set_permissions(Permissions::from_mode(mode));
+    // After the mode, which rewrites this kind of ACL.
+    ensure!(set_acl(new, NFS_ACL, nfs_acl.as_deref()).is_ok(), NOT_KEPT);
+    ensure!(new.metadata()?.mode() & 0o777 == mode, NOT_KEPT);
+    Ok(())
+}
+
+pub(super) fn has_default_acl(folder: &Path) -> bool {
+    matches!(
+        read_acl(|buffer| getxattr(folder, DEFAULT_ACL, buffer)),
+        Ok(Some(_))
+    )
+}
+
+/// Returns what the user may do with a file, as one digit of a mode.
+pub(super) fn own_access(path: &Path) -> u32 {
+    [
+        (Access::READ_OK, 4),
+        (Access::WRITE_OK, 2),
+        (Access::EXEC_OK, 1),
+    ]
+    .into_iter()
+    .filter_map(|(kind, bit)| access(path, kind).is_ok().then_some(bit))
+    .sum()
+}
+
+fn read_acl(get: impl Fn(&mut [u8]) -> Result<usize, Errno>) -> io::Result<Option<Vec<u8>>> {
+    let mut acl = vec![0; MAX_ACL_BYTES];
+    match get(&mut acl) {
+        Err(Errno::NODATA | Errno::NOTSUP) => return Ok(None),
+        length => acl.truncate(length?),
+    }
+    Ok(Some(acl))
+}
+
+fn set_acl(file: &File, name: &str, acl: Option<&[u8]>) -> io::Result<()> {
+    if read_acl(|buffer| fgetxattr(file, name, buffer))?.as_deref() == acl {
+        return Ok(());
+    }
+    match acl {
+        Some(acl) => Ok(fsetxattr(file, name, acl, XattrFlags::empty())?),
+        None => Ok(fremovexattr(file, name)?),
+    }
+}
+
+const FOREIGN_GROUP: &str =
+    "The existing file belongs to a group that you are not in; upload yours under another name";
+const NOT_KEPT: &str =
+    "The permissions of the existing file can't be kept; upload yours under another name";
+pub(super) const POSIX_ACL: &str = "system.posix_acl_access";
+pub(super) const DEFAULT_ACL: &str = "system.posix_acl_default";
+const NFS_ACL: &str = "system.nfs4_acl";
+/// The limit of the kernel.
+const MAX_ACL_BYTES: usize = 64 * 1024;

@@ -1,0 +1,68 @@
+//! The processes of this server, as /proc shows them to the user.
+
+use std::fs;
+use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+
+use nix::unistd::{Pid, getuid};
+
+pub(super) struct Process {
+    pub(super) pid: Pid,
+    pub(super) uid: u32,
+    /// Truncated, and with a NUL after each argument.
+    pub(super) command_line: String,
+}
+
+impl Process {
+    pub(super) fn arguments(&self) -> impl Iterator<Item = &str> {
+        self.command_line.split('\0')
+    }
+
+    /// Returns the argument after the last `name`.
+    pub(super) fn option(&self, name: &str) -> Option<&str> {
+        let (_, rest) = self.command_line.rsplit_once(&format!("\0{name}\0"))?;
+        rest.split('\0').next()
+    }
+}
+
+pub(super) fn processes() -> impl Iterator<Item = Process> {
+    let read = |entry: fs::DirEntry| {
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
+        let mut bytes = Vec::new();
+        let file = fs::File::open(entry.path().join("cmdline")).ok()?;
+        file.take(MAX_COMMAND_BYTES).read_to_end(&mut bytes).ok()?;
+        Some(Process {
+            pid,
+            uid: entry.metadata().ok()?.uid(),
+            command_line: String::from_utf8_lossy(&bytes).into_owned(),
+        })
+    };
+    let entries = fs::read_dir("/proc").into_iter().flatten();
+    entries.flatten().filter_map(read)
+}
+
+pub(super) fn own_processes() -> impl Iterator<Item = Process> {
+    processes().filter(|process| process.uid == getuid().as_raw())
+}
+
+pub(super) fn parent_of(process: Pid) -> Option<Pid> {
+    status_field(process, "PPid:")?
+        .parse()
+        .ok()
+        .map(Pid::from_raw)
+}
+
+/// Returns a value of proc_pid_status(5).
+pub(super) fn status_field(process: Pid, label: &str) -> Option<String> {
+    let status = fs::read_to_string(folder_of_process(process).join("status")).ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix(label))?;
+    Some(value.trim().to_owned())
+}
+
+pub(super) fn folder_of_process(process: Pid) -> PathBuf {
+    format!("/proc/{process}").into()
+}
+
+/// Far longer than the command line of x2goagent.
+const MAX_COMMAND_BYTES: u64 = 4096;
