@@ -23,5 +23,6 @@ mod repositories;
 mod rolling_update;
 mod second_factor;
 mod slow_line;
+mod webkit;
 mod working_day;
 mod xpra_features;

@@ -1,0 +1,58 @@
+//! File transfers in WebKitGTK, which shares its engine with Safari.
+
+use tests::lab::{CLIENT_HOST, Lab};
+
+use crate::browser_desktop::files::wait_until_equal;
+use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, up_with};
+use crate::packaged_hosts::debian;
+
+#[test]
+#[ignore = "creates a Debian system with WebKitGTK"]
+fn files_go_up_and_down_unchanged_in_webkit() {
+    let system = debian("webkit-system", "trixie", WITH_WEBKIT);
+    let profiles = PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both");
+    let site = up_with(1, &profiles, |_| {});
+    site.script(SERVER, &MOUNT_DESKTOP.replace("SYSTEM", &system));
+    let shared = Lab::SHARED;
+    for size in SIZES {
+        site.script(
+            CLIENT_HOST,
+            &format!("head -c {size} /dev/urandom >{shared}/{size}"),
+        );
+    }
+
+    let client = site.lab.boot_system(CLIENT_HOST, &system).unwrap();
+    let browser = [
+        "xvfb-run",
+        "python3",
+        "-c",
+        include_str!("webkit.py"),
+        FRONT_DOOR,
+        shared,
+    ];
+    client.exec(&[&browser[..], &SIZES].concat()).unwrap();
+    for size in SIZES {
+        wait_until_equal(
+            &site,
+            &format!("{shared}/{size}"),
+            &format!("Desktop/{size}"),
+        );
+        site.script(
+            CLIENT_HOST,
+            &format!("cmp {shared}/{size} {shared}/{size}.downloaded >&2"),
+        );
+    }
+}
+
+/// The page collects up to 16 MiB in memory, and larger files in the browser's storage.
+const SIZES: [&str; 5] = ["0", "100001", "16777216", "16777217", "20000000"];
+
+/// rclone has no unnamed files, hard links or `RENAME_NOREPLACE`, and can't read a file that is open for writing.
+const MOUNT_DESKTOP: &str = "
+    mkdir /home/alice/Desktop /tmp/cloud
+    SYSTEM/usr/bin/rclone mount --daemon --allow-other --uid 2001 --gid 2001 /tmp/cloud /home/alice/Desktop";
+
+const WITH_WEBKIT: &str = r#"
+    packages=systemd,gir1.2-webkit2-4.1,python3-gi,gstreamer1.0-plugins-base,xvfb,xauth,rclone
+    mmdebstrap --quiet --variant=apt --include=$packages --dpkgopt=force-unsafe-io \
+        --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;
