@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { resolveObjectURL } from "node:buffer";
-import { randomBytes } from "node:crypto";
+import { randomBytes, webcrypto } from "node:crypto";
 import test from "node:test";
 import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/templates/desktop/frames.js";
 import { openSink } from "../../broker/templates/desktop/saving.js";
@@ -9,6 +9,8 @@ import { Transfers } from "../../broker/templates/desktop/transfers.js";
 const LARGE = randomBytes((16 << 20) + 1);
 // The timers that remove a download must not keep the tests running.
 globalThis.setTimeout = () => {};
+// Node.js 18 has no such global.
+globalThis.crypto ??= webcrypto;
 
 /** Downloads into a storage that keeps `store(bytes)` of each write, from a server that sends no checksum. */
 async function download(store) {
@@ -34,8 +36,9 @@ async function download(store) {
 }
 
 test("a download is exact if the storage writes the whole buffer of a view, as in WebKit", async () => {
-  const { saved, error } = await download((bytes) => bytes.buffer);
+  const { saved, error, parts } = await download((bytes) => bytes.buffer);
   assert.equal(error, undefined);
+  assert(parts.length, "the storage was not used");
   assert(LARGE.equals(Buffer.from(await saved.arrayBuffer())));
 });
 

@@ -1,6 +1,7 @@
 //! File transfers in WebKitGTK, which shares its engine with Safari.
 
 use tests::lab::{CLIENT_HOST, Lab};
+use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::files::wait_until_equal;
 use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, up_with};
@@ -12,7 +13,12 @@ fn files_go_up_and_down_unchanged_in_webkit() {
     let system = debian("webkit-system", "trixie", WITH_WEBKIT);
     let profiles = PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both");
     let site = up_with(1, &profiles, |_| {});
-    site.script(SERVER, &MOUNT_DESKTOP.replace("SYSTEM", &system));
+    let mount = ["sh", "-ec", MOUNT_DESKTOP, "mount", &system];
+    let rclone = site.lab.start(SERVER, "root", "rclone", &mount).unwrap();
+    wait_until(|| {
+        let mounts = site.script(SERVER, "cat /proc/mounts");
+        Progress::when(mounts.contains("fuse.rclone"), || rclone.diagnostics())
+    });
     let shared = Lab::SHARED;
     for size in SIZES {
         site.script(
@@ -50,7 +56,7 @@ const SIZES: [&str; 5] = ["0", "100001", "16777216", "16777217", "20000000"];
 /// rclone has no unnamed files, hard links or `RENAME_NOREPLACE`, and can't read a file that is open for writing.
 const MOUNT_DESKTOP: &str = "
     mkdir /home/alice/Desktop /tmp/cloud
-    SYSTEM/usr/bin/rclone mount --daemon --allow-other --uid 2001 --gid 2001 /tmp/cloud /home/alice/Desktop";
+    exec $1/usr/bin/rclone mount --allow-other --uid 2001 --gid 2001 /tmp/cloud /home/alice/Desktop";
 
 const WITH_WEBKIT: &str = r#"
     packages=systemd,gir1.2-webkit2-4.1,python3-gi,gstreamer1.0-plugins-base,xvfb,xauth,rclone

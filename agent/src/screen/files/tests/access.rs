@@ -3,13 +3,12 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
-use std::thread;
 
 use nix::sys::stat::{Mode, umask};
 use proptest::prelude::*;
 use proptest::sample::select;
 use rustix::fs::{Gid, Uid, XattrFlags, setxattr};
-use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
+use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
 use super::super::permissions::{DEFAULT_ACL, POSIX_ACL, own_access};
 use super::{Answer, Site};
@@ -100,14 +99,22 @@ fn folders() -> impl Strategy<Value = Inode> {
 }
 
 /// On Linux, each thread has its own credentials.
-fn run_as<T: Send>(uid: u32, groups: &[u32], action: impl FnOnce() -> T + Send) -> T {
-    let run = || {
-        set_thread_groups(&Vec::from_iter(groups.iter().copied().map(Gid::from_raw))).unwrap();
-        set_thread_gid(Gid::from_raw(uid)).unwrap();
-        set_thread_uid(Uid::from_raw(uid)).unwrap();
-        action()
-    };
-    thread::scope(|scope| scope.spawn(run).join().unwrap())
+fn run_as<T>(id: u32, groups: &[u32], action: impl FnOnce() -> T) -> T {
+    let (uid, gid) = (Uid::from_raw(id), Gid::from_raw(id));
+    set_thread_groups(&Vec::from_iter(groups.iter().copied().map(Gid::from_raw))).unwrap();
+    set_thread_res_gid(gid, gid, Gid::ROOT).unwrap();
+    set_thread_res_uid(uid, uid, Uid::ROOT).unwrap();
+    let result = action();
+    set_thread_res_uid(Uid::ROOT, Uid::ROOT, Uid::ROOT).unwrap();
+    result
+}
+
+/// On a disk, each case would wait for fsync(2).
+fn site_in_memory() -> Site {
+    Site {
+        folder: tempfile::tempdir_in("/dev/shm").unwrap(),
+        ..Site::new("upload")
+    }
 }
 
 /// Returns the access of Alice, and of the other users in several combinations of groups.
@@ -138,7 +145,7 @@ proptest! {
     #[test]
     #[ignore = "needs root"]
     fn new_upload_is_like_a_file_of_the_desktop(folder in folders(), mask in 0..0o1000_u32) {
-        let mut site = Site::new("upload");
+        let mut site = site_in_memory();
         folder.apply(site.folder.path(), DEFAULT_ACL);
         let (model, path) = (site.path("model"), site.path("file"));
         let previous = umask(Mode::from_bits_truncate(mask));
@@ -157,7 +164,7 @@ proptest! {
         old in inodes(prop_oneof![select(&[0o600, 0o640, 0o660, 0o664, 0o666, 0o770]), 0..0o10000_u32]),
         mask in 0..0o100_u32,
     ) {
-        let mut site = Site::new("upload");
+        let mut site = site_in_memory();
         let path = site.path("file");
         fs::write(&path, "old").unwrap();
         old.apply(&path, POSIX_ACL);
