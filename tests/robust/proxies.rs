@@ -91,11 +91,18 @@ fn proxies_name_the_client_with_the_shipped_settings() {
     let https = farm.https();
     let defaults = include_str!("../../deploy/examples/defaults.conf");
     assert!(defaults.contains("\nDAEMON_BIND_ADDRESS=[::]:8443\n"));
-    check_nginx(&farm, &tls, &format!("https://{https}"));
-    // As the example says for brokers without that file.
-    check_nginx(&farm, &tls, &format!("http://{}", farm.http));
     check_haproxy(&farm, &tls, https);
-    check_apache(&SmallFarm::up(PLAN), &tls);
+
+    let farm = SmallFarm::up(PLAN);
+    check_nginx(&farm, &tls);
+    check_apache(&farm, &tls);
+    // These two work with a broker that believes no local user.
+    let mut stream = connect_from(CLIENT, farm.http).unwrap();
+    let text = list(&mut stream, "X-Forwarded-For: 127.0.0.2\r\n");
+    assert!(
+        text.contains("\n[farm]\n") && !text.contains("\n[mine]\n"),
+        "{text}"
+    );
 }
 
 /// The files for TLS of the proxies and the replica.
@@ -125,12 +132,12 @@ impl Tls {
     }
 }
 
-fn check_nginx(farm: &SmallFarm, tls: &Tls, replica: &str) {
+fn check_nginx(farm: &SmallFarm, tls: &Tls) {
     let port = free_port();
     let site = tls.example(
         "nginx.conf",
         &[
-            ("https://127.0.0.1:8443", replica),
+            ("/run/x2gobroker-http/socket", &socket(&farm.site)),
             ("listen 443 ", &format!("listen 127.0.0.1:{port} ")),
         ],
     );

@@ -76,12 +76,13 @@ fn wait_until_typed(server: &Booted<'_>, expected: &str) {
 /// Follows docs/browser.md and the example for nginx.
 const TURN_ON: &str = r#"
     printf '[mate]\nname=MATE\ncommand=MATE\nhost=@all\nusebrokerpass=true\nsound=false\n' >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf
-    printf '[http]\nbrowser-desktops = yes\ntrusted-proxies = 127.0.0.1\n' >>/etc/x2go/x2gobroker.conf
-    systemctl restart x2gobroker-daemon
+    printf '[http]\nbrowser-desktops = yes\nunix-socket = /run/x2gobroker-http/socket\n' >>/etc/x2go/x2gobroker.conf
+    systemctl stop x2gobroker-daemon
+    systemctl enable --now x2gobroker-daemon.socket
+    systemctl start x2gobroker-daemon
     openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=broker1 -out /etc/ssl/certs/broker.example.org.pem \
         -keyout /etc/ssl/private/broker.example.org.key
-    sed 's|proxy_pass https://127.0.0.1:8443|proxy_pass http://127.0.0.1:8080|' \
-        /usr/share/doc/x2gobroker-daemon/examples/nginx.conf >/etc/nginx/sites-enabled/broker
+    cp /usr/share/doc/x2gobroker-daemon/examples/nginx.conf /etc/nginx/sites-enabled/broker
     systemctl restart nginx"#;
 
 const OPEN_A_TERMINAL_AT_THE_START: &str = r#"
