@@ -214,7 +214,8 @@ impl Steps {
             reports.forget_old(Instant::now());
             (reports.name(), reports.needs())
         };
-        let of_factors = sshd.factors(&needs);
+        let mut of_factors = sshd.factors(&needs);
+        of_factors.extend(sshd.exposed_password(&needs));
         let of_sshd = sshd.ports();
         let of_needs = host::look(move || needs.steps(&of_sshd));
         let of_needs = timeout(STEP_LIMIT, of_needs).await;

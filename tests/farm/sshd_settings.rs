@@ -142,6 +142,126 @@ fn changes_in_files_of_root_reach_the_agent_and_our_file() {
 
 #[test]
 #[ignore = "needs root and X2Go software"]
+fn socket_of_sshd_stays_open_with_one_restart_for_each_change() {
+    let lab = &lab_with_key();
+    install_units(lab, SERVER);
+    let server = &lab.boot(SERVER).unwrap();
+    run(server, START);
+    // Without a long interval, the result would depend on the speed of this machine.
+    extend_unit(
+        server,
+        "[Unit]\nStartLimitIntervalSec=1h\n[Service]\nExecStartPre=sh -c 'echo >>/run/starts'",
+    );
+    run(server, USE_SOCKET);
+    run(
+        server,
+        "systemctl start x2gobroker-sshd-settings.path; systemctl reset-failed ssh",
+    );
+    let use_up_starts = "for _ in 1 2 3 4 5; do systemctl restart ssh; done; : >/run/starts";
+    run(server, use_up_starts);
+    for (keys, n_starts) in [("files", "1"), ("files", "1"), ("command", "2")] {
+        set_up(server, keys);
+        let count = "systemctl start x2gobroker-sshd-settings; wc -l </run/starts";
+        assert_eq!(run(server, count).trim(), n_starts, "{keys}");
+    }
+    set_up(server, "files");
+    run(server, use_up_starts);
+    log_in(lab).unwrap();
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn previous_settings_return_if_sshd_fails_with_the_new_ones() {
+    let lab = &lab_with_key();
+    install_units(lab, SERVER);
+    let server = &lab.boot(SERVER).unwrap();
+    run(server, START);
+    set_up(server, "files");
+    let own_files = || run(server, "cat /etc/ssh/sshd_config.d/01-*");
+    let before = own_files();
+    let fails_with = |expected: &str| {
+        let said = run(
+            server,
+            "echo 'keys = \"command\"' >/etc/x2go/x2gobroker-agentd.toml; ! x2gobroker-agentd --set-up-sshd 2>&1",
+        );
+        assert!(said.contains(expected), "{said}");
+        assert_eq!(own_files(), before);
+        log_in(lab).unwrap();
+    };
+
+    let pending = "/etc/ssh/sshd_config.d/50-site.conf";
+    run(
+        server,
+        &format!("echo ListenAddress 10.77.0.250 >{pending}"),
+    );
+    fails_with("no ListenAddress");
+    run(server, &format!("rm {pending}"));
+
+    // systemctl reports success for this reload.
+    let is_new = "grep -q KeysCommand /etc/ssh/sshd_config.d/01-x2gobroker.conf";
+    extend_unit(
+        server,
+        &format!(
+            "[Service]\nExecReload=\nExecReload=sh -c '{is_new} && kill -STOP $MAINPID || (kill -HUP $MAINPID; kill -CONT $MAINPID)'"
+        ),
+    );
+    fails_with("sshd does not answer\nsshd runs with its previous settings");
+
+    extend_unit(
+        server,
+        &format!("[Service]\nExecStartPre=sh -c '! {is_new}'"),
+    );
+    run(server, USE_SOCKET);
+    log_in(lab).unwrap();
+    fails_with("sshd runs with its previous settings");
+    run(server, "systemctl is-active ssh.socket");
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn only_root_chooses_the_key_files_of_sshd() {
+    let lab = &lab_with_key();
+    install_units(lab, SERVER);
+    let server = &lab.boot(SERVER).unwrap();
+    run(server, START);
+    set_up(server, "files");
+    run(server, &AGENT_WITH_KEYS.replace("ACCOUNT", SERVICE));
+    let key_files = || run(server, "sshd -T -C user=root | grep ^authorizedkeysfile");
+    let before = key_files();
+    for file in ["/srv/keys", ".ssh/other", "%h/.x2go/site"] {
+        run(
+            server,
+            &format!("echo {file} >/var/lib/x2gobroker-agent/key-files"),
+        );
+        let said = run(
+            server,
+            "x2gobroker-agentd --set-up-sshd 2>&1 || echo failed",
+        );
+        assert_eq!(key_files(), before);
+        assert!(
+            said.contains("--key-file FILE") && said.contains("failed"),
+            "{said}"
+        );
+    }
+    run(
+        server,
+        "! x2gobroker-agentd --set-up-sshd --key-file 'a /srv/keys'",
+    );
+    run(
+        server,
+        &format!("mv {TEMPORARY_KEYS} /home/alice/.x2go/site"),
+    );
+    log_in(lab).unwrap_err();
+    run(
+        server,
+        "x2gobroker-agentd --set-up-sshd --key-file %h/.x2go/site",
+    );
+    assert_eq!(set_up(server, "files"), "");
+    log_in(lab).unwrap();
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
 fn doctor_says_what_an_enforcing_selinux_is_likely_to_refuse() {
     let lab = &lab_with_key();
     let programs = Lab::PROGRAMS;
@@ -235,6 +355,14 @@ fn set_up(server: &Booted<'_>, keys: &str) -> String {
     run(server, &format!("{configure}; {set_up}"))
 }
 
+/// Replaces the drop-in for the unit of sshd.
+fn extend_unit(server: &Booted<'_>, lines: &str) {
+    let folder = "/run/systemd/system/ssh.service.d";
+    let script =
+        format!("mkdir -p {folder}; echo \"$1\" >{folder}/test.conf; systemctl daemon-reload");
+    server.exec(&["sh", "-ec", &script, "sh", lines]).unwrap();
+}
+
 /// Logs alice in with her key.
 fn log_in(lab: &Lab) -> anyhow::Result<String> {
     // After a reload, sshd does not listen for a moment.
@@ -247,6 +375,8 @@ fn log_in(lab: &Lab) -> anyhow::Result<String> {
     let argv = [&["ssh"], &options[..], &[&host, "true"]].concat();
     lab.exec(CLIENT_HOST, "alice", &argv)
 }
+
+const USE_SOCKET: &str = "systemctl stop ssh; systemctl start ssh.socket";
 
 const TEMPORARY_KEYS: &str = "/home/alice/.x2go/authorized_keys";
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::Parser;
-use proto::{Code, Findings, Problem};
+use proto::{Code, Findings, KeyFile, Problem};
 use runtime::{Clock, process};
 use tokio::runtime::{Builder, Runtime};
 
@@ -51,10 +51,16 @@ pub struct Cli {
     times: u32,
     /// Configure sshd to accept temporary keys, and exit. Writes
     /// /etc/ssh/sshd_config.d/01-x2gobroker.conf if necessary; existing keys remain valid. If sshd
-    /// rejects the new configuration, nothing is changed. With OpenSSH 9.8 or later, also writes
+    /// rejects the new configuration, or does not answer after the reload, the previous files are
+    /// restored and the command fails. With OpenSSH 9.8 or later, also writes
     /// 01-x2gobroker-brokers.conf, which adds the brokers to your `PerSourcePenaltyExemptList`.
     #[arg(long, conflicts_with = "check")]
     set_up_sshd: bool,
+    /// With --set-up-sshd, make sshd also read temporary keys from this file. Use the value of
+    /// default-authorized-keys or broker-authorized-keys on your brokers. Can be repeated. Later runs
+    /// keep the file, until you delete 01-x2gobroker.conf.
+    #[arg(long, value_name = "FILE", requires = "set_up_sshd", value_parser = key_file)]
+    key_file: Vec<KeyFile>,
     /// Adapt those files to the current sshd settings and brokers, save the settings for the agent, and
     /// exit. Used by x2gobroker-sshd-settings.service after each change.
     #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
@@ -98,7 +104,7 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
         return toml::to_string(&raw).context("the configuration can't be written");
     }
     if cli.set_up_sshd {
-        return process::block_on(sshd_setup(&cli.config)?.set_up());
+        return process::block_on(sshd_setup(&cli.config)?.set_up(&cli.key_file));
     }
     if cli.follow_sshd {
         return process::block_on(sshd_setup(&cli.config)?.follow());
@@ -132,6 +138,13 @@ fn sshd_setup(config: &Path) -> anyhow::Result<SshdSetup> {
         state_directory: raw.state_directory,
         identity: raw.identity,
     })
+}
+
+fn key_file(text: &str) -> Result<KeyFile, String> {
+    match KeyFile::objection_of_sshd(text) {
+        Some(objection) => Err(objection.to_owned()),
+        None => KeyFile::parse(text).map_err(|error| error.to_string()),
+    }
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

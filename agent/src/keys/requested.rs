@@ -1,5 +1,6 @@
 //! The list of key files that brokers have requested since the agent started. With it,
-//! `x2gobroker-agentd --check` finds out whether sshd reads them.
+//! `x2gobroker-agentd --check` finds out whether sshd reads them. The agent's account can write the list, so
+//! nothing from it may reach the settings of sshd.
 
 use std::path::Path;
 

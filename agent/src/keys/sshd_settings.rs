@@ -9,28 +9,26 @@ mod demands;
 mod penalties;
 mod printed;
 mod saved;
+mod service;
+mod transaction;
 mod written;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 use nix::unistd::{User, geteuid};
 use proto::{Code, KeyFile, Problem};
-use runtime::files::{FileState, PUBLIC, directory_of, file_state, read_optional, write_file};
+use runtime::files::{FileState, directory_of, file_state, read_optional};
 use runtime::pam_stack::{further_factors, reached_factors};
-use runtime::program::run;
 
 use super::KeysMode;
 use super::requested::requested_files;
 use super::socket::HELPER_ACCOUNT;
 pub(crate) use demands::Demands;
-use printed::{
-    HELPER, OWN_FILE, RUN_LIMIT, Settings, added_files, can_be_named, create_run_directory,
-};
+pub(crate) use printed::Scope;
+use printed::{HELPER, OWN_FILE, Settings, added_files, can_be_named};
+use transaction::{SetupLock, Transaction, replace_file};
 use written::Written;
 
 /// What sshd is set up for.
@@ -47,13 +45,35 @@ pub(crate) struct SshdSetup {
 impl SshdSetup {
     /// Makes sshd find temporary keys in addition to those of the operator's present settings, and exempts the brokers
     /// from its penalties. Returns what was done, for the operator. If sshd does not accept the result, nothing changes.
-    pub(crate) async fn set_up(&self) -> anyhow::Result<String> {
-        let requested = requested_files(&self.state_directory);
-        let mut report = update_own_file(self.mode, requested, || true).await?;
+    ///
+    /// `key_files` come from root. sshd reads them for every account, so neither the agent nor a broker may choose one.
+    pub(crate) async fn set_up(&self, key_files: &[KeyFile]) -> anyhow::Result<String> {
+        ensure!(
+            key_files.is_empty() || self.mode == KeysMode::Files,
+            "--key-file needs keys = \"files\" in the agent's configuration"
+        );
+        let lock = SetupLock::acquire().await?;
+        let transaction = Transaction::begin(&lock)?;
+        let mut outcome = update_own_file(self.mode, key_files).await;
+        // sshd may have started while our file was withdrawn.
+        let may_lack_file = transaction.overlaps_reload() && Path::new(OWN_FILE).exists();
+        if self.mode != KeysMode::Off
+            && let Ok(report) = &mut outcome
+        {
+            let exempted = self.exempt_brokers().await;
+            *report += &exempted.unwrap_or_else(|error| format!("Note: {error:#}\n"));
+        }
+        if transaction.has_changes() || may_lack_file {
+            transaction.reload().await?;
+        } else {
+            transaction.keep()?;
+        }
+        let mut report = outcome?;
         if self.mode != KeysMode::Off {
-            let exempted = self.exempt_brokers(|| true).await;
-            report += &exempted.unwrap_or_else(|error| format!("Note: {error:#}\n"));
-            let printed = print(None, None).await.unwrap_or_default();
+            let printed = printed::print_as_root(Scope::General).await?;
+            if let Some(advice) = self.advice_for_unread_file(&printed) {
+                bail!("{report}{advice}");
+            }
             // This host may be a broker, too.
             let of_broker = reached_factors("x2gobroker");
             if let Some(text) = Revision::read().demands(&printed).skipped(&of_broker) {
@@ -69,21 +89,25 @@ impl SshdSetup {
     /// Runs as root whenever the files of sshd or the brokers change. Keeps our files in line with them, and saves all
     /// settings for the agent. Returns what was done.
     pub(crate) async fn follow(&self) -> anyhow::Result<String> {
+        let lock = SetupLock::acquire().await?;
         let mut outcome = Ok(String::new());
         // systemd does not report a change during this run.
         for _ in 0..MAX_ROUNDS {
             let before = Revision::read();
-            let written = Written::read(Path::new(OWN_FILE));
-            let edited = edited_at(&written);
-            // The operator decides when sshd gets the change, but may have been faster than this unit.
-            let was_reloaded = || changed_at(Path::new(PID_FILE)) >= edited;
-            if written.hidden().is_some() {
-                // Without the files that the agent names: it must not choose where sshd looks for keys.
-                outcome = update_own_file(self.mode, Vec::new(), was_reloaded).await;
+            let transaction = Transaction::begin(&lock)?;
+            if Written::read(Path::new(OWN_FILE)).hidden().is_some() {
+                outcome = update_own_file(self.mode, &[]).await;
             }
             if penalties::is_set_up() {
-                let exempted = self.exempt_brokers(was_reloaded).await;
+                let exempted = self.exempt_brokers().await;
                 outcome = outcome.and_then(|report| Ok(report + &exempted?));
+            }
+            // The operator decides when sshd gets an edit, but may have been faster than this unit.
+            if !transaction.has_changes() || transaction.has_pending_edits() {
+                transaction.keep()?;
+            } else if let Err(error) = transaction.reload().await {
+                let _less_important = saved::store().await;
+                return Err(error);
             }
             saved::store().await?;
             if Revision::read() == before {
@@ -93,14 +117,28 @@ impl SshdSetup {
         outcome
     }
 
-    async fn exempt_brokers(&self, needs_reload: impl FnOnce() -> bool) -> anyhow::Result<String> {
+    /// Tells the operator what to do if the agent reports a key file that sshd does not read.
+    fn advice_for_unread_file(&self, printed: &str) -> Option<String> {
+        if self.mode != KeysMode::Files {
+            return None;
+        }
+        let settings = Settings::parse(printed);
+        let requested = requested_files(&self.state_directory);
+        let file = requested.iter().find(|file| !settings.reads(file))?;
+        if !can_be_named(file.as_str()) {
+            return Some(format!("{:#}", unnamed_file(file)));
+        }
+        Some(format!(
+            "the agent reports temporary keys in {file}, which sshd does not read. If you have configured this file on \
+             the brokers, run: x2gobroker-agentd --set-up-sshd --key-file FILE. Otherwise, don't add it: anyone who can \
+             write it could log in"
+        ))
+    }
+
+    async fn exempt_brokers(&self) -> anyhow::Result<String> {
         let brokers = penalties::brokers(&self.identity, &self.seeds).await;
-        create_run_directory();
         if !penalties::exempt(&brokers).await? {
             return Ok(String::new());
-        }
-        if needs_reload() {
-            reload().await?;
         }
         let file = penalties::FILE;
         Ok(format!(
@@ -109,26 +147,11 @@ impl SshdSetup {
     }
 }
 
-fn edited_at(written: &Written) -> Option<(i64, i64)> {
-    written.paths().filter_map(changed_at).max()
-}
-
-fn changed_at(path: &Path) -> Option<(i64, i64)> {
-    let metadata = path.metadata().ok()?;
-    Some((metadata.ctime(), metadata.ctime_nsec()))
-}
-
-async fn update_own_file(
-    mode: KeysMode,
-    requested: Vec<KeyFile>,
-    needs_reload: impl FnOnce() -> bool,
-) -> anyhow::Result<String> {
+/// Keeps the key files that earlier runs have added.
+async fn update_own_file(mode: KeysMode, key_files: &[KeyFile]) -> anyhow::Result<String> {
     let before = read_optional(Path::new(OWN_FILE))?;
-    let was_current =
-        changed_at(Path::new(PID_FILE)) >= edited_at(&Written::read(Path::new(OWN_FILE)));
-    // The list of requested files begins anew when the agent starts.
     let mut files: Vec<KeyFile> = added_files(&before).flat_map(KeyFile::parse).collect();
-    for file in requested.into_iter().chain([KeyFile::default()]) {
+    for file in key_files.iter().cloned().chain([KeyFile::default()]) {
         if !files.contains(&file) {
             files.push(file);
         }
@@ -138,22 +161,16 @@ async fn update_own_file(
         .partition(|file| can_be_named(file.as_str()));
     let additions = match write_additions(mode, &wanted).await {
         Ok(additions) => additions,
-        Err(error) => return replace_own_file(&before).and(Err(error)),
+        Err(error) => return replace_file(OWN_FILE, &before).and(Err(error)),
     };
     let after = read_optional(Path::new(OWN_FILE))?;
     let mut report = String::new();
     if after != before {
-        if needs_reload() {
-            reload().await?;
-        }
         report = if after.is_empty() {
             format!("Removed {OWN_FILE}\n")
         } else {
             format!("Wrote {OWN_FILE}, so that users can log in with temporary keys\n")
         };
-    } else if was_current && !after.is_empty() {
-        // Our file was withdrawn for a moment. That would look like an edit that the operator holds back.
-        let _nothing_has_changed = reload().await;
     }
     let problem = match unnamed.first() {
         Some(file) if mode == KeysMode::Files => Some(anyhow!("{:#}", unnamed_file(file))),
@@ -169,8 +186,7 @@ async fn update_own_file(
 /// is no file that could weaken them. After the outer one, the caller has to restore the file.
 async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<anyhow::Result<()>> {
     // sshd tells the operator's values only while ours don't hide them. A running one notices nothing.
-    replace_own_file("")?;
-    create_run_directory();
+    replace_file(OWN_FILE, "")?;
     let lines = match Settings::read().await?.additions(mode, wanted) {
         Ok(lines) if !lines.is_empty() => lines,
         nothing_to_write => return Ok(nothing_to_write.map(drop)),
@@ -186,47 +202,10 @@ async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<a
     );
     ensure!(directory_of(Path::new(OWN_FILE)).is_dir(), by_hand);
     let sources = Written::read(Path::new(OWN_FILE)).sources(&lines);
-    replace_own_file(&format!("{TITLE}{sources}{lines}"))?;
+    replace_file(OWN_FILE, &format!("{TITLE}{sources}{lines}"))?;
     let still_missing = Settings::read().await?.additions(mode, wanted);
     ensure!(still_missing.is_ok_and(|lines| lines.is_empty()), by_hand);
     Ok(Ok(()))
-}
-
-/// An empty text removes the file.
-fn replace_own_file(text: &str) -> anyhow::Result<()> {
-    let own = Path::new(OWN_FILE);
-    if !text.is_empty() {
-        write_file(own, text, PUBLIC)?;
-    } else if own.exists() {
-        fs::remove_file(own).with_context(|| format!("can't remove {OWN_FILE}"))?;
-    }
-    Ok(())
-}
-
-/// Lets a running sshd use the new settings.
-async fn reload() -> anyhow::Result<()> {
-    let systemctl = async |arguments: &[&str]| {
-        run("systemctl", arguments, Stdio::null(), RUN_LIMIT)
-            .await
-            .is_ok()
-    };
-    // A reload ends an sshd that has its socket from systemd. Open connections survive a restart.
-    let has_socket = systemctl(&["is-active", "--quiet", "ssh.socket"]).await;
-    let command = if has_socket {
-        "try-restart"
-    } else {
-        "try-reload-or-restart"
-    };
-    let mut is_reloaded = false;
-    // The name depends on the distribution.
-    for unit in ["ssh", "sshd"] {
-        is_reloaded = is_reloaded || systemctl(&[command, unit]).await;
-    }
-    ensure!(
-        is_reloaded,
-        "the settings of sshd have changed, but it can't be reloaded; do it now"
-    );
-    Ok(())
 }
 
 /// Returns a problem if our settings hide those of the operator, or if brokers have requested keys that sshd does
@@ -264,7 +243,7 @@ pub(crate) async fn check(
 }
 
 async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -> Option<Problem> {
-    match print(Some(own_key), None).await {
+    match print(own_key, Scope::General).await {
         Ok(printed) => unfound_keys(&printed, mode, requested),
         // Without its directory, sshd does not run, which the steps of a login report.
         Err(error)
@@ -282,11 +261,11 @@ async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -
     }
 }
 
-/// Returns the settings of sshd, in general or for a user. `own_key` is a private key of the agent.
-pub(crate) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow::Result<String> {
-    match printed::print(own_key, user).await {
+/// Returns the settings of sshd. `own_key` is a private key of the agent.
+pub(crate) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<String> {
+    match printed::print(Some(own_key), scope).await {
         // Some files can be only for root, such as those of cloud-init.
-        Err(error) if user.is_none() && !geteuid().is_root() => saved::read().ok_or(error),
+        Err(error) if !geteuid().is_root() => saved::settings(scope).ok_or(error),
         printed => printed,
     }
 }
@@ -313,9 +292,16 @@ pub(crate) struct Revision {
     folder: Option<FileState>,
     /// The modules with which its PAM service asks for more than a password.
     factors: BTreeSet<String>,
+    /// Whether a right password reaches one of them.
+    asks_for_factor: bool,
 }
 
 impl Revision {
+    /// `printed` is the output of `sshd -T`.
+    pub(crate) fn takes_password_alone(&self, printed: &str) -> bool {
+        demands::takes_password_alone(printed, self.asks_for_factor)
+    }
+
     /// `printed` is the output of `sshd -T`.
     pub(crate) fn demands(&self, printed: &str) -> Demands {
         Demands::of(printed, &self.text, &self.factors)
@@ -330,6 +316,7 @@ impl Revision {
             text: written.all_text() + &saved.unwrap_or_default(),
             folder,
             factors: further_factors("sshd"),
+            asks_for_factor: !reached_factors("sshd").is_empty(),
         }
     }
 }
@@ -367,8 +354,6 @@ fn unnamed_file(file: &KeyFile) -> Problem {
     Problem::new(Code::KeysFileInvalid, text)
 }
 
-/// sshd writes it at each start and reload.
-const PID_FILE: &str = "/run/sshd.pid";
 /// A change of our file takes a second round.
 const MAX_ROUNDS: usize = 5;
 

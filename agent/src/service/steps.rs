@@ -23,14 +23,19 @@ impl AgentService {
             name_resolves,
             factors,
             browsers_have_only_keys,
+            exposed_ports,
         } = request.into_inner();
         commands.truncate(MAX_COMMANDS);
-        let needs = Needs {
-            ports: ports
+        let parse_ports = |ports: Vec<u32>| {
+            ports
                 .into_iter()
                 .filter_map(port_of)
                 .take(MAX_PORTS)
-                .collect(),
+                .collect()
+        };
+        let needs = Needs {
+            ports: parse_ports(ports),
+            exposed_ports: parse_ports(exposed_ports),
             commands: commands.iter().cloned().collect(),
             name: name_resolves.map(|resolves| (proto::reason_line(&name), resolves)),
             factors: factors.map(|factors| factors.modules.into_iter().take(MAX_MODULES).collect()),

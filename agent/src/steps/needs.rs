@@ -29,6 +29,8 @@ pub(crate) struct Needs {
     /// The PAM modules with which brokers ask for more than a password. None if keys are not in use, or may skip factors.
     pub(crate) factors: Option<BTreeSet<String>>,
     pub(crate) browsers_have_only_keys: bool,
+    /// The ports that clients use from outside, if a broker asks for a second factor.
+    pub(crate) exposed_ports: BTreeSet<u16>,
 }
 
 /// The last report of each replica.
@@ -127,6 +129,7 @@ impl Reports {
         let mut all = Needs::default();
         for (needs, _) in self.0.values() {
             all.ports.extend(&needs.ports);
+            all.exposed_ports.extend(&needs.exposed_ports);
             all.commands.extend(needs.commands.iter().cloned());
             all.browsers_have_only_keys |= needs.browsers_have_only_keys;
             // The weakest broker counts.

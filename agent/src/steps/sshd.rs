@@ -22,7 +22,7 @@ use super::needs::Needs;
 use crate::config::Config;
 use crate::host;
 use crate::keys::requested::requested_files;
-use crate::keys::sshd_settings::{Demands, Revision};
+use crate::keys::sshd_settings::{Demands, Revision, Scope};
 use crate::keys::{KeysMode, sshd_settings};
 use rules::{Conditions, Rules};
 
@@ -45,6 +45,8 @@ struct Known {
     /// None if sshd does not tell them, for example because only root can read a file.
     general: Option<Rules>,
     demands: Demands,
+    /// The local ports on which a password is enough from outside.
+    password_ports: BTreeSet<u16>,
 }
 
 impl Sshd {
@@ -71,8 +73,16 @@ impl Sshd {
         if is_current {
             return;
         }
-        let general = self.ask(None).await;
+        let general = self.ask(Scope::General).await;
+        let mut password_ports = BTreeSet::new();
+        for port in general.as_ref().map(Rules::ports).unwrap_or_default() {
+            let outside = self.ask(Scope::Outside(port)).await;
+            if outside.is_some_and(|rules| written.takes_password_alone(rules.as_str())) {
+                password_ports.insert(port);
+            }
+        }
         let known = Known {
+            password_ports,
             conditions: Conditions::of(&written.text),
             demands: written.demands(general.as_ref().map_or("", Rules::as_str)),
             general,
@@ -116,6 +126,19 @@ impl Sshd {
             Step::Keys.warning(Code::KeysInsufficient, text)
         });
         skipped.into_iter().chain(lacking).collect()
+    }
+
+    /// Returns a warning if clients outside can get around the brokers' second factor.
+    pub(super) fn exposed_password(&self, needs: &Needs) -> Option<StepResult> {
+        let known = self.known()?;
+        // A port on which sshd does not listen can be forwarded to any on which it does.
+        let may_be_any = !needs.exposed_ports.is_subset(&self.ports());
+        let mut ports = known.password_ports.iter();
+        let port = ports.find(|port| may_be_any || needs.exposed_ports.contains(port))?;
+        let text = format!(
+            "brokers ask for a second factor, but sshd accepts the password alone from outside, on port {port}"
+        );
+        Some(Step::Sshd.warning(Code::SshdTakesPassword, text))
     }
 
     /// Assumes the defaults of sshd while its settings are unknown. Blocks briefly.
@@ -210,14 +233,14 @@ impl Sshd {
             // A comma would begin another condition.
             Conditions::OfUser if !user.contains(',') => {
                 let _permit = self.asking.try_acquire().ok()?;
-                self.ask(Some(user)).await
+                self.ask(Scope::User(user)).await
             }
             Conditions::OfUser | Conditions::OfConnection => None,
         }
     }
 
-    async fn ask(&self, user: Option<&str>) -> Option<Rules> {
-        let printed = timeout(STEP_LIMIT, sshd_settings::print(Some(&self.own_key), user)).await;
+    async fn ask(&self, scope: Scope<'_>) -> Option<Rules> {
+        let printed = timeout(STEP_LIMIT, sshd_settings::print(&self.own_key, scope)).await;
         Some(Rules::new(&printed.ok()?.ok()?))
     }
 

@@ -19,7 +19,7 @@ use crate::farm::names::first_names;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
 use crate::live_config::{Settings, SettingsWatch};
-use crate::profiles::{BrowserLogin, SessionProfile};
+use crate::profiles::{BrowserLogin, ProfileHost, SessionProfile};
 
 /// The check for the profiles of all brokers.
 #[derive(Debug)]
@@ -48,6 +48,8 @@ struct Server {
     /// The names of the server itself that clients get.
     names: BTreeSet<String>,
     keys: KeyUse,
+    /// The ports that lead to its sshd from outside, in profiles for which PAM checks the login.
+    exposed_ports: BTreeSet<u16>,
 }
 
 /// How profiles use temporary keys.
@@ -64,6 +66,19 @@ enum Check {
     Pam,
 }
 
+impl Check {
+    fn of(settings: &Settings) -> Self {
+        let auth = settings.backend("inifile").map(|backend| &backend.auth);
+        if auth
+            .is_some_and(|auth| matches!(auth.mechanism, Mechanism::Pam) && auth.require_password)
+        {
+            Self::Pam
+        } else {
+            Self::Password
+        }
+    }
+}
+
 impl KeyUse {
     fn of(profile: &SessionProfile, settings: &Settings) -> Self {
         let Some(backend) = settings.backend("inifile") else {
@@ -76,10 +91,7 @@ impl KeyUse {
         let login = browser.map(|options| options.login);
         let has_keys = profile.keys.wanted.unwrap_or(backend.autologin.enabled)
             || login.is_some_and(|login| login != BrowserLogin::Password);
-        let check = match backend.auth.mechanism {
-            Mechanism::Pam if backend.auth.require_password => Check::Pam,
-            _ => Check::Password,
-        };
+        let check = Check::of(settings);
         Self {
             check: (has_keys && !backend.autologin.may_skip_factors).then_some(check),
             browsers_have_only_keys: login == Some(BrowserLogin::Key),
@@ -177,6 +189,17 @@ impl ProgramCheck {
 }
 
 impl Server {
+    fn new(link: &AgentLink) -> Self {
+        Self {
+            link: link.clone(),
+            commands: BTreeSet::new(),
+            ports: BTreeSet::new(),
+            names: BTreeSet::new(),
+            keys: KeyUse::default(),
+            exposed_ports: BTreeSet::new(),
+        }
+    }
+
     fn needs(
         &self,
         resolved: &BTreeMap<String, bool>,
@@ -201,27 +224,39 @@ impl Server {
                     .collect(),
             }),
             browsers_have_only_keys: self.keys.browsers_have_only_keys,
+            exposed_ports: self
+                .exposed_ports
+                .iter()
+                .filter(|_| !factors.is_empty())
+                .map(|port| u32::from(*port))
+                .collect(),
         }
     }
 }
 
-/// Returns the servers of all profiles, if their agents are live.
+/// Returns the servers and jump hosts of all profiles, if their agents are live.
 fn servers_of(all: &[Arc<Settings>], view: &FarmView) -> BTreeMap<NodeId, Server> {
     let mut servers = BTreeMap::new();
     let profiles = all.iter().flat_map(|settings| {
         let profiles = settings.profiles().into_iter().flat_map(|it| it.iter());
-        profiles.map(|profile| (profile, KeyUse::of(profile, settings)))
+        profiles.map(|profile| (profile, KeyUse::of(profile, settings), Check::of(settings)))
     });
-    for (profile, keys) in profiles {
+    for (profile, keys, check) in profiles {
+        if check == Check::Pam {
+            for (host, port) in exposed_hosts(profile, view) {
+                if let Some((node, link)) = view.agent_of(host) {
+                    let server = servers
+                        .entry(node.clone())
+                        .or_insert_with(|| Server::new(link));
+                    server.exposed_ports.insert(port);
+                }
+            }
+        }
         for host in profile.hosts.iter() {
             if let Some((node, link)) = view.agent_of(host) {
-                let server = servers.entry(node.clone()).or_insert_with(|| Server {
-                    link: link.clone(),
-                    commands: BTreeSet::new(),
-                    ports: BTreeSet::new(),
-                    names: BTreeSet::new(),
-                    keys: KeyUse::default(),
-                });
+                let server = servers
+                    .entry(node.clone())
+                    .or_insert_with(|| Server::new(link));
                 server.keys.add(keys);
                 let target = view.target_of(profile, host);
                 server.commands.insert(target.command);
@@ -240,6 +275,22 @@ fn servers_of(all: &[Arc<Settings>], view: &FarmView) -> BTreeMap<NodeId, Server
         }
     }
     servers
+}
+
+/// Returns the hosts whose sshd must stop clients from outside, each with the port that these use.
+fn exposed_hosts<'a>(profile: &'a SessionProfile, view: &FarmView) -> Vec<(&'a ProfileHost, u16)> {
+    let hosts = profile.hosts.iter();
+    let hosts = hosts.map(|host| (host, host.port.unwrap_or(profile.sshport)));
+    let is_forwarded = |(host, port): &(&ProfileHost, u16)| {
+        let has_other_address = view.target_of(profile, host).port == 0;
+        has_other_address || (host.address.is_some() && *port != profile.sshport)
+    };
+    match &profile.keys.proxy {
+        Some(proxy) if view.agent_of(&proxy.host).is_some() => vec![(&proxy.host, proxy.port)],
+        // Nothing is known about this jump host.
+        Some(_) => hosts.collect(),
+        None => hosts.filter(is_forwarded).collect(),
+    }
 }
 
 /// Returns the servers to ask now: those after `last`, and then from the beginning.

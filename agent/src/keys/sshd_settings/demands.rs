@@ -58,6 +58,25 @@ impl Demands {
     }
 }
 
+/// Returns whether a password is enough to log in. `printed` is the output of `sshd -T`.
+pub(super) fn takes_password_alone(printed: &str, pam_asks_for_factor: bool) -> bool {
+    let value = |keyword| printed.lines().find_map(|line| value_of(line, keyword));
+    let is_on = |keyword| value(keyword) == Some("yes");
+    if is_on("UsePAM") && pam_asks_for_factor {
+        return false;
+    }
+    let by_password = is_on("PasswordAuthentication");
+    let by_prompt = is_on("UsePAM") && is_on("KbdInteractiveAuthentication");
+    let takes_password = |method: &str| match method {
+        "any" => by_password || by_prompt,
+        "password" => by_password,
+        "keyboard-interactive" | "keyboard-interactive:pam" => by_prompt,
+        _ => false,
+    };
+    let mut lists = value(METHODS).unwrap_or("any").split(' ');
+    lists.any(|list| list.split(',').all(takes_password))
+}
+
 fn allows_key_alone(methods: &str) -> bool {
     let mut lists = methods.split([' ', '\t', '"']);
     lists.any(|list| list == "any" || list == "publickey")
@@ -88,7 +107,29 @@ const WITH_PAM: [&str; 3] = [
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::Demands;
+    use super::{Demands, takes_password_alone};
+
+    #[test]
+    fn password_is_enough_if_one_list_of_methods_needs_nothing_else() {
+        for (pam, password, prompts, methods, has_factor, expected) in [
+            ("yes", "yes", "no", "any", false, true),
+            ("yes", "no", "yes", "any", false, true),
+            ("yes", "no", "no", "any", false, false),
+            ("no", "no", "yes", "any", false, false),
+            ("yes", "yes", "yes", "any", true, false),
+            ("no", "yes", "yes", "any", true, true),
+            ("yes", "yes", "yes", "publickey", false, false),
+            ("yes", "yes", "no", "publickey,password", false, false),
+            ("yes", "yes", "no", "publickey password", false, true),
+            ("yes", "no", "yes", "keyboard-interactive:pam", false, true),
+        ] {
+            let printed = format!(
+                "usepam {pam}\npasswordauthentication {password}\nkbdinteractiveauthentication {prompts}\nauthenticationmethods {methods}\n"
+            );
+            let found = takes_password_alone(&printed, has_factor);
+            assert_eq!(found, expected, "{printed}{has_factor}");
+        }
+    }
 
     #[test]
     fn keys_are_reported_where_they_skip_a_factor_or_are_not_enough() {

@@ -13,7 +13,7 @@ use runtime::files::{PUBLIC, read_optional, write_file};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use super::printed::{print, value_of};
+use super::printed::{Scope, print_as_root, value_of};
 use super::written::Written;
 
 /// Returns the addresses of the brokers that the CA lists, or else those of the seeds.
@@ -81,7 +81,7 @@ pub(super) async fn exempt(brokers: &BTreeSet<IpAddr>) -> Result<bool> {
 
 /// Returns None if sshd does not know the keyword.
 async fn list_in_force() -> Result<Option<Vec<String>>> {
-    let printed = print(None, None).await?;
+    let printed = print_as_root(Scope::General).await?;
     let value = printed.lines().find_map(|line| value_of(line, KEYWORD));
     Ok(value.map(entries))
 }

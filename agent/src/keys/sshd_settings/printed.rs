@@ -1,6 +1,7 @@
 //! The settings of sshd that concern keys, and the lines that add temporary keys to them.
 
 use std::fs::DirBuilder;
+use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
@@ -27,9 +28,18 @@ pub(super) struct Settings {
     pub(super) command_user: Vec<String>,
 }
 
-/// Returns the settings of sshd, in general or for a user. sshd needs a host key for that. Only root can read those of
+/// The logins for which settings apply.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scope<'a> {
+    General,
+    User(&'a str),
+    /// From the internet to this local port.
+    Outside(u16),
+}
+
+/// Returns the settings of sshd. sshd needs a host key for that. Only root can read those of
 /// this host, so others name a key of their own.
-pub(super) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow::Result<String> {
+pub(super) async fn print(own_key: Option<&Path>, scope: Scope<'_>) -> anyhow::Result<String> {
     // sshd would silently leave out the files in this directory.
     let included = directory_of(Path::new(OWN_FILE));
     ensure!(
@@ -38,18 +48,38 @@ pub(super) async fn print(own_key: Option<&Path>, user: Option<&str>) -> anyhow:
         included.display()
     );
     let own_key = own_key.map(|path| path.display().to_string());
-    let user = user.map(|user| format!("user={user}"));
+    let connection = match scope {
+        Scope::General => None,
+        Scope::User(user) => Some(format!("user={user}")),
+        Scope::Outside(port) => Some(format!(
+            "user=nobody,host={OUTSIDE_ADDRESS},addr={OUTSIDE_ADDRESS},lport={port}"
+        )),
+    };
     let mut arguments = vec!["-T"];
     arguments.extend(own_key.iter().flat_map(|path| ["-h", path]));
-    arguments.extend(user.iter().flat_map(|user| ["-C", user]));
+    arguments.extend(connection.iter().flat_map(|connection| ["-C", connection]));
     run(SSHD, &arguments, Stdio::null(), RUN_LIMIT)
         .await
         .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))
 }
 
-/// Debian's sshd tells nothing without this directory, which exists only while its service runs.
-pub(super) fn create_run_directory() {
-    let _or_not_needed = DirBuilder::new().mode(0o755).create("/run/sshd");
+/// Like [`print()`], also while sshd is stopped. Debian's sshd tells nothing without a directory that exists only while
+/// its service runs.
+pub(super) async fn print_as_root(scope: Scope<'_>) -> anyhow::Result<String> {
+    let attempt = async || {
+        let _or_not_needed = DirBuilder::new().mode(0o755).create("/run/sshd");
+        print(None, scope).await
+    };
+    match attempt().await {
+        // A restart has just removed it.
+        Err(error) if format!("{error:#}").contains("/run/sshd") => attempt().await,
+        printed => printed,
+    }
+}
+
+pub(super) fn listen_addresses(printed: &str) -> Vec<SocketAddr> {
+    let address = |line| value_of(line, "listenaddress")?.parse().ok();
+    printed.lines().filter_map(address).collect()
 }
 
 /// Returns whether a file or directory exists that this process may not read.
@@ -59,7 +89,7 @@ pub(super) fn is_forbidden(path: &Path) -> bool {
 
 impl Settings {
     pub(super) async fn read() -> anyhow::Result<Self> {
-        Ok(Self::parse(&print(None, None).await?))
+        Ok(Self::parse(&print_as_root(Scope::General).await?))
     }
 
     pub(super) fn parse(printed: &str) -> Self {
@@ -177,6 +207,9 @@ const ADDED: &str = "#Added";
 
 /// sshd uses the first value that it reads, so this file comes before others, such as 04-ipa.conf.
 pub(super) const OWN_FILE: &str = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
+
+/// Reserved for documentation (RFC 5737), so it is in no network of the site.
+const OUTSIDE_ADDRESS: &str = "198.51.100.201";
 
 const SSHD: &str = "/usr/sbin/sshd";
 

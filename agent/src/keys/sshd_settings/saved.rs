@@ -1,19 +1,21 @@
 //! The settings of sshd as root has saved them, for an agent that can't read all its files.
 //!
-//! The file has the output of `sshd -T`, and the lines that make settings depend on a condition.
+//! The file has the output of `sshd -T`, and the lines that make settings depend on a condition. The output for
+//! outside addresses follows, with a prefix for each port.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use runtime::files::write_file;
 
-use super::printed::{OWN_FILE, create_run_directory, print, value_of};
+use super::printed::{OWN_FILE, Scope, listen_addresses, print_as_root, value_of};
 use super::written::Written;
 
 /// Saves the settings. There is no file while sshd rejects them.
 pub(super) async fn store() -> anyhow::Result<()> {
-    create_run_directory();
-    let Ok(mut text) = print(None, None).await else {
+    let Ok(mut text) = print_as_root(Scope::General).await else {
         let _or_missing = fs::remove_file(FILE);
         return Ok(());
     };
@@ -25,12 +27,35 @@ pub(super) async fn store() -> anyhow::Result<()> {
             .filter(is_condition)
             .flat_map(|line| ["\n", line]),
     );
+    for port in BTreeSet::from_iter(listen_addresses(&text).iter().map(SocketAddr::port)) {
+        let printed = print_as_root(Scope::Outside(port))
+            .await
+            .unwrap_or_default();
+        let prefix = outside_prefix(port);
+        text.extend(printed.lines().flat_map(|line| ["\n", &prefix, line]));
+    }
     // The unit has the agent's group.
     Ok(write_file(Path::new(FILE), text + "\n", 0o640)?)
 }
 
 pub(super) fn read() -> Option<String> {
     fs::read_to_string(FILE).ok()
+}
+
+pub(super) fn settings(scope: Scope<'_>) -> Option<String> {
+    match scope {
+        Scope::General => read(),
+        Scope::User(_) => None,
+        Scope::Outside(port) => {
+            let (text, prefix) = (read()?, outside_prefix(port));
+            let lines = text.lines().filter_map(|line| line.strip_prefix(&prefix));
+            Some(lines.flat_map(|line| [line, "\n"]).collect())
+        }
+    }
+}
+
+fn outside_prefix(port: u16) -> String {
+    format!("outside:{port} ")
 }
 
 /// Returns whether settings have a `Match` block.

@@ -36,8 +36,33 @@ impl Conditions {
                 _ => Self::None,
             }
         };
-        written.lines().map(of_line).max().unwrap_or(Self::None)
+        let lines = written.lines().map(str::trim);
+        let lines = Vec::from_iter(lines.filter(|line| !line.is_empty() && !line.starts_with('#')));
+        let blocks = lines.chunk_by(|_, next| !has_keyword(next, "Match"));
+        let relevant = blocks.filter(|block| !is_only_about_passwords(block));
+        relevant
+            .flatten()
+            .copied()
+            .map(of_line)
+            .max()
+            .unwrap_or(Self::None)
     }
+}
+
+/// Such a block changes none of the [`Rules`]. One without lines comes from a file that only root can read.
+fn is_only_about_passwords(block: &[&str]) -> bool {
+    let is_about_passwords = |line: &&str| {
+        has_keyword(line, "PasswordAuthentication")
+            || has_keyword(line, "KbdInteractiveAuthentication")
+    };
+    block.split_first().is_some_and(|(first, lines)| {
+        has_keyword(first, "Match") && !lines.is_empty() && lines.iter().all(is_about_passwords)
+    })
+}
+
+fn has_keyword(line: &str, keyword: &str) -> bool {
+    line.split_once([' ', '\t', '='])
+        .is_some_and(|(first, _)| first.eq_ignore_ascii_case(keyword))
 }
 
 impl Rules {
@@ -164,6 +189,25 @@ const KEY_BITS: u32 = 3072;
 #[cfg(test)]
 mod tests {
     use super::{Conditions, Rules};
+
+    #[test]
+    fn block_that_only_concerns_passwords_is_no_condition() {
+        for (lines, expected) in [
+            ("PasswordAuthentication no\n\n# why", Conditions::None),
+            (
+                "PasswordAuthentication no\nMatch User a",
+                Conditions::OfUser,
+            ),
+            (
+                "PasswordAuthentication no\nDenyUsers a",
+                Conditions::OfConnection,
+            ),
+            ("", Conditions::OfConnection),
+        ] {
+            let written = format!("Port 22\nMatch Address *\n{lines}");
+            assert_eq!(Conditions::of(&written), expected, "{lines}");
+        }
+    }
 
     #[test]
     fn user_is_refused_only_if_sshd_would_refuse_every_address() {
