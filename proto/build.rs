@@ -24,6 +24,7 @@ const FILES: [&str; 13] = [
     "x2go/broker/v1/tunnel.proto",
     "x2go/operator/v1/operator.proto",
 ];
+const JSON: &str = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
 
 fn main() -> Result<(), Box<dyn Error>> {
     for file in FILES {
@@ -53,10 +54,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".x2go.operator.v1.CheckLoginRequest.proof",
             "#[serde(skip)]",
         )
-        .type_attribute(
-            ".x2go.broker.v1.Problem",
-            "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]",
-        )
+        .type_attribute(".x2go.broker.v1.Problem", JSON)
+        // For `x2gobroker-setup --export`.
+        .type_attribute(".x2go.broker.v1.PamPolicy", JSON)
+        .type_attribute(".x2go.broker.v1.PamFactor", JSON)
         .type_attribute(".x2go.broker.v1.StepResult", "#[derive(serde::Serialize)]")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())

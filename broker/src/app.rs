@@ -171,7 +171,7 @@ impl Replica {
             key: broker.placement_key(),
             accounts,
             profiles: self.profile_files.clone(),
-            settings: Arc::new(self.origin.clone()),
+            settings: self.origin.clone(),
             ended_logins: self.authenticator.shared().ended.clone(),
             audit: self.authenticator.audit().clone(),
             logins: Arc::new(broker.clone()),

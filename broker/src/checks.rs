@@ -29,12 +29,13 @@ use tokio::runtime::Handle;
 
 use crate::auth::pam::{Pam, PamError};
 use crate::config::load::{self, Origin};
-use crate::config::{Config, Mechanism, NamedBroker};
+use crate::config::{Config, NamedBroker};
 use crate::farm::names::first_names;
 use crate::profiles::AgentQueryMode;
 use crate::scripts;
 use crate::telemetry::audit::AuditTarget;
 use pam::PamDirectories;
+pub use pam::{SERVICE as PAM_SERVICE, missing_secrets};
 
 /// What the checks need to know.
 #[derive(Clone, Debug)]
@@ -73,7 +74,7 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 16] = [
+const CHECKS: [(&str, Check); 17] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("chain of the web certificate", |host| {
@@ -93,6 +94,7 @@ const CHECKS: [(&str, Check); 16] = [
     }),
     ("authservice", authservice),
     ("PAM service", pam_service),
+    ("secrets of second factors", factor_secrets),
     ("codes in passwords", code_in_password),
     ("groups", |host| {
         named::groups(&host.config, &host.origin.config_file)
@@ -307,15 +309,7 @@ fn public_https_key(host: &Host) -> Option<Problem> {
 }
 
 fn needs_pam(host: &Host) -> bool {
-    host.configs().iter().any(|config| {
-        let backends = [
-            (config.inifile.enabled, &config.auth.inifile),
-            (config.zeroconf.enabled, &config.auth.zeroconf),
-        ];
-        backends.iter().any(|(enabled, auth)| {
-            *enabled && auth.require_password && auth.mechanism == Mechanism::Pam
-        })
-    })
+    host.configs().iter().any(Config::uses_pam)
 }
 
 fn authservice(host: &Host) -> Option<Problem> {
@@ -362,6 +356,11 @@ fn code_in_password(host: &Host) -> Option<Problem> {
     );
     (!names.is_empty())
         .then(|| Problem::new(Code::CodeInPassword, text).in_file(&config.inifile.session_profiles))
+}
+
+fn factor_secrets(host: &Host) -> Option<Problem> {
+    let pam = Pam::new(&host.origin.authservice_socket()?);
+    missing_secrets(&host.runtime.block_on(pam.policy())?.factors)
 }
 
 fn pam_service(host: &Host) -> Option<Problem> {

@@ -49,6 +49,7 @@ pub use mesh::{GossipTiming, MESH_PORT, MeshConfig};
 pub use operators::OperatorsConfig;
 pub use process::ProcessConfig;
 pub use shared::PAM_FILE;
+pub(crate) use shared::SettingDigests;
 pub use ssh::SshConfig;
 pub use zeroconf::ZeroconfConfig;
 

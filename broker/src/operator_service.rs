@@ -32,13 +32,14 @@ use tracing::info;
 
 use crate::access::accounts::Accounts;
 use crate::access::ended_logins::LoginEnds;
+use crate::config::load::Origin;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::telemetry::audit::{Audit, Field, Record};
 pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows};
-use health::{ProfileFiles, SharedSettings};
+use health::{ProfileFiles, pam_policy};
 pub use overview::Overview;
 pub use problems::problems_in;
 use report::UnknownServer;
@@ -53,7 +54,7 @@ pub(crate) struct OperatorService {
     pub(crate) key: PlacementKey,
     pub(crate) accounts: Accounts,
     pub(crate) profiles: ProfileFiles,
-    pub(crate) settings: Arc<dyn SharedSettings>,
+    pub(crate) settings: Origin,
     pub(crate) ended_logins: LoginEnds,
     pub(crate) audit: Audit,
     pub(crate) logins: Arc<dyn LoginChecker>,
@@ -140,16 +141,24 @@ impl Operator for OperatorService {
         request: Request<HealthRequest>,
     ) -> Result<Response<HealthResponse>, Status> {
         authorise(&request, &[Role::Broker])?;
-        let (files, settings) = (self.profiles.clone(), Arc::clone(&self.settings));
-        let digests = tokio::task::spawn_blocking(move || (files.digest(), settings.digests()));
+        let (files, settings) = (self.profiles.clone(), self.settings.clone());
+        let digests = tokio::task::spawn_blocking(move || {
+            (
+                files.digest(),
+                settings.digests(),
+                settings.authservice_socket(),
+            )
+        });
         // Like files that can't be read.
-        let (profiles, settings) = digests.await.unwrap_or_default();
+        let (profiles, settings, authservice) = digests.await.unwrap_or_default();
+        let pam = pam_policy(authservice).await;
         let problems = self.farm.board.watch().borrow().to_vec();
         Ok(Response::new(HealthResponse {
             problems: problems.into_iter().map(Into::into).collect(),
             time: runtime::milliseconds(self.farm.clock.since_epoch()),
             profiles,
             settings,
+            pam,
         }))
     }
 

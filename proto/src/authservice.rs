@@ -8,7 +8,7 @@ use zeroize::{Zeroize, Zeroizing};
 use crate::problem::Problem;
 use crate::prompt::Prompt;
 use crate::v1;
-pub use crate::v1::{AccountCheck, Dialogue, PamRefusal, PamVerdict};
+pub use crate::v1::{AccountCheck, Dialogue, PamFactor, PamPolicy, PamRefusal, PamVerdict};
 
 /// A request to check a password with PAM, or to change it.
 #[derive(Clone, Default, PartialEq)]
@@ -46,6 +46,8 @@ pub struct PamAnswer {
     pub problems: Vec<Problem>,
     /// In the answer to a test: whether a code can follow the password.
     pub has_code_separator: bool,
+    /// In the answer to a test: what users are asked for.
+    pub policy: Option<Box<PamPolicy>>,
     /// Only from a PAM process, in place of a verdict.
     pub prompt: Option<Prompt>,
 }
@@ -124,6 +126,7 @@ impl PamAnswer {
             refusal: self.refusal.into(),
             problems: self.problems.iter().cloned().map(Into::into).collect(),
             has_code_separator: self.has_code_separator,
+            policy: self.policy.as_deref().cloned(),
             prompt: self.prompt.clone().map(Into::into),
         };
         message.encode_to_vec()
@@ -145,6 +148,7 @@ impl PamAnswer {
             xpra: message.xpra,
             problems: message.problems.into_iter().map(Into::into).collect(),
             has_code_separator: message.has_code_separator,
+            policy: message.policy.map(Box::new),
             prompt: message.prompt.map(Into::into),
         })
     }
@@ -160,6 +164,7 @@ impl From<PamVerdict> for PamAnswer {
             refusal: PamRefusal::Unspecified,
             problems: Vec::new(),
             has_code_separator: false,
+            policy: None,
             prompt: None,
         }
     }

@@ -164,6 +164,12 @@ codes! {
     /// The agents of several hosts use the same name.
     DuplicateName = "duplicate-name", Error, stops_logins: false,
         Always("stop the agent of the copy, and let it join with a name of its own");
+    /// A broker lets users in without a second factor that another broker asks for.
+    FactorMissing = "factor-missing", Error, stops_logins: false,
+        Always("give both brokers the same auth lines, also in included PAM files such as common-auth");
+    /// The folder or file with the secrets of a second factor does not exist on a broker.
+    FactorSecretsMissing = "factor-secrets-missing", Error, stops_logins: false,
+        Always("mount, copy or restore it, see docs/second-factors.md");
     /// A server's sshd asks for more than the brokers do, and temporary keys get around that.
     FactorSkipped = "factor-skipped", Warning, stops_logins: false,
         Always("add the factor to /etc/pam.d/x2gobroker on the brokers, see docs/second-factors.md; or set keys-may-skip-factors = yes");
@@ -375,6 +381,9 @@ codes! {
     /// The settings of sshd exclude a user.
     SshdRefuses = "sshd-refuses", Warning, stops_logins: false,
         Always("change this in the settings of sshd, or let other users only see these profiles");
+    /// The brokers ask for a second factor, but an sshd that clients reach from outside accepts the password alone.
+    SshdTakesPassword = "sshd-takes-password", Warning, stops_logins: false,
+        Always("turn off sshd's passwords for outside addresses, see docs/outside.md");
     /// sshd does not print its settings.
     SshdUnknown = "sshd-unknown", Error, stops_logins: false,
         General("correct the settings of sshd; to test them, run: sshd -t");

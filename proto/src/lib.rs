@@ -39,8 +39,8 @@ mod xpra_start;
 
 pub use advert::{Advert, HostNames, MAX_ADVERT_BYTES};
 pub use authservice::{
-    AccountCheck, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion, PamRefusal,
-    PamVerdict,
+    AccountCheck, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamFactor, PamPolicy,
+    PamQuestion, PamRefusal, PamVerdict,
 };
 pub use code::{Code, Severity, UnknownCode};
 pub use codec::Stored;

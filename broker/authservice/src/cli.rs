@@ -65,8 +65,9 @@ pub struct Options {
 
     /// Character that users type between the password and the one-time code when PAM asks for both.
     /// The code is used for every prompt after the first. If PAM refuses a login at a page without
-    /// asking for a code, the entire text is tried as the password. Without this option, every hidden prompt
-    /// receives the entire password, except on the login pages, which show further prompts.
+    /// asking for a code, the entire text is tried as the password. Without a separator, every hidden prompt
+    /// receives the entire password, except on the login pages, which show further prompts [default: the
+    /// character in /etc/x2go/broker/code-separator, which is read at each login].
     #[arg(long, value_name = "CHARACTER")]
     code_separator: Option<char>,
 

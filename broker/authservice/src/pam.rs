@@ -13,9 +13,10 @@ use nonstick::{
     TransactionBuilder,
 };
 use proto::{
-    AccountCheck, BrokerUser, Dialogue, PamAnswer, PamQuestion, PamRefusal, PamVerdict, Prompt,
-    PromptKind,
+    AccountCheck, BrokerUser, Dialogue, PamAnswer, PamPolicy, PamQuestion, PamRefusal, PamVerdict,
+    Prompt, PromptKind,
 };
+use runtime::pam_stack::{CODE_SEPARATOR_FILE, SERVICES, factors};
 use tracing::{error, info, warn};
 use zeroize::Zeroizing;
 
@@ -29,6 +30,32 @@ pub struct PamOptions {
     pub service: String,
     /// Separates the password from a code for further prompts.
     pub code_separator: Option<char>,
+}
+
+impl PamOptions {
+    /// Returns the separator of the option, or else the one in its file.
+    pub(crate) fn separator(&self) -> anyhow::Result<Option<char>> {
+        if self.code_separator.is_some() {
+            return Ok(self.code_separator);
+        }
+        let text = runtime::files::read_optional(CODE_SEPARATOR_FILE.as_ref())?;
+        let mut characters = text.trim_matches(['\u{feff}', '\r', '\n']).chars();
+        let separator = characters.next();
+        anyhow::ensure!(
+            characters.all(char::is_whitespace),
+            "it has more than one character"
+        );
+        Ok(separator)
+    }
+
+    /// Returns what the next login will be asked for.
+    pub(crate) fn policy(&self) -> PamPolicy {
+        PamPolicy {
+            service: self.service.clone(),
+            factors: factors(&SERVICES.map(Into::into), &self.service),
+            code_separator: String::from_iter(self.separator().unwrap_or_default()),
+        }
+    }
 }
 
 /// Shows a prompt to the person who logs in, and returns the answer.
@@ -56,23 +83,50 @@ pub fn ask(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamA
             info!(%user, "the account has expired, or its password is locked; if that is only unused, run: usermod -p '*' USER");
             PamRefusal::AccountClosed.into()
         }
-        _ => {
-            let answers = Answers::new(question, options.code_separator);
-            let has_code = answers.has_unused_code();
-            let answer = attempt(options, question, &answers, tell, has_code);
-            let has_person = question.dialogue != Dialogue::Unspecified;
-            if has_person && answer == PamVerdict::Refused.into() && answers.has_unused_code() {
-                return attempt(
-                    options,
-                    question,
-                    &Answers::new(question, None),
-                    tell,
-                    has_code,
-                );
-            }
-            answer
-        }
+        AccountCheck::Broker | AccountCheck::Sshd => attempt(
+            options,
+            question,
+            &Answers::new(question, None),
+            tell,
+            false,
+        ),
+        AccountCheck::Unspecified => log_in(options, question, tell),
     }
+}
+
+/// PAM checks the password first, and may then wait for minutes. It would miss a lock or a reset during that time.
+fn log_in(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamAnswer {
+    let user = &question.user;
+    let at_start = shadow::Entry::read(user);
+    let is_unchanged = || shadow::Entry::read(user) == at_start;
+    let answer = check_password(options, question, &|prompt| {
+        tell(prompt).filter(|_| is_unchanged())
+    });
+    let was_right =
+        answer.verdict == PamVerdict::Granted || answer.refusal == PamRefusal::Unanswered;
+    if was_right && !is_unchanged() {
+        info!(%user, "the account was closed, or its password was replaced, during the login");
+        return PamRefusal::AccountClosed.into();
+    }
+    answer
+}
+
+fn check_password(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamAnswer {
+    // The answer to a test reports a separator that can't be used.
+    let answers = Answers::new(question, options.separator().unwrap_or_default());
+    let has_code = answers.has_unused_code();
+    let answer = attempt(options, question, &answers, tell, has_code);
+    let has_person = question.dialogue != Dialogue::Unspecified;
+    if has_person && answer == PamVerdict::Refused.into() && answers.has_unused_code() {
+        return attempt(
+            options,
+            question,
+            &Answers::new(question, None),
+            tell,
+            has_code,
+        );
+    }
+    answer
 }
 
 /// Two attempts take so long that the person would get their messages, so they can be `quiet`.

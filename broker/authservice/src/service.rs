@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use proto::v1::{self, ProofBasis, ProofRequest};
-use proto::{MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict};
+use proto::{Code, MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict, Problem};
+use runtime::pam_stack::CODE_SEPARATOR_FILE;
 use runtime::socket::{receive, send};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
@@ -337,17 +338,8 @@ impl Service {
         request: &ProofRequest,
         passed_socket: Option<OwnedFd>,
     ) -> PamAnswer {
-        // A test whether logins can be proven; it never grants anything.
         if request.basis() == ProofBasis::Unspecified {
-            let verdict = match self.proofs.get() {
-                Some(_) => PamVerdict::Refused,
-                None => PamVerdict::Unavailable,
-            };
-            return PamAnswer {
-                problems: self.refusals.problems().await,
-                has_code_separator: self.conversations.pam.code_separator.is_some(),
-                ..verdict.into()
-            };
+            return self.answer_test().await;
         }
         let proof = match (request.basis(), passed_socket) {
             (ProofBasis::Peer, Some(socket)) => {
@@ -373,6 +365,31 @@ impl Service {
         };
         PamAnswer {
             proof,
+            ..verdict.into()
+        }
+    }
+
+    /// Tells whether logins can be proven, and what they are asked for. It never grants anything.
+    async fn answer_test(&self) -> PamAnswer {
+        let verdict = match self.proofs.get() {
+            Some(_) => PamVerdict::Refused,
+            None => PamVerdict::Unavailable,
+        };
+        let mut problems = self.refusals.problems().await;
+        let pam = &self.conversations.pam;
+        problems.extend(pam.separator().err().map(|error| {
+            Problem::new(
+                Code::PamServiceIncomplete,
+                format!("the code separator is ignored: {error:#}"),
+            )
+            .in_file(CODE_SEPARATOR_FILE)
+            .with_remedy("write one character into this file, such as +")
+        }));
+        let policy = pam.policy();
+        PamAnswer {
+            problems,
+            has_code_separator: !policy.code_separator.is_empty(),
+            policy: Some(Box::new(policy)),
             ..verdict.into()
         }
     }

@@ -10,26 +10,45 @@ use zeroize::Zeroizing;
 pub(crate) fn is_closed(user: &str) -> bool {
     let account = User::from_name(user).ok().flatten();
     let name = account.as_ref().map_or(user, |account| &account.name);
-    let shadow = Zeroizing::new(std::fs::read("/etc/shadow").unwrap_or_default());
-    let today = Clock::system().since_epoch().as_secs() / DAY.as_secs();
-    is_closed_in(&shadow, name, today)
+    Entry::read(name).is_some_and(|entry| entry.is_closed())
 }
 
-/// `!` without a hash after it is an account that never had a password, and may log in with a key or a ticket.
-fn is_closed_in(shadow: &[u8], name: &str, today: u64) -> bool {
-    shadow.split(|byte| *byte == b'\n').any(|line| {
-        let mut fields = line.split(|byte| *byte == b':');
-        if fields.next() != Some(name.as_bytes()) {
-            return false;
-        }
-        let is_locked =
-            matches!(fields.next(), Some([b'!', hash @ ..]) if hash.len() >= SHORTEST_HASH);
-        let expiry = fields
-            .nth(5)
-            .and_then(|day| str::from_utf8(day).ok()?.parse().ok());
-        // Programs disagree about day 0, so PAM decides.
-        is_locked || expiry.is_some_and(|day| (1..=today).contains(&day))
-    })
+/// What the line of an account says about logins.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Entry {
+    password: Zeroizing<Vec<u8>>,
+    has_expired: bool,
+}
+
+impl Entry {
+    pub(crate) fn read(name: &str) -> Option<Self> {
+        let shadow = Zeroizing::new(std::fs::read("/etc/shadow").ok()?);
+        let today = Clock::system().since_epoch().as_secs() / DAY.as_secs();
+        Self::find(&shadow, name, today)
+    }
+
+    fn find(shadow: &[u8], name: &str, today: u64) -> Option<Self> {
+        shadow.split(|byte| *byte == b'\n').find_map(|line| {
+            let mut fields = line.split(|byte| *byte == b':');
+            fields.next().filter(|first| *first == name.as_bytes())?;
+            let password = Zeroizing::new(fields.next()?.to_vec());
+            let expiry = fields
+                .nth(5)
+                .and_then(|day| str::from_utf8(day).ok()?.parse().ok());
+            // Programs disagree about day 0, so PAM decides.
+            let has_expired = expiry.is_some_and(|day| (1..=today).contains(&day));
+            Some(Self {
+                password,
+                has_expired,
+            })
+        })
+    }
+
+    /// `!` without a hash after it is an account that never had a password, and may log in with a key or a ticket.
+    fn is_closed(&self) -> bool {
+        self.has_expired
+            || matches!(self.password.as_slice(), [b'!', hash @ ..] if hash.len() >= SHORTEST_HASH)
+    }
 }
 
 /// That of DES.
@@ -37,7 +56,7 @@ const SHORTEST_HASH: usize = 13;
 
 #[cfg(test)]
 mod tests {
-    use super::is_closed_in;
+    use super::Entry;
 
     #[test]
     fn only_a_mark_before_a_hash_or_a_past_date_closes_an_account() {
@@ -55,7 +74,9 @@ mod tests {
         ] {
             let shadow =
                 format!("anna:!$y$j9T$salt$hash:1::::::\nann:{password}:1:::::{expiry}:\n");
-            let found = is_closed_in(shadow.as_bytes(), "ann", 100);
+            let found = Entry::find(shadow.as_bytes(), "ann", 100)
+                .unwrap()
+                .is_closed();
             assert_eq!(found, is_closed, "{password} {expiry}");
         }
     }

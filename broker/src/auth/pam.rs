@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::{
-    AccountCheck, BrokerUser, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamQuestion,
-    PamVerdict, Problem, Prompt, Secret, v1,
+    AccountCheck, BrokerUser, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamPolicy,
+    PamQuestion, PamVerdict, Problem, Prompt, Secret, v1,
 };
 use runtime::frames::{frame, read_frame};
 use runtime::socket::{receive, send};
@@ -191,6 +191,11 @@ impl Pam {
     /// Returns whether users can type a code after their password.
     pub(crate) async fn has_code_separator(&self) -> Result<bool, PamError> {
         Ok(self.ask_for_nothing().await?.has_code_separator)
+    }
+
+    /// Returns what users are asked for; None if the authservice does not answer, or has version 0.3.0 or older.
+    pub async fn policy(&self) -> Option<PamPolicy> {
+        Some(*self.ask_for_nothing().await.ok()?.policy?)
     }
 
     async fn ask_for_nothing(&self) -> Result<PamAnswer, PamError> {

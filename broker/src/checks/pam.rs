@@ -2,9 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use proto::{Code, Problem};
+use proto::{Code, PamFactor, Problem};
 use runtime::distribution::Distribution;
-use runtime::pam_stack::{MAX_FILES, Need, SERVICES, find, lines, need, unreached_factor};
+use runtime::pam_stack::{
+    MAX_FILES, Need, SERVICES, admits_unenrolled, find, lacks_secrets, lines, need,
+    unreached_factor,
+};
 
 use crate::config::load;
 
@@ -82,6 +85,21 @@ impl PamDirectories {
     }
 }
 
+/// Returns a problem for the first factor whose secrets are not on this host.
+pub fn missing_secrets(factors: &[PamFactor]) -> Option<Problem> {
+    let factor = factors.iter().find(|factor| lacks_secrets(factor))?;
+    let effect = if admits_unenrolled(factor) {
+        "asks nobody for a code"
+    } else {
+        "refuses all codes"
+    };
+    let text = format!(
+        "the secrets of {} are missing, so it {effect}",
+        factor.module
+    );
+    Some(Problem::new(Code::FactorSecretsMissing, text).in_file(&factor.secrets))
+}
+
 fn missing(service: &Path, what: &str, name: &str) -> Problem {
     let text = format!("the PAM {what} {name} is missing, so PAM refuses the users who need it");
     Problem::new(Code::PamServiceIncomplete, text)
@@ -99,7 +117,7 @@ fn unknown_include(service: &Path) -> Problem {
 }
 
 /// The service that x2gobroker-authservice uses by default.
-pub(super) const SERVICE: &str = "x2gobroker";
+pub const SERVICE: &str = "x2gobroker";
 const LIBRARIES: [&str; 4] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"];
 
 #[cfg(test)]

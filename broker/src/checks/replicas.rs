@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use gossip::Member;
 use pki::{ConnectError, Identity, NodeName, Role};
-use proto::{Code, MAX_SKEW, NodeId, Problem};
+use proto::{Code, MAX_SKEW, NodeId, PamPolicy, Problem};
+use runtime::pam_stack::weaker_factors;
 use runtime::{Checks, Schedule, milliseconds};
 use tokio::runtime::Handle;
 use tonic::Status;
 
 use crate::config::load::Origin;
 use crate::operator_service::Overview;
-use crate::operator_service::health::{ProfileFiles, SharedSettings as _, differing};
+use crate::operator_service::health::{ProfileFiles, differing, pam_policy};
 use crate::operator_service::text::span;
 
 /// What the checks need to know.
@@ -28,7 +29,7 @@ impl Replicas {
         let runtime = Handle::current();
         let replicas = Arc::clone(self);
         checks.add("brokers", Schedule::NORMAL, move || {
-            runtime.block_on(replicas.unreachable())
+            runtime.block_on(replicas.faults())
         });
         let runtime = Handle::current();
         let replicas = Arc::clone(self);
@@ -39,8 +40,8 @@ impl Replicas {
         );
     }
 
-    /// Returns the replicas that are down or can't be reached, and those with another time.
-    async fn unreachable(&self) -> Vec<Problem> {
+    /// Returns the replicas that are down or can't be reached, and those with another time or fewer factors.
+    async fn faults(&self) -> Vec<Problem> {
         let farm = &self.farm;
         let members = farm.members();
         let identity = Arc::clone(&farm.clients.identity.borrow());
@@ -58,9 +59,13 @@ impl Replicas {
                     .on_host(node)
             })
             .collect();
+        let pam = pam_policy(self.settings.authservice_socket()).await;
         for (node, answer) in farm.ask_others().await {
             let found = match answer {
                 Ok(answer) => {
+                    if let Some((own, theirs)) = pam.as_ref().zip(answer.pam.as_ref()) {
+                        problems.extend(missing_factors((&node, theirs), (&farm.replica, own)));
+                    }
                     let now = milliseconds(farm.clock.since_epoch());
                     clock_problem(&farm.replica, &node, answer.time.abs_diff(now))
                 }
@@ -74,6 +79,7 @@ impl Replicas {
     /// Returns a warning for each replica with other session profiles, and for each with other settings.
     async fn differences(&self) -> Vec<Problem> {
         let (profiles, settings) = (self.profiles.digest(), self.settings.digests());
+        let pam = pam_policy(self.settings.authservice_socket()).await;
         let mut problems = Vec::new();
         for (node, answer) in self.farm.ask_others().await {
             let Ok(answer) = answer else { continue };
@@ -82,7 +88,12 @@ impl Replicas {
                 let text = format!("the session profiles of {first} and {second} differ");
                 problems.push(Problem::new(Code::ProfilesDiffer, text).on_host(node.as_str()));
             }
-            let names = differing(&settings, &answer.settings).join(", ");
+            let mut names = differing(&settings, &answer.settings);
+            let policies = pam.as_ref().zip(answer.pam.as_ref());
+            if policies.is_some_and(|(own, theirs)| own.code_separator != theirs.code_separator) {
+                names.push("the code separator");
+            }
+            let names = names.join(", ");
             if !names.is_empty() {
                 let text = format!("these settings of {first} and {second} differ: {names}");
                 problems.push(Problem::new(Code::SettingsDiffer, text).on_host(node.as_str()));
@@ -90,6 +101,17 @@ impl Replicas {
         }
         problems
     }
+}
+
+/// Returns a problem if the first broker asks for less than the second.
+fn missing_factors(
+    (node, policy): (&NodeId, &PamPolicy),
+    (other, stricter): (&NodeId, &PamPolicy),
+) -> Option<Problem> {
+    let modules = weaker_factors(&policy.factors, &stricter.factors).join(", ");
+    let text =
+        format!("{node} lets users in without a second factor that {other} asks for: {modules}");
+    (!modules.is_empty()).then(|| Problem::new(Code::FactorMissing, text).on_host(node.as_str()))
 }
 
 /// Returns whether the host of a member was revoked after the member had started. A generation is the time of a start.

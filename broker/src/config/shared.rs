@@ -1,24 +1,39 @@
 //! What all brokers of a farm should have in common: settings, and the files that these name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use runtime::distribution::Distribution;
 use runtime::sha256;
 
-use super::Config;
 use super::load::{Origin, read_if_exists};
 use super::raw::RawConfig;
+use super::{Config, Mechanism};
 use crate::config_keys::{ENV, MAY_DIFFER, OWN_KEYS, SECTIONS, SETTINGS, has_free_names};
 use crate::ini::{Ini, flag};
-use crate::operator_service::health::{SettingDigests, SharedSettings};
 
 /// The broker's PAM service.
 pub const PAM_FILE: &str = "/etc/pam.d/x2gobroker";
 
-impl SharedSettings for Origin {
-    fn digests(&self) -> SettingDigests {
+/// A digest of each setting that brokers should share, by its name.
+pub(crate) type SettingDigests = HashMap<String, Vec<u8>>;
+
+impl Config {
+    pub(crate) fn uses_pam(&self) -> bool {
+        let backends = [
+            (self.inifile.enabled, &self.auth.inifile),
+            (self.zeroconf.enabled, &self.auth.zeroconf),
+        ];
+        backends.iter().any(|(enabled, auth)| {
+            *enabled && auth.require_password && auth.mechanism == Mechanism::Pam
+        })
+    }
+}
+
+impl Origin {
+    /// Returns nothing if the files can't be used. Blocks.
+    pub(crate) fn digests(&self) -> SettingDigests {
         let mut values = BTreeMap::new();
         for (name, origin, config) in self.all_brokers() {
             let scripts = scripts(&config).map(|path| {
@@ -38,9 +53,13 @@ impl SharedSettings for Origin {
             |(name, value): (String, String)| (name, sha256::<8>(value.as_bytes()).to_vec());
         values.into_iter().map(digest).collect()
     }
-}
 
-impl Origin {
+    /// Returns the socket of the authservice, if a broker checks passwords with PAM. Blocks.
+    pub fn authservice_socket(&self) -> Option<PathBuf> {
+        let mut configs = self.all_brokers().into_iter().map(|(.., config)| config);
+        Some(configs.rfind(Config::uses_pam)?.authservice_socket)
+    }
+
     /// Returns the files that brokers read because their settings name them, without those of an xpra gateway.
     pub fn named_files(&self) -> Vec<PathBuf> {
         let mut files = Vec::new();

@@ -1,20 +1,20 @@
 //! What the replicas of the farm say about themselves when this one asks them.
 
-use std::collections::HashMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use pki::Role;
 use proto::operator::{HealthRequest, HealthResponse};
-use proto::{NodeId, Problem};
+use proto::{NodeId, PamPolicy, Problem};
 use runtime::sha256;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::events::ANSWER_LIMIT;
 use super::overview::Overview;
+use crate::auth::pam::Pam;
+use crate::config::SettingDigests;
 use crate::ini;
 
 impl Overview {
@@ -54,15 +54,14 @@ pub(crate) struct Health {
     /// A digest of its session profiles; empty if they can't be read.
     pub(crate) profiles: Vec<u8>,
     pub(crate) settings: SettingDigests,
+    pub(crate) pam: Option<PamPolicy>,
 }
 
-/// A digest of each setting that brokers should share, by its name.
-pub(crate) type SettingDigests = HashMap<String, Vec<u8>>;
-
-/// The source of this broker's settings.
-pub(crate) trait SharedSettings: fmt::Debug + Send + Sync {
-    /// Returns nothing if the files can't be used. Blocks.
-    fn digests(&self) -> SettingDigests;
+/// Returns what the authservice at this socket asks for. One that hangs must not make this broker seem down.
+pub(crate) async fn pam_policy(socket: Option<PathBuf>) -> Option<PamPolicy> {
+    timeout(ANSWER_LIMIT / 2, Pam::new(&socket?).policy())
+        .await
+        .ok()?
 }
 
 /// Returns the names of the settings that both brokers know, and that differ.
@@ -86,6 +85,7 @@ impl From<HealthResponse> for Health {
             time: wire.time,
             profiles: wire.profiles,
             settings: wire.settings,
+            pam: wire.pam,
         }
     }
 }

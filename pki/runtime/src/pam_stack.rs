@@ -3,25 +3,57 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use proto::PamFactor;
+
+use crate::digest::sha256;
 use crate::files;
 
 /// Returns the modules of a service that may ask for more than a password. Any unknown one counts.
 pub fn further_factors(service: &str) -> BTreeSet<String> {
-    Walk::of(&SERVICES.map(PathBuf::from), service).all
+    Walk::new(&SERVICES.map(PathBuf::from), service).all
 }
 
-/// Like [`further_factors`], without the modules before which a right password ends the stack.
+/// Like [`further_factors`], without the modules that a right password skips.
 pub fn reached_factors(service: &str) -> BTreeSet<String> {
-    Walk::of(&SERVICES.map(PathBuf::from), service).reached
+    Walk::new(&SERVICES.map(PathBuf::from), service).reached
 }
 
 /// Returns a well-known module for second factors that a right password never reaches.
 pub fn unreached_factor(directories: &[PathBuf], service: &str) -> Option<String> {
-    let Walk { all, reached, .. } = Walk::of(directories, service);
+    let Walk { all, reached, .. } = Walk::new(directories, service);
     let mut unreached = all.difference(&reached);
     unreached
         .find(|name| KNOWN_FACTORS.contains(&name.as_str()))
         .cloned()
+}
+
+/// Returns the second factors of a service, in a form that does not depend on the distribution or on included files.
+pub fn factors(directories: &[PathBuf], service: &str) -> Vec<PamFactor> {
+    let mut factors = Walk::new(directories, service).factors;
+    factors.truncate(MAX_FACTORS);
+    factors
+}
+
+/// Returns the modules in `other` that `own` lacks, or has with further exemptions.
+pub fn weaker_factors<'a>(own: &[PamFactor], other: &'a [PamFactor]) -> Vec<&'a str> {
+    let is_matched = |theirs: &PamFactor| {
+        own.iter().any(|ours| {
+            let mut exemptions = ours.exemptions.iter();
+            ours.module == theirs.module && exemptions.all(|rule| theirs.exemptions.contains(rule))
+        })
+    };
+    let weaker = other.iter().filter(|theirs| !is_matched(theirs));
+    weaker.map(|factor| factor.module.as_str()).collect()
+}
+
+/// Returns whether the secrets of a factor certainly do not exist on this host.
+pub fn lacks_secrets(factor: &PamFactor) -> bool {
+    !factor.secrets.is_empty() && matches!(Path::new(&factor.secrets).try_exists(), Ok(false))
+}
+
+/// Returns whether a factor lets users in who have no secret.
+pub fn admits_unenrolled(factor: &PamFactor) -> bool {
+    factor.exemptions.contains(&digest(NULLOK))
 }
 
 /// Returns whether a service creates a missing home directory when it opens a session.
@@ -43,17 +75,35 @@ pub fn creates_homes(directories: &[PathBuf], service: &str) -> bool {
     false
 }
 
+/// One pass over the `auth` rules of a service.
 #[derive(Default)]
 struct Walk {
     all: BTreeSet<String>,
     reached: BTreeSet<String>,
-    /// Whether a right password can have ended the stack by now.
-    may_have_ended: bool,
+    factors: Vec<PamFactor>,
+    /// The earlier rules that can skip the next one.
+    jumps: Vec<Jump>,
     n_files: usize,
 }
 
+/// A rule that can skip later ones.
+#[derive(Clone)]
+struct Jump {
+    /// [`PASSWORD`], or the rule without its numbers.
+    condition: String,
+    n_rules: usize,
+}
+
+/// A line `KIND CONTROL MODULE ARGUMENTS`, or `@include FILE`.
+struct Rule<'a> {
+    /// In lower case, and without brackets.
+    control: String,
+    target: &'a str,
+    arguments: Vec<&'a str>,
+}
+
 impl Walk {
-    fn of(directories: &[PathBuf], service: &str) -> Self {
+    fn new(directories: &[PathBuf], service: &str) -> Self {
         let mut walk = Self::default();
         walk.read(directories, service);
         walk
@@ -64,37 +114,163 @@ impl Walk {
         if self.n_files > MAX_FILES {
             return;
         }
-        for line in lines_of(directories, name) {
-            let has = |word| line.split([' ', '\t', '[', ']']).any(|it| it == word);
-            match need(&line, "auth") {
-                Some(Need::File(name)) => {
-                    let before = self.may_have_ended;
-                    self.read(directories, name);
-                    if has("substack") {
-                        self.may_have_ended = before;
+        let lines = lines_of(directories, name);
+        let rules = lines
+            .iter()
+            .filter_map(|line| Some((line, Rule::parse(line, "auth")?)));
+        let mut rules = rules.peekable();
+        while let Some((line, rule)) = rules.next() {
+            match rule.control.as_str() {
+                "include" => self.read(directories, rule.target),
+                // It counts as one rule, and no jump leaves it.
+                "substack" => {
+                    let outer = self.jumps.clone();
+                    for jump in &mut self.jumps {
+                        jump.n_rules = usize::MAX;
                     }
+                    self.read(directories, rule.target);
+                    self.jumps = outer;
+                    self.advance();
                 }
-                Some(Need::Module(path) | Need::Alternative(path)) => {
-                    let name = Path::new(path)
-                        .file_stem()
-                        .unwrap_or_default()
-                        .to_string_lossy();
-                    let is_in = |list: &str| {
-                        list.split(' ')
-                            .any(|it| it == name.trim_start_matches("pam_"))
-                    };
-                    if is_in(FOR_PASSWORDS) {
-                        self.may_have_ended |= has("sufficient") || has("success=done");
-                    } else if !is_in(WITHOUT_QUESTIONS) {
-                        self.reached
-                            .extend((!self.may_have_ended).then(|| name.to_string()));
-                        self.all.insert(name.into_owned());
+                _ => {
+                    let is_factor = !rule.is_in(FOR_PASSWORDS) && !rule.is_in(WITHOUT_QUESTIONS);
+                    if is_factor && need(line, "auth").is_some() {
+                        self.add_factor(&rule, rules.peek().map(|(_, next)| next));
                     }
+                    self.advance();
+                    self.jumps.extend(rule.jumps());
                 }
-                None => {}
             }
         }
     }
+
+    fn advance(&mut self) {
+        self.jumps.retain_mut(|jump| {
+            jump.n_rules -= 1;
+            jump.n_rules > 0
+        });
+    }
+
+    fn add_factor(&mut self, rule: &Rule<'_>, next: Option<&Rule<'_>>) {
+        let module = rule.module();
+        let mut exemptions =
+            BTreeSet::from_iter(self.jumps.iter().map(|jump| jump.condition.as_str()));
+        self.all.insert(module.to_owned());
+        if !exemptions.contains(PASSWORD) {
+            self.reached.insert(module.to_owned());
+        } else if !KNOWN_FACTORS.contains(&module) {
+            return;
+        }
+        if rule
+            .arguments
+            .iter()
+            .any(|argument| [NULLOK, "nouserok"].contains(argument))
+        {
+            exemptions.insert(NULLOK);
+        }
+        if !rule.is_mandatory() && !next.is_some_and(|next| next.is_in("deny")) {
+            exemptions.insert("a failure is ignored");
+        }
+        let mut exemptions = Vec::from_iter(exemptions);
+        let surplus = exemptions
+            .split_off(exemptions.len().min(MAX_EXEMPTIONS))
+            .concat();
+        exemptions.extend((!surplus.is_empty()).then_some(surplus.as_str()));
+        self.factors.push(PamFactor {
+            module: module.to_owned(),
+            exemptions: exemptions.into_iter().map(digest).collect(),
+            secrets: rule.secrets().unwrap_or_default().to_owned(),
+        });
+    }
+}
+
+impl<'a> Rule<'a> {
+    /// Returns None for a line of another kind.
+    fn parse(line: &'a str, kind: &str) -> Option<Self> {
+        let (first, rest) = line.split_once(char::is_whitespace)?;
+        let rest = rest.trim_start();
+        let (control, rest) = match rest.strip_prefix('[') {
+            _ if first == "@include" => ("include", rest),
+            _ if !first.trim_start_matches('-').eq_ignore_ascii_case(kind) => return None,
+            Some(rest) => rest.split_once(']')?,
+            None => rest.split_once(char::is_whitespace)?,
+        };
+        let mut words = rest.split_whitespace();
+        Some(Self {
+            control: control.to_ascii_lowercase(),
+            target: words.next()?,
+            arguments: words.collect(),
+        })
+    }
+
+    fn module(&self) -> &'a str {
+        let file = self.target.rsplit('/').next().unwrap_or_default();
+        file.trim_end_matches(".so")
+    }
+
+    fn is_in(&self, modules: &str) -> bool {
+        let name = self.module().trim_start_matches("pam_");
+        modules.split(' ').any(|listed| listed == name)
+    }
+
+    /// Returns what PAM does for each result of the module.
+    fn actions(&self) -> impl Iterator<Item = (&str, &str)> {
+        let control = match self.control.as_str() {
+            "sufficient" => "success=done default=ignore",
+            other => other,
+        };
+        control
+            .split_whitespace()
+            .filter_map(|pair| pair.split_once('='))
+    }
+
+    /// Returns whether a wrong answer fails the login.
+    fn is_mandatory(&self) -> bool {
+        let action_for = |wanted| self.actions().find(|(result, _)| *result == wanted);
+        let action = action_for("auth_err").or_else(|| action_for("default"));
+        action.is_none_or(|(_, action)| ["bad", "die", "ok", "done"].contains(&action))
+    }
+
+    fn jumps(&self) -> impl Iterator<Item = Jump> {
+        self.actions().filter_map(|(result, action)| {
+            let n_rules = match action {
+                "done" if result == "success" => usize::MAX,
+                number => number.parse().ok().filter(|number| *number > 0)?,
+            };
+            let condition = if self.is_in(FOR_PASSWORDS) {
+                (result == "success").then(|| PASSWORD.to_owned())?
+            } else if self.is_in(WITHOUT_QUESTIONS) {
+                let mut arguments = self.arguments.clone();
+                arguments.retain(|word| !word.starts_with("quiet") && *word != "debug");
+                format!("{result} {} {}", self.module(), arguments.join(" "))
+            } else {
+                // The arguments can contain keys.
+                format!("{result} {}", self.module())
+            };
+            Some(Jump { condition, n_rules })
+        })
+    }
+
+    /// Returns the part of the secrets' path that is the same for all users.
+    fn secrets(&self) -> Option<&'a str> {
+        let mut options = self
+            .arguments
+            .iter()
+            .filter_map(|word| word.split_once('='));
+        let (_, path) =
+            options.find(|(name, _)| ["secret", "usersfile", "authfile"].contains(name))?;
+        let path = match path.split_once(['$', '%']) {
+            Some((fixed, _)) => fixed.rsplit_once('/')?.0,
+            None => path,
+        };
+        // For another module, the value may be the secret itself.
+        let is_path = KNOWN_FACTORS.contains(&self.module()) && path.starts_with('/');
+        (is_path && path.len() <= MAX_PATH_BYTES).then_some(path)
+    }
+}
+
+fn digest(exemption: &str) -> u32 {
+    u32::from_be_bytes(sha256(exemption.as_bytes()))
 }
 
 /// Returns the [`lines`] of a service, or none if its file can't be read.
@@ -127,26 +303,14 @@ pub fn lines(text: &str) -> Vec<String> {
 
 /// Parses `KIND CONTROL MODULE …` or `@include FILE`. Returns nothing for another kind, or an optional module.
 pub fn need<'a>(line: &'a str, kind: &str) -> Option<Need<'a>> {
-    let (first, rest) = line.split_once(char::is_whitespace)?;
-    let rest = rest.trim_start();
-    if first == "@include" {
-        return rest.split_whitespace().next().map(Need::File);
-    }
-    if !first.trim_start_matches('-').eq_ignore_ascii_case(kind) {
-        return None;
-    }
-    let (control, rest) = if rest.starts_with('[') {
-        rest.split_once(']')?
-    } else {
-        rest.split_once(char::is_whitespace)?
-    };
-    let name = rest.split_whitespace().next()?;
-    match control.to_ascii_lowercase().as_str() {
+    let rule = Rule::parse(line, kind)?;
+    let name = rule.target;
+    match rule.control.as_str() {
         "include" | "substack" => Some(Need::File(name)),
         // These fail also with a leading "-", which only keeps PAM from logging the missing module.
         "required" | "requisite" => Some(Need::Module(name)),
         "optional" => None,
-        _ if first.starts_with('-') => None,
+        _ if line.starts_with('-') => None,
         _ => Some(Need::Alternative(name)),
     }
 }
@@ -157,9 +321,18 @@ pub fn find(directories: &[PathBuf], name: &str) -> Option<PathBuf> {
     paths.find(|path| path.try_exists().unwrap_or(true))
 }
 
+/// Holds the code separator of the authservice, unless an option names one.
+pub const CODE_SEPARATOR_FILE: &str = "/etc/x2go/broker/code-separator";
 pub const SERVICES: [&str; 2] = ["/etc/pam.d", "/usr/lib/pam.d"];
 /// Files can include each other. The service of the package needs eight reads.
 pub const MAX_FILES: usize = 64;
+/// With these three limits, the factors fit into an answer of the authservice.
+const MAX_FACTORS: usize = 8;
+const MAX_EXEMPTIONS: usize = 64;
+const MAX_PATH_BYTES: usize = 255;
+/// Brokers of different versions compare the digests of exemptions, so their texts must not change.
+const PASSWORD: &str = "a right password";
+const NULLOK: &str = "nullok";
 const FOR_PASSWORDS: &str =
     "unix unix2 sss winbind krb5 ldap systemd_home extrausers userdb ccreds";
 /// An unknown module may be another place for passwords.
@@ -180,7 +353,86 @@ const WITHOUT_QUESTIONS: &str = "access afs_session cap debug deny echo ecryptfs
 mod tests {
     use std::fs;
 
-    use super::Walk;
+    use proto::PamFactor;
+
+    use super::{Walk, weaker_factors};
+
+    /// Semicolons separate the `auth` rules.
+    fn factors(rules: &str) -> Vec<PamFactor> {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, rules) in [
+            (
+                "debian",
+                "[success=1 default=ignore] pam_unix.so nullok; requisite pam_deny.so; required pam_permit.so",
+            ),
+            (
+                "redhat",
+                "required pam_env.so; sufficient pam_unix.so; sufficient pam_sss.so; required pam_deny.so",
+            ),
+            ("with-code", "include debian; required pam_oath.so"),
+            ("own", rules),
+        ] {
+            let rules = rules.replace("CODE", "required pam_oath.so").replace(
+                "INSIDE",
+                "[success=1 default=ignore] pam_succeed_if.so rhost =~ 10.",
+            );
+            let lines = rules.split(';').map(|rule| format!("auth {rule}\n"));
+            fs::write(folder.path().join(name), String::from_iter(lines)).unwrap();
+        }
+        super::factors(&[folder.path().to_owned()], "own")
+    }
+
+    #[test]
+    fn service_is_weaker_if_it_lacks_a_factor_or_exempts_more_users() {
+        for (own, other, is_weaker) in [
+            ("include debian", "include with-code", true),
+            ("include with-code", "include debian", false),
+            ("include debian; CODE", "include with-code", false),
+            ("substack redhat; CODE", "include with-code", false),
+            ("include redhat; CODE", "include with-code", true),
+            ("[success=1 default=bad] pam_unix.so; CODE", "CODE", true),
+            ("required pam_duo.so", "CODE", true),
+            ("optional pam_oath.so", "CODE", true),
+            ("sufficient pam_oath.so; include debian", "CODE", true),
+            (
+                "sufficient pam_oath.so; required pam_deny.so",
+                "CODE",
+                false,
+            ),
+            ("[success=ok default=die] /lib/pam_oath.so", "CODE", false),
+            ("CODE nullok", "CODE", true),
+            ("CODE", "CODE nullok", false),
+            ("INSIDE*; CODE", "CODE", true),
+            ("INSIDE*; CODE", "INSIDE20.*; CODE", true),
+            ("INSIDE* quiet; CODE", "INSIDE*; CODE", false),
+            ("INSIDE*; optional pam_cap.so; CODE", "CODE", false),
+            ("INSIDE*; substack with-code", "CODE", true),
+            ("INSIDE*; substack debian; CODE", "CODE", false),
+            // Another place for passwords.
+            (
+                "include debian",
+                "sufficient pam_unix.so; required pam_mysql.so",
+                false,
+            ),
+        ] {
+            let found = !weaker_factors(&factors(own), &factors(other)).is_empty();
+            assert_eq!(found, is_weaker, "{own} | {other}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_the_part_of_a_path_that_all_users_share() {
+        for (rule, expected) in [
+            ("CODE usersfile=/etc/users.oath", "/etc/users.oath"),
+            ("CODE secret=/srv/codes/${USER} user=root", "/srv/codes"),
+            ("CODE authfile=/srv/keys/of-%u/list", "/srv/keys"),
+            ("CODE secret=${HOME}/.codes", ""),
+            ("CODE secret=~/.codes", ""),
+            ("required pam_tacplus.so secret=/s3cret", ""),
+        ] {
+            assert_eq!(factors(rule)[0].secrets, expected, "{rule}");
+        }
+    }
 
     #[test]
     fn only_modules_that_may_ask_for_more_are_factors() {
@@ -190,7 +442,7 @@ mod tests {
         let service = "@include common\nauth required pam_oath.so # why\nauth optional pam_a.so\naccount required pam_b.so";
         fs::write(folder.path().join("common"), common).unwrap();
         fs::write(folder.path().join("sshd"), service).unwrap();
-        let factors = Walk::of(&[folder.path().to_owned()], "sshd").all;
+        let factors = Walk::new(&[folder.path().to_owned()], "sshd").all;
         assert_eq!(Vec::from_iter(factors), ["pam_duo", "pam_oath"]);
     }
 
@@ -218,7 +470,7 @@ mod tests {
         for (first, expected) in [("@include", 0), ("auth include", 0), ("auth substack", 1)] {
             let service = format!("{first} common\nauth required pam_oath.so");
             fs::write(folder.path().join("own"), service).unwrap();
-            let walk = Walk::of(&[folder.path().to_owned()], "own");
+            let walk = Walk::new(&[folder.path().to_owned()], "own");
             assert_eq!(
                 (walk.all.len(), walk.reached.len()),
                 (1, expected),

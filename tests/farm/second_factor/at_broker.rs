@@ -141,6 +141,20 @@ fn with_code(site: &LabSite, user: &User<'_>, phone: &Phone) {
     }
     user.pictures("wrong-code");
 
+    user.does(&begin);
+    let on_brokers = |script| {
+        for broker in site.lab.brokers() {
+            site.script(broker, script);
+        }
+    };
+    on_brokers("passwd --lock alice");
+    user.does(&format!(
+        "reply('Verification code', '{}'), see('is wrong')",
+        phone.code(site)
+    ));
+    assert_eq!(user.does(IS_LOGGED_IN), "False");
+    on_brokers("passwd --unlock alice");
+
     let n_checks = |broker| site.logged(broker, &["PAM request finished"]).len();
     let before = n_checks(BROKER);
     user.does(&format!(

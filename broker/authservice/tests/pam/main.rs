@@ -326,6 +326,56 @@ fn code_after_the_separator_answers_the_second_prompt() {
 
 #[test]
 #[ignore = "needs root"]
+fn lock_or_reset_after_the_password_refuses_the_login() {
+    let site = PamSite::start(&[]);
+    let shadow = std::fs::read(site.etc("shadow")).unwrap();
+    for (edit, expected) in [
+        ("s/^alice:/&!/", PamVerdict::Refused),
+        ("s/^alice:/&other/", PamVerdict::Refused),
+        ("s/^sleepy:/&!/", PamVerdict::Granted),
+    ] {
+        // The edit takes the place of a module that waits for a push.
+        let service = format!(
+            "@include common-auth\nauth required pam_exec.so /bin/sed -i {edit} /etc/shadow\n@include common-account\n"
+        );
+        std::fs::write(site.etc("pam.d/x2gobroker"), service).unwrap();
+        std::fs::write(site.etc("shadow"), &shadow).unwrap();
+        assert_eq!(
+            raw(&site.socket(), "alice", b"pw-alice"),
+            Some(expected),
+            "{edit}"
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn separator_in_its_file_needs_no_restart() {
+    let site = PamSite::start(&["--pam-service", "twice"]);
+    std::fs::create_dir_all(site.etc("x2go/broker")).unwrap();
+    for (text, expected) in [
+        ("", ""),
+        ("\n", ""),
+        ("plus\n", ""),
+        (" \n", " "),
+        ("§", "§"),
+        ("\u{feff}+ \r\n", "+"),
+    ] {
+        std::fs::write(site.etc("x2go/broker/code-separator"), text).unwrap();
+        assert_eq!(
+            site.pam().policy().await.unwrap().code_separator,
+            expected,
+            "{text:?}"
+        );
+    }
+    assert_eq!(
+        ask(&site.pam(), "alice", "pw-alice+123456").await,
+        PamVerdict::Granted
+    );
+}
+
+#[test]
+#[ignore = "needs root"]
 fn sigterm_waits_for_running_requests() {
     let options = ["--pam-service", "slow", "--conversations", "1"];
     let mut site = PamSite::start(&options);

@@ -80,6 +80,11 @@ impl PamSite {
         fs::metadata(self.dir.path().join(user)).unwrap().len() > 0
     }
 
+    /// Returns the path of a file that the service sees below `/etc`.
+    pub(crate) fn etc(&self, name: &str) -> PathBuf {
+        self.dir.path().join("etc").join(name)
+    }
+
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap()
     }
