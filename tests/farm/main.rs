@@ -73,6 +73,7 @@ mod renamed_server;
 mod replicas_restarted;
 mod repository;
 mod requests;
+mod second_broker;
 mod second_factor;
 mod server_lost;
 mod shadow;

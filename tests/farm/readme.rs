@@ -3,15 +3,15 @@
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
-use crate::keys_and_tokens;
 use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
+use crate::{keys_and_tokens, second_broker};
 
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
 fn commands_of_the_readme_give_a_user_a_desktop() {
-    follow_the_readme(&up(1, 1), Mate::Small);
+    follow_the_readme(&up(2, 1), Mate::Small);
 }
 
 /// How much of the desktop the first host gets.
@@ -23,7 +23,8 @@ pub(crate) enum Mate {
     Small,
 }
 
-/// Sets up the first host, logs a user in, and adds a server. Then follows the keys of both up to a purge.
+/// Sets up the first host, logs a user in, and adds a server, and a broker if the lab has another. Then follows the keys
+/// up to a purge.
 pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
     let _web_server = repository::serve(lab);
     let (name, desktop) = match mate {
@@ -78,6 +79,12 @@ pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
         shell(host, &from_the_lab(&add_repository));
     }
     check_package_scripts(&first, &server);
+    if let Some(name) = lab.brokers().get(1) {
+        let second = boot(lab, *name, &system);
+        let install = "apt-get install ./x2gobroker-{ca,common,daemon}_*.deb";
+        run_beside_packages(&second, ".", install);
+        second_broker::check_copy(&first, &second);
+    }
     keys_and_tokens::check_life_cycle(&first, &server);
 }
 
@@ -186,7 +193,7 @@ const MAKE_KEY: &str = r"
 
 /// Hosts of a lab can't reach Debian's mirrors. Without manuals and translations, the desktop is installed faster.
 const NEW_SYSTEM: &str = r#"
-    mmdebstrap --quiet --variant=important --include=openssh-server,wget --dpkgopt=force-unsafe-io \
+    mmdebstrap --quiet --variant=important --include=libpam-google-authenticator,openssh-server,wget --dpkgopt=force-unsafe-io \
         --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/help/*' \
         --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' "$1" "$2"
     cp /etc/resolv.conf "$2/etc"

@@ -5,8 +5,11 @@
 mod bundle;
 mod copy;
 mod edit;
+mod factors;
 mod https;
 mod memory;
+mod mode;
+mod permissions;
 mod services;
 mod source;
 
@@ -15,7 +18,9 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
+use broker::auth::pam::Pam;
+use broker::checks::missing_secrets;
 use broker::cli::options::SourceOptions;
 use broker::cli::program::end_tool;
 use broker::cli::sources::{configuration, host_name, origin};
@@ -31,6 +36,7 @@ use tempfile::NamedTempFile;
 use bundle::Bundle;
 use https::{BROKER_FOLDER, Folder, Wanted};
 use memory::Memory;
+use mode::{Mode, Progress, Request};
 use services::{CA, JOIN, RESTART, ROLES, create_token, require, run, token_arguments};
 
 /// Set up a broker of an X2Go farm.
@@ -61,14 +67,18 @@ pub(crate) struct Setup {
     name: Vec<NodeName>,
 
     /// HTTPS certificate and its chain, in PEM format; - for standard input. The certificates in the
-    /// file, and nothing else, are copied to /etc/x2go/broker/ssl. On any broker that is already set
-    /// up, only the certificate and its key are replaced, without a restart, and no token is printed.
+    /// file, and nothing else, are copied to /etc/x2go/broker/ssl. On a broker that is in a farm, or
+    /// already serves HTTPS, only the certificate and its key are replaced, without a restart, and no token is printed.
     #[arg(long, value_name = "FILE", requires = "key")]
     certificate: Option<PathBuf>,
 
     /// Private key for the HTTPS certificate. This can be the same file.
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
+
+    /// With --certificate, never create or join a farm, whatever the state of this host. For renewal hooks.
+    #[arg(long, requires = "certificate", conflicts_with_all = ["farm", "address", "browser_desktops"])]
+    certificate_only: bool,
 
     /// Let users open their desktops in a browser. X2Go servers need the x2gobroker-browser package.
     #[arg(long)]
@@ -89,6 +99,11 @@ pub(crate) struct Setup {
     /// With --from, the destination for ssh of the CA host, if that is not the other broker.
     #[arg(long, value_name = "HOST", requires = "from")]
     ca: Option<String>,
+
+    /// With --from, continue even if this broker would let users in without a second factor that the
+    /// other broker asks for.
+    #[arg(long, requires = "from")]
+    allow_fewer_factors: bool,
 
     /// With --from, only show what would change.
     #[arg(long, requires = "from")]
@@ -144,50 +159,34 @@ impl Setup {
     async fn set_up(&self, host: &Host) -> Result<()> {
         // First all that can refuse, so that such a host stays as it is.
         let ca = CaLocation::of_this_host()?;
-        let is_broker = !host.missing_roles.contains(&Role::Broker);
-        let only_changes = if self.certificate.is_some() {
-            // A broker outside of any farm has a certificate to renew, too.
-            is_broker || !Path::new(CA).exists()
-        } else {
-            let is_complete = host.missing_roles.is_empty() || ca != CaLocation::Here;
-            is_broker && self.browser_desktops && is_complete
-        };
-        match &ca {
-            _ if only_changes => {}
-            CaLocation::Elsewhere(member) => bail!(
-                "this host is a member of a farm whose CA is elsewhere; to copy another broker, add --from BROKER; \
-                 to leave that farm, remove {}",
-                member.display()
-            ),
-            CaLocation::Nowhere | CaLocation::Here => require(CA, "x2gobroker-ca")?,
-        }
+        let mode = mode::decide(self.request(), host.progress(), &ca, Path::new(CA).exists())?;
         ensure!(
             self.address.is_none() || !matches!(ca, CaLocation::Elsewhere(_)),
             "--address is for the host of the CA"
         );
         let folder = Folder::of_this_host()?;
-        // A proxy may provide HTTPS.
-        let stays_plain =
-            only_changes && self.certificate.is_none() && host.config.http.https.is_none();
+        let plan = match (mode, &self.certificate, &host.config.http.https) {
+            // A proxy may provide HTTPS.
+            (Mode::Change, None, None) => None,
+            _ => Some(self.plan_https(&folder, &host.config, &host.node).await?),
+        };
         ensure!(
-            !stays_plain || self.name.is_empty(),
+            plan.is_some() || self.name.is_empty(),
             "--name is for a certificate, and this broker serves no HTTPS"
         );
-        let plan = if stays_plain {
-            https::Plan::default()
-        } else {
-            self.plan_https(&folder, &host.config, &host.node).await?
-        };
 
-        if ca == CaLocation::Nowhere {
+        if mode == Mode::CreateFarm {
             let farm = self.farm.as_ref().map_or("x2go", FarmName::as_str);
             run(CA, &["init", "--farm", farm]).await?;
             print(&format!("Created the CA of the farm {farm}\n"))?;
         }
-        if (is_broker || only_changes) && plan.enables_https() {
-            host.memory.begin(RESTART)?;
+        if let Some(plan) = &plan {
+            // Otherwise, joining restarts the broker.
+            if plan.enables_https() && (host.is_in_farm() || mode == Mode::Change) {
+                host.memory.begin(RESTART)?;
+            }
+            print(&plan.apply(&folder)?)?;
         }
-        print(&plan.apply(&folder)?)?;
         if self.browser_desktops && host.config.frontends.novnc.is_none() {
             let file = origin(&SourceOptions::default(), None, false)?.config_file;
             edit::set_in_file(&file, ("http", "browser-desktops"), "yes")?;
@@ -197,39 +196,41 @@ impl Setup {
             host.memory.set_address(address)?;
         }
         let address = host.memory.address()?;
-        if !only_changes {
+        if mode != Mode::Change {
             join_own_ca(host, address.as_deref()).await?;
         }
         self.warn_of_other_farm();
         let config = configuration(&SourceOptions::default())?;
         services::restart_if_needed(config.http.https.as_ref(), &host.memory).await?;
-        if !stays_plain {
-            tell_clients(&folder, &plan, &config)?;
+        if let Some(plan) = &plan {
+            tell_clients(&folder, plan, &config)?;
         }
-        if only_changes && !is_broker {
-            return print(
-                "This broker is in no farm. To create one, install x2gobroker-ca, and run this program again\n",
-            );
-        } else if only_changes {
-            return Ok(());
+        match mode {
+            Mode::CreateFarm | Mode::JoinOwnCa => invite_server(host, address.as_deref()).await,
+            Mode::Change if host.is_in_farm() => Ok(()),
+            Mode::Change => print(
+                "This broker is in no farm. To create one, install x2gobroker-ca, and run this program without \
+                 --certificate\n",
+            ),
         }
-        print(&services::idle_roles(&host.node).await)?;
-        if !services::is_active("x2gobroker-ca").await {
-            return print("No host can join, because x2gobroker-ca is off on this host\n");
+    }
+
+    fn request(&self) -> Request {
+        let needs_farm = self.farm.is_some() || self.address.is_some() || self.browser_desktops;
+        match self.certificate {
+            Some(_) if self.certificate_only => Request::CertificateOnly,
+            Some(_) if needs_farm => Request::CertificateAndFarm,
+            Some(_) => Request::Certificate,
+            None if self.browser_desktops => Request::BrowserDesktops,
+            None => Request::Farm,
         }
-        let token = create_token(
-            &["token", "--role", "agent", "--any-node"],
-            address.as_deref(),
-        )
-        .await?;
-        print(&format!("To add an X2Go server within an hour:\n{token}"))
     }
 
     /// Makes this host a copy of another broker.
     async fn copy(&self, source: &str, host: &Host) -> Result<()> {
         let roles = host.roles_to_join()?;
         let asks_for_tokens = !roles.is_empty() && !self.dry_run && self.ca.is_none();
-        let bundle = source::fetch(source, asks_for_tokens)?;
+        let mut bundle = source::fetch(source, asks_for_tokens)?;
         let own_roots = member_directory(Role::Broker).join(ROOTS);
         ensure!(
             bundle.fits_roots(&read_optional(&own_roots)?),
@@ -237,7 +238,9 @@ impl Setup {
              /etc/x2go/pki"
         );
         let defaults_file = origin(&SourceOptions::default(), None, false)?.defaults_file;
+        factors::add_separator(&mut bundle);
         let plan = copy::Plan::new(&bundle, &defaults_file, Path::new("/"))?;
+        self.check_factors(&bundle, &plan, host).await?;
         if self.dry_run {
             let joins = roles
                 .iter()
@@ -254,20 +257,62 @@ impl Setup {
         for (role, token) in tokens {
             services::join(role, &token, &host.memory).await?;
         }
-        if host.missing_roles.contains(&Role::Broker) {
+        if !host.is_in_farm() {
             // Joining has restarted it.
             host.memory.finish(RESTART)?;
         }
         let folder = Folder::of_this_host()?;
         let config = configuration(&SourceOptions::default())?;
         services::restart_if_needed(config.http.https.as_ref(), &host.memory).await?;
+        if let Some(text) = factors::other_separator(&bundle, &config.authservice_socket).await {
+            warn(text);
+        }
         if config.http.https.is_some() {
             let https = self.plan_https(&folder, &config, &host.node).await?;
             tell_clients(&folder, &https, &config)?;
         }
-        if host.missing_roles.contains(&Role::Broker) {
+        if !host.is_in_farm() {
             print("Add the address of this host to the name that clients use\n")?;
         }
+        Ok(())
+    }
+
+    /// Fails if the copy would open a way into the farm that needs fewer factors.
+    async fn check_factors(&self, bundle: &Bundle, plan: &copy::Plan, host: &Host) -> Result<()> {
+        let Some(theirs) = &bundle.pam else {
+            warn(
+                "the other broker does not tell which second factors it asks for; compare the auth lines in \
+                 /etc/pam.d yourself, or update that broker and run this command again",
+            );
+            return Ok(());
+        };
+        let own = Pam::new(&host.config.authservice_socket).policy().await;
+        let own = own.unwrap_or_else(factors::default_policy);
+        let after_copy = factors::after_copy(&own.service, plan)?;
+        if let Some(problem) = missing_secrets(&after_copy) {
+            warn(problem);
+        }
+        let missing = factors::missing(after_copy, theirs);
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let text = format!(
+            "with its PAM service, this broker lets users in without a second factor that the other one asks for: \
+             {}. Compare the auth lines of /etc/pam.d/{} there and /etc/pam.d/{} here, and of included files such \
+             as common-auth, which are not copied",
+            missing.join(", "),
+            theirs.service,
+            own.service
+        );
+        // A refusal would only keep such a broker from getting new ACLs.
+        let was_missing = factors::missing(own.factors, theirs);
+        let is_no_worse =
+            host.is_in_farm() && missing.iter().all(|module| was_missing.contains(module));
+        ensure!(
+            self.allow_fewer_factors || is_no_worse,
+            "nothing was changed: {text}. To accept the difference, add --allow-fewer-factors"
+        );
+        warn(text);
         Ok(())
     }
 
@@ -351,12 +396,24 @@ impl Host {
         })
     }
 
+    fn is_in_farm(&self) -> bool {
+        !self.missing_roles.contains(&Role::Broker)
+    }
+
+    fn progress(&self) -> Progress {
+        match self.config.http.https {
+            _ if self.missing_roles.is_empty() => Progress::Complete,
+            _ if self.is_in_farm() => Progress::Joined,
+            Some(_) => Progress::Standalone,
+            None => Progress::New,
+        }
+    }
+
     /// Returns the roles that `--from` adds. A broker that only gets up to date gets no further one.
     fn roles_to_join(&self) -> Result<Vec<Role>> {
-        let is_new = self.missing_roles.contains(&Role::Broker);
         let mut roles = Vec::new();
         for &role in &self.missing_roles {
-            if is_new || self.memory.is_unfinished(role.as_str())? {
+            if !self.is_in_farm() || self.memory.is_unfinished(role.as_str())? {
                 roles.push(role);
             }
         }
@@ -366,7 +423,7 @@ impl Host {
 
 async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
     // Later, the operator may have moved the CA.
-    if host.missing_roles.contains(&Role::Broker) {
+    if !host.is_in_farm() {
         run(
             "systemctl",
             &["enable", "--quiet", "--now", "x2gobroker-ca"],
@@ -378,6 +435,16 @@ async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
         services::join(role, &token, &host.memory).await?;
     }
     Ok(())
+}
+
+/// Prints the command with which the next X2Go server joins.
+async fn invite_server(host: &Host, address: Option<&str>) -> Result<()> {
+    print(&services::idle_roles(&host.node).await)?;
+    if !services::is_active("x2gobroker-ca").await {
+        return print("No host can join, because x2gobroker-ca is off on this host\n");
+    }
+    let token = create_token(&["token", "--role", "agent", "--any-node"], address).await?;
+    print(&format!("To add an X2Go server within an hour:\n{token}"))
 }
 
 /// Prints the files of this broker, and on request tokens if the CA is here.
@@ -398,6 +465,13 @@ async fn export(with_tokens: bool) -> Result<()> {
     let others = [origin.named_files(), vec![PAM_FILE.into()]].concat();
     let mut bundle = Bundle::collect(&origin.config_file, Path::new(BROKER_FOLDER), others)?;
     bundle.roots = read_optional(&member_directory(Role::Broker).join(ROOTS))?;
+    bundle.pam = Some(match origin.authservice_socket() {
+        Some(socket) => Pam::new(&socket).policy().await.unwrap_or_else(|| {
+            warn("x2gobroker-authservice does not answer on the exporting broker, so its options are not compared");
+            factors::default_policy()
+        }),
+        None => proto::PamPolicy::default(),
+    });
     if with_tokens
         && CaLocation::of_this_host()? == CaLocation::Here
         && services::is_active("x2gobroker-ca").await
@@ -467,8 +541,12 @@ fn tell_clients(folder: &Folder, plan: &https::Plan, config: &Config) -> Result<
 
 fn warn_of_exposure(folder: &Folder, certificate: &Path) {
     if let Some(problem) = folder.exposure(certificate) {
-        note(PROGRAM, &format!("warning: {problem}"));
+        warn(problem);
     }
+}
+
+fn warn(text: impl std::fmt::Display) {
+    note(PROGRAM, &format!("warning: {text}"));
 }
 
 /// Returns a file in memory that only root can read.

@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use nix::unistd::{Gid, Group, geteuid};
+use proto::PamPolicy;
 use runtime::distribution::Distribution;
 use runtime::files::{self, cannot};
 use runtime::untrusted_part;
 use serde::{Deserialize, Serialize};
+
+use super::permissions::Permissions;
 
 /// One line of JSON. It contains private keys and tokens.
 #[derive(Default, Serialize, Deserialize)]
@@ -29,6 +31,8 @@ pub(super) struct Bundle {
     pub(super) roots: String,
     /// The output of `x2gobroker-ca token`, by role.
     pub(super) tokens: BTreeMap<String, String>,
+    /// What the broker asks of users. None up to version 0.3.0.
+    pub(super) pam: Option<PamPolicy>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -101,22 +105,18 @@ impl Bundle {
 }
 
 impl File {
+    pub(super) fn public(path: &Path, content: &str) -> Self {
+        Self {
+            path: path.to_owned(),
+            mode: 0o644,
+            group: "root".to_owned(),
+            content: STANDARD.encode(content),
+        }
+    }
+
     fn read(path: PathBuf) -> Result<Self> {
         ensure_only_root_writes(&path)?;
-        let metadata = fs::metadata(&path).map_err(cannot("read", &path))?;
-        let (mut mode, mut gid) = (metadata.mode() & 0o777, metadata.gid());
-        // Folders do not travel, so the file itself gets their protection.
-        let real = fs::canonicalize(&path).map_err(cannot("read", &path))?;
-        for folder in real.ancestors().skip(1) {
-            let folder = fs::metadata(folder).map_err(cannot("read", folder))?;
-            match (folder.mode() & 0o011, mode & 0o007) {
-                (0, _) => mode &= 0o700,
-                (0o010, of_others @ 1..) => {
-                    (mode, gid) = (mode & 0o700 | of_others << 3, folder.gid());
-                }
-                _ => {}
-            }
-        }
+        let Permissions { mode, gid } = Permissions::for_copy(&path)?;
         let group = Group::from_gid(Gid::from_raw(gid)).ok().flatten();
         let group =
             group.with_context(|| format!("the group of {} has no name", path.display()))?;

@@ -131,6 +131,12 @@ impl Plan {
         self.changes.is_empty()
     }
 
+    /// Returns None for a file that stays as it is.
+    pub(super) fn new_content(&self, path: &Path) -> Option<&[u8]> {
+        let change = self.changes.iter().find(|change| change.path == path)?;
+        Some(&change.new.content)
+    }
+
     pub(super) fn replaces_files(&self) -> bool {
         self.changes.iter().any(|change| change.old.is_some())
     }
