@@ -129,7 +129,9 @@ impl Farm {
     ) -> Node {
         self.last_port += 1;
         let address = if self.is_over_tls {
-            ([127, 0, 0, 1], 0).into()
+            // An address of this process alone, so that no other test takes the port of a stopped member.
+            let [_, high, middle, low] = std::process::id().to_be_bytes();
+            ([127, 128 | high, middle, low], 0).into()
         } else {
             ([10, 0, 0, 1], self.last_port).into()
         };

@@ -135,7 +135,12 @@ async fn lower_generation_is_ignored(mut farm: Farm) {
 }
 
 async fn seeds_can_be_names(mut farm: Farm) {
-    let first = farm.start(Broker, "b1", &[]).await;
+    let first = if farm.is_over_tls {
+        let localhost = ([127, 0, 0, 1], 0).into();
+        farm.start_at(localhost, Broker, "b1", &[], 1).await
+    } else {
+        farm.start(Broker, "b1", &[]).await
+    };
     let mut seeds = vec!["no-such-host.invalid:7403".to_owned()];
     // There is no name service in memory, so the valid seed is an address there.
     seeds.push(if farm.is_over_tls {
