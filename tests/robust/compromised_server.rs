@@ -42,8 +42,10 @@ const PLAN: Plan = Plan {
 const N_LOGINS: usize = 30;
 /// The duration of the hostile gossip.
 const DURATION: Duration = Duration::from_secs(20);
-/// The limit of the agent's memory.
+/// The limit of an optimised agent's memory. In a debug build, its code alone takes most of that.
 const MAX_AGENT_KB: u64 = 40 * 1024;
+/// How much an agent may grow.
+const MAX_AGENT_GROWTH_KB: u64 = 12 * 1024;
 /// How much the replica may grow.
 const MAX_GROWTH_KB: u64 = 24 * 1024;
 /// The limit for a login during the attack. On a busy machine, agents may miss their deadline.
@@ -68,6 +70,11 @@ fn root_on_one_server_gains_little_on_others() {
         ("agent/s31", generation, agent),
     ));
 
+    let agents_kb = || {
+        let used = farm.agents.iter().map(|agent| agent.rss_kb().unwrap());
+        used.max().unwrap()
+    };
+    let agents_before = agents_kb();
     let (daemon_before, begun) = (farm.daemon.rss_kb().unwrap(), now());
     for _ in 0..N_STREAMS {
         for victim in [agent, replica] {
@@ -78,17 +85,17 @@ fn root_on_one_server_gains_little_on_others() {
     while begun.elapsed() < DURATION {
         slowest = slowest.max(log_in(&farm, &format!("user{n_logins}")));
         n_logins += 1;
-        let used = farm.agents.iter().map(|agent| agent.rss_kb().unwrap());
-        highest = highest.max(used.max().unwrap());
+        highest = highest.max(agents_kb());
     }
     runtime.shutdown_background();
 
     let growth = farm.daemon.rss_kb().unwrap().saturating_sub(daemon_before);
     println!(
-        "{n_logins} logins, the slowest took {slowest:.1?}; the agents used up to {highest} KB, \
+        "{n_logins} logins, the slowest took {slowest:.1?}; the agents grew from {agents_before} to {highest} KB, \
          the broker {growth} KB more than before"
     );
-    assert!(highest < MAX_AGENT_KB);
+    assert!(highest < agents_before + MAX_AGENT_GROWTH_KB);
+    assert!(cfg!(debug_assertions) || highest < MAX_AGENT_KB);
     assert!(growth < MAX_GROWTH_KB);
     let refused = ["dropped invalid gossip messages", "/agent/s2"];
     let restarted = ["the gossip has failed"];
