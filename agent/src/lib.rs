@@ -32,7 +32,7 @@ pub mod keys;
 mod leave;
 pub mod notices;
 pub mod operations;
-mod queue;
+pub mod queue;
 pub mod screen;
 pub mod service;
 pub mod shim_client;

@@ -5,13 +5,13 @@
 
 use std::time::{Duration, Instant};
 
-use proto::{SessionProfileId, Username};
+use proto::{SessionProfileId, Username, v1};
 
 use crate::inventory::LoginStage;
 
 /// The logins that wait or have their turn, in the order of their arrival.
 #[derive(Debug)]
-pub(crate) struct Queue {
+pub struct Queue {
     tickets: Vec<Ticket>,
     max_starts: usize,
     max_logins: usize,
@@ -19,18 +19,18 @@ pub(crate) struct Queue {
 
 /// What a login has yet to use.
 #[derive(Clone, Debug)]
-pub(crate) struct Needs {
-    pub(crate) sshd: bool,
+pub struct Needs {
+    pub sshd: bool,
     /// Whether sshd may wait for a person.
-    pub(crate) person: bool,
-    pub(crate) x2goserver: bool,
+    pub person: bool,
+    pub x2goserver: bool,
     /// The profile of a new session.
-    pub(crate) profile: Option<SessionProfileId>,
+    pub profile: Option<SessionProfileId>,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many logins are waiting")]
-pub(crate) struct QueueFull;
+pub struct QueueFull;
 
 #[derive(Debug)]
 struct Ticket {
@@ -44,7 +44,7 @@ struct Ticket {
 
 impl Queue {
     /// A start keeps one core busy, and the desktop that follows it another one.
-    pub(crate) fn new(n_cores: usize) -> Self {
+    pub fn new(n_cores: usize) -> Self {
         Self {
             tickets: Vec::new(),
             max_starts: (n_cores / 2).max(1),
@@ -53,15 +53,15 @@ impl Queue {
     }
 
     /// Takes half of the connections that sshd lets wait. The other half is left to X2Go Client and to administrators.
-    pub(crate) fn set_max_startups(&mut self, max_startups: Option<usize>) {
+    pub fn set_max_startups(&mut self, max_startups: Option<usize>) {
         self.max_logins = (max_startups.unwrap_or(DEFAULT_MAX_STARTUPS) / 2).max(1);
     }
 
-    pub(crate) fn contains(&self, user: &Username, number: u64) -> bool {
+    pub fn contains(&self, user: &Username, number: u64) -> bool {
         self.tickets.iter().any(|ticket| ticket.is(user, number))
     }
 
-    pub(crate) fn stage_of(&self, user: &Username) -> LoginStage {
+    pub fn stage_of(&self, user: &Username) -> LoginStage {
         let own = || self.tickets.iter().filter(|ticket| ticket.user == *user);
         // A person who gives up at a prompt has not tried a start.
         match own().find(|ticket| ticket.turn_since.is_some() && !ticket.needs.person) {
@@ -76,7 +76,7 @@ impl Queue {
     }
 
     /// Adds, renews or removes a ticket. Returns its position among those that wait for the same; 0 if it has its turn.
-    pub(crate) fn call(
+    pub fn call(
         &mut self,
         user: &Username,
         number: u64,
@@ -160,6 +160,17 @@ impl Queue {
         if !newly_served.is_empty() {
             self.tickets
                 .sort_by_key(|ticket| newly_served.contains(&ticket.user));
+        }
+    }
+}
+
+impl From<&v1::TakeTurnRequest> for Needs {
+    fn from(request: &v1::TakeTurnRequest) -> Self {
+        Self {
+            sshd: request.needs_sshd,
+            person: request.needs_sshd && request.asks_person,
+            x2goserver: request.needs_x2goserver,
+            profile: SessionProfileId::parse(&request.profile).ok(),
         }
     }
 }

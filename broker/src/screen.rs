@@ -20,6 +20,7 @@ use russh::client::{Config, Handle, Handler, Msg};
 use russh::keys::ssh_key::private::Ed25519Keypair;
 use russh::keys::{Algorithm, PrivateKey, PublicKeyOrCertificate};
 use russh::{ChannelMsg, ChannelReadHalf, ChannelWriteHalf, Sig, cipher, kex};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use zeroize::Zeroizing;
@@ -89,15 +90,18 @@ impl LoginKeys {
 impl Login {
     /// Logs in with a key, with the answers of a person, or with both.
     pub(crate) async fn new(
-        sshd: &Sshd,
+        stream: impl Future<
+            Output = std::io::Result<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
+        >,
+        host_key: &PublicKey,
         account: &Username,
         key: Option<PrivateKey>,
         person: Option<&Person>,
     ) -> Result<Self, ScreenError> {
         let connecting = async {
-            let stream = sshd.connect().await?;
-            let known = KnownHost(sshd.host_key.clone());
-            russh::client::connect_stream(config(&sshd.host_key), stream, known).await
+            let stream = stream.await?;
+            let known = KnownHost(host_key.clone());
+            russh::client::connect_stream(config(host_key), stream, known).await
         };
         let until = Instant::now() + LOGIN_LIMIT;
         let mut connection = timeout_at(until, connecting)
@@ -259,22 +263,21 @@ impl Output {
     }
 }
 
-impl Sshd {
-    async fn connect(&self) -> std::io::Result<TcpStream> {
-        let mut routes = self.routes.iter().peekable();
-        let stream = loop {
-            let route = routes.next().ok_or(std::io::ErrorKind::NotFound)?;
-            let connecting = TcpStream::connect((route.host.as_str(), route.port));
-            if routes.peek().is_none() {
-                break connecting.await?;
-            }
-            if let Ok(Ok(stream)) = timeout(DIRECT_LIMIT, connecting).await {
-                break stream;
-            }
-        };
-        stream.set_nodelay(true)?;
-        Ok(stream)
-    }
+/// Connects to sshd over the first route that works.
+pub(crate) async fn connect(routes: &Routes) -> std::io::Result<TcpStream> {
+    let mut routes = routes.iter().peekable();
+    let stream = loop {
+        let route = routes.next().ok_or(std::io::ErrorKind::NotFound)?;
+        let connecting = TcpStream::connect((route.host.as_str(), route.port));
+        if routes.peek().is_none() {
+            break connecting.await?;
+        }
+        if let Ok(Ok(stream)) = timeout(DIRECT_LIMIT, connecting).await {
+            break stream;
+        }
+    };
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 impl Handler for KnownHost {

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use agent::inventory::{self, Inventory, Refusal, SessionDatabase, Verdict};
@@ -10,8 +10,12 @@ use agent::keys::KeysState;
 use agent::service::{verdict_to_wire, watch as stream};
 use proto::screen::{BrowserAccess, BrowserSshd};
 use proto::v1::agent_server::{Agent, AgentServer};
-use proto::{Code, FailedStart, Generation, Load, Problem, SessionProfileId, Username, v1};
+use proto::{
+    Code, FailedStart, Generation, Load, Problem, SessionProfileId, SessionState, Username, v1,
+};
 use runtime::{Board, Clock, milliseconds};
+use russh::keys::PrivateKey;
+use russh::keys::ssh_key::private::Ed25519Keypair;
 use tests::faults::{Account, Fault};
 use tests::lab::HostName;
 use tokio::sync::{mpsc, watch};
@@ -66,13 +70,14 @@ pub(crate) fn start(
     let board = Board::new(&host.to_string(), clock.clone());
     let reporting = report_problems(host, inventory.clone(), board.clone(), Arc::clone(wires));
     tasks.spawn(end.clone().run_until_cancelled_owned(reporting));
+    let host_key = HOST_KEY.public_key().to_openssh().unwrap();
     let service = Service {
         host,
         inventory: inventory.clone(),
         wires: Arc::clone(wires),
         browser_sshd: schedule
             .serves_browsers(host)
-            .then(|| BrowserSshd::with_host_key(proto::PublicKey::parse(HOST_KEY).unwrap()))
+            .then(|| BrowserSshd::with_host_key(proto::PublicKey::parse(&host_key).unwrap()))
             .ok_or_else(String::new),
         keys: watch::Sender::new(KeysState {
             installs: true,
@@ -234,9 +239,11 @@ impl Agent for Service {
         if fastrand::u8(0..10) == 0 {
             return Err(Status::internal("x2gosuspend-session failed"));
         }
-        self.wires
-            .databases
-            .suspend(self.host, &request.get_ref().session_id);
+        self.wires.databases.set_state(
+            self.host,
+            &request.get_ref().session_id,
+            SessionState::Suspended,
+        );
         self.inventory
             .apply_reading(self.wires.databases.read(self.host));
         Ok(Response::new(v1::SuspendResponse::default()))
@@ -271,8 +278,31 @@ impl Agent for Service {
         Err(Status::unimplemented("logins do not call this"))
     }
 
-    async fn take_turn(&self, _: Request<v1::TakeTurnRequest>) -> Answer<v1::TakeTurnResponse> {
-        Err(Status::unimplemented("logins do not call this"))
+    async fn take_turn(
+        &self,
+        request: Request<v1::TakeTurnRequest>,
+    ) -> Answer<v1::TakeTurnResponse> {
+        let request = request.get_ref();
+        let mut queues = self.wires.queues.lock().unwrap();
+        let queue = queues
+            .get_mut(&self.host)
+            .ok_or_else(|| Status::unimplemented("version 0.2.0"))?;
+        let user = Username::parse(&request.user).unwrap();
+        let now = tokio::time::Instant::now().into_std();
+        let position = queue
+            .call(&user, request.ticket, request.into(), now)
+            .unwrap();
+        self.inventory
+            .extend_reservation(&user, queue.stage_of(&user));
+        self.wires
+            .tickets
+            .lock()
+            .unwrap()
+            .insert((self.host, user, request.ticket));
+        Ok(Response::new(v1::TakeTurnResponse {
+            position: position.try_into().unwrap(),
+            refusal: None,
+        }))
     }
 
     async fn check_login(
@@ -294,5 +324,5 @@ impl Agent for Service {
     }
 }
 
-const HOST_KEY: &str =
-    "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH";
+pub(crate) static HOST_KEY: LazyLock<PrivateKey> =
+    LazyLock::new(|| Ed25519Keypair::from_seed(&[7; 32]).into());

@@ -36,10 +36,10 @@ impl Databases {
         }
     }
 
-    pub(crate) fn suspend(&self, server: HostName, id: &str) {
+    pub(crate) fn set_state(&self, server: HostName, id: &str, state: SessionState) {
         for row in self.0.lock().unwrap().entry(server).or_default() {
             if row.id.as_str() == id {
-                row.state = SessionState::Suspended;
+                row.state = state;
             }
         }
     }

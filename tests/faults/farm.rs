@@ -29,13 +29,13 @@ use crate::turns::Turns;
 
 pub(crate) struct Farm<'a> {
     pub(crate) schedule: &'a Schedule,
-    wires: Arc<Wires>,
+    pub(crate) wires: Arc<Wires>,
     /// The state directories of the agents.
     folder: TempDir,
     clock: Clock,
     start: Instant,
     inventories: RefCell<BTreeMap<HostName, Inventory>>,
-    replicas: RefCell<BTreeMap<HostName, Replica>>,
+    pub(crate) replicas: RefCell<BTreeMap<HostName, Replica>>,
     config: Config,
     settings: watch::Sender<Arc<Settings>>,
     pub(crate) history: RefCell<History>,
@@ -76,6 +76,8 @@ pub(crate) async fn run_with(schedule: &Schedule, script: impl AsyncFnOnce(&Farm
             moves: std::sync::Mutex::default(),
             mesh: schedule.mesh(),
             databases: Databases::default(),
+            queues: std::sync::Mutex::default(),
+            tickets: std::sync::Mutex::default(),
             conditions: watch::Sender::default(),
             programs: std::sync::Mutex::default(),
             tasks: TaskTracker::new(),
@@ -135,14 +137,18 @@ impl Farm<'_> {
     async fn apply_steps(&self) {
         for (at, step) in &self.schedule.steps {
             sleep_until(self.start + *at).await;
-            match step {
-                Step::Begin(fault) => self.begin(fault).await,
-                Step::End(fault) => self.history.borrow_mut().end(self.now(), fault),
-                Step::Drain(server) => self.drain(*server),
-                Step::Limit(limit) => self.set_limit(*limit),
-            }
-            self.update_programs();
+            self.apply(step).await;
         }
+    }
+
+    pub(crate) async fn apply(&self, step: &Step) {
+        match step {
+            Step::Begin(fault) => self.begin(fault).await,
+            Step::End(fault) => self.history.borrow_mut().end(self.now(), fault),
+            Step::Drain(server) => self.drain(*server),
+            Step::Limit(limit) => self.set_limit(*limit),
+        }
+        self.update_programs();
     }
 
     async fn begin(&self, fault: &Fault) {
@@ -221,7 +227,7 @@ impl Farm<'_> {
     }
 
     /// Does the work of the poller of an agent.
-    fn read_sessions(&self, server: HostName) {
+    pub(crate) fn read_sessions(&self, server: HostName) {
         if let Some(inventory) = self.inventories.borrow().get(&server) {
             inventory.apply_reading(self.wires.databases.read(server));
         }

@@ -50,7 +50,7 @@ fn answer(databases: &Databases, server: HostName, call: &Call) -> String {
             own.map(String::from).collect::<Vec<_>>().join("\n")
         }
         Call::Suspend(_, id) => {
-            databases.suspend(server, id.as_str());
+            databases.set_state(server, id.as_str(), proto::SessionState::Suspended);
             String::new()
         }
         other => unreachable!("selection does not call {other:?}"),

@@ -14,6 +14,7 @@
 
 mod agent;
 mod database;
+mod desktops;
 mod farm;
 mod legacy;
 mod network;

@@ -1,6 +1,6 @@
 //! The simulated network. It delays, reorders and loses calls, as TCP connections with pings do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use agent::queue::Queue;
 use broker::farm::network::{Endpoint, Network, Transport};
 use broker::farm::routes;
 use futures_util::future::BoxFuture;
@@ -15,7 +16,7 @@ use futures_util::stream;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use pki::{FarmName, PeerIdentity, Role, Subject};
-use proto::NodeId;
+use proto::{NodeId, Username};
 use runtime::UnixTime;
 use tests::faults::{Conditions, Schedule};
 use tests::lab::{HostName, Lab};
@@ -47,6 +48,10 @@ pub(crate) struct Wires {
     /// The hosts that run a broker or our agent.
     pub(crate) mesh: Vec<HostName>,
     pub(crate) databases: Databases,
+    /// The queues for browsers. An agent without one acts as version 0.2.0.
+    pub(crate) queues: Mutex<BTreeMap<HostName, Queue>>,
+    /// Each call to a queue: the server, the user and the ticket.
+    pub(crate) tickets: Mutex<BTreeSet<(HostName, Username, u64)>>,
     pub(crate) conditions: watch::Sender<Conditions>,
     pub(crate) programs: Mutex<BTreeMap<HostName, Program>>,
     pub(crate) tasks: TaskTracker,

@@ -42,7 +42,7 @@ use crate::network::{Program, Socket, Wires, node};
 pub(crate) struct Replica {
     host: HostName,
     members: watch::Receiver<Arc<Members>>,
-    services: FarmServices,
+    pub(crate) services: FarmServices,
     settings: SettingsWatch,
     wires: Arc<Wires>,
     /// Cancelled when it serves clients.
@@ -150,14 +150,13 @@ impl Replica {
         }
     }
 
-    /// Answers `selectsession`.
-    pub(crate) async fn select(
+    pub(crate) async fn select_server(
         &self,
         user: &Username,
         profile: Profile,
         client: Client,
         browser: Option<&WantedDesktop>,
-    ) -> Answer {
+    ) -> Result<Selected, requests::NoServer> {
         let settings = Arc::clone(&self.settings.borrow());
         let backend = settings.backend("inifile").unwrap();
         let applicant = Applicant {
@@ -171,8 +170,19 @@ impl Replica {
                 (None, _) => requests::Client::Basic,
             },
         };
+        select_server(&self.services, backend, applicant).await
+    }
+
+    /// Answers `selectsession`.
+    pub(crate) async fn select(
+        &self,
+        user: &Username,
+        profile: Profile,
+        client: Client,
+        browser: Option<&WantedDesktop>,
+    ) -> Answer {
         let host_at = |address: &str| self.wires.host_at(address.parse().unwrap());
-        match select_server(&self.services, backend, applicant).await {
+        match self.select_server(user, profile, client, browser).await {
             Ok(Selected {
                 server,
                 resume,

@@ -1,6 +1,6 @@
 //! Handler of the RPC with which the logins of browsers take turns.
 
-use proto::{SessionProfileId, v1};
+use proto::v1;
 use runtime::locked;
 use tokio::time::Instant;
 use tonic::Request;
@@ -21,12 +21,7 @@ impl AgentService {
         let user = self
             .checked_user(&caller, &request.node, &request.user, proof)
             .await?;
-        let needs = Needs {
-            sshd: request.needs_sshd,
-            person: request.needs_sshd && request.asks_person,
-            x2goserver: request.needs_x2goserver,
-            profile: SessionProfileId::parse(&request.profile).ok(),
-        };
+        let needs = Needs::from(&request);
         let is_new = !locked(&self.queue).contains(&user, request.ticket);
         // sshd would hold the failure against the broker's address, and so against all users of browsers.
         if is_new

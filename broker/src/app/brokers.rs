@@ -20,7 +20,7 @@ use crate::config::{Config, NamedBroker};
 use crate::farm::view::FarmView;
 use crate::frontend::https::sites::Site;
 use crate::frontend::https::{BodyReader, Frontend, router};
-use crate::frontend::user_page::{self, DesktopLimits, UserPage};
+use crate::frontend::user_page::{self, DesktopLimits, DesktopServices, UserPage};
 use crate::live_config::client_names::ClientNamesResolver;
 use crate::live_config::labelled_hosts::LabelledHosts;
 use crate::live_config::listed_names::ListedNamesResolver;
@@ -103,8 +103,13 @@ impl BrokerSet {
             gate: PageGate::for_users(&broker),
             feed: self.services.feed.clone(),
             clock: self.services.clock.clone(),
-            desktops: self.desktops.clone(),
-            turns: tokio_util::task::TaskTracker::new(),
+            desktops: DesktopServices {
+                gate: PageGate::for_users(&broker),
+                feed: self.services.feed.clone(),
+                clock: self.services.clock.clone(),
+                limits: self.desktops.clone(),
+                turns: tokio_util::task::TaskTracker::new(),
+            },
         });
         self.sites.push(Site {
             location: config.http.location.clone(),

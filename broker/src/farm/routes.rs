@@ -63,7 +63,7 @@ impl Routes {
         &self.first
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Route> + Clone {
+    pub fn iter(&self) -> impl Iterator<Item = &Route> + Clone {
         std::iter::once(&self.first).chain(&self.others)
     }
 

@@ -7,6 +7,7 @@
 
 mod desktop;
 mod end;
+mod gate;
 mod login;
 mod offers;
 mod opening;
@@ -14,6 +15,7 @@ mod orders;
 mod own_sessions;
 mod pages;
 mod password;
+mod socket;
 mod state;
 mod viewer;
 
@@ -28,9 +30,10 @@ use http::{HeaderMap, StatusCode, Uri, header};
 
 use crate::frontend::browser::{STYLE, login_scripts, protect};
 use crate::frontend::https::{ClientAddress, failure};
+pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
 pub use login::credentials_in;
 use state::PageState;
-pub use state::{DesktopLimits, UserPage};
+pub use state::UserPage;
 
 /// Returns the routes of the page. All links are relative, since the broker can have a base path.
 pub fn router(page: UserPage) -> Router {
@@ -48,7 +51,7 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/desktop.js", get(viewer::loader))
         .route("/sessions/desktop/{file}", get(viewer::module))
         .route("/sessions/novnc/{*file}", get(viewer::novnc))
-        .route("/sessions/socket", get(desktop::socket))
+        .route("/sessions/socket", get(socket::upgrade))
         .route(
             "/sessions/style.css",
             get(([(header::CONTENT_TYPE, "text/css")], STYLE)),

@@ -49,7 +49,7 @@ pub struct Schedule {
 }
 
 /// A farm with all kinds of clients and servers. Its sessions run until another login takes them over.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Mix {
     /// Servers with the agent of x2gobroker 0.0.4.3.
     pub legacy_servers: Vec<HostName>,

@@ -7,13 +7,8 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse as _, Response};
-use http::StatusCode;
-use hyper_util::rt::TokioIo;
 use proto::notice::{Cause, Kind};
-use proto::screen::{Keyboard, LINGER, Report, Size, Tab};
+use proto::screen::{LINGER, Report};
 use proto::{NodeId, SessionId, SessionState};
 use runtime::LogLimit;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -21,16 +16,11 @@ use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use super::end::{End, Symptom};
-use super::login::credentials_in;
-use super::opening::{Choice, Opening, Shown, Visit};
-use super::state::{PageState, UserPage};
+use super::gate::{DesktopGate, DesktopRequest, DesktopServices};
+use super::opening::{Choice, Opening, Shown};
 use crate::farm::view::FarmView;
 use crate::frontend::browser::{Browser, News};
-use crate::frontend::form::field;
-use crate::frontend::https::{ClientAddress, Upgrade, failure};
-use crate::net::connection_limits::ConnectionPermit;
-use crate::net::websocket;
-use crate::requests::{Desktop, NoDesktop, WantedDesktop};
+use crate::requests::{Desktop, NoDesktop};
 use crate::screen::Screen;
 
 /// What the agent reports about a session that has left the screen.
@@ -40,58 +30,41 @@ enum Fate {
     Ended,
 }
 
-pub(super) async fn socket(
-    State(page): PageState,
-    Extension(ClientAddress(client)): Extension<ClientAddress>,
-    Extension(upgrade): Extension<Upgrade>,
-    Extension(connection): Extension<ConnectionPermit>,
-    mut request: Request,
-) -> Response {
-    if page.gate.settings().frontends.novnc.is_none() {
-        return failure(StatusCode::NOT_FOUND).into_response();
-    }
-    let Some(visit) = read_visit(&request, client) else {
-        return failure(StatusCode::BAD_REQUEST).into_response();
-    };
-    let response = websocket::handshake(request.headers());
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let stream = hyper::upgrade::on(&mut request);
-        // The login is checked afterwards, because a script can't read why a WebSocket was refused.
-        upgrade.continue_with(async move {
-            let _processing = connection.process();
-            let Ok(stream) = stream.await else { return };
-            let mut browser = Browser::new(TokioIo::new(stream));
-            let opening = Opening {
-                page: &page,
-                browser: &mut browser,
-                visit: &visit,
-            };
-            let Err(end) = page.serve(opening, &connection).await;
-            browser.close(end.news(&end.to_string())).await;
-        });
-    }
-    response
-}
-
-impl UserPage {
-    async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
+impl<G: DesktopGate> DesktopServices<G> {
+    /// Serves the WebSocket of a page until its desktop ends.
+    pub async fn serve(
         &self,
-        mut opening: Opening<'_, S>,
-        connection: &ConnectionPermit,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        visit: &DesktopRequest,
+        on_admission: impl FnOnce(),
+    ) {
+        let mut browser = Browser::new(stream);
+        let opening = Opening {
+            page: self,
+            browser: &mut browser,
+            visit,
+        };
+        let Err(end) = self.run(opening, on_admission).await;
+        browser.close(end.news(&end.to_string())).await;
+    }
+
+    async fn run<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        mut opening: Opening<'_, G, S>,
+        on_admission: impl FnOnce(),
     ) -> Result<Infallible, End> {
         let visit = opening.visit;
         let address = visit.client;
         opening.browser.tell(News::Address { address }).await?;
-        let credentials = visit.credentials.as_ref().ok_or(NoDesktop::LoggedOut)?;
+        visit.credentials.as_ref().ok_or(NoDesktop::LoggedOut)?;
         let mut choice = opening.select().await?;
-        let permit = self.desktops.0.try_acquire(choice.desktop.account.clone());
+        let permit = self.limits.0.try_acquire(choice.desktop.account.clone());
         let _permit = permit.ok_or(End::TooMany)?;
-        // Desktops have limits of their own. Those of a class must not keep its last pupil from logging in.
-        connection.exempt_from_client_limit();
+        on_admission();
         let mut screen = None;
         let mut end = tokio::select! {
             Err(end) = self.show(opening, &mut choice, &mut screen) => end,
-            () = self.gate.withdrawn(&credentials.authid, visit.client) => NoDesktop::LoggedOut.into(),
+            () = self.gate.logged_out(visit) => NoDesktop::LoggedOut.into(),
         };
         if let (Some(mut screen), End::NoDesktop(NoDesktop::LoggedOut)) = (screen, &end) {
             screen.suspend().await;
@@ -103,7 +76,7 @@ impl UserPage {
 
     async fn show<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
-        mut opening: Opening<'_, S>,
+        mut opening: Opening<'_, G, S>,
         choice: &mut Choice,
         screen: &mut Option<Screen>,
     ) -> Result<Infallible, End> {
@@ -212,25 +185,6 @@ impl UserPage {
             warn!(%user, %client, %node, error, "a browser got no desktop");
         }
     }
-}
-
-fn read_visit(request: &Request, client: IpAddr) -> Option<Visit> {
-    let field = |name| field(request.uri().query().unwrap_or_default().as_bytes(), name);
-    Some(Visit {
-        credentials: credentials_in(request.headers()),
-        client,
-        profile: field("profile"),
-        wanted: match field("session").as_str() {
-            "" => WantedDesktop::Any,
-            id => WantedDesktop::Only(SessionId::parse(id).ok()?),
-        },
-        size: Size::nearest(field("width").parse().ok()?, field("height").parse().ok()?),
-        keyboard: Keyboard::parse(&field("keyboard"))?,
-        tab: field("tab").parse().ok().map(|id| Tab {
-            id,
-            reconnects: !field("reconnects").is_empty(),
-        }),
-    })
 }
 
 /// Returns the ID of a server's latest notice.

@@ -1,42 +1,26 @@
 //! The way from a browser's request to the picture of its desktop: selection, the server's queue, the login, and the
 //! start of the screen.
 
-use std::net::IpAddr;
 use std::pin::pin;
 use std::time::Duration;
 
 use proto::notice::Cause;
-use proto::screen::{
-    BrowserSshd, GO_ON, Keyboard, Report, ScreenRequest, ScreenSession, Size, Tab,
-};
+use proto::screen::{BrowserSshd, GO_ON, Report, ScreenRequest, ScreenSession};
 use proto::{SessionId, SessionState};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
 
 use super::end::{End, Symptom};
-use super::state::UserPage;
-use crate::auth::{Credentials, Person, WhyDenied};
+use super::gate::{DesktopGate, DesktopRequest, DesktopServices, PromptOutcome};
+use crate::auth::Person;
 use crate::farm::agents::{Part, Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::frontend::browser::{Browser, News};
 use crate::profiles::BrowserLogin;
-use crate::requests::{Desktop, NoDesktop, WantedDesktop};
+use crate::requests::{Desktop, NoDesktop};
 use crate::screen::{Login, LoginKeys, Screen, ScreenError, Sshd};
-use crate::telemetry::audit::Field;
-
-/// What a browser asks for.
-pub(super) struct Visit {
-    /// None without a cookie.
-    pub(super) credentials: Option<Credentials>,
-    pub(super) client: IpAddr,
-    pub(super) profile: String,
-    pub(super) wanted: WantedDesktop,
-    pub(super) size: Size,
-    pub(super) keyboard: Keyboard,
-    pub(super) tab: Option<Tab>,
-}
 
 /// A session on a screen.
 pub(super) struct Shown {
@@ -57,10 +41,10 @@ pub(super) struct Choice {
 }
 
 /// The opening of one desktop.
-pub(super) struct Opening<'a, S> {
-    pub(super) page: &'a UserPage,
+pub(super) struct Opening<'a, G, S> {
+    pub(super) page: &'a DesktopServices<G>,
     pub(super) browser: &'a mut Browser<S>,
-    pub(super) visit: &'a Visit,
+    pub(super) visit: &'a DesktopRequest,
 }
 
 /// What a screen has made of a request.
@@ -70,21 +54,12 @@ enum Outcome {
     Outdated(Vec<SessionId>),
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
+impl<G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'_, G, S> {
     pub(super) async fn select(&mut self) -> Result<Choice, End> {
-        let Visit {
-            credentials,
-            client,
-            profile,
-            wanted,
-            ..
-        } = self.visit;
-        let credentials = credentials.clone().ok_or(NoDesktop::LoggedOut)?;
         let key = LoginKeys::generate().ok_or(NoDesktop::Unchecked)?;
         let view = self.page.feed.view();
         let gate = &self.page.gate;
-        let selection =
-            gate.select_desktop(credentials, *client, (profile, wanted), key.public.clone());
+        let selection = gate.select(self.visit, key.public.clone());
         let text = "Looking for your desktop…";
         let desktop = self.browser.wait_for(text, Box::pin(selection)).await??;
         Ok(Choice {
@@ -249,47 +224,41 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
         let sshd = sshd_of(&self.page.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
         let key = desktop.key.map(|kind| key.private.take(kind));
         let login = if desktop.options.login == BrowserLogin::Key {
-            let login = Box::pin(Login::new(&sshd, account, key, None));
+            let login = Box::pin(Login::new(
+                self.page.gate.connect(&sshd.routes),
+                &sshd.host_key,
+                account,
+                key,
+                None,
+            ));
             self.browser.wait_for(&logging_in(desktop), login).await
         } else {
-            let guesses = self
+            let record = self
                 .page
                 .gate
-                .begin_server_guesses(account, node, self.visit.client);
-            let record = self.page.gate.record(self.visit.client);
-            let record = record
-                .with(Field::Task, "sshd login")
-                .with(Field::Account, account.as_str())
-                .with(Field::Server, node.as_str());
-            let guesses = match guesses {
-                Ok(guesses) => guesses,
-                Err(why) => {
-                    self.page.gate.audit(record.denied(why));
-                    return Err(End::TooSoon);
-                }
-            };
+                .begin_prompts(desktop, self.visit.client)
+                .ok_or(End::TooSoon)?;
             let text = logging_in(desktop);
             let (person, prompts) = Person::new();
-            let login = Box::pin(Login::new(&sshd, account, key, Some(&person)));
+            let login = Box::pin(Login::new(
+                self.page.gate.connect(&sshd.routes),
+                &sshd.host_key,
+                account,
+                key,
+                Some(&person),
+            ));
             let login = match self.browser.tell(News::Progress { text: &text }).await {
                 Ok(()) => self.browser.talk(Some(node.as_str()), prompts, login).await,
                 Err(gone) => Err(gone),
             };
-            match login {
-                Ok(Err(ScreenError::Connection(_) | ScreenError::HostKey))
-                    if !self.browser.has_answered() =>
-                {
-                    guesses.forget();
+            record(match login {
+                Ok(Ok(_)) => PromptOutcome::Granted,
+                _ if self.browser.has_answered() => PromptOutcome::WrongAnswer,
+                Ok(Err(ScreenError::Connection(_) | ScreenError::HostKey)) => {
+                    PromptOutcome::NotReached
                 }
-                Ok(Ok(_)) => {
-                    guesses.succeed();
-                    self.page.gate.audit(record.with(Field::Answer, "granted"));
-                }
-                _ if self.browser.has_answered() => {
-                    self.page.gate.audit(record.denied(WhyDenied::Password));
-                }
-                _ => self.page.gate.audit(record.denied(WhyDenied::Unanswered)),
-            }
+                _ => PromptOutcome::Unanswered,
+            });
             login
         };
         login?.map_err(|error| End::on_server(desktop, error.into(), None))
@@ -358,7 +327,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Opening<'_, S> {
 }
 
 /// Has the agent suspend the session, so that its client is told why. If that fails, x2goresume-session suspends it.
-async fn take_over(page: &UserPage, desktop: &Desktop) {
+async fn take_over<G>(page: &DesktopServices<G>, desktop: &Desktop) {
     let Desktop {
         account: user,
         node,
@@ -417,7 +386,7 @@ fn settings_of_sshd<'a>(view: &'a FarmView, desktop: &Desktop) -> Option<&'a Bro
 }
 
 /// Returns whether sshd has just got other keys or algorithms. The agent looks at its settings at each login.
-async fn has_other_sshd(page: &UserPage, choice: &Choice) -> bool {
+async fn has_other_sshd<G>(page: &DesktopServices<G>, choice: &Choice) -> bool {
     let is_other = |view: &FarmView| {
         let now = settings_of_sshd(view, &choice.desktop);
         now != choice.sshd.as_ref() && now.is_some_and(|sshd| sshd.login_key.is_some())

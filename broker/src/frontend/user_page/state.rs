@@ -5,17 +5,16 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::Uri;
-use proto::{SessionProfileId, Username};
+use proto::SessionProfileId;
 use runtime::Clock;
-use tokio_util::task::TaskTracker;
 
+use super::gate::DesktopServices;
 use super::offers::Offers;
 use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
 use super::pages::{SessionsPage, Shown, line_of};
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::browser::{LoginPage, render};
 use crate::frontend::form::field;
-use crate::keyed_limiter::KeyedLimiter;
 use crate::requests::PageGate;
 
 /// What the page needs of the replica.
@@ -24,24 +23,7 @@ pub struct UserPage {
     pub gate: PageGate,
     pub feed: FeedHandle,
     pub clock: Clock,
-    /// Shared by all brokers in a daemon.
-    pub desktops: DesktopLimits,
-    /// The tasks that keep places in the queues of servers.
-    pub turns: TaskTracker,
-}
-
-/// Limits the desktops in browsers, in total and for each user.
-#[derive(Clone, Debug)]
-pub struct DesktopLimits(pub(super) Arc<KeyedLimiter<Username>>);
-
-impl DesktopLimits {
-    /// Leaves half of the connections to logins.
-    pub fn new(max_connections: usize) -> Self {
-        Self(Arc::new(KeyedLimiter::new(
-            max_connections / 2,
-            MAX_DESKTOPS_OF_USER,
-        )))
-    }
+    pub desktops: DesktopServices<PageGate>,
 }
 
 pub(super) type PageState = State<Arc<UserPage>>;
@@ -113,5 +95,3 @@ pub(super) fn desktop_query(uri: &Uri) -> Option<String> {
 pub(super) const TITLE: &str = "My X2Go sessions";
 /// More notices of a kind than anybody reads.
 const MAX_LINES: usize = 20;
-/// Includes the connections that a browser has lost, until the replica notices it.
-const MAX_DESKTOPS_OF_USER: usize = 16;

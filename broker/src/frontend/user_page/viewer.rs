@@ -1,4 +1,4 @@
-//! The page that shows a desktop, and its files. Its script opens the socket of [`super::desktop`].
+//! The page that shows a desktop, and its files. Its script opens the socket of [`super::socket`].
 
 use askama::Template;
 use axum::Extension;

@@ -1,0 +1,152 @@
+//! What a desktop needs of the rest of the broker. The simulation in `tests/faults` replaces the gate.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use proto::screen::{ByKeyType, Keyboard, Size, Tab};
+use proto::{PublicKey, Username};
+use runtime::Clock;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_util::task::TaskTracker;
+
+use crate::auth::{Credentials, WhyDenied};
+use crate::farm::routes::Routes;
+use crate::farm::view::feed::FeedHandle;
+use crate::keyed_limiter::KeyedLimiter;
+use crate::requests::{Desktop, NoDesktop, PageGate, WantedDesktop};
+use crate::screen::connect;
+use crate::telemetry::audit::Field;
+
+/// The services that all desktops of a broker share.
+#[derive(Debug)]
+pub struct DesktopServices<G> {
+    pub gate: G,
+    pub feed: FeedHandle,
+    pub clock: Clock,
+    pub limits: DesktopLimits,
+    /// The tasks that keep places in the queues of servers.
+    pub turns: TaskTracker,
+}
+
+/// Limits the desktops in browsers, in total and for each user. All brokers in a daemon share it.
+#[derive(Clone, Debug)]
+pub struct DesktopLimits(pub(super) Arc<KeyedLimiter<Username>>);
+
+/// What a browser asks for.
+#[derive(Debug)]
+pub struct DesktopRequest {
+    /// None without a cookie.
+    pub credentials: Option<Credentials>,
+    pub client: IpAddr,
+    pub profile: String,
+    pub wanted: WantedDesktop,
+    pub size: Size,
+    pub keyboard: Keyboard,
+    pub tab: Option<Tab>,
+}
+
+/// The result of a login at which sshd may ask the user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PromptOutcome {
+    Granted,
+    WrongAnswer,
+    Unanswered,
+    NotReached,
+}
+
+/// The user's login at the page, the selection of a server, and the way to its sshd.
+pub trait DesktopGate {
+    type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
+
+    /// Checks the login, selects a server, and has one of `keys` installed there.
+    fn select(
+        &self,
+        request: &DesktopRequest,
+        keys: ByKeyType<PublicKey>,
+    ) -> impl Future<Output = Result<Desktop, NoDesktop>>;
+
+    /// Returns when the login has ended, for whatever reason.
+    fn logged_out(&self, request: &DesktopRequest) -> impl Future<Output = ()>;
+
+    fn connect(&self, routes: &Routes) -> impl Future<Output = io::Result<Self::Stream>>;
+
+    /// Returns the function that records the outcome; None after too many failures. Dropping it counts a failure.
+    fn begin_prompts(
+        &self,
+        desktop: &Desktop,
+        client: IpAddr,
+    ) -> Option<impl FnOnce(PromptOutcome)>;
+}
+
+impl DesktopLimits {
+    /// Leaves half of the connections to logins.
+    pub fn new(max_connections: usize) -> Self {
+        Self(Arc::new(KeyedLimiter::new(
+            max_connections / 2,
+            MAX_DESKTOPS_OF_USER,
+        )))
+    }
+}
+
+impl DesktopGate for PageGate {
+    type Stream = TcpStream;
+
+    async fn select(
+        &self,
+        request: &DesktopRequest,
+        keys: ByKeyType<PublicKey>,
+    ) -> Result<Desktop, NoDesktop> {
+        let credentials = request.credentials.clone().ok_or(NoDesktop::LoggedOut)?;
+        self.select_desktop(
+            credentials,
+            request.client,
+            (&request.profile, &request.wanted),
+            keys,
+        )
+        .await
+    }
+
+    async fn logged_out(&self, request: &DesktopRequest) {
+        if let Some(credentials) = &request.credentials {
+            self.withdrawn(&credentials.authid, request.client).await;
+        }
+    }
+
+    async fn connect(&self, routes: &Routes) -> io::Result<TcpStream> {
+        connect(routes).await
+    }
+
+    fn begin_prompts(
+        &self,
+        desktop: &Desktop,
+        client: IpAddr,
+    ) -> Option<impl FnOnce(PromptOutcome)> {
+        let Desktop { account, node, .. } = desktop;
+        let record = self
+            .record(client)
+            .with(Field::Task, "sshd login")
+            .with(Field::Account, account.as_str())
+            .with(Field::Server, node.as_str());
+        let guesses = match self.begin_server_guesses(account, node, client) {
+            Ok(guesses) => guesses,
+            Err(why) => {
+                self.audit(record.denied(why));
+                return None;
+            }
+        };
+        Some(move |outcome| match outcome {
+            PromptOutcome::Granted => {
+                guesses.succeed();
+                self.audit(record.with(Field::Answer, "granted"));
+            }
+            PromptOutcome::WrongAnswer => self.audit(record.denied(WhyDenied::Password)),
+            PromptOutcome::Unanswered => self.audit(record.denied(WhyDenied::Unanswered)),
+            PromptOutcome::NotReached => guesses.forget(),
+        })
+    }
+}
+
+/// Includes the connections that a browser has lost, until the broker notices it.
+const MAX_DESKTOPS_OF_USER: usize = 16;
