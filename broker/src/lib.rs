@@ -17,7 +17,8 @@
 //! ([`legacy_agents`]).
 //!
 //! Modules import only modules that stand before them in `tests/layers/modules.rs`. The broker has
-//! no database, no session files, and no way to act on a server except through its agent.
+//! no database and no session files. It acts on a server through its agent, and for a browser through an
+//! SSH login as the user ([`web::desktop`]).
 
 pub mod access;
 pub mod app;
@@ -39,6 +40,6 @@ pub mod placement;
 pub mod process;
 pub mod profiles;
 pub mod requests;
-mod screen;
 pub mod scripts;
 pub mod telemetry;
+pub mod web;

@@ -29,10 +29,10 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "operator_service",
             "autologin",
             "legacy_agents",
-            "screen",
             "requests",
             "frontend",
             "checks",
+            "web",
             "app",
             "cli",
         ],
@@ -371,7 +371,11 @@ fn files_do_not_import_each_other_in_circles() {
 /// Only `requests` authenticates, so a front end can't leave out hook scripts or other steps of a login.
 #[test]
 fn front_ends_have_no_way_around_the_gate() {
-    for file in rust_files(&root().join("broker/src/frontend")) {
+    let folders = ["broker/src/frontend", "broker/src/web"];
+    for file in folders
+        .iter()
+        .flat_map(|folder| rust_files(&root().join(folder)))
+    {
         let is_test = file
             .iter()
             .any(|part| part == "tests" || part == "tests.rs");

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { Clipboard } from "../../broker/templates/desktop/clipboard.js";
+import { Clipboard } from "../../broker/static/desktop/clipboard.js";
 import { Clock } from "./fakes.mjs";
 
 const REQUEST = Uint8Array.of(6, 0, 0, 0, 255, 255, 255, 252, 2, 0, 0, 1);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { Connection } from "../../broker/templates/desktop/connection.js";
-import { ECHO, FrameReader, frame, VNC } from "../../broker/templates/desktop/frames.js";
+import { Connection } from "../../broker/static/desktop/connection.js";
+import { ECHO, FrameReader, frame, VNC } from "../../broker/static/desktop/frames.js";
 import { Clock } from "./fakes.mjs";
 
 const SHOWN = { is: "shown", server: "s1", session: "ann-50", has_frames: true };

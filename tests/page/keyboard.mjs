@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import test from "node:test";
-import { ALT, CONTROL, Keyboard, SHIFT, SUPER } from "../../broker/templates/desktop/keyboard.js";
+import { ALT, CONTROL, Keyboard, SHIFT, SUPER } from "../../broker/static/desktop/keyboard.js";
 import { picker } from "./fakes.mjs";
 
 const PLATFORMS = ["Windows", "Windows with Ctrl+Alt", "macOS", "Linux", "Android"];

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { desktopFor } from "../../broker/templates/desktop/picture.js";
-import { Quality } from "../../broker/templates/desktop/quality.js";
+import { desktopFor } from "../../broker/static/desktop/picture.js";
+import { Quality } from "../../broker/static/desktop/quality.js";
 
 /** Returns the level after each echo of a busy minute. `waitAt` gives the time in the queue for a level. */
 function levels(quality, begin, waitAt, bytesOfEcho = 25_000) {

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { resolveObjectURL } from "node:buffer";
 import { randomBytes, webcrypto } from "node:crypto";
 import test from "node:test";
-import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/templates/desktop/frames.js";
-import { openSink } from "../../broker/templates/desktop/saving.js";
-import { Transfers } from "../../broker/templates/desktop/transfers.js";
+import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/static/desktop/frames.js";
+import { openSink } from "../../broker/static/desktop/saving.js";
+import { Transfers } from "../../broker/static/desktop/transfers.js";
 
 const LARGE = randomBytes((16 << 20) + 1);
 // The timers that remove a download must not keep the tests running.

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { fromPcm, Schedule } from "../../broker/templates/desktop/sound.js";
+import { fromPcm, Schedule } from "../../broker/static/desktop/sound.js";
 
 test("packets that arrive unevenly play without gaps", () => {
   const schedule = new Schedule();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/templates/desktop/frames.js";
-import { readable, Transfers, Window } from "../../broker/templates/desktop/transfers.js";
+import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "../../broker/static/desktop/frames.js";
+import { readable, Transfers, Window } from "../../broker/static/desktop/transfers.js";
 
 const FILE = Object.assign(new Blob([new Uint8Array(1_000_000)]), { name: "a" });
 

@@ -20,7 +20,6 @@ use crate::config::{Config, NamedBroker};
 use crate::farm::view::FarmView;
 use crate::frontend::https::sites::Site;
 use crate::frontend::https::{BodyReader, Frontend, router};
-use crate::frontend::user_page::{self, DesktopLimits, DesktopServices, UserPage};
 use crate::live_config::client_names::ClientNamesResolver;
 use crate::live_config::labelled_hosts::LabelledHosts;
 use crate::live_config::listed_names::ListedNamesResolver;
@@ -28,6 +27,8 @@ use crate::live_config::reload::SettingsReloader;
 use crate::live_config::{Settings, SettingsWatch};
 use crate::requests::access::Directory;
 use crate::requests::{Broker, FarmServices, PageGate};
+use crate::web::desktop::{DesktopLimits, DesktopServices};
+use crate::web::user::{self, UserPage};
 
 /// The brokers that were added so far, and what they share.
 pub(super) struct BrokerSet {
@@ -99,7 +100,7 @@ impl BrokerSet {
             bodies: self.bodies.clone(),
             clock: self.services.clock.clone(),
         });
-        let for_browsers = user_page::router(UserPage {
+        let for_browsers = user::router(UserPage {
             gate: PageGate::for_users(&broker),
             feed: self.services.feed.clone(),
             clock: self.services.clock.clone(),

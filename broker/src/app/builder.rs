@@ -35,7 +35,6 @@ use crate::farm::view::feed::{Feed, FeedHandle};
 use crate::frontend::https::BodyReader;
 use crate::frontend::load_checker::serve_load_checks;
 use crate::frontend::status::{StatusServer, StatusSources};
-use crate::frontend::user_page::DesktopLimits;
 use crate::legacy_agents::{LegacyAgents, Poller};
 use crate::live_config::SettingsWatch;
 use crate::live_config::reload::{SettingsReloader, reload_settings};
@@ -48,6 +47,7 @@ use crate::requests::FarmServices;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::log::Log;
 use crate::telemetry::metrics::RequestMetrics;
+use crate::web::desktop::DesktopLimits;
 
 /// What the steps share. Each step adds its tasks to `parts`, which start later.
 pub(super) struct Builder<'a> {

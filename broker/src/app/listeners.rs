@@ -17,13 +17,13 @@ use crate::access::accounts::Accounts;
 use crate::config::Config;
 use crate::frontend::https::sites::Sites;
 use crate::frontend::https::{ConnectionLimits, HttpServer};
-use crate::frontend::operator_page::{OperatorPage, PageSources};
 use crate::frontend::ssh::{SshFrontend, open_socket};
 use crate::net::socket::Socket;
 use crate::operator_service::Overview;
 use crate::process::Process;
 use crate::requests::Broker;
 use crate::requests::PageGate;
+use crate::web::operator::{OperatorPage, PageSources};
 
 /// The sockets for clients, before they are served.
 pub(super) struct ClientSockets {

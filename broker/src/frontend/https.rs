@@ -23,7 +23,7 @@ pub use crate::net::connection_limits::ConnectionLimits;
 pub use body::{BodyReader, MAX_BODY_BYTES};
 pub use context::Frontend;
 pub use listen::{ClientAddress, HttpServer};
-pub(in crate::frontend) use respond::failure;
+pub(crate) use respond::failure;
 pub use upgrade::Upgrade;
 
 use crate::config::Refusal;

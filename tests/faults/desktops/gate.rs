@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use broker::farm::routes::Routes;
-use broker::frontend::user_page::{DesktopGate, DesktopRequest, PromptOutcome};
 use broker::profiles::{BrowserLogin, BrowserOptions};
 use broker::requests::{Cause, Desktop, NoDesktop, SelectedAgent};
+use broker::web::desktop::{DesktopGate, DesktopRequest, PromptOutcome};
 use proto::PublicKey;
 use proto::screen::{ByKeyType, Clipboard, Files, LoginKeyType};
 use tests::faults::{Client, Profile};

@@ -4,8 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use broker::auth::Credentials;
-use broker::frontend::user_page::DesktopRequest;
 use broker::requests::WantedDesktop;
+use broker::web::desktop::DesktopRequest;
 use proto::screen::{Keyboard, Size, Tab};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};

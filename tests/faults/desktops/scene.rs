@@ -6,8 +6,8 @@ use std::fmt;
 use std::time::Duration;
 
 use agent::queue::{Needs, Queue};
-use broker::frontend::user_page::{DesktopLimits, DesktopServices};
 use broker::profiles::BrowserLogin;
+use broker::web::desktop::{DesktopLimits, DesktopServices};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use proto::{SessionId, SessionState, Username};

@@ -1,7 +1,7 @@
 //! Fuzz target: cookies of browsers. They must never lead to a check of a password.
 #![no_main]
 
-use broker::frontend::user_page::credentials_in;
+use broker::web::user::credentials_in;
 use http::{HeaderMap, HeaderValue, header};
 use libfuzzer_sys::fuzz_target;
 

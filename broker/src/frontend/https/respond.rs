@@ -25,7 +25,7 @@ pub(super) fn see_other(location: &'static str) -> Answer {
 }
 
 /// Creates an error response that contains only the status text.
-pub(in crate::frontend) fn failure(status: StatusCode) -> Answer {
+pub(crate) fn failure(status: StatusCode) -> Answer {
     let text = status.to_string().replacen(' ', ": ", 1);
     let body = format!("<html><title>{text}</title><body>{text}</body></html>");
     let mut answer = answer(status, HTML, body);

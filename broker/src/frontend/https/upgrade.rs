@@ -16,10 +16,7 @@ impl Upgrade {
     }
 
     /// Runs `work` after the response.
-    pub(in crate::frontend) fn continue_with(
-        &self,
-        work: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub(crate) fn continue_with(&self, work: impl Future<Output = ()> + Send + 'static) {
         let _connection_has_ended = self.0.try_send(Box::pin(work));
     }
 }

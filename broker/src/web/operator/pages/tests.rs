@@ -6,9 +6,9 @@ use proto::operator::{Event, Replica, Server, Session};
 use proto::{Code, Problem};
 
 use super::{DrainPage, FarmPage, Frame, ServerPage, SessionPage, UserPage, loads};
-use crate::frontend::browser::STYLE;
 use crate::operator_service::events::{Events, ReplicaEvent};
 use crate::operator_service::text::{DAY, HOUR, MINUTE};
+use crate::web::common::STYLE;
 
 const NOW: u64 = 1_795_885_200;
 

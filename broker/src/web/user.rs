@@ -5,12 +5,8 @@
 //! the login in a cookie, which is valid only here. An AUTHID contains the proof of the login that agents require,
 //! so this page reaches only the sessions of the user.
 
-mod desktop;
-mod end;
-mod gate;
 mod login;
 mod offers;
-mod opening;
 mod orders;
 mod own_sessions;
 mod pages;
@@ -28,9 +24,8 @@ use axum::routing::get;
 use axum::{Extension, Router, middleware};
 use http::{HeaderMap, StatusCode, Uri, header};
 
-use crate::frontend::browser::{STYLE, login_scripts, protect};
 use crate::frontend::https::{ClientAddress, failure};
-pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
+use crate::web::common::{STYLE, login_scripts, protect};
 pub use login::credentials_in;
 use state::PageState;
 pub use state::UserPage;

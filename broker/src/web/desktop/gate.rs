@@ -11,12 +11,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_util::task::TaskTracker;
 
+use super::ssh::connect;
 use crate::auth::{Credentials, WhyDenied};
 use crate::farm::routes::Routes;
 use crate::farm::view::feed::FeedHandle;
 use crate::keyed_limiter::KeyedLimiter;
 use crate::requests::{Desktop, NoDesktop, PageGate, WantedDesktop};
-use crate::screen::connect;
 use crate::telemetry::audit::Field;
 
 /// The services that all desktops of a broker share.

@@ -25,12 +25,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::config::{Location, OperatorsConfig};
-use crate::frontend::browser::{STYLE, login_scripts, protect, render};
 use crate::frontend::form;
 use crate::frontend::https::sites::{Site, Sites};
 use crate::frontend::https::{ConnectionLimits, HttpServer};
 use crate::net::TrustedProxies;
 use crate::net::socket::Socket;
+use crate::web::common::{STYLE, login_scripts, protect, render};
 use pages::{CheckPage, DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
 use sessions::{Operator, Sessions};
 pub use state::PageSources;

@@ -1,4 +1,4 @@
-// Shows what PAM or sshd says during a login, and sends the answers. The messages are described in browser/socket.rs.
+// Shows what PAM or sshd says during a login, and sends the answers. The messages are described in web/common/socket.rs.
 
 /** @typedef {{ kind: string, text: string, server?: string | null }} Prompt */
 

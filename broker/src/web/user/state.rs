@@ -8,14 +8,14 @@ use http::Uri;
 use proto::SessionProfileId;
 use runtime::Clock;
 
-use super::gate::DesktopServices;
 use super::offers::Offers;
 use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
 use super::pages::{SessionsPage, Shown, line_of};
 use crate::farm::view::feed::FeedHandle;
-use crate::frontend::browser::{LoginPage, render};
 use crate::frontend::form::field;
 use crate::requests::PageGate;
+use crate::web::common::{LoginPage, render};
+use crate::web::desktop::DesktopServices;
 
 /// What the page needs of the replica.
 #[derive(Debug)]

@@ -15,12 +15,12 @@ use tracing::info;
 use super::own_sessions::User;
 use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Credentials, Terms, WhyDenied};
-use crate::frontend::browser::{
-    EXPIRED, UNCHECKED, cookie_value, credentials_of, is_encrypted, login_socket,
-};
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
 use crate::requests::PageLogin;
+use crate::web::common::{
+    EXPIRED, UNCHECKED, cookie_value, credentials_of, is_encrypted, login_socket,
+};
 
 pub(super) async fn log_in(
     State(page): PageState,

@@ -12,11 +12,11 @@ use super::pages::{Frame, ProblemPage};
 use super::sessions::{Operator, Sessions};
 use crate::access::GroupName;
 use crate::access::groups::GroupsHandle;
-use crate::frontend::browser::render;
 use crate::operator_service::events::Events;
 use crate::operator_service::text::without_consequences;
 use crate::operator_service::{LoginChecker, Overview};
 use crate::requests::PageGate;
+use crate::web::common::render;
 
 /// What the page needs of the replica.
 #[derive(Debug)]

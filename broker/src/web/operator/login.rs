@@ -14,11 +14,11 @@ use tracing::info;
 use super::sessions::Operator;
 use super::state::{Page, PageState};
 use crate::auth::{Credentials, Terms, WhyDenied};
-use crate::frontend::browser::{
-    LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
-};
 use crate::frontend::https::ClientAddress;
 use crate::requests::PageLogin;
+use crate::web::common::{
+    LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
+};
 
 /// Passes requests of operators on, and sends all others to the login, also users who have left the
 /// group, or whose login has ended since.

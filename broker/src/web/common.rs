@@ -12,4 +12,4 @@ pub(super) use protection::protect;
 pub(super) use render::{cookie_value, render};
 pub(super) use socket::{Browser, Gone, News, Next, Stuck};
 
-pub(super) const STYLE: &str = include_str!("../../templates/style.css");
+pub(super) const STYLE: &str = include_str!("../../static/style.css");

@@ -5,10 +5,10 @@ use std::time::Duration;
 use proto::v1::LoginTarget;
 use proto::{Code, NodeId, SessionId, Step, StepResult};
 
+use super::ssh::ScreenError;
 use crate::farm::view::FarmView;
-use crate::frontend::browser::{Gone, News, Next, Stuck};
 use crate::requests::{Desktop, NoDesktop};
-use crate::screen::ScreenError;
+use crate::web::common::{Gone, News, Next, Stuck};
 
 /// The texts are for users.
 #[derive(Debug, thiserror::Error)]

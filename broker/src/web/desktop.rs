@@ -3,6 +3,11 @@
 //! All of this happens in one WebSocket, so the replica keeps nothing between requests. After a fault, the page opens
 //! another one at any replica, which attaches to the same desktop.
 
+mod ending;
+mod gate;
+mod opening;
+pub(super) mod ssh;
+
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,13 +20,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use super::end::{End, Symptom};
-use super::gate::{DesktopGate, DesktopRequest, DesktopServices};
-use super::opening::{Choice, Opening, Shown};
 use crate::farm::view::FarmView;
-use crate::frontend::browser::{Browser, News};
 use crate::requests::{Desktop, NoDesktop};
-use crate::screen::Screen;
+use crate::web::common::{Browser, News};
+use ending::{End, Symptom};
+pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
+use opening::{Choice, Opening, Shown};
+use ssh::Screen;
 
 /// What the agent reports about a session that has left the screen.
 enum Fate {

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 /// Refuses changes that other sites request, limits the size and time of a request, and forbids browsers to
 /// run scripts of other sites, to show the page in a frame, and to store it.
-pub(in crate::frontend) async fn protect(request: Request, next: Next) -> Response {
+pub(in crate::web) async fn protect(request: Request, next: Next) -> Response {
     // Any site can make a browser open a WebSocket, and then use it.
     let is_safe =
         request.method().is_safe() && !request.headers().contains_key(header::SEC_WEBSOCKET_KEY);

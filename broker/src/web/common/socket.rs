@@ -16,10 +16,10 @@ use zeroize::Zeroizing;
 use crate::auth::Asked;
 use crate::frontend::form::field;
 use crate::net::websocket::{Masks, WebSocket};
-use crate::screen::Screen;
+use crate::web::desktop::ssh::Screen;
 
 /// A connected browser.
-pub(in crate::frontend) struct Browser<S> {
+pub(in crate::web) struct Browser<S> {
     socket: WebSocket<S>,
     heartbeat: Interval,
     stage: Stage,
@@ -38,7 +38,7 @@ enum Stage {
 /// A text message, as the scripts of the pages read it.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase", tag = "is")]
-pub(in crate::frontend) enum News<'a> {
+pub(in crate::web) enum News<'a> {
     /// The page answers with a VNC message. Its own timers can't do that, since they rest in hidden tabs.
     Heartbeat,
     Progress {
@@ -83,7 +83,7 @@ pub(in crate::frontend) enum News<'a> {
 /// What the page offers after an end.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(in crate::frontend) enum Next {
+pub(in crate::web) enum Next {
     Retry,
     Login,
     /// The desktop is suspended, or in another client.
@@ -94,17 +94,17 @@ pub(in crate::frontend) enum Next {
 
 /// The fields of the form that ends a session.
 #[derive(Serialize)]
-pub(in crate::frontend) struct Stuck<'a> {
-    pub(in crate::frontend) server: &'a str,
-    pub(in crate::frontend) session: &'a str,
+pub(in crate::web) struct Stuck<'a> {
+    pub(in crate::web) server: &'a str,
+    pub(in crate::web) session: &'a str,
 }
 
 /// The browser has closed the connection, or is silent.
 #[derive(Debug)]
-pub(in crate::frontend) struct Gone;
+pub(in crate::web) struct Gone;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
-    pub(in crate::frontend) fn new(stream: S) -> Self {
+    pub(in crate::web) fn new(stream: S) -> Self {
         let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let socket = WebSocket::new(stream, Masks::Required);
@@ -117,7 +117,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
     }
 
     /// Shows `text` until `work` is done.
-    pub(in crate::frontend) async fn wait_for<T>(
+    pub(in crate::web) async fn wait_for<T>(
         &mut self,
         text: &str,
         mut work: impl Future<Output = T> + Unpin,
@@ -134,7 +134,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
     }
 
     /// Shows prompts, and passes the answers back, until `work` is done.
-    pub(in crate::frontend) async fn talk<T>(
+    pub(in crate::web) async fn talk<T>(
         &mut self,
         server: Option<&str>,
         mut prompts: mpsc::Receiver<Asked>,
@@ -160,16 +160,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         }
     }
 
-    pub(in crate::frontend) fn has_answered(&self) -> bool {
+    pub(in crate::web) fn has_answered(&self) -> bool {
         self.stage == Stage::Answers
     }
 
-    pub(in crate::frontend) async fn read_form(&mut self) -> Result<Zeroizing<Vec<u8>>, Gone> {
+    pub(in crate::web) async fn read_form(&mut self) -> Result<Zeroizing<Vec<u8>>, Gone> {
         read_form(&mut self.socket, &mut self.line).await
     }
 
     /// Copies the stream in both directions until the screen ends.
-    pub(in crate::frontend) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
+    pub(in crate::web) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
         self.stage = Stage::Vnc;
         let mut input = vec![0; MIN_INPUT_BYTES];
         let mut heard = Instant::now();
@@ -201,14 +201,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         }
     }
 
-    pub(in crate::frontend) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
+    pub(in crate::web) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
         let text = serde_json::to_string(&news).or(Err(Gone))?;
         in_time(self.socket.send_text(&text)).await
     }
 
     /// Sends last news. Waits for a browser that sends input to close, or that input could reset the connection first.
     /// Others are not waited for, so that nobody holds a connection without a login.
-    pub(in crate::frontend) async fn close(mut self, news: News<'_>) {
+    pub(in crate::web) async fn close(mut self, news: News<'_>) {
         let closing = async {
             self.tell(news).await.ok()?;
             if self.stage == Stage::Vnc {

@@ -5,9 +5,9 @@ use proto::{Session, SessionId, SessionState};
 
 use super::{Resume, SessionsPage, Shown};
 use crate::farm::view::testing::{node, user};
-use crate::frontend::browser::STYLE;
-use crate::frontend::user_page::own_sessions::OwnSession;
 use crate::operator_service::text::{DAY, HOUR};
+use crate::web::common::STYLE;
+use crate::web::user::own_sessions::OwnSession;
 
 const NOW: u64 = 1_795_885_200;
 

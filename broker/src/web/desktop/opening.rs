@@ -11,16 +11,16 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
 
-use super::end::{End, Symptom};
+use super::ending::{End, Symptom};
 use super::gate::{DesktopGate, DesktopRequest, DesktopServices, PromptOutcome};
+use super::ssh::{Login, LoginKeys, Screen, ScreenError, Sshd};
 use crate::auth::Person;
 use crate::farm::agents::{Part, Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
-use crate::frontend::browser::{Browser, News};
 use crate::profiles::BrowserLogin;
 use crate::requests::{Desktop, NoDesktop};
-use crate::screen::{Login, LoginKeys, Screen, ScreenError, Sshd};
+use crate::web::common::{Browser, News};
 
 /// A session on a screen.
 pub(super) struct Shown {

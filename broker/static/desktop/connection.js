@@ -1,4 +1,4 @@
-// The connection to a desktop, as a state machine. The broker's messages are described in browser/socket.rs.
+// The connection to a desktop, as a state machine. The broker's messages are described in web/common/socket.rs.
 //
 // "opening" leads to "shown". Both lead to "ended", or to "pausing" after a fault that may pass. "pausing" leads back to
 // "opening" by itself, whereas "ended" waits for the user.

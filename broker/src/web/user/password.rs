@@ -10,10 +10,10 @@ use proto::Secret;
 
 use super::state::{PageState, TITLE, UserPage};
 use crate::auth::{WhyDenied, WhyKept};
-use crate::frontend::browser::{credentials_of, render};
 use crate::frontend::form::field;
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
+use crate::web::common::{credentials_of, render};
 
 #[derive(Debug, Template)]
 #[template(path = "user_page/password.html")]

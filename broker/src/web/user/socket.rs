@@ -10,7 +10,6 @@ use hyper_util::rt::TokioIo;
 use proto::SessionId;
 use proto::screen::{Keyboard, Size, Tab};
 
-use super::gate::DesktopRequest;
 use super::login::credentials_in;
 use super::state::PageState;
 use crate::frontend::form::field;
@@ -18,6 +17,7 @@ use crate::frontend::https::{ClientAddress, Upgrade, failure};
 use crate::net::connection_limits::ConnectionPermit;
 use crate::net::websocket;
 use crate::requests::WantedDesktop;
+use crate::web::desktop::DesktopRequest;
 
 pub(super) async fn upgrade(
     State(page): PageState,

@@ -12,9 +12,9 @@ use tower_http::services::ServeDir;
 
 use super::offers::{Offers, name_of};
 use super::state::PageState;
-use crate::frontend::browser::render;
 use crate::frontend::form::field;
 use crate::frontend::https::{ClientAddress, failure};
+use crate::web::common::render;
 
 #[derive(Debug, Template)]
 #[template(path = "user_page/desktop.html")]
@@ -57,14 +57,14 @@ pub(super) async fn page(
 
 /// Serves the script that loads the modules.
 pub(super) async fn loader() -> Response {
-    script(include_str!("../../../templates/desktop.js"))
+    script(include_str!("../../../static/desktop.js"))
 }
 
 pub(super) async fn module(Path(file): Path<String>) -> Response {
     macro_rules! find {
         ($($name:literal),*) => {
             match file.strip_suffix(".js") {
-                $(Some($name) => script(include_str!(concat!("../../../templates/desktop/", $name, ".js"))),)*
+                $(Some($name) => script(include_str!(concat!("../../../static/desktop/", $name, ".js"))),)*
                 _ => failure(StatusCode::NOT_FOUND).into_response(),
             }
         };

@@ -6,7 +6,7 @@ use http::{HeaderMap, StatusCode, header};
 use tracing::error;
 
 /// Rendering to a string fails only for a faulty template.
-pub(in crate::frontend) fn render(page: &impl Template) -> Response {
+pub(in crate::web) fn render(page: &impl Template) -> Response {
     match page.render() {
         Ok(text) => Html(text).into_response(),
         Err(error) => {
@@ -20,10 +20,7 @@ pub(in crate::frontend) fn render(page: &impl Template) -> Response {
 }
 
 /// Returns the value of a cookie.
-pub(in crate::frontend) fn cookie_value<'a>(
-    headers: &'a HeaderMap,
-    wanted: &str,
-) -> Option<&'a str> {
+pub(in crate::web) fn cookie_value<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     headers
         .get_all(header::COOKIE)
         .iter()

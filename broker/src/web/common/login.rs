@@ -23,22 +23,22 @@ use crate::net::websocket;
 
 #[derive(Debug, Template)]
 #[template(path = "login.html")]
-pub(in crate::frontend) struct LoginPage {
-    pub(in crate::frontend) title: &'static str,
+pub(in crate::web) struct LoginPage {
+    pub(in crate::web) title: &'static str,
     /// What the page is for.
-    pub(in crate::frontend) purpose: String,
+    pub(in crate::web) purpose: String,
     /// Why a login failed.
-    pub(in crate::frontend) problem: &'static str,
+    pub(in crate::web) problem: &'static str,
     /// The name that was typed before.
-    pub(in crate::frontend) user: String,
+    pub(in crate::web) user: String,
     /// Follows the path to which the form is posted.
-    pub(in crate::frontend) query: String,
+    pub(in crate::web) query: String,
     /// Whether the form asks for the preset AUTHID.
-    pub(in crate::frontend) needs_cookie: bool,
+    pub(in crate::web) needs_cookie: bool,
 }
 
 /// Returns the credentials in the form.
-pub(in crate::frontend) fn credentials_of(form: &[u8]) -> Credentials {
+pub(in crate::web) fn credentials_of(form: &[u8]) -> Credentials {
     Credentials {
         user: field(form, "user").trim().to_owned(),
         password: Secret::new(field(form, "password")),
@@ -48,23 +48,21 @@ pub(in crate::frontend) fn credentials_of(form: &[u8]) -> Credentials {
 }
 
 /// Returns the routes of the scripts, below `folder`.
-pub(in crate::frontend) fn login_scripts<S: Clone + Send + Sync + 'static>(
-    folder: &str,
-) -> Router<S> {
+pub(in crate::web) fn login_scripts<S: Clone + Send + Sync + 'static>(folder: &str) -> Router<S> {
     let script = |text| get(([(header::CONTENT_TYPE, "text/javascript")], text));
     Router::new()
         .route(
             &format!("{folder}/login.js"),
-            script(include_str!("../../../templates/login.js")),
+            script(include_str!("../../../static/login.js")),
         )
         .route(
             &format!("{folder}/prompts.js"),
-            script(include_str!("../../../templates/prompts.js")),
+            script(include_str!("../../../static/prompts.js")),
         )
 }
 
 /// Opens the WebSocket of a login. `log_in` returns its first AUTHID. `refused` is the text for a wrong password.
-pub(in crate::frontend) fn login_socket<F>(
+pub(in crate::web) fn login_socket<F>(
     mut request: Request,
     refused: &'static str,
     log_in: impl FnOnce(Credentials) -> F + Send + 'static,
@@ -116,13 +114,13 @@ where
 
 /// Returns whether the browser uses HTTPS. A proxy may be in between, but forms come with the address that the
 /// browser sees.
-pub(in crate::frontend) fn is_encrypted(headers: &HeaderMap) -> bool {
+pub(in crate::web) fn is_encrypted(headers: &HeaderMap) -> bool {
     headers
         .get(header::ORIGIN)
         .is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }
 
-pub(in crate::frontend) const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
-pub(in crate::frontend) const UNCHECKED: &str = "Your login can't be checked at the moment. Close other tabs in which you are logging in, and try again in a minute.";
+pub(in crate::web) const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
+pub(in crate::web) const UNCHECKED: &str = "Your login can't be checked at the moment. Close other tabs in which you are logging in, and try again in a minute.";
 /// The script sends the form as soon as the socket is open.
 const FORM_LIMIT: Duration = Duration::from_secs(10);
