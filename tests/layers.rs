@@ -26,6 +26,7 @@ const OURS: &[(&str, &[&str])] = &[
     ("agent/gossip", &["pki", "proto", "runtime"]),
     ("agent/shim", &[]),
     ("agent", &["gossip", "pki", "proto", "runtime", "shim"]),
+    ("agent/screen", &["agent", "proto", "runtime"]),
     ("broker", &["gossip", "pki", "proto", "runtime"]),
     ("broker/authservice", &["pki", "proto", "runtime"]),
     (
@@ -64,6 +65,7 @@ const OWNERS: &[(&str, &[&str])] = &[
         "nix",
         &[
             "agent",
+            "agent/screen",
             "agent/shim",
             "broker",
             "broker/authservice",
@@ -80,7 +82,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("tokio-postgres", &["agent"]),
     ("russh", &["broker"]),
     ("ssh-key", &["broker"]),
-    ("x11rb", &["agent"]),
+    ("x11rb", &["agent/screen"]),
 ];
 
 /// Modules with pure logic, which must not use I/O, the clock or the environment.

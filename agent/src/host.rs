@@ -3,11 +3,12 @@
 //! The submodules read its [`load`], listening `sockets` and installed `programs`, and answer its
 //! programs on a [`local_socket`].
 
-pub(crate) mod cleaner;
+pub mod browser_programs;
+pub mod cleaner;
 pub mod load;
 pub mod local_socket;
 pub(crate) mod programs;
-pub(crate) mod sockets;
+pub mod sockets;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::CString;

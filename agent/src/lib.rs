@@ -11,7 +11,6 @@
 //! * [`expiry`] ends sessions after the deadline of a drain, or after a long suspension.
 //! * [`keys`] installs and removes temporary SSH keys.
 //! * [`host`] asks the operating system about this server.
-//! * [`screen`] is a program of its own, which shows a session to a browser.
 //! * [`app`] starts and stops all of these, and [`cli`] has the command lines of all programs.
 //!
 //! Out of scope: decisions about other servers, and, for the agent itself, writing to x2goserver's
@@ -33,7 +32,6 @@ mod leave;
 pub mod notices;
 pub mod operations;
 pub mod queue;
-pub mod screen;
 pub mod service;
 pub mod shim_client;
 mod steps;

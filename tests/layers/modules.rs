@@ -134,7 +134,6 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "service/tunnel",
             "service",
             "service/farm_sessions",
-            "screen",
             "check",
             "leave",
             "usage",

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use crate::host;
-use crate::screen::{SoundSystem, missing_program};
+use crate::host::browser_programs::{SoundSystem, missing_program};
 use crate::steps::Steps;
 
 /// Returns how brokers log in for browsers, or the first thing that prevents it. Blocks briefly.

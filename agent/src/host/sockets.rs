@@ -47,7 +47,7 @@ fn unix_listeners_with(show_flags: ShowFlags, mut found: impl FnMut(&Path, u32))
 }
 
 /// Returns the TCP ports on which anything listens.
-pub(crate) fn tcp_ports() -> io::Result<BTreeSet<u16>> {
+pub fn tcp_ports() -> io::Result<BTreeSet<u16>> {
     let mut ports = BTreeSet::new();
     for (family, socket_id) in [
         (AF_INET, SocketId::new_v4()),

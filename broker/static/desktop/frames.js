@@ -1,4 +1,4 @@
-// The frames that carry several channels between the page and x2gobroker-screen, see agent/src/screen/frames.rs.
+// The frames that carry several channels between the page and x2gobroker-screen, see agent/screen/src/frames.rs.
 
 export const VNC = 0;
 export const ECHO = 1;

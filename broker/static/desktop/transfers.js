@@ -1,4 +1,4 @@
-// Lists, uploads and downloads files, see agent/src/screen/files.rs. One transfer runs at a time.
+// Lists, uploads and downloads files, see agent/screen/src/files.rs. One transfer runs at a time.
 //
 // Paths and names from the server need not be UTF-8, so each of their characters stands for one byte.
 

@@ -73,7 +73,7 @@ fn programs() -> BTreeSet<String> {
     let sources = crates.map(|krate| names(&root().join(krate).join("src/bin")));
     let programs = sources.iter().flatten();
     let programs = programs.map(|name| name.trim_end_matches(".rs").to_owned());
-    let others = ["x2gobroker-agent", "x2gobrokerctl"].map(str::to_owned);
+    let others = ["x2gobroker-agent", "x2gobroker-screen", "x2gobrokerctl"].map(str::to_owned);
     programs.chain(others).collect()
 }
 

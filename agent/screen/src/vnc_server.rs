@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use agent::host::browser_programs::vnc_server;
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -18,7 +19,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use x11rb::rust_connection::{DefaultStream, RustConnection};
 
-use super::commands::{command, run, vnc_server};
+use super::commands::{command, run};
 
 /// A running server. Dropping it ends the server, and removes its files.
 pub(super) struct VncServer {

@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
+use agent::host::cleaner::is_cleaner;
+use agent::host::sockets::tcp_ports;
 use anyhow::Result;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getppid, getuid};
@@ -15,8 +17,6 @@ use super::commands::{internal_command, run};
 use super::processes::{Process, folder_of_process, own_processes, parent_of, processes};
 use super::session::folder_of;
 use super::vnc_server::socket_of;
-use crate::host::cleaner::is_cleaner;
-use crate::host::sockets::tcp_ports;
 
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.

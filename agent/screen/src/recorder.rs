@@ -5,14 +5,13 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::thread;
 
+use agent::host::browser_programs::RECORDER;
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 
 use super::commands::command;
 use super::frames::{Channel, Output};
 use super::opus::{self, Encoder};
-
-pub(super) const RECORDER: &str = "/usr/bin/parec";
 
 /// The best form that the page can play.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

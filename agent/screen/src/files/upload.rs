@@ -34,7 +34,7 @@ pub(super) type Slot = Arc<Mutex<Option<TempPath>>>;
 
 /// Dropping it removes the file of an unfinished upload, whose thread ends with the process and tidies nothing.
 #[derive(Default)]
-pub(in crate::screen) struct Leftover(Slot);
+pub(crate) struct Leftover(Slot);
 
 impl Upload {
     /// Returns None if the name is in use, unless the upload `replaces` that file.

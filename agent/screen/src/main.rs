@@ -31,9 +31,6 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-pub(crate) use commands::missing_program;
-pub(crate) use sound::SoundSystem;
-
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
 #[derive(Debug, Parser)]
@@ -54,7 +51,7 @@ struct Options {
     keep_resumed: Option<SessionId>,
 }
 
-pub fn main() -> ExitCode {
+fn main() -> ExitCode {
     let ended = match Options::parse() {
         Options {
             wake: Some(session),

@@ -7,20 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use agent::host::browser_programs::{PIPEWIRE, PULSEAUDIO, SoundSystem, WIREPLUMBER};
 use anyhow::{Result, ensure};
 use proto::screen::ScreenRequest;
 use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
 use super::commands::command;
-use super::recorder::RECORDER;
-
-/// Both speak the protocol of PulseAudio.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SoundSystem {
-    PulseAudio,
-    PipeWire,
-}
 
 /// The place of a sound server. Dropping it ends the server.
 pub(super) struct Sound {
@@ -28,16 +21,6 @@ pub(super) struct Sound {
     /// None if this host has no sound server, or one that does not start.
     system: Option<SoundSystem>,
     processes: Vec<Child>,
-}
-
-impl SoundSystem {
-    pub(crate) fn installed() -> Option<Self> {
-        let has = |programs: &[&str]| programs.iter().all(|path| Path::new(path).exists());
-        if has(&[RECORDER, PULSEAUDIO]) {
-            return Some(Self::PulseAudio);
-        }
-        has(&[RECORDER, PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire)
-    }
 }
 
 impl Sound {
@@ -120,9 +103,6 @@ impl Sound {
 
 /// Runs a program until standard input ends, as it also does if the owner is killed.
 const TETHER: &str = r#""$@" & read -r _; kill $!"#;
-const PULSEAUDIO: &str = "/usr/bin/pulseaudio";
-const PIPEWIRE: &str = "/usr/bin/pipewire";
-const WIREPLUMBER: &str = "/usr/bin/wireplumber";
 /// The last two keep WirePlumber 0.4 from looking for devices, for which it needs D-Bus and logind. Later versions do without.
 const PIPEWIRE_FILES: [(&str, &str); 3] = [
     ("pipewire.conf", include_str!("pipewire.conf")),

@@ -1,24 +1,10 @@
 //! The programs that show a session, and how they are run.
 
-use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use tokio::process::Command;
-
-/// Returns the first program that browsers need, and that this server lacks.
-pub(crate) fn missing_program() -> Option<&'static str> {
-    let mut needed = OTHERS.into_iter().chain([vnc_server()]);
-    needed.find(|path| !Path::new(path).exists())
-}
-
-/// Debian has its own name for the server of TigerVNC.
-pub(super) fn vnc_server() -> &'static str {
-    let mut names = ["/usr/bin/Xtigervnc", "/usr/bin/Xvnc"].into_iter();
-    let found = names.find(|path| Path::new(path).exists());
-    found.unwrap_or("/usr/bin/Xtigervnc")
-}
 
 /// Creates a command with the environment of the user's login, and without the streams of the browser. Dropping its
 /// `Child` kills the process.
@@ -54,13 +40,5 @@ pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-const OTHERS: [&str; 6] = [
-    proto::screen::PROGRAM,
-    "/usr/bin/nxproxy",
-    "/usr/bin/setsid",
-    "/usr/bin/setxkbmap",
-    "/usr/bin/xkbcomp",
-    "/usr/bin/xauth",
-];
 /// x2gostartagent takes two seconds on an idle server.
 const RUN_LIMIT: Duration = Duration::from_secs(60);

@@ -1,0 +1,46 @@
+//! The programs that `x2gobroker-screen` needs on this server.
+
+use std::path::Path;
+
+/// Both speak the protocol of PulseAudio.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SoundSystem {
+    PulseAudio,
+    PipeWire,
+}
+
+impl SoundSystem {
+    pub fn installed() -> Option<Self> {
+        let has = |programs: &[&str]| programs.iter().all(|path| Path::new(path).exists());
+        if has(&[RECORDER, PULSEAUDIO]) {
+            return Some(Self::PulseAudio);
+        }
+        has(&[RECORDER, PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire)
+    }
+}
+
+/// Returns the first program that browsers need, and that this server lacks.
+pub(crate) fn missing_program() -> Option<&'static str> {
+    let mut needed = OTHERS.into_iter().chain([vnc_server()]);
+    needed.find(|path| !Path::new(path).exists())
+}
+
+/// Debian has its own name for the server of TigerVNC.
+pub fn vnc_server() -> &'static str {
+    let mut names = ["/usr/bin/Xtigervnc", "/usr/bin/Xvnc"].into_iter();
+    let found = names.find(|path| Path::new(path).exists());
+    found.unwrap_or("/usr/bin/Xtigervnc")
+}
+
+const OTHERS: [&str; 6] = [
+    proto::screen::PROGRAM,
+    "/usr/bin/nxproxy",
+    "/usr/bin/setsid",
+    "/usr/bin/setxkbmap",
+    "/usr/bin/xkbcomp",
+    "/usr/bin/xauth",
+];
+pub const RECORDER: &str = "/usr/bin/parec";
+pub const PULSEAUDIO: &str = "/usr/bin/pulseaudio";
+pub const PIPEWIRE: &str = "/usr/bin/pipewire";
+pub const WIREPLUMBER: &str = "/usr/bin/wireplumber";
