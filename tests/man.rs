@@ -2,7 +2,7 @@
 //!
 //! `UPDATE_EXPECT=1 cargo xtask test pages_are_up_to_date` generates the pages from the
 //! command-line definitions of the programs, the tables of configuration keys, and the prose in
-//! `man/notes`. Exceptions: the page of the setuid helper, which has no options, is written in roff,
+//! `deploy/man/src`. Exceptions: the page of the setuid helper, which has no options, is written in roff,
 //! and a test of the authservice crate generates the page of x2gobroker-authservice.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -80,6 +80,7 @@ fn page_names() -> BTreeSet<String> {
     let entries = fs::read_dir(stored::folder()).unwrap();
     entries
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .filter(|name| name != "src")
         .collect()
 }
 

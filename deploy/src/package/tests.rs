@@ -99,6 +99,7 @@ fn each_file_is_in_one_package() {
         let names = names(&deploy().join(folder));
         files.extend(names.iter().map(|name| format!("{folder}/{name}")));
     }
+    files.retain(|file| file != "man/src");
     let rows = rows();
     for file in &files {
         let n_rows = rows.iter().filter(|row| row.covers(file)).count();

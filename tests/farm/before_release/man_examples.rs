@@ -172,6 +172,7 @@ fn examples() -> BTreeSet<String> {
     for page in fs::read_dir(folder)
         .unwrap()
         .map(|page| page.unwrap().path())
+        .filter(|page| page.is_file())
     {
         let text = fs::read_to_string(&page).unwrap();
         let is_of_program = page.extension().is_some_and(|section| section != "5");
