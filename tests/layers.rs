@@ -123,6 +123,8 @@ const PURE: &[&str] = &[
     "broker/src/cli/ssh/options.rs",
     "broker/src/cli/ssh/original_command.rs",
     "broker/src/frontend/plain.rs",
+    "broker/src/web/desktop/choice.rs",
+    "broker/src/web/desktop/ending.rs",
     "broker/src/requests/list_sessions.rs",
     "agent/src/inventory/state.rs",
     "agent/src/inventory/state",

@@ -74,6 +74,23 @@ fn desktop_is_shown_and_its_end_has_the_right_button() {
     }
 }
 
+#[test]
+fn drain_at_any_wait_before_the_start_leads_to_another_server() {
+    for script in LOGINS.map(|login| calm(login, None)) {
+        let without_drain = play(&script);
+        let is_on_s1 = |text: &str| text.contains(r#""shown","server":"s1""#);
+        for &wait in without_drain.waits.range(..Wait::Start) {
+            let recording = play(&with_event(script.clone(), wait, Event::Drain));
+            recording.assert_sound();
+            let text = &recording.text;
+            assert!(
+                text.contains("picture") && is_on_s1(text) != is_on_s1(&without_drain.text),
+                "{text}"
+            );
+        }
+    }
+}
+
 /// Plays all scripts with `X2GOBROKER_RECORD`, to compare two versions of the code, and otherwise a sample.
 #[test]
 fn each_event_at_each_wait_gives_the_same_messages_again() {

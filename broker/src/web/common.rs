@@ -10,6 +10,6 @@ pub(super) use login::{
 };
 pub(super) use protection::protect;
 pub(super) use render::{cookie_value, render};
-pub(super) use socket::{Browser, Gone, News, Next, Stuck};
+pub(super) use socket::{BrowserSocket, Disconnected, NextAction, ServerMessage, StuckSession};
 
 pub(super) const STYLE: &str = include_str!("../../static/style.css");

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use proto::screen::{GO_ON, Report, ScreenRequest, ScreenSession};
-use proto::{SessionId, SessionRecord, SessionState};
+use proto::{Readiness, SessionId, SessionRecord, SessionState};
 use russh::server::Msg;
 use russh::{Channel, ChannelMsg};
 use tests::lab::HostName;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::scene::{Ending, Peers, Scene, WORKING_TIME, Wait};
+use crate::network::node;
 
 pub(super) struct Screen<'a> {
     pub(super) scene: &'a Scene<'a>,
@@ -42,12 +43,22 @@ impl Screen<'_> {
         scene.begin(Wait::Start);
         let session = match request.session {
             ScreenSession::Start(_) => {
+                let view = scene.replica.services.feed.view();
+                let readiness = &view.node(&node(server)).unwrap().state.readiness;
+                scene.check(
+                    !matches!(readiness, Readiness::Draining(_)),
+                    "nothing starts on a server that the broker knows as drained",
+                );
                 let mut found =
                     Vec::from_iter(sessions(scene, server).into_iter().map(|row| row.id));
                 found.retain(|id| known.as_ref().is_some_and(|known| !known.contains(id)));
                 if !found.is_empty() {
                     return self.report(&Report::Found(found)).await;
                 }
+                scene.check(
+                    known.is_none() || sessions(scene, server).is_empty(),
+                    "a second tab starts no second session",
+                );
                 create_session(scene, server)
             }
             ScreenSession::Resume(record) => {

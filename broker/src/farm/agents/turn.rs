@@ -147,6 +147,10 @@ impl Turn {
         position.unwrap_or(Position::Lost)
     }
 
+    pub(crate) fn has_queue(&self) -> bool {
+        *self.position.borrow() != Some(Position::NoQueue)
+    }
+
     /// Leaves sshd to the next login.
     pub(crate) fn note_login(&self) {
         self.request

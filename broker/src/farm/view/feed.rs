@@ -91,6 +91,14 @@ impl FeedHandle {
         self.view.clone()
     }
 
+    /// Returns when the view meets a condition. The caller limits the time.
+    pub(crate) async fn wait_until(&self, condition: impl Fn(&FarmView) -> bool) {
+        let has_ended = self.views().wait_for(|view| condition(view)).await.is_err();
+        if has_ended {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Reports an event. Drops it if the feed can't keep up: most events only improve later
     /// decisions, so requests must not wait for them.
     pub(crate) fn report(&self, event: FarmEvent) {

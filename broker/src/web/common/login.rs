@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use proto::Secret;
 use tokio::time::timeout;
 
-use super::socket::{Browser, News};
+use super::socket::{BrowserSocket, ServerMessage};
 use crate::auth::{Credentials, Person, WhyDenied};
 use crate::frontend::form::field;
 use crate::frontend::https::Upgrade;
@@ -74,7 +74,7 @@ where
     let stream = hyper::upgrade::on(&mut request);
     let connection = request.extensions_mut().remove::<ConnectionPermit>();
     let work = async move {
-        let mut browser = Browser::new(TokioIo::new(stream.await.ok()?));
+        let mut browser = BrowserSocket::new(TokioIo::new(stream.await.ok()?));
         let form = timeout(FORM_LIMIT, browser.read_form()).await.ok()?.ok()?;
         let _processing = connection.as_ref().map(ConnectionPermit::process);
         let (person, prompts) = Person::new();
@@ -83,7 +83,10 @@ where
             ..credentials_of(&form)
         });
         drop(form);
-        let login = browser.talk(None, prompts, Box::pin(login)).await.ok()?;
+        let login = browser
+            .relay_prompts(None, prompts, Box::pin(login))
+            .await
+            .ok()?;
         let text = match (&login, browser.has_answered()) {
             (Err(WhyDenied::Unanswered), _) => "The login was not completed. Try again.",
             (Err(WhyDenied::Unavailable), _) => UNCHECKED,
@@ -98,7 +101,9 @@ where
         };
         let authid = login.as_ref().map(Secret::expose);
         browser
-            .close(authid.map_or(News::Refused { text }, |authid| News::Ticket { authid }))
+            .close(authid.map_or(ServerMessage::Refused { text }, |authid| {
+                ServerMessage::Ticket { authid }
+            }))
             .await;
         Some(())
     };

@@ -16,10 +16,9 @@ use zeroize::Zeroizing;
 use crate::auth::Asked;
 use crate::frontend::form::field;
 use crate::net::websocket::{Masks, WebSocket};
-use crate::web::desktop::ssh::Screen;
 
 /// A connected browser.
-pub(in crate::web) struct Browser<S> {
+pub(in crate::web) struct BrowserSocket<S> {
     socket: WebSocket<S>,
     heartbeat: Interval,
     stage: Stage,
@@ -38,7 +37,7 @@ enum Stage {
 /// A text message, as the scripts of the pages read it.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase", tag = "is")]
-pub(in crate::web) enum News<'a> {
+pub(in crate::web) enum ServerMessage<'a> {
     /// The page answers with a VNC message. Its own timers can't do that, since they rest in hidden tabs.
     Heartbeat,
     Progress {
@@ -72,18 +71,18 @@ pub(in crate::web) enum News<'a> {
     End {
         text: &'a str,
         may_pass: bool,
-        next: Next,
+        next: NextAction,
         /// For pages of version 0.2.0, which do not know `next`.
         needs_login: bool,
         /// A session that the page offers to end.
-        stuck: Option<Stuck<'a>>,
+        stuck: Option<StuckSession<'a>>,
     },
 }
 
 /// What the page offers after an end.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(in crate::web) enum Next {
+pub(in crate::web) enum NextAction {
     Retry,
     Login,
     /// The desktop is suspended, or in another client.
@@ -94,16 +93,16 @@ pub(in crate::web) enum Next {
 
 /// The fields of the form that ends a session.
 #[derive(Serialize)]
-pub(in crate::web) struct Stuck<'a> {
+pub(in crate::web) struct StuckSession<'a> {
     pub(in crate::web) server: &'a str,
     pub(in crate::web) session: &'a str,
 }
 
 /// The browser has closed the connection, or is silent.
 #[derive(Debug)]
-pub(in crate::web) struct Gone;
+pub(in crate::web) struct Disconnected;
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> BrowserSocket<S> {
     pub(in crate::web) fn new(stream: S) -> Self {
         let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -121,40 +120,40 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         &mut self,
         text: &str,
         mut work: impl Future<Output = T> + Unpin,
-    ) -> Result<T, Gone> {
-        self.tell(News::Progress { text }).await?;
+    ) -> Result<T, Disconnected> {
+        self.send(ServerMessage::Progress { text }).await?;
         loop {
             tokio::select! {
                 done = &mut work => return Ok(done),
-                _ = self.heartbeat.tick() => self.tell(News::Heartbeat).await?,
+                _ = self.heartbeat.tick() => self.send(ServerMessage::Heartbeat).await?,
                 // The page sends nothing before VNC begins.
-                _ = self.socket.read_u8() => return Err(Gone),
+                _ = self.socket.read_u8() => return Err(Disconnected),
             }
         }
     }
 
     /// Shows prompts, and passes the answers back, until `work` is done.
-    pub(in crate::web) async fn talk<T>(
+    pub(in crate::web) async fn relay_prompts<T>(
         &mut self,
         server: Option<&str>,
         mut prompts: mpsc::Receiver<Asked>,
         mut work: impl Future<Output = T> + Unpin,
-    ) -> Result<T, Gone> {
+    ) -> Result<T, Disconnected> {
         let mut question = None;
         loop {
             tokio::select! {
                 biased;
                 Some(Asked { prompt, answer }) = prompts.recv() => {
                     let (kind, text) = (name_of(prompt.kind()), prompt.text());
-                    self.tell(News::Prompt { kind, text, server }).await?;
+                    self.send(ServerMessage::Prompt { kind, text, server }).await?;
                     question = prompt.needs_answer().then_some(answer);
                 }
                 done = &mut work => return Ok(done),
-                _ = self.heartbeat.tick() => self.tell(News::Heartbeat).await?,
+                _ = self.heartbeat.tick() => self.send(ServerMessage::Heartbeat).await?,
                 form = read_form(&mut self.socket, &mut self.line) => {
                     let answer = Secret::new(field(&form?, "answer"));
                     self.stage = Stage::Answers;
-                    let _or_too_late = question.take().ok_or(Gone)?.send(answer);
+                    let _or_too_late = question.take().ok_or(Disconnected)?.send(answer);
                 }
             }
         }
@@ -164,53 +163,33 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
         self.stage == Stage::Answers
     }
 
-    pub(in crate::web) async fn read_form(&mut self) -> Result<Zeroizing<Vec<u8>>, Gone> {
+    pub(in crate::web) async fn read_form(&mut self) -> Result<Zeroizing<Vec<u8>>, Disconnected> {
         read_form(&mut self.socket, &mut self.line).await
     }
 
-    /// Copies the stream in both directions until the screen ends.
-    pub(in crate::web) async fn relay(&mut self, screen: &mut Screen) -> Result<(), Gone> {
+    /// Returns the socket and the timer of its heartbeats, for the stream of a screen.
+    pub(in crate::web) fn stream(&mut self) -> (&mut WebSocket<S>, &mut Interval) {
         self.stage = Stage::Vnc;
-        let mut input = vec![0; MIN_INPUT_BYTES];
-        let mut heard = Instant::now();
-        loop {
-            tokio::select! {
-                output = screen.receive() => match output {
-                    Some(bytes) => in_time(self.socket.send_binary(&bytes)).await?,
-                    None => return Ok(()),
-                },
-                read = self.socket.read(&mut input) => {
-                    let bytes = read.ok().and_then(|n_read| input.get(..n_read));
-                    let bytes = bytes.filter(|bytes| !bytes.is_empty()).ok_or(Gone)?;
-                    heard = Instant::now();
-                    // If the screen has ended, `receive` says so. If it hangs, the page connects again.
-                    if screen.send(bytes).await.is_err() && heard.elapsed() >= SILENCE_LIMIT {
-                        return Ok(());
-                    }
-                    if bytes.len() == MIN_INPUT_BYTES {
-                        input.resize(MAX_INPUT_BYTES, 0);
-                    }
-                }
-                _ = self.heartbeat.tick() => {
-                    if heard.elapsed() > SILENCE_LIMIT {
-                        return Err(Gone);
-                    }
-                    self.tell(News::Heartbeat).await?;
-                }
-            }
-        }
+        (&mut self.socket, &mut self.heartbeat)
     }
 
-    pub(in crate::web) async fn tell(&mut self, news: News<'_>) -> Result<(), Gone> {
-        let text = serde_json::to_string(&news).or(Err(Gone))?;
+    pub(in crate::web) async fn send_binary(&mut self, bytes: &[u8]) -> Result<(), Disconnected> {
+        in_time(self.socket.send_binary(bytes)).await
+    }
+
+    pub(in crate::web) async fn send(
+        &mut self,
+        message: ServerMessage<'_>,
+    ) -> Result<(), Disconnected> {
+        let text = serde_json::to_string(&message).or(Err(Disconnected))?;
         in_time(self.socket.send_text(&text)).await
     }
 
-    /// Sends last news. Waits for a browser that sends input to close, or that input could reset the connection first.
+    /// Sends the last message. Waits for a browser that sends input to close, or that input could reset the connection first.
     /// Others are not waited for, so that nobody holds a connection without a login.
-    pub(in crate::web) async fn close(mut self, news: News<'_>) {
+    pub(in crate::web) async fn close(mut self, message: ServerMessage<'_>) {
         let closing = async {
-            self.tell(news).await.ok()?;
+            self.send(message).await.ok()?;
             if self.stage == Stage::Vnc {
                 let mut nowhere = tokio::io::sink();
                 tokio::io::copy(&mut self.socket, &mut nowhere).await.ok()?;
@@ -225,9 +204,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Browser<S> {
 async fn read_form(
     socket: &mut (impl AsyncRead + Unpin),
     line: &mut Zeroizing<Vec<u8>>,
-) -> Result<Zeroizing<Vec<u8>>, Gone> {
+) -> Result<Zeroizing<Vec<u8>>, Disconnected> {
     while line.len() < MAX_FORM_BYTES {
-        let byte = socket.read_u8().await.or(Err(Gone))?;
+        let byte = socket.read_u8().await.or(Err(Disconnected))?;
         if byte == b'\n' {
             return Ok(std::mem::take(line));
         }
@@ -237,7 +216,7 @@ async fn read_form(
         }
         line.push(byte);
     }
-    Err(Gone)
+    Err(Disconnected)
 }
 
 fn name_of(kind: PromptKind) -> &'static str {
@@ -253,16 +232,12 @@ fn name_of(kind: PromptKind) -> &'static str {
 }
 
 /// Fails if the browser does not read in time.
-async fn in_time(sent: impl Future<Output = io::Result<()>>) -> Result<(), Gone> {
+async fn in_time(sent: impl Future<Output = io::Result<()>>) -> Result<(), Disconnected> {
     let sent = timeout(SILENCE_LIMIT, sent).await;
-    sent.or(Err(Gone))?.or(Err(Gone))
+    sent.or(Err(Disconnected))?.or(Err(Disconnected))
 }
 
 /// The longest password of PAM, with each byte escaped, and a preset AUTHID.
 const MAX_FORM_BYTES: usize = 4096;
-/// Most browsers send little: keys, and positions of the pointer.
-const MIN_INPUT_BYTES: usize = 4096;
-/// For uploads. A record of TLS holds no more.
-const MAX_INPUT_BYTES: usize = 16 * 1024;
-/// The page closes the connection as soon as it has read the news.
+/// The page closes the connection as soon as it has read the message.
 const CLOSE_LIMIT: Duration = Duration::from_secs(3);

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use proto::v1::LoginTarget;
-use proto::{Code, NodeId, SessionId, Step, StepResult};
+use proto::notice::{Cause, Kind};
+use proto::{Code, NodeId, SessionId, SessionState, Step, StepResult};
 
+use super::choice::find_session;
 use super::ssh::ScreenError;
 use crate::farm::view::FarmView;
 use crate::requests::{Desktop, NoDesktop};
-use crate::web::common::{Gone, News, Next, Stuck};
+use crate::web::common::{Disconnected, NextAction, ServerMessage, StuckSession};
 
 /// The texts are for users.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum End {
+pub(super) enum EndReason {
     #[error("The connection was lost.")]
     BrowserGone,
     #[error(transparent)]
@@ -24,7 +25,7 @@ pub(super) enum End {
     )]
     TooSoon,
     #[error("{}", .0.sentence())]
-    Server(Box<Failure>),
+    Server(Box<ServerFailure>),
     #[error("You have opened this desktop in another browser window or in X2Go Client.")]
     TakenOver,
     /// With the reason.
@@ -37,7 +38,7 @@ pub(super) enum End {
 
 /// A failure on the selected server.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct ServerFailure {
     node: NodeId,
     session: Option<SessionId>,
     symptom: Symptom,
@@ -63,13 +64,72 @@ pub(super) enum Symptom {
     EndedAtOnce,
 }
 
-impl End {
+/// How a desktop has left the page.
+#[derive(Debug)]
+pub(super) enum Observation {
+    LoggedOut,
+    BrowserGone,
+    /// A newer connection has the screen.
+    Replaced,
+    ScreenEnded {
+        shown_for: Duration,
+        failure: Option<ScreenError>,
+        /// None if the session still runs, or its agent is silent.
+        outcome: Option<SessionOutcome>,
+    },
+}
+
+/// What the agent reports about a session that has left the screen.
+#[derive(Debug)]
+pub(super) enum SessionOutcome {
+    Notice {
+        kind: Kind,
+        cause: Cause,
+        text: String,
+    },
+    Suspended,
+    Ended,
+}
+
+impl SessionOutcome {
+    /// Only notices after the one with the ID `known` count.
+    pub(super) fn from_view(
+        view: &FarmView,
+        desktop: &Desktop,
+        session: &SessionId,
+        known: u64,
+    ) -> Option<Self> {
+        let server = view.node(&desktop.node)?;
+        let mut notices = server.notices.values().filter(|notice| notice.id > known);
+        if let Some(notice) =
+            notices.rfind(|notice| notice.session == *session && notice.is_outcome())
+        {
+            return Some(Self::Notice {
+                kind: notice.kind,
+                cause: notice.cause,
+                text: notice.text(desktop.node.short(), &runtime::local_time(notice.time)),
+            });
+        }
+        match find_session(view, desktop, session) {
+            _ if !server.reachability.is_streaming() => None,
+            Some(session) => (session.state == SessionState::Suspended).then_some(Self::Suspended),
+            None => Some(Self::Ended),
+        }
+    }
+
+    /// A notice or the end of the session may follow a suspension.
+    pub(super) fn is_final(&self) -> bool {
+        !matches!(self, Self::Suspended)
+    }
+}
+
+impl EndReason {
     pub(super) fn on_server(
         desktop: &Desktop,
         symptom: Symptom,
         cause: Option<StepResult>,
     ) -> Self {
-        Self::Server(Box::new(Failure {
+        Self::Server(Box::new(ServerFailure {
             node: desktop.node.clone(),
             session: desktop.resume.as_ref().map(|record| record.id.clone()),
             symptom,
@@ -77,54 +137,55 @@ impl End {
         }))
     }
 
-    /// Asks the agent for the cause of a failure, with the steps of `x2gobrokerctl check-login`.
-    pub(super) async fn find_cause(&mut self, view: &FarmView, desktop: &Desktop) {
-        let (Self::Server(failure), Some(agent)) = (self, view.link(&desktop.node)) else {
-            return;
+    /// Returns why a desktop that was shown has ended.
+    pub(super) fn from_observation(desktop: &Desktop, observation: Observation) -> Self {
+        let (shown_for, failure, outcome) = match observation {
+            Observation::LoggedOut => return NoDesktop::LoggedOut.into(),
+            Observation::BrowserGone => return Self::BrowserGone,
+            Observation::Replaced => return Self::TakenOver,
+            Observation::ScreenEnded {
+                shown_for,
+                failure,
+                outcome,
+            } => (shown_for, failure, outcome),
         };
-        let suspects = failure.symptom.possible_causes();
-        if suspects.is_empty() {
-            return;
+        match (outcome, failure) {
+            (Some(SessionOutcome::Notice { kind, cause, text }), _) => match (kind, cause) {
+                (Kind::Suspended, Cause::TakeOver) => Self::TakenOver,
+                (Kind::Suspended, _) => Self::Suspended(text),
+                _ => Self::Finished(text),
+            },
+            (Some(SessionOutcome::Ended), _) if desktop.resume.is_none() && shown_for < SETTLED => {
+                Self::on_server(desktop, Symptom::EndedAtOnce, None)
+            }
+            (Some(SessionOutcome::Ended), _) => {
+                Self::Finished("Your session has ended.".to_owned())
+            }
+            (_, Some(error)) => Self::on_server(desktop, Symptom::Interrupted(error), None),
+            (Some(SessionOutcome::Suspended), None) => {
+                Self::Suspended("Your desktop was suspended.".to_owned())
+            }
+            (None, None) => Self::Suspended("Your desktop was suspended, or has ended.".to_owned()),
         }
-        let target = LoginTarget {
-            port: 0,
-            command: desktop.options.command.clone(),
-        };
-        let results = agent
-            .check_login(
-                &desktop.account,
-                target,
-                desktop.proof.as_ref(),
-                CHECK_LIMIT,
-            )
-            .await;
-        // A problem with keys is only a warning, since other clients can use a password.
-        let stops = |result: &StepResult| {
-            let is_about_keys = result.is_of(Step::Keys) && !result.has_code(&Code::FactorSkipped);
-            result.has_failed() || (is_about_keys && result.outcome.code().is_some())
-        };
-        let mut results = results.unwrap_or_default().into_iter();
-        failure.cause =
-            results.find(|result| suspects.iter().any(|step| result.is_of(*step)) && stops(result));
     }
 
     /// Returns the last message for the page. `text` is that of this end.
-    pub(super) fn news<'a>(&'a self, text: &'a str) -> News<'a> {
+    pub(super) fn message<'a>(&'a self, text: &'a str) -> ServerMessage<'a> {
         let failure = match self {
             Self::Server(failure) => Some(failure),
             _ => None,
         };
         let next = match self {
-            Self::NoDesktop(NoDesktop::LoggedOut) => Next::Login,
-            Self::TakenOver | Self::Suspended(_) => Next::Open,
-            Self::Finished(_) | Self::NoDesktop(NoDesktop::NoSuchSession) => Next::Start,
-            _ => Next::Retry,
+            Self::NoDesktop(NoDesktop::LoggedOut) => NextAction::Login,
+            Self::TakenOver | Self::Suspended(_) => NextAction::Open,
+            Self::Finished(_) | Self::NoDesktop(NoDesktop::NoSuchSession) => NextAction::Start,
+            _ => NextAction::Retry,
         };
-        News::End {
+        ServerMessage::End {
             text,
             may_pass: self.may_pass(),
             next,
-            needs_login: next == Next::Login,
+            needs_login: next == NextAction::Login,
             stuck: failure.and_then(|failure| failure.stuck()),
         }
     }
@@ -152,7 +213,25 @@ impl End {
     }
 }
 
-impl Failure {
+impl ServerFailure {
+    /// Returns whether the steps of a login can explain it.
+    pub(super) fn needs_check(&self) -> bool {
+        !self.symptom.possible_causes().is_empty()
+    }
+
+    /// Takes the cause from the results of these steps.
+    pub(super) fn explain(&mut self, results: Vec<StepResult>) {
+        let suspects = self.symptom.possible_causes();
+        // A problem with keys is only a warning, since other clients can use a password.
+        let stops = |result: &StepResult| {
+            let is_about_keys = result.is_of(Step::Keys) && !result.has_code(&Code::FactorSkipped);
+            result.has_failed() || (is_about_keys && result.outcome.code().is_some())
+        };
+        let mut results = results.into_iter();
+        self.cause =
+            results.find(|result| suspects.iter().any(|step| result.is_of(*step)) && stops(result));
+    }
+
     /// Returns the symptom and the cause, for operators.
     pub(super) fn details(&self) -> String {
         let symptom = runtime::chain_text(&self.symptom);
@@ -163,12 +242,12 @@ impl Failure {
     }
 
     /// Returns the session if ending it can help.
-    fn stuck(&self) -> Option<Stuck<'_>> {
+    fn stuck(&self) -> Option<StuckSession<'_>> {
         let is_stuck = match &self.symptom {
             Symptom::Screen(ScreenError::Hangs) | Symptom::Interrupted(ScreenError::Hangs) => true,
             _ => self.is_about_home(),
         };
-        Some(Stuck {
+        Some(StuckSession {
             server: self.node.as_str(),
             session: self.session.as_ref().filter(|_| is_stuck)?.as_str(),
         })
@@ -244,12 +323,21 @@ impl Symptom {
     }
 }
 
-impl From<Gone> for End {
-    fn from(Gone: Gone) -> Self {
+impl From<Disconnected> for EndReason {
+    fn from(Disconnected: Disconnected) -> Self {
         Self::BrowserGone
     }
 }
 
+/// Returns the ID of a server's latest notice.
+pub(super) fn last_notice(view: &FarmView, node: &NodeId) -> u64 {
+    let last = view
+        .node(node)
+        .and_then(|server| server.notices.keys().next_back());
+    last.copied().unwrap_or_default()
+}
+
 const LOSS: &str = "Unsaved work is lost if you end it.";
-/// The page waits for 15 s without a sign of life.
-const CHECK_LIMIT: Duration = Duration::from_secs(8);
+/// A desktop that is missing or crashes has gone from the page before this time. On a busy server, x2goserver's scripts
+/// alone take 15 s to end its session. An agent waits less, because it draws conclusions about the whole server.
+const SETTLED: Duration = Duration::from_secs(45);

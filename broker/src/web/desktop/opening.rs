@@ -1,339 +1,445 @@
-//! The way from a browser's request to the picture of its desktop: selection, the server's queue, the login, and the
-//! start of the screen.
+//! The stages from a browser's request to the picture of its desktop. Each owns the key, turn and connection that it
+//! needs, so leaving a stage in any way releases them.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::notice::Cause;
-use proto::screen::{BrowserSshd, GO_ON, Report, ScreenRequest, ScreenSession};
-use proto::{SessionId, SessionState};
+use proto::screen::{GO_ON, Report, ScreenRequest, ScreenSession};
+use proto::{PublicKey, SessionId};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::ending::{End, Symptom};
+use super::choice::{Choice, Validity, Wait, find_session, sshd_settings};
+use super::ending::{EndReason, Symptom};
 use super::gate::{DesktopGate, DesktopRequest, DesktopServices, PromptOutcome};
-use super::ssh::{Login, LoginKeys, Screen, ScreenError, Sshd};
+use super::relay::Shown;
+use super::ssh::{LoginKeys, Screen, ScreenError, SshLogin};
 use crate::auth::Person;
 use crate::farm::agents::{Part, Position, Purpose, Turn};
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
-use crate::profiles::BrowserLogin;
 use crate::requests::{Desktop, NoDesktop};
-use crate::web::common::{Browser, News};
-
-/// A session on a screen.
-pub(super) struct Shown {
-    pub(super) session: SessionId,
-    pub(super) has_frames: bool,
-}
-
-/// The result of a selection.
-pub(super) struct Choice {
-    pub(super) desktop: Desktop,
-    /// Taken by the login.
-    key: Option<LoginKeys>,
-    /// The user's sessions on the server that the selection has counted.
-    known: Vec<SessionId>,
-    /// What the selection knew of the server's sshd.
-    sshd: Option<BrowserSshd>,
-    made_at: Instant,
-}
+use crate::web::common::{BrowserSocket, ServerMessage};
 
 /// The opening of one desktop.
 pub(super) struct Opening<'a, G, S> {
-    pub(super) page: &'a DesktopServices<G>,
-    pub(super) browser: &'a mut Browser<S>,
-    pub(super) visit: &'a DesktopRequest,
+    services: &'a DesktopServices<G>,
+    browser: &'a mut BrowserSocket<S>,
+    request: &'a DesktopRequest,
+    /// The latest selection.
+    pub(super) choice: Arc<Choice>,
+    /// The sessions that screens have reported. Processes that only look like sessions would be found each time.
+    found: Vec<SessionId>,
 }
 
-/// What a screen has made of a request.
-enum Outcome {
-    Shown(Shown),
-    /// The user has these sessions, which the selection did not know.
-    Outdated(Vec<SessionId>),
+/// The server has installed a key.
+pub(super) struct Selected {
+    keys: Box<LoginKeys>,
 }
 
-impl<G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'_, G, S> {
-    pub(super) async fn select(&mut self) -> Result<Choice, End> {
-        let key = LoginKeys::generate().ok_or(NoDesktop::Unchecked)?;
-        let view = self.page.feed.view();
-        let gate = &self.page.gate;
-        let selection = gate.select(self.visit, key.public.clone());
-        let text = "Looking for your desktop…";
-        let desktop = self.browser.wait_for(text, Box::pin(selection)).await??;
-        Ok(Choice {
-            known: sessions_of(&view, &desktop),
-            sshd: settings_of_sshd(&view, &desktop).cloned(),
-            desktop,
-            key: Some(key),
-            made_at: Instant::now(),
+/// The login has its turn at sshd.
+struct Admitted {
+    keys: Box<LoginKeys>,
+    turn: Turn,
+}
+
+/// sshd has accepted the user, and the desktop has its turn at x2goserver.
+struct LoggedIn {
+    login: SshLogin,
+    turn: Turn,
+}
+
+/// `x2gobroker-screen` runs, and waits for its request.
+struct Starting {
+    screen: Screen,
+    turn: Turn,
+}
+
+/// Why a stage does not lead to the next one.
+enum Interruption {
+    Ended(EndReason),
+    /// The turn keeps the user's reservation until the next selection.
+    Outdated(Turn),
+    /// A stale choice was replaced by one that needs another turn.
+    Reselected(Selected),
+}
+
+impl<E: Into<EndReason>> From<E> for Interruption {
+    fn from(reason: E) -> Self {
+        Self::Ended(reason.into())
+    }
+}
+
+impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
+    /// Makes the first selection.
+    pub(super) async fn begin(
+        services: &'a DesktopServices<G>,
+        browser: &'a mut BrowserSocket<S>,
+        request: &'a DesktopRequest,
+    ) -> Result<(Self, Selected), EndReason> {
+        let (choice, selected) = select(services, browser, request).await?;
+        let found = Vec::new();
+        Ok((
+            Self {
+                services,
+                browser,
+                request,
+                choice,
+                found,
+            },
+            selected,
+        ))
+    }
+
+    /// Returns the session once it is on the screen.
+    pub(super) async fn open(
+        &mut self,
+        mut selected: Selected,
+        logout: &CancellationToken,
+    ) -> Result<Shown, EndReason> {
+        for _ in 0..MAX_ATTEMPTS {
+            selected = match self.attempt(selected, logout).await {
+                Ok(shown) => return Ok(shown),
+                Err(Interruption::Ended(reason)) => return Err(reason),
+                Err(Interruption::Reselected(selected)) => selected,
+                Err(Interruption::Outdated(_turn)) => {
+                    let selection = logout.run_until_cancelled(self.reselect());
+                    selection.await.ok_or(NoDesktop::LoggedOut)??
+                }
+            };
+        }
+        Err(self.failure(Symptom::NoTurn))
+    }
+
+    async fn attempt(
+        &mut self,
+        selected: Selected,
+        logout: &CancellationToken,
+    ) -> Result<Shown, Interruption> {
+        let connecting = Box::pin(async {
+            let admitted = self.wait_for_turn(selected).await?;
+            let logged_in = self.log_in(admitted).await?;
+            self.run_screen(logged_in).await
+        });
+        let starting = logout.run_until_cancelled(connecting).await;
+        let Starting { mut screen, turn } = starting.ok_or(NoDesktop::LoggedOut)??;
+        let Some(shown) = logout
+            .run_until_cancelled(self.show(&mut screen, turn))
+            .await
+        else {
+            screen.suspend().await;
+            return Err(NoDesktop::LoggedOut.into());
+        };
+        let (session, has_frames) = shown?;
+        Ok(Shown {
+            screen,
+            session,
+            has_frames,
         })
     }
 
-    /// Returns the session once it is on the screen. `choice` changes if it is outdated by then.
-    pub(super) async fn open(
-        &mut self,
-        choice: &mut Choice,
-        screen: &mut Option<Screen>,
-    ) -> Result<Shown, End> {
-        // Processes that only look like sessions are found each time.
-        let mut found = Vec::new();
-        for _ in 0..MAX_ROUNDS {
-            let Some((mut turn, position)) = self.wait_for_turn(choice).await? else {
-                continue;
-            };
-            let login = match self.log_in(choice).await {
-                Err(End::Server(_)) if has_other_sshd(self.page, choice).await => {
-                    *choice = self.select().await?;
-                    continue;
-                }
-                login => login?,
-            };
-            turn.note_login();
-            if choice.desktop.options.login != BrowserLogin::Key {
-                drop(turn);
-                let (next, position) = self.wait_in_line(choice, Part::AfterPrompts).await?;
-                turn = next;
-                if position.is_none() {
-                    *choice = self.select().await?;
-                    continue;
-                }
-            }
-            let desktop = &choice.desktop;
-            let started = self
-                .browser
-                .wait_for(&logging_in(desktop), Box::pin(login.start()))
-                .await?;
-            let screen = screen
-                .insert(started.map_err(|error| End::on_server(desktop, error.into(), None))?);
-            // A server without a queue does not report that a session is in use.
-            if position == Position::NoQueue {
-                let taking = pin!(take_over(self.page, desktop));
-                self.browser.wait_for(RESUMING, taking).await?;
-            }
-            let known = [choice.known.as_slice(), &found].concat();
-            match self.show(desktop, screen, known).await? {
-                Outcome::Shown(shown) => return Ok(shown),
-                Outcome::Outdated(sessions) => {
-                    let mut views = self.page.feed.views();
-                    let is_known = |view: &FarmView| {
-                        let in_view = sessions_of(view, desktop);
-                        sessions.iter().all(|session| in_view.contains(session))
-                    };
-                    let _or_no_session =
-                        timeout(REPORT_LIMIT, views.wait_for(|view| is_known(view)))
-                            .await
-                            .map(drop);
-                    found.extend(sessions);
-                }
-            }
-            *choice = self.select().await?;
-            // Until now, it has kept the reservation.
-            drop(turn);
-        }
-        Err(End::on_server(&choice.desktop, Symptom::NoTurn, None))
+    async fn reselect(&mut self) -> Result<Selected, EndReason> {
+        let (choice, selected) = select(self.services, self.browser, self.request).await?;
+        self.choice = choice;
+        Ok(selected)
     }
 
-    /// Returns None if the choice has changed, and needs another turn.
-    async fn wait_for_turn(
-        &mut self,
-        choice: &mut Choice,
-    ) -> Result<Option<(Turn, Position)>, End> {
-        let desktop = &choice.desktop;
-        let (node, login) = (desktop.node.clone(), desktop.options.login);
-        if lacks_key(desktop) {
-            return Err(End::on_server(desktop, Symptom::NoKey, None));
+    async fn wait_for_turn(&mut self, selected: Selected) -> Result<Admitted, Interruption> {
+        let choice = Arc::clone(&self.choice);
+        if choice.lacks_key() {
+            return Err(self.failure(Symptom::NoKey).into());
         }
-        let purpose = purpose_of(&self.page.feed.view(), desktop, &self.visit.profile);
-        let part = match login {
-            BrowserLogin::Key => Part::Whole,
-            BrowserLogin::KeyAndPrompts | BrowserLogin::Password => Part::Prompts,
+        let part = if choice.has_prompts() {
+            Part::Prompts
+        } else {
+            Part::Whole
         };
-        let (turn, position) = self.wait_in_line(choice, part).await?;
-        // After a wait, the key may have expired, and a drain may have begun.
-        if position.is_none() || choice.made_at.elapsed() > CHOICE_LIFE {
-            *choice = self.select().await?;
+        let purpose = self.purpose();
+        let turn = self.wait_in_line(part).await?;
+        let selected = match self.validity(Wait::Turn) {
+            Validity::Valid => selected,
+            Validity::Stale => self.reselect().await?,
+            Validity::Outdated => return Err(Interruption::Outdated(turn)),
+        };
+        if !self.choice.fits_turn(
+            &choice,
+            purpose,
+            &self.services.feed.view(),
+            &self.request.profile,
+        ) {
+            return Err(Interruption::Reselected(selected));
         }
-        let desktop = &choice.desktop;
-        let needed = purpose_of(&self.page.feed.view(), desktop, &self.visit.profile);
-        let is_valid = (&desktop.node, desktop.options.login) == (&node, login)
-            && !lacks_key(desktop)
-            && [purpose, Purpose::Attach].contains(&needed);
-        Ok(position
-            .filter(|_| is_valid)
-            .map(|position| (turn, position)))
+        Ok(Admitted {
+            keys: selected.keys,
+            turn,
+        })
     }
 
-    /// There is no position if the choice is outdated before its turn.
-    async fn wait_in_line(
-        &mut self,
-        choice: &Choice,
-        part: Part,
-    ) -> Result<(Turn, Option<Position>), End> {
+    async fn wait_in_line(&mut self, part: Part) -> Result<Turn, Interruption> {
+        let (services, choice) = (self.services, &*self.choice);
         let desktop = &choice.desktop;
-        let node = &desktop.node;
-        let fail = |symptom, cause| End::on_server(desktop, symptom, cause);
-        let view = self.page.feed.view();
-        let agent = view
-            .link(node)
-            .ok_or_else(|| NoDesktop::Waiting(node.clone()))?;
-        let purpose = purpose_of(&view, desktop, &self.visit.profile);
+        let Desktop {
+            account,
+            node,
+            proof,
+            ..
+        } = desktop;
+        let agent = services.feed.view().link(node).cloned();
+        let agent = agent.ok_or_else(|| NoDesktop::Waiting(node.clone()))?;
         let mut turn = agent.take_turn(
-            &self.page.turns,
-            &desktop.account,
-            desktop.proof.as_ref(),
-            purpose,
+            &services.turns,
+            account,
+            proof.as_ref(),
+            self.purpose(),
             part,
         );
-        drop(view);
-        let mut views = self.page.feed.views();
-        // Another tab of the user was ahead in the queue.
-        let is_outdated = |view: &FarmView| {
-            let mut sessions = sessions_of(view, desktop).into_iter();
-            desktop.resume.is_none() && sessions.any(|session| !choice.known.contains(&session))
-        };
         let until = Instant::now() + QUEUE_LIMIT;
         let mut text = logging_in(desktop);
-        let position = loop {
-            let news = pin!(async {
+        loop {
+            let change = Box::pin(async {
                 tokio::select! {
+                    biased;
+                    () = wait_until_outdated(services, choice, Wait::Queue) => None,
                     position = timeout_at(until, turn.next_position()) => Some(position.unwrap_or(Position::Lost)),
-                    Ok(_) = views.wait_for(|view| is_outdated(view)) => None,
                 }
             });
-            match self.browser.wait_for(&text, news).await? {
-                Some(Position::Waiting(place)) => {
-                    text = format!(
-                        "Waiting for {}, which is opening other desktops. You are number {place} in line…",
-                        node.short()
-                    );
+            let change = self.browser.wait_for(&text, change).await?;
+            text = match change {
+                Some(Position::Waiting(place)) => format!(
+                    "Waiting for {}, which is opening other desktops. You are number {place} in line…",
+                    node.short()
+                ),
+                Some(Position::Served | Position::NoQueue) => return Ok(turn),
+                Some(Position::Refused(step)) => {
+                    return Err(EndReason::on_server(desktop, Symptom::NotTried, Some(step)).into());
                 }
-                Some(Position::Refused(step)) => return Err(fail(Symptom::NotTried, Some(step))),
-                Some(Position::Lost) => return Err(fail(Symptom::NoTurn, None)),
-                position @ (Some(Position::Served | Position::NoQueue) | None) => break position,
+                Some(Position::Lost) => return Err(self.failure(Symptom::NoTurn).into()),
+                None => return Err(Interruption::Outdated(turn)),
+            };
+        }
+    }
+
+    async fn log_in(
+        &mut self,
+        Admitted { keys, turn }: Admitted,
+    ) -> Result<LoggedIn, Interruption> {
+        let login = match self.authenticate(keys).await? {
+            Ok(login) => login,
+            Err(error) => {
+                let outdated = wait_until_outdated(self.services, &self.choice, Wait::FailedLogin);
+                return Err(match timeout(SETTINGS_LIMIT, outdated).await {
+                    Ok(()) => Interruption::Outdated(turn),
+                    Err(_elapsed) => self.failure(error).into(),
+                });
             }
         };
-        Ok((turn, position))
+        turn.note_login();
+        let mut turn = self.confirm(turn)?;
+        if self.choice.has_prompts() {
+            drop(turn);
+            turn = self.wait_in_line(Part::AfterPrompts).await?;
+        }
+        Ok(LoggedIn { login, turn })
     }
 
-    async fn log_in(&mut self, choice: &mut Choice) -> Result<Login, End> {
-        let key = choice.key.take().ok_or(NoDesktop::Unchecked)?;
-        let desktop = &choice.desktop;
-        let Desktop { account, node, .. } = desktop;
-        let sshd = sshd_of(&self.page.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
-        let key = desktop.key.map(|kind| key.private.take(kind));
-        let login = if desktop.options.login == BrowserLogin::Key {
-            let login = Box::pin(Login::new(
-                self.page.gate.connect(&sshd.routes),
-                &sshd.host_key,
-                account,
-                key,
-                None,
-            ));
-            self.browser.wait_for(&logging_in(desktop), login).await
-        } else {
-            let record = self
-                .page
-                .gate
-                .begin_prompts(desktop, self.visit.client)
-                .ok_or(End::TooSoon)?;
-            let text = logging_in(desktop);
-            let (person, prompts) = Person::new();
-            let login = Box::pin(Login::new(
-                self.page.gate.connect(&sshd.routes),
-                &sshd.host_key,
-                account,
-                key,
-                Some(&person),
-            ));
-            let login = match self.browser.tell(News::Progress { text: &text }).await {
-                Ok(()) => self.browser.talk(Some(node.as_str()), prompts, login).await,
-                Err(gone) => Err(gone),
-            };
-            record(match login {
-                Ok(Ok(_)) => PromptOutcome::Granted,
-                _ if self.browser.has_answered() => PromptOutcome::WrongAnswer,
-                Ok(Err(ScreenError::Connection(_) | ScreenError::HostKey)) => {
-                    PromptOutcome::NotReached
-                }
-                _ => PromptOutcome::Unanswered,
-            });
-            login
+    /// The inner error is that of sshd.
+    async fn authenticate(
+        &mut self,
+        keys: Box<LoginKeys>,
+    ) -> Result<Result<SshLogin, ScreenError>, EndReason> {
+        let (gate, desktop) = (&self.services.gate, &self.choice.desktop);
+        let (routes, host_key) =
+            find_sshd(&self.services.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
+        let key = desktop.key.map(|kind| keys.private.take(kind));
+        let (person, prompts) = Person::new();
+        let person = self.choice.has_prompts().then_some(&person);
+        let login = Box::pin(SshLogin::new(
+            gate.connect(&routes),
+            &host_key,
+            &desktop.account,
+            key,
+            person,
+        ));
+        let text = &logging_in(desktop);
+        if person.is_none() {
+            return Ok(self.browser.wait_for(text, login).await?);
+        }
+        let record = gate
+            .begin_prompts(desktop, self.request.client)
+            .ok_or(EndReason::TooSoon)?;
+        let server = Some(desktop.node.as_str());
+        let login = match self.browser.send(ServerMessage::Progress { text }).await {
+            Ok(()) => self.browser.relay_prompts(server, prompts, login).await,
+            Err(disconnected) => Err(disconnected),
         };
-        login?.map_err(|error| End::on_server(desktop, error.into(), None))
+        record(match login {
+            Ok(Ok(_)) => PromptOutcome::Granted,
+            _ if self.browser.has_answered() => PromptOutcome::WrongAnswer,
+            Ok(Err(ScreenError::Connection(_) | ScreenError::HostKey)) => PromptOutcome::NotReached,
+            _ => PromptOutcome::Unanswered,
+        });
+        Ok(login?)
     }
 
+    async fn run_screen(
+        &mut self,
+        LoggedIn { login, turn }: LoggedIn,
+    ) -> Result<Starting, Interruption> {
+        let text = logging_in(&self.choice.desktop);
+        let started = self
+            .browser
+            .wait_for(&text, Box::pin(login.start()))
+            .await?;
+        let screen = started.map_err(|error| self.failure(error))?;
+        Ok(Starting { screen, turn })
+    }
+
+    /// Starts or resumes the session. Returns it, and whether its stream has frames.
     async fn show(
         &mut self,
-        desktop: &Desktop,
         screen: &mut Screen,
-        known: Vec<SessionId>,
-    ) -> Result<Outcome, End> {
-        let fail = |error: ScreenError| End::on_server(desktop, error.into(), None);
-        let (text, session) = match &desktop.resume {
-            Some(record) => (RESUMING, ScreenSession::Resume(record.clone().into())),
-            None => (
-                STARTING,
-                ScreenSession::Start(desktop.options.command.clone()),
-            ),
-        };
-        let request = screen.request(ScreenRequest {
-            session,
-            size: self.visit.size,
-            keyboard: self.visit.keyboard.clone(),
-            clipboard: desktop.options.clipboard,
-            client: self.visit.client,
-            known: Some(known),
-            tab: self.visit.tab,
-            has_sound: desktop.options.has_sound,
-            files: desktop.options.files,
-        });
-        request.await.map_err(fail)?;
-        let mut report = self.next_report(text, screen).await?.map_err(fail)?;
-        if report == Report::InUse {
-            let taking = pin!(take_over(self.page, desktop));
-            self.browser.wait_for(text, taking).await?;
-            screen.send(&[GO_ON]).await.map_err(fail)?;
-            report = self.next_report(text, screen).await?.map_err(fail)?;
+        turn: Turn,
+    ) -> Result<(SessionId, bool), Interruption> {
+        // A server without a queue does not report that a session is in use.
+        if !turn.has_queue() {
+            self.take_over().await?;
         }
-        let has_frames = matches!(report, Report::Frames(_));
+        let turn = self.confirm(turn)?;
+        let sent = screen.request(self.screen_request()).await;
+        sent.map_err(|error| self.failure(error))?;
+        let mut report = self.next_report(screen).await?;
+        if report == Report::InUse {
+            self.take_over().await?;
+            screen
+                .send(&[GO_ON])
+                .await
+                .map_err(|error| self.failure(error))?;
+            report = self.next_report(screen).await?;
+        }
         match report {
-            Report::Shows(session) | Report::Frames(session) => Ok(Outcome::Shown(Shown {
-                session,
-                has_frames,
-            })),
-            Report::Taken => Err(End::TakenOver),
-            Report::Found(sessions) => Ok(Outcome::Outdated(sessions)),
-            Report::InUse | Report::Hangs | Report::Replaced => {
-                Err(fail(ScreenError::program("its answer makes no sense")))
+            Report::Shows(session) => Ok((session, false)),
+            Report::Frames(session) => Ok((session, true)),
+            Report::Taken => Err(EndReason::TakenOver.into()),
+            Report::Found(sessions) => {
+                let desktop = &self.choice.desktop;
+                let are_known = |view: &FarmView| {
+                    sessions
+                        .iter()
+                        .all(|id| find_session(view, desktop, id).is_some())
+                };
+                let _or_no_session =
+                    timeout(REPORT_LIMIT, self.services.feed.wait_until(are_known)).await;
+                self.found.extend(sessions);
+                Err(Interruption::Outdated(turn))
             }
+            Report::InUse | Report::Hangs | Report::Replaced => Err(self
+                .failure(ScreenError::program("its answer makes no sense"))
+                .into()),
+        }
+    }
+
+    fn screen_request(&self) -> ScreenRequest {
+        let Desktop {
+            resume, options, ..
+        } = &self.choice.desktop;
+        ScreenRequest {
+            session: match resume {
+                Some(record) => ScreenSession::Resume(record.clone().into()),
+                None => ScreenSession::Start(options.command.clone()),
+            },
+            size: self.request.size,
+            keyboard: self.request.keyboard.clone(),
+            clipboard: options.clipboard,
+            client: self.request.client,
+            known: Some([self.choice.known.as_slice(), &self.found].concat()),
+            tab: self.request.tab,
+            has_sound: options.has_sound,
+            files: options.files,
         }
     }
 
     /// Also waits if the browser leaves: the start goes on, so it needs its turn and its reservation.
-    async fn next_report(
-        &mut self,
-        text: &str,
-        screen: &mut Screen,
-    ) -> Result<Result<Report, ScreenError>, End> {
+    async fn next_report(&mut self, screen: &mut Screen) -> Result<Report, EndReason> {
+        let text = self
+            .choice
+            .desktop
+            .resume
+            .as_ref()
+            .map_or(STARTING, |_| RESUMING);
         let mut report = pin!(screen.next_report());
         let waited = self.browser.wait_for(text, &mut report).await;
         if waited.is_err() {
             let _for_nobody = report.await;
         }
-        Ok(waited?)
+        waited?.map_err(|error| self.failure(error))
+    }
+
+    async fn take_over(&mut self) -> Result<(), EndReason> {
+        let suspension = pin!(suspend_for_takeover(self.services, &self.choice.desktop));
+        Ok(self.browser.wait_for(RESUMING, suspension).await?)
+    }
+
+    /// Passes the turn on if the choice still holds after the login.
+    fn confirm(&self, turn: Turn) -> Result<Turn, Interruption> {
+        match self.validity(Wait::Login) {
+            Validity::Valid => Ok(turn),
+            Validity::Stale | Validity::Outdated => Err(Interruption::Outdated(turn)),
+        }
+    }
+
+    fn validity(&self, after: Wait) -> Validity {
+        let DesktopServices { feed, clock, .. } = self.services;
+        self.choice
+            .validity(after, &feed.view(), Instant::now(), clock.since_epoch())
+    }
+
+    fn purpose(&self) -> Purpose<'a> {
+        self.choice
+            .purpose(&self.services.feed.view(), &self.request.profile)
+    }
+
+    fn failure(&self, symptom: impl Into<Symptom>) -> EndReason {
+        EndReason::on_server(&self.choice.desktop, symptom.into(), None)
     }
 }
 
+async fn select(
+    services: &DesktopServices<impl DesktopGate>,
+    browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
+    request: &DesktopRequest,
+) -> Result<(Arc<Choice>, Selected), EndReason> {
+    let keys = Box::new(LoginKeys::generate().ok_or(NoDesktop::Unchecked)?);
+    let view = services.feed.view();
+    let selection = Box::pin(services.gate.select(request, keys.public.clone()));
+    let desktop = browser
+        .wait_for("Looking for your desktop…", selection)
+        .await??;
+    Ok((
+        Arc::new(Choice::new(desktop, &view, Instant::now())),
+        Selected { keys },
+    ))
+}
+
+async fn wait_until_outdated<G>(services: &DesktopServices<G>, choice: &Choice, after: Wait) {
+    let DesktopServices { feed, clock, .. } = services;
+    feed.wait_until(|view| {
+        choice.validity(after, view, Instant::now(), clock.since_epoch()) == Validity::Outdated
+    })
+    .await;
+}
+
 /// Has the agent suspend the session, so that its client is told why. If that fails, x2goresume-session suspends it.
-async fn take_over<G>(page: &DesktopServices<G>, desktop: &Desktop) {
+async fn suspend_for_takeover<G>(services: &DesktopServices<G>, desktop: &Desktop) {
     let Desktop {
         account: user,
         node,
         ..
     } = desktop;
-    let agent = page.feed.view().link(node).cloned();
+    let agent = services.feed.view().link(node).cloned();
     let (Some(agent), Some(record)) = (agent, &desktop.resume) else {
         return;
     };
@@ -350,69 +456,26 @@ async fn take_over<G>(page: &DesktopServices<G>, desktop: &Desktop) {
     }
 }
 
-fn lacks_key(desktop: &Desktop) -> bool {
-    desktop.key.is_none() && desktop.options.login != BrowserLogin::Password
-}
-
 fn logging_in(desktop: &Desktop) -> String {
     format!("Logging in to {}…", desktop.node.short())
 }
 
-fn sessions_of(view: &FarmView, desktop: &Desktop) -> Vec<SessionId> {
-    let server = view.node(&desktop.node);
-    let sessions = server.map(|server| server.occupancy.get(&desktop.account).sessions);
-    sessions
-        .unwrap_or_default()
-        .iter()
-        .map(|session| session.id.clone())
-        .collect()
-}
-
-fn purpose_of<'a>(view: &FarmView, desktop: &Desktop, profile: &'a str) -> Purpose<'a> {
-    let Some(record) = &desktop.resume else {
-        return Purpose::Start(profile);
-    };
-    let server = view.node(&desktop.node);
-    let sessions = server.map(|server| server.occupancy.get(&desktop.account).sessions);
-    let mut sessions = sessions.unwrap_or_default().iter();
-    if sessions.any(|session| session.id == record.id && session.state == SessionState::Running) {
-        return Purpose::Attach;
-    }
-    Purpose::Resume
-}
-
-fn settings_of_sshd<'a>(view: &'a FarmView, desktop: &Desktop) -> Option<&'a BrowserSshd> {
-    view.node(&desktop.node)?.browser_sshd.as_ref().ok()
-}
-
-/// Returns whether sshd has just got other keys or algorithms. The agent looks at its settings at each login.
-async fn has_other_sshd<G>(page: &DesktopServices<G>, choice: &Choice) -> bool {
-    let is_other = |view: &FarmView| {
-        let now = settings_of_sshd(view, &choice.desktop);
-        now != choice.sshd.as_ref() && now.is_some_and(|sshd| sshd.login_key.is_some())
-    };
-    let mut views = page.feed.views();
-    let changed = timeout(SETTINGS_LIMIT, views.wait_for(|view| is_other(view))).await;
-    changed.is_ok_and(|changed| changed.is_ok())
-}
-
-fn sshd_of(view: &FarmView, desktop: &Desktop) -> Option<Sshd> {
+/// Returns the routes to sshd, and its host key.
+fn find_sshd(view: &FarmView, desktop: &Desktop) -> Option<(Routes, PublicKey)> {
     let agent = view.link(&desktop.node)?.address().ip();
-    let sshd = settings_of_sshd(view, desktop)?;
-    Some(Sshd {
-        routes: Routes::by_agent(agent, &sshd.ports, desktop.server.clone()),
-        host_key: sshd.host_key.clone(),
-    })
+    let sshd = sshd_settings(view, desktop)?;
+    Some((
+        Routes::by_agent(agent, &sshd.ports, desktop.server.clone()),
+        sshd.host_key.clone(),
+    ))
 }
 
 const STARTING: &str = "Starting your desktop…";
 const RESUMING: &str = "Resuming your desktop…";
 /// A login starts again if another tab has started a session meanwhile, or its server has been drained.
-const MAX_ROUNDS: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 /// A small server starts some hundred desktops in this time.
 const QUEUE_LIMIT: Duration = Duration::from_secs(15 * 60);
-/// A small part of the life of a key.
-const CHOICE_LIFE: Duration = Duration::from_secs(2);
 /// An agent reads the settings of sshd in a fraction of this time.
 const SETTINGS_LIMIT: Duration = Duration::from_secs(1);
 /// An agent reports a new session within a second or two.

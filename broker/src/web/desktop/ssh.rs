@@ -28,27 +28,21 @@ use zeroize::Zeroizing;
 use crate::auth::Person;
 use crate::autologin::ecdsa_key;
 use crate::farm::routes::Routes;
-pub(crate) use error::ScreenError;
-use methods::Methods;
+pub(super) use error::ScreenError;
+use methods::AuthMethods;
 
 /// The keys for one login. They exist only in the memory of this replica. The server is not chosen yet, so there is
 /// one of each type.
-pub(crate) struct LoginKeys {
-    pub(crate) private: ByKeyType<PrivateKey>,
-    pub(crate) public: ByKeyType<PublicKey>,
-}
-
-/// How to reach and recognise the sshd of a server.
-pub(crate) struct Sshd {
-    pub(crate) routes: Routes,
-    pub(crate) host_key: PublicKey,
+pub(super) struct LoginKeys {
+    pub(super) private: ByKeyType<PrivateKey>,
+    pub(super) public: ByKeyType<PublicKey>,
 }
 
 /// A connection that sshd has accepted.
-pub(crate) struct Login(Handle<KnownHost>);
+pub(super) struct SshLogin(Handle<KnownHost>);
 
 /// A login to a server, in which the program runs. Dropping it ends both, but the desktop waits for another login.
-pub(crate) struct Screen {
+pub(super) struct Screen {
     input: ChannelWriteHalf<Msg>,
     output: Output,
     _connection: Handle<KnownHost>,
@@ -69,7 +63,7 @@ struct KnownHost(PublicKey);
 
 impl LoginKeys {
     /// Returns None if the system has no random numbers.
-    pub(crate) fn generate() -> Option<Self> {
+    pub(super) fn generate() -> Option<Self> {
         let mut seed = Zeroizing::new([0; 32]);
         SystemRandom::new().fill(seed.as_mut()).ok()?;
         let private = ByKeyType {
@@ -87,9 +81,9 @@ impl LoginKeys {
     }
 }
 
-impl Login {
+impl SshLogin {
     /// Logs in with a key, with the answers of a person, or with both.
-    pub(crate) async fn new(
+    pub(super) async fn new(
         stream: impl Future<
             Output = std::io::Result<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
         >,
@@ -107,7 +101,7 @@ impl Login {
         let mut connection = timeout_at(until, connecting)
             .await
             .map_err(russh::Error::from)??;
-        let mut methods = Methods {
+        let mut methods = AuthMethods {
             connection: &mut connection,
             account: account.as_str(),
             key,
@@ -122,7 +116,7 @@ impl Login {
     }
 
     /// Runs the program, which then waits for its request.
-    pub(crate) async fn start(self) -> Result<Screen, ScreenError> {
+    pub(super) async fn start(self) -> Result<Screen, ScreenError> {
         let starting = async {
             let channel = self.0.channel_open_session().await?;
             channel.exec(false, PROGRAM).await.map(|()| channel)
@@ -144,7 +138,7 @@ impl Login {
 }
 
 impl Screen {
-    pub(crate) async fn request(&mut self, request: ScreenRequest) -> Result<(), ScreenError> {
+    pub(super) async fn request(&mut self, request: ScreenRequest) -> Result<(), ScreenError> {
         let frame = request.into_frame();
         let frame = frame.ok_or_else(|| ScreenError::program("the command is too long"))?;
         // If the program has ended already, its output tells why.
@@ -153,7 +147,7 @@ impl Screen {
     }
 
     /// Returns the next report of the program, before VNC begins.
-    pub(crate) async fn next_report(&mut self) -> Result<Report, ScreenError> {
+    pub(super) async fn next_report(&mut self) -> Result<Report, ScreenError> {
         let reading = async {
             let mut output = Vec::new();
             while let Some(bytes) = self.receive().await {
@@ -177,7 +171,7 @@ impl Screen {
     }
 
     /// Has the session suspended now, instead of waiting for another login.
-    pub(crate) async fn suspend(&mut self) {
+    pub(super) async fn suspend(&mut self) {
         let ending = async {
             // If sshd passes no signals on, the session is suspended some seconds later.
             let _has_ended = self.input.signal(Sig::TERM).await;
@@ -187,19 +181,19 @@ impl Screen {
     }
 
     /// Discards the output.
-    pub(crate) async fn wait_for_end(&mut self) {
+    pub(super) async fn wait_for_end(&mut self) {
         while self.receive().await.is_some() {}
     }
 
     /// Returns the next output; None after the end. Nothing is lost if the call is cancelled.
-    pub(crate) async fn receive(&mut self) -> Option<Bytes> {
+    pub(super) async fn receive(&mut self) -> Option<Bytes> {
         if !self.output.unread.is_empty() {
             return Some(std::mem::take(&mut self.output.unread).into());
         }
         self.output.next().await
     }
 
-    pub(crate) async fn send(&mut self, bytes: &[u8]) -> Result<(), ScreenError> {
+    pub(super) async fn send(&mut self, bytes: &[u8]) -> Result<(), ScreenError> {
         let sent = tokio::select! {
             biased;
             sent = timeout(SILENCE_LIMIT, self.input.data_bytes(bytes.to_vec())) => sent,
@@ -210,7 +204,7 @@ impl Screen {
     }
 
     /// Returns why the output has ended; None if the session was suspended, has ended, or is in another browser.
-    pub(crate) fn failure(&self) -> Option<ScreenError> {
+    pub(super) fn failure(&self) -> Option<ScreenError> {
         let errors = String::from_utf8_lossy(&self.output.errors);
         let last = errors.lines().last().unwrap_or(NO_PROGRAMS);
         match self.output.exit_code {
@@ -224,7 +218,7 @@ impl Screen {
     }
 
     /// Returns whether the program has ended with this report.
-    pub(crate) fn has_reported(&self, report: &Report) -> bool {
+    pub(super) fn has_reported(&self, report: &Report) -> bool {
         let errors = String::from_utf8_lossy(&self.output.errors);
         errors
             .lines()
@@ -264,7 +258,7 @@ impl Output {
 }
 
 /// Connects to sshd over the first route that works.
-pub(crate) async fn connect(routes: &Routes) -> std::io::Result<TcpStream> {
+pub(super) async fn connect(routes: &Routes) -> std::io::Result<TcpStream> {
     let mut routes = routes.iter().peekable();
     let stream = loop {
         let route = routes.next().ok_or(std::io::ErrorKind::NotFound)?;

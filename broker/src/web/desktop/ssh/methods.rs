@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::error::ScreenError;
 use crate::auth::Person;
 
-pub(super) struct Methods<'a, H: Handler> {
+pub(super) struct AuthMethods<'a, H: Handler> {
     pub(super) connection: &'a mut Handle<H>,
     pub(super) account: &'a str,
     /// Taken when it is tried.
@@ -20,13 +20,13 @@ pub(super) struct Methods<'a, H: Handler> {
 }
 
 /// Asks a person on behalf of a server, which must not be able to do that without end.
-struct Asker<'a> {
+struct Prompter<'a> {
     person: &'a Person,
     n_prompts: usize,
     n_answers: usize,
 }
 
-impl<H: Handler> Methods<'_, H> {
+impl<H: Handler> AuthMethods<'_, H> {
     pub(super) async fn with_key(&mut self) -> Result<(), ScreenError> {
         match self.try_key().await? {
             AuthResult::Success => Ok(()),
@@ -39,14 +39,14 @@ impl<H: Handler> Methods<'_, H> {
     }
 
     pub(super) async fn with_person(&mut self, person: &Person) -> Result<(), ScreenError> {
-        let mut asker = Asker {
+        let mut prompter = Prompter {
             person,
             n_prompts: 0,
             n_answers: 0,
         };
-        match timeout(PERSON_LIMIT, self.try_all(&mut asker)).await {
+        match timeout(PERSON_LIMIT, self.try_all(&mut prompter)).await {
             // sshd ends the connection after LoginGraceTime.
-            Ok(Err(ScreenError::Connection(_))) if asker.n_prompts > 0 => {
+            Ok(Err(ScreenError::Connection(_))) if prompter.n_prompts > 0 => {
                 Err(ScreenError::Unanswered)
             }
             Ok(result) => result,
@@ -55,7 +55,7 @@ impl<H: Handler> Methods<'_, H> {
     }
 
     /// Tries the methods that sshd offers, in the order of OpenSSH's client.
-    async fn try_all(&mut self, asker: &mut Asker<'_>) -> Result<(), ScreenError> {
+    async fn try_all(&mut self, prompter: &mut Prompter<'_>) -> Result<(), ScreenError> {
         let mut result = self.connection.authenticate_none(self.account).await?;
         let has_key = self.key.is_some();
         let mut answers_before = 0;
@@ -70,27 +70,27 @@ impl<H: Handler> Methods<'_, H> {
             else {
                 return Ok(());
             };
-            if !partial_success && asker.n_answers > answers_before {
+            if !partial_success && prompter.n_answers > answers_before {
                 n_wrong += 1;
                 if n_wrong == MAX_WRONG || offered.is_empty() {
                     return Err(ScreenError::WrongAnswers);
                 }
-                asker
+                prompter
                     .tell(Prompt::new(
                         PromptKind::Error,
                         "That was not accepted. Try again.",
                     ))
                     .await?;
             }
-            answers_before = asker.n_answers;
+            answers_before = prompter.n_answers;
             result = if self.key.is_some() && offered.contains(&MethodKind::PublicKey) {
                 self.try_key().await?
             } else if is_interactive && offered.contains(&MethodKind::KeyboardInteractive) {
-                let result = self.try_prompts(asker).await?;
-                is_interactive = asker.n_answers > answers_before;
+                let result = self.try_prompts(prompter).await?;
+                is_interactive = prompter.n_answers > answers_before;
                 result
             } else if offered.contains(&MethodKind::Password) {
-                let password = asker.ask(Prompt::question("Password:", false)).await?;
+                let password = prompter.ask(Prompt::question("Password:", false)).await?;
                 self.connection
                     .authenticate_password(self.account, password.expose())
                     .await?
@@ -114,7 +114,10 @@ impl<H: Handler> Methods<'_, H> {
         result.or(Err(ScreenError::Refused))
     }
 
-    async fn try_prompts(&mut self, asker: &mut Asker<'_>) -> Result<AuthResult, ScreenError> {
+    async fn try_prompts(
+        &mut self,
+        prompter: &mut Prompter<'_>,
+    ) -> Result<AuthResult, ScreenError> {
         let connection = &mut *self.connection;
         let mut step = connection
             .authenticate_keyboard_interactive_start(self.account, None)
@@ -137,10 +140,10 @@ impl<H: Handler> Methods<'_, H> {
                     prompts,
                 } => (format!("{name}\n{instructions}"), prompts),
             };
-            asker.tell(Prompt::new(PromptKind::Info, &text)).await?;
+            prompter.tell(Prompt::new(PromptKind::Info, &text)).await?;
             let mut answers = Vec::new();
             for prompt in prompts {
-                let answer = asker
+                let answer = prompter
                     .ask(Prompt::question(&prompt.prompt, prompt.echo))
                     .await?;
                 answers.push(answer.expose().to_owned());
@@ -152,7 +155,7 @@ impl<H: Handler> Methods<'_, H> {
     }
 }
 
-impl Asker<'_> {
+impl Prompter<'_> {
     async fn tell(&mut self, prompt: Prompt) -> Result<Option<Secret>, ScreenError> {
         self.n_prompts += 1;
         if self.n_prompts > MAX_PROMPTS {

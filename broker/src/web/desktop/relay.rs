@@ -1,0 +1,142 @@
+//! A desktop on the screen: carries its stream, and then observes how it has ended.
+
+use std::time::Duration;
+
+use proto::SessionId;
+use proto::screen::{LINGER, Report, SILENCE_LIMIT};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::ending::{EndReason, Observation, SessionOutcome, last_notice};
+use super::ssh::Screen;
+use crate::farm::view::FarmView;
+use crate::farm::view::feed::FeedHandle;
+use crate::requests::Desktop;
+use crate::web::common::{BrowserSocket, Disconnected, ServerMessage};
+
+/// The last stage of a desktop.
+pub(super) struct Shown {
+    pub(super) screen: Screen,
+    pub(super) session: SessionId,
+    pub(super) has_frames: bool,
+}
+
+impl Shown {
+    pub(super) async fn relay(
+        mut self,
+        browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
+        feed: &FeedHandle,
+        desktop: &Desktop,
+        logout: &CancellationToken,
+    ) -> EndReason {
+        let observed = logout
+            .run_until_cancelled(Box::pin(self.observe(browser, feed, desktop)))
+            .await;
+        let observation = observed.unwrap_or(Observation::LoggedOut);
+        if matches!(
+            observation,
+            Observation::LoggedOut | Observation::BrowserGone
+        ) {
+            self.screen.suspend().await;
+        }
+        EndReason::from_observation(desktop, observation)
+    }
+
+    async fn observe(
+        &mut self,
+        browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
+        feed: &FeedHandle,
+        desktop: &Desktop,
+    ) -> Observation {
+        let known = last_notice(&feed.view(), &desktop.node);
+        let shown_at = Instant::now();
+        if self.copy_stream(browser, desktop).await.is_err() {
+            // The desktop would wait on its own, but then a logout could not reach it.
+            let _or_not_replaced = timeout(LINGER, self.screen.wait_for_end()).await;
+            return Observation::BrowserGone;
+        }
+        if self.screen.has_reported(&Report::Replaced) {
+            return Observation::Replaced;
+        }
+        let (shown_for, failure) = (shown_at.elapsed(), self.screen.failure());
+        let outcome_in =
+            |view: &FarmView| SessionOutcome::from_view(view, desktop, &self.session, known);
+        let mut outcome = None;
+        // Once also after a failure: a page that reconnects would take the session back from whoever has it now.
+        for _ in 0..MAX_WAITS {
+            let text = "Your desktop is closing…";
+            if browser
+                .send(ServerMessage::Progress { text })
+                .await
+                .is_err()
+            {
+                return Observation::BrowserGone;
+            }
+            let is_final =
+                |view: &FarmView| outcome_in(view).is_some_and(|outcome| outcome.is_final());
+            let _or_too_late = timeout(NOTICE_LIMIT, feed.wait_until(is_final)).await;
+            outcome = outcome_in(&feed.view());
+            if outcome.is_some() || failure.is_some() {
+                break;
+            }
+        }
+        Observation::ScreenEnded {
+            shown_for,
+            failure,
+            outcome,
+        }
+    }
+
+    /// Copies the stream in both directions until the screen ends.
+    async fn copy_stream(
+        &mut self,
+        browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
+        desktop: &Desktop,
+    ) -> Result<(), Disconnected> {
+        let shown = ServerMessage::Shown {
+            server: desktop.node.as_str(),
+            session: self.session.as_str(),
+            has_frames: self.has_frames,
+        };
+        browser.send(shown).await?;
+        let mut input = vec![0; MIN_INPUT_BYTES];
+        let mut heard = Instant::now();
+        loop {
+            let (socket, heartbeat) = browser.stream();
+            tokio::select! {
+                output = self.screen.receive() => match output {
+                    Some(bytes) => browser.send_binary(&bytes).await?,
+                    None => return Ok(()),
+                },
+                read = socket.read(&mut input) => {
+                    let bytes = read.ok().and_then(|n_read| input.get(..n_read));
+                    let bytes = bytes.filter(|bytes| !bytes.is_empty()).ok_or(Disconnected)?;
+                    heard = Instant::now();
+                    // If the screen has ended, `receive` says so. If it hangs, the page connects again.
+                    if self.screen.send(bytes).await.is_err() && heard.elapsed() >= SILENCE_LIMIT {
+                        return Ok(());
+                    }
+                    if bytes.len() == MIN_INPUT_BYTES {
+                        input.resize(MAX_INPUT_BYTES, 0);
+                    }
+                }
+                _ = heartbeat.tick() => {
+                    if heard.elapsed() > SILENCE_LIMIT {
+                        return Err(Disconnected);
+                    }
+                    browser.send(ServerMessage::Heartbeat).await?;
+                }
+            }
+        }
+    }
+}
+
+/// Most browsers send little: keys, and positions of the pointer.
+const MIN_INPUT_BYTES: usize = 4096;
+/// For uploads. A record of TLS holds no more.
+const MAX_INPUT_BYTES: usize = 16 * 1024;
+/// An agent reports a suspension when x2goserver has recorded it.
+const NOTICE_LIMIT: Duration = Duration::from_secs(4);
+/// On a busy server, the scripts that end a session take longer.
+const MAX_WAITS: usize = 4;
