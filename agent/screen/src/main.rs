@@ -10,7 +10,6 @@ mod commands;
 mod connection;
 mod files;
 mod frames;
-mod hook;
 mod input;
 mod keymap;
 mod link;
@@ -25,11 +24,14 @@ mod sound;
 mod umask;
 mod vnc_server;
 mod window;
+mod workarounds;
 
 use std::process::ExitCode;
 
 use clap::Parser;
 use proto::SessionId;
+
+use workarounds::hook;
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.

@@ -19,6 +19,7 @@ use super::session::{self, Hangs, Session, State, allowed_clipboard};
 use super::sound::Sound;
 use super::vnc_server::VncServer;
 use super::window::{self, Fit};
+use crate::workarounds::start::start_until_listed;
 
 /// A session on a screen.
 struct Desktop {
@@ -231,8 +232,6 @@ async fn read_request(link: &mut Link) -> Result<ScreenRequest> {
     Ok(request)
 }
 
-/// x2gocleansessions removes the record of a slow start, but not its processes. Such a desktop would count for no limit,
-/// and could never be resumed. So it is ended before its programs start.
 async fn start(
     program: &str,
     request: &ScreenRequest,
@@ -240,19 +239,13 @@ async fn start(
     sound: &Sound,
     fit: &mut watch::Receiver<Fit>,
 ) -> Result<(Session, Child)> {
-    for _ in 0..MAX_STARTS {
-        let begun = Instant::now();
-        let session = Session::start(request, program).await?;
-        let is_safe = begun.elapsed() < SAFE_START;
-        let proxy = attach(&session, vnc, fit).await?;
-        if is_safe || session.is_listed().await {
-            session.send_sound_to(&sound.socket());
-            session.run_program(request, program).await?;
-            return Ok((session, proxy));
-        }
-        session.discard().await;
-    }
-    bail!("the server is so busy that x2goserver gives up each start; try again later")
+    let (session, proxy) = start_until_listed(request, program, async |session| {
+        attach(session, vnc, fit).await
+    })
+    .await?;
+    session.send_sound_to(&sound.socket());
+    session.run_program(request, program).await?;
+    Ok((session, proxy))
 }
 
 async fn resume(
@@ -301,9 +294,6 @@ fn status_of(error: &anyhow::Error) -> Status {
     Status::Failed(format!("{error:#}"))
 }
 
-/// x2gocleansessions allows ten seconds, and counts whole ones.
-const SAFE_START: Duration = Duration::from_secs(8);
-const MAX_STARTS: usize = 3;
 /// A connection sends its request at once.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// x2goagent waits as long for nxproxy.

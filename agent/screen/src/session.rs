@@ -19,6 +19,7 @@ use x11rb::rust_connection::RustConnection;
 use super::commands::{command, internal_command, run};
 use super::processes::{Process, own_processes};
 use super::vnc_server::{VncServer, last_words, set_layout, socket_of};
+use crate::workarounds::resume::{add_keyboard, allow_other_displays, forget_sshd};
 
 /// A session of the user on this server.
 pub(super) struct Session {
@@ -66,8 +67,8 @@ impl Session {
             bail!("you have as many sessions as this server allows");
         }
         let session = Self::parse(&output).context("x2gostartagent has started no session")?;
-        allow_other_displays(&session.id);
-        forget_sshd(&session.id);
+        allow_other_displays(&folder_of(&session.id));
+        forget_sshd(&folder_of(&session.id));
         Ok(session)
     }
 
@@ -160,18 +161,15 @@ impl Session {
 
     /// Lets x2goagent listen again. A running session is suspended first.
     pub(super) async fn resume(&mut self, request: &ScreenRequest) -> Result<()> {
-        allow_other_displays(&self.id);
+        allow_other_displays(&folder_of(&self.id));
         let mut resume = of_client("x2goresume-session", request);
         resume.args([self.id.to_string(), request.size.to_string()]);
-        resume.args(LINK).args(KEYBOARD_AT_RESUME);
-        // For that type, x2goserver 4.1.0.6 runs setxkbmap, on a display that may be waiting for our nxproxy. This
-        // gives its bash script an empty function of that name.
-        resume.env("BASH_FUNC_setxkbmap%%", "() { :; }");
+        add_keyboard(resume.args(LINK));
         resume.arg(request.clipboard.mode());
         // This command ignores X2GO_CLIENT.
         resume.env("SSH_CLIENT", format!("{} 0 0", request.client));
         let output = run(resume, &[]).await?;
-        forget_sshd(&self.id);
+        forget_sshd(&folder_of(&self.id));
         let mut ports = output
             .lines()
             .filter_map(|line| line.strip_prefix("gr_port="));
@@ -289,28 +287,6 @@ pub(super) fn proxy_error(vnc: &VncServer) -> String {
     last_words(&vnc.folder().join(PROXY_LOG))
 }
 
-/// By default, x2goagent refuses to resume on a display that lists other colour depths, as X servers of different
-/// kinds do. It reads this option at each resume, so it also holds when X2Go Client takes the session back.
-fn allow_other_displays(id: &SessionId) {
-    let path = folder_of(id).join("options");
-    let options = fs::read_to_string(&path).unwrap_or_default();
-    // At the end, because x2goresume-session fails if the other options move.
-    if let Some((list, display)) = options.rsplit_once(':')
-        && !list.contains("tolerancechecks=")
-    {
-        // In place, a full disk would destroy the options. Without the change, similar displays still work.
-        let new = path.with_extension("new");
-        let written = fs::write(&new, format!("{list},tolerancechecks=risky:{display}"));
-        let _unchanged = written.and_then(|()| fs::rename(new, path));
-    }
-}
-
-/// The next resume kills the sshd process that this file names. To the browser, that would look like a fault of the
-/// network, after which it takes the session back.
-fn forget_sshd(id: &SessionId) {
-    let _not_in_all_versions = fs::remove_file(folder_of(id).join("sshd.pid"));
-}
-
 pub(super) fn folder_of(id: &SessionId) -> PathBuf {
     let home = std::env::home_dir().unwrap_or_default();
     home.join(format!(".x2go/C-{id}"))
@@ -333,9 +309,6 @@ fn name_of(command: &str) -> &str {
 const LINK: [&str; 2] = ["lan", "nopack"];
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
-/// The same effect, by x2goagent's own name. x2goserver 4.1.0.6 misspells it for "auto" at a resume. x2goagent then
-/// converts key codes, and arrows become other keys.
-const KEYBOARD_AT_RESUME: [&str; 3] = ["us", "clone", "1"];
 const PROXY_LOG: &str = "nxproxy.log";
 const LEAVING_LIMIT: Duration = Duration::from_secs(3);
 const END_PAUSE: Duration = Duration::from_millis(100);

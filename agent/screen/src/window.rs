@@ -14,10 +14,12 @@ use x11rb::connection::Connection as _;
 use x11rb::errors::ReplyError;
 use x11rb::protocol::Event;
 use x11rb::protocol::xproto::{
-    CONFIGURE_NOTIFY_EVENT, ChangeWindowAttributesAux, ConfigureNotifyEvent, ConfigureWindowAux,
-    ConnectionExt as _, EventMask, Window, WindowClass,
+    ChangeWindowAttributesAux, ConfigureWindowAux, ConnectionExt as _, EventMask, Window,
+    WindowClass,
 };
 use x11rb::rust_connection::RustConnection;
+
+use crate::workarounds::resize::announce_size;
 
 /// How the window of the session fits the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,24 +112,6 @@ fn fit(x: &RustConnection, root: Window, window: Window) -> Result<Fit, ReplyErr
         .height(height);
     x.configure_window(window, &full)?.check()?;
     Ok(Fit::Fits)
-}
-
-/// Tells x2goagent that the screen has changed, whereupon it gives the desktop the size of its window.
-///
-/// It usually does that when the window changes. But a resume on a screen that is smaller than the desktop turns that off
-/// for the rest of the session.
-fn announce_size(x: &RustConnection, root: Window) -> Result<(), ReplyError> {
-    let screen = x.get_geometry(root)?.reply()?;
-    let event = ConfigureNotifyEvent {
-        response_type: CONFIGURE_NOTIFY_EVENT,
-        event: root,
-        window: root,
-        width: screen.width,
-        height: screen.height,
-        ..ConfigureNotifyEvent::default()
-    };
-    x.send_event(false, root, EventMask::STRUCTURE_NOTIFY, event)?
-        .check()
 }
 
 /// Longer than the pauses while a user drags the edge of a window.

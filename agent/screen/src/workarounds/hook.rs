@@ -13,14 +13,16 @@ use proto::SessionId;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
-use super::commands::{internal_command, run};
-use super::processes::{Process, folder_of_process, own_processes, parent_of, processes};
-use super::session::folder_of;
-use super::vnc_server::socket_of;
+use crate::commands::{internal_command, run};
+use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes};
+use crate::session::folder_of;
+use crate::vnc_server::socket_of;
 
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.
-pub(super) async fn await_cleaner(session: &SessionId) -> Result<()> {
+///
+/// Symptom: a client loses its connection or its shared folders right after a resume. Affects x2goserver 4.1.0.3 and 4.1.0.6.
+pub(crate) async fn await_cleaner(session: &SessionId) -> Result<()> {
     let is_cleaning = |process: Process| {
         [0, getuid().as_raw()].contains(&process.uid)
             && process.command_line.contains(session.as_str())
@@ -46,7 +48,9 @@ pub(super) async fn await_cleaner(session: &SessionId) -> Result<()> {
 ///
 /// The cleaner suspends a running session that is recorded as suspended. x2goresume-session changes the record only after
 /// x2goagent runs again, so a user who resumes within seconds of a suspension could lose the desktop at once.
-pub(super) async fn keep_resumed(session: &SessionId) -> Result<()> {
+///
+/// Symptom: a session is suspended again seconds after its resume. Affects x2goserver 4.1.0.3 and 4.1.0.6.
+pub(crate) async fn keep_resumed(session: &SessionId) -> Result<()> {
     let Some(suspension) = callers_below_cleaner() else {
         return Ok(());
     };
@@ -78,7 +82,9 @@ fn callers_below_cleaner() -> Option<Vec<Pid>> {
 ///
 /// A suspended x2goagent sleeps between its looks at its sockets. If the signal to resume arrives during that sleep,
 /// x2goagent notices it only with the next X request. x2goserver does not wait for that, and X2Go Client connects once.
-pub(super) async fn wake(session: &SessionId) -> Result<()> {
+///
+/// Symptom: "Connection refused" at a start or a resume. Affects x2goagent 3.5.99.
+pub(crate) async fn wake(session: &SessionId) -> Result<()> {
     let options = fs::read_to_string(folder_of(session).join("options")).unwrap_or_default();
     // Other X servers than x2goagent have other options.
     let Some((display, port)) = display_and_port(&options) else {

@@ -1,0 +1,44 @@
+//! The workarounds that let browsers and X2Go Client resume each other's sessions. `folder` is the session's folder.
+
+use std::fs;
+use std::path::Path;
+
+use tokio::process::Command;
+
+/// Adds the keyboard arguments to x2goresume-session.
+///
+/// The script misspells the type "auto" for x2goagent, which then converts key codes. "clone" is x2goagent's own name for
+/// it. For that type, the script runs setxkbmap on a display that may be waiting for our nxproxy, so it gets an empty
+/// bash function of that name.
+///
+/// Symptom: after a resume, arrows become other keys. Affects x2goserver 4.1.0.6.
+pub(crate) fn add_keyboard(resume: &mut Command) {
+    resume.args(["us", "clone", "1"]);
+    resume.env("BASH_FUNC_setxkbmap%%", "() { :; }");
+}
+
+/// By default, x2goagent refuses to resume on a display that lists other colour depths, as X servers of different
+/// kinds do. It reads this option at each resume, so it also holds when X2Go Client takes the session back.
+///
+/// Symptom: a desktop can't move between X2Go Client and a browser. Affects x2goagent 3.5.99.
+pub(crate) fn allow_other_displays(folder: &Path) {
+    let path = folder.join("options");
+    let options = fs::read_to_string(&path).unwrap_or_default();
+    // At the end, because x2goresume-session fails if the other options move.
+    if let Some((list, display)) = options.rsplit_once(':')
+        && !list.contains("tolerancechecks=")
+    {
+        // In place, a full disk would destroy the options. Without the change, similar displays still work.
+        let new = path.with_extension("new");
+        let written = fs::write(&new, format!("{list},tolerancechecks=risky:{display}"));
+        let _unchanged = written.and_then(|()| fs::rename(new, path));
+    }
+}
+
+/// The next resume kills the sshd process that this file names. To the browser, that would look like a fault of the
+/// network, after which it takes the session back.
+///
+/// Symptom: a browser takes its desktop back from X2Go Client. Affects x2goserver 4.1.0.3 and 4.1.0.6.
+pub(crate) fn forget_sshd(folder: &Path) {
+    let _not_in_all_versions = fs::remove_file(folder.join("sshd.pid"));
+}
