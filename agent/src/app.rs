@@ -40,7 +40,7 @@ use crate::keys::{Keys, KeysMode, KeysSetup, LineRules, sshd_knows_utc_expiry};
 use crate::notices::desktops::Desktops;
 use crate::notices::file::NoticeFile;
 use crate::notices::program::NoticeProgram;
-use crate::operations::{ACT_LIMIT, Operations};
+use crate::operations::{ACT_TIMEOUT, Operations};
 use crate::queue::Queue;
 use crate::service::farm_sessions::FarmSessions;
 use crate::service::tunnel::Tunnels;
@@ -370,7 +370,7 @@ async fn serve(
     stop: CancellationToken,
 ) {
     let served = mesh_server(ChannelLimits::of_agent())
-        .timeout(REQUEST_LIMIT)
+        .timeout(REQUEST_TIMEOUT)
         .concurrency_limit_per_connection(REQUESTS_PER_CONNECTION)
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
         .add_service(agent.into_server())
@@ -401,7 +401,7 @@ fn keys_setup(config: &Config, generation: Generation, ended: EndedLogins) -> Ke
 }
 
 /// Suspending a session takes longest. Does not limit the stream of Watch.
-const REQUEST_LIMIT: Duration = ACT_LIMIT.saturating_add(Duration::from_secs(1));
+const REQUEST_TIMEOUT: Duration = ACT_TIMEOUT.saturating_add(Duration::from_secs(1));
 /// Each broker replica has one connection, also in a login storm.
 const REQUESTS_PER_CONNECTION: usize = 128;
 /// [`REQUESTS_PER_CONNECTION`], and the streams of Watch and gossip.

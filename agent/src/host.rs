@@ -125,7 +125,9 @@ fn account_in_any_spelling(name: &str) -> Option<User> {
 pub(crate) async fn account_name(spelled: &Username) -> Option<Username> {
     let spelled = spelled.clone();
     let found = ask(move || account_in_any_spelling(spelled.as_str()));
-    let account = tokio::time::timeout(LOOK_UP_LIMIT, found).await.ok()???;
+    let account = tokio::time::timeout(LOOK_UP_TIMEOUT, found)
+        .await
+        .ok()???;
     Username::parse(&account.name).ok()
 }
 
@@ -181,7 +183,7 @@ pub(crate) async fn has_shell(user: &Username) -> bool {
         let account = User::from_name(user.as_str()).ok().flatten();
         account.is_some_and(|account| runtime::runs_commands(&account.shell))
     });
-    tokio::time::timeout(LOOK_UP_LIMIT, found).await == Ok(Some(true))
+    tokio::time::timeout(LOOK_UP_TIMEOUT, found).await == Ok(Some(true))
 }
 
 fn account(user: &Username) -> Option<Account> {
@@ -201,7 +203,7 @@ pub(crate) async fn is_member(user: &Username, group: &str) -> Option<bool> {
     let user = user.clone();
     let group = group.to_owned();
     let found = ask(move || look_up_member(&user, &group));
-    tokio::time::timeout(LOOK_UP_LIMIT, found).await.ok()??
+    tokio::time::timeout(LOOK_UP_TIMEOUT, found).await.ok()??
 }
 
 fn look_up_member(user: &Username, group: &str) -> Option<bool> {
@@ -223,7 +225,7 @@ pub(crate) async fn memberships(
     groups: Vec<String>,
 ) -> BTreeMap<Username, BTreeSet<String>> {
     let found = ask(move || look_up_memberships(users, groups));
-    match tokio::time::timeout(MEMBERSHIPS_LIMIT, found).await {
+    match tokio::time::timeout(MEMBERSHIPS_TIMEOUT, found).await {
         Ok(Some(Some(found))) => found,
         _ => BTreeMap::new(),
     }
@@ -300,10 +302,10 @@ const MAX_LOOKING: usize = 1;
 
 /// Shorter than a broker waits for the answer to a drain. A directory server that is down can block
 /// for minutes.
-pub(crate) const LOOK_UP_LIMIT: Duration = Duration::from_secs(3);
+pub(crate) const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Nobody waits for the groups of users with suspended sessions, of whom there can be hundreds.
-const MEMBERSHIPS_LIMIT: Duration = Duration::from_secs(30);
+const MEMBERSHIPS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A host with containers can have hundreds. What the agent gossips about itself has room for 32 names and
 /// addresses.

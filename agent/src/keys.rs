@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::{
-    Code, Generation, KEY_LIMIT, KeyFile, KeyGrant, KeyOutcome, NodeId, Problem, Username,
+    ADD_KEY_TIMEOUT, Code, Generation, KeyFile, KeyGrant, KeyOutcome, NodeId, Problem, Username,
 };
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -174,7 +174,7 @@ impl Keys {
         keys
     }
 
-    /// Installs a key for an account. Returns within [`KEY_LIMIT`]. A key that is
+    /// Installs a key for an account. Returns within [`ADD_KEY_TIMEOUT`]. A key that is
     /// installed later is removed again as soon as possible.
     pub async fn grant(&self, holder: Holder, grant: KeyGrant) -> KeyOutcome {
         if self.0.setup.mode == KeysMode::Off {
@@ -192,7 +192,7 @@ impl Keys {
         } else {
             self.spawn(self.clone().keep_for_sshd(key, login));
         }
-        match timeout(KEY_LIMIT, outcome).await {
+        match timeout(ADD_KEY_TIMEOUT, outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) | Err(_) => KeyOutcome::Failed,
         }

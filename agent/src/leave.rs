@@ -69,7 +69,7 @@ async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Re
     }
     let mut agent = own_agent(config, clock)?;
     let answer = timeout(
-        CALL_LIMIT,
+        CALL_TIMEOUT,
         agent.set_drain(proto::v1::SetDrainRequest::from(drain)),
     )
     .await;
@@ -122,7 +122,7 @@ fn reason_to_wait(state: Option<&NodeState>) -> Result<Option<String>> {
 
 async fn own_state(config: &Config, clock: &Clock) -> Option<NodeState> {
     let mut agent = own_agent(config, clock).ok()?;
-    let answer = timeout(CALL_LIMIT, agent.status(StatusRequest {})).await;
+    let answer = timeout(CALL_TIMEOUT, agent.status(StatusRequest {})).await;
     answer.ok()?.ok()?.into_inner().state?.try_into().ok()
 }
 
@@ -144,7 +144,7 @@ fn own_agent(config: &Config, clock: &Clock) -> Result<AgentClient<Channel>> {
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<()> {
-    let done = program::run("systemctl", arguments, Stdio::null(), STOP_LIMIT).await;
+    let done = program::run("systemctl", arguments, Stdio::null(), STOP_TIMEOUT).await;
     done.with_context(|| format!("\"systemctl {}\" failed", arguments.join(" ")))?;
     Ok(())
 }
@@ -154,10 +154,10 @@ fn say(line: &str) -> Result<()> {
 }
 
 /// The agent is on this host, but that may be busy.
-const CALL_LIMIT: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(2);
 /// Longer than systemd waits for a service to stop.
-const STOP_LIMIT: Duration = Duration::from_secs(200);
+const STOP_TIMEOUT: Duration = Duration::from_secs(200);
 
 #[cfg(test)]
 mod tests {

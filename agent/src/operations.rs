@@ -12,7 +12,7 @@ use proto::{SessionId, SessionRecord, SessionState, Username};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::inventory::{Inventory, Snapshot, has_process};
-use crate::shim_client::{Act, LATE_EFFECT_LIMIT, ShimClient, ShimError};
+use crate::shim_client::{Act, LATE_EFFECT_TIMEOUT, ShimClient, ShimError};
 
 /// Suspends and terminates sessions, and lists desktops. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ pub enum OperationError {
     #[error(transparent)]
     Failed(#[from] ShimError),
     /// The setuid program succeeded, but the state of the session did not change in time.
-    #[error("the session {session} did not change its state within {ACT_LIMIT:?}")]
+    #[error("the session {session} did not change its state within {ACT_TIMEOUT:?}")]
     Timeout { session: SessionId },
 }
 
@@ -80,7 +80,7 @@ impl Operations {
 
     /// Kills the process of a session that has ended, if it hangs: x2goserver only tells it to end.
     async fn end_process(&self, user: &Username, record: &SessionRecord) {
-        let until = Instant::now() + END_LIMIT;
+        let until = Instant::now() + END_TIMEOUT;
         while has_process(record) {
             if Instant::now() >= until {
                 return self.kill(user, &record.id).await;
@@ -109,7 +109,7 @@ impl Operations {
         session: &SessionId,
         reason: Reason,
     ) -> Result<(), OperationError> {
-        let until = Instant::now() + ACT_LIMIT;
+        let until = Instant::now() + ACT_TIMEOUT;
         self.inventory.refresh().await;
         let is_possible = act == Act::Terminate || !session.is_xpra();
         let found = match self.inventory.snapshot().sessions.get(session) {
@@ -132,7 +132,7 @@ impl Operations {
             by: reason.by,
             ..Notice::new(&found, kind, reason.cause, 0)
         };
-        let is_only_one = self.inventory.expect(outcome, LATE_EFFECT_LIMIT);
+        let is_only_one = self.inventory.expect(outcome, LATE_EFFECT_TIMEOUT);
         // Watches from now on, since the state can change before the program has ended.
         let mut effect = std::pin::pin!(self.wait_for_effect(act, session));
         tokio::select! {
@@ -188,10 +188,10 @@ fn is_done(act: Act, state: Option<SessionState>) -> bool {
 }
 
 /// Maximum time until a session has the requested state. Timeouts of callers are slightly longer.
-pub const ACT_LIMIT: Duration = Duration::from_secs(18);
+pub const ACT_TIMEOUT: Duration = Duration::from_secs(18);
 
 /// Processes of sessions end within a second or two.
-const END_LIMIT: Duration = Duration::from_secs(5);
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

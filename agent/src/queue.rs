@@ -153,7 +153,7 @@ impl Queue {
             n_logins += usize::from(sshd);
             n_people += usize::from(person);
             n_starts +=
-                usize::from(x2goserver && now.saturating_duration_since(since) < START_LIMIT);
+                usize::from(x2goserver && now.saturating_duration_since(since) < START_TIMEOUT);
             served.push(ticket.user.clone());
         }
         let newly_served = served.split_off(n_running);
@@ -183,7 +183,7 @@ impl Ticket {
 
 const DEFAULT_MAX_STARTUPS: usize = 10;
 /// A start that takes longer waits for something else than a processor, such as a command in the user's `.bashrc`.
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Brokers call each second. One that is silent for this long has died.
 const TICKET_LIFE: Duration = Duration::from_secs(10);
 /// More logins than a server can start before brokers give up.
@@ -196,7 +196,7 @@ mod tests {
     use proto::Username;
 
     use super::{
-        DEFAULT_MAX_STARTUPS, MAX_TICKETS, Needs, Queue, QueueFull, START_LIMIT, TICKET_LIFE,
+        DEFAULT_MAX_STARTUPS, MAX_TICKETS, Needs, Queue, QueueFull, START_TIMEOUT, TICKET_LIFE,
     };
 
     const MAX_LOGINS: usize = DEFAULT_MAX_STARTUPS / 2;
@@ -302,7 +302,7 @@ mod tests {
     #[test]
     fn dead_broker_and_slow_start_hold_up_others_for_a_limited_time() {
         let second = Duration::from_secs(1);
-        for (is_broker_alive, limit) in [(false, TICKET_LIFE), (true, START_LIMIT)] {
+        for (is_broker_alive, limit) in [(false, TICKET_LIFE), (true, START_TIMEOUT)] {
             let (mut queue, begun) = (Queue::new(1), now());
             queue.call(&user(1), 1, LOGGED_IN, begun).unwrap();
             let gets_turn = |waited: &Duration| {

@@ -28,7 +28,7 @@ use tokio_util::task::TaskTracker;
 pub use error::ShimError;
 pub use job::{Act, KeyEdit};
 use job::{Job, Kind};
-pub use run::LATE_EFFECT_LIMIT;
+pub use run::LATE_EFFECT_TIMEOUT;
 use run::Launcher;
 use runtime::socket::receive;
 pub use unit::run_task;
@@ -51,7 +51,7 @@ pub struct ShimClient {
     connections: Arc<Semaphore>,
     starts: Arc<Semaphore>,
     probes: Arc<Semaphore>,
-    /// Permits for runs that take longer than [`RUN_LIMIT`](error::RUN_LIMIT), so that others can start.
+    /// Permits for runs that take longer than [`RUN_TIMEOUT`](error::RUN_TIMEOUT), so that others can start.
     unfinished: Arc<Semaphore>,
     running_jobs: Arc<Mutex<Vec<Job>>>,
     runs: TaskTracker,
@@ -253,10 +253,11 @@ impl ShimClient {
         input: Option<OwnedFd>,
     ) -> Result<Vec<u8>, ShimError> {
         let job_permit = JobPermit::acquire(&self.running_jobs, job)?;
-        let mut run_permit = tokio::time::timeout(QUEUE_LIMIT, Arc::clone(permits).acquire_owned())
-            .await
-            .map_err(|_elapsed| ShimError::Busy)?
-            .map_err(|_closed| ShimError::Stopping)?;
+        let mut run_permit =
+            tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(permits).acquire_owned())
+                .await
+                .map_err(|_elapsed| ShimError::Busy)?
+                .map_err(|_closed| ShimError::Stopping)?;
         let (done, ended) = oneshot::channel();
         let launcher = self.launcher.for_job(&job_permit.job);
         let program = Arc::clone(&self.program);
@@ -370,7 +371,7 @@ const MAX_CONNECTIONS_OF_USER: usize = 4;
 /// homes hang. With all permits, there are fewer runs than `MaxConnections=` of x2gobroker-task.socket.
 const MAX_UNFINISHED: usize = 280;
 /// Longest wait for a permit.
-const QUEUE_LIMIT: Duration = Duration::from_secs(5);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;

@@ -33,7 +33,7 @@ use crate::host;
 use crate::shim_client::ShimClient;
 use cleaner::Cleaner;
 use folders::Folders;
-use limit::STEP_LIMIT;
+use limit::STEP_TIMEOUT;
 use needs::Reports;
 pub(crate) use needs::{Needs, Target, port_of};
 use sshd::Sshd;
@@ -98,7 +98,7 @@ impl Steps {
             return None;
         }
         self.0.logins.send_replace(());
-        let deadline = Instant::now() + ADMISSION_LIMIT;
+        let deadline = Instant::now() + ADMISSION_TIMEOUT;
         let (of_user, of_target) = tokio::join!(
             timeout_at(deadline, self.quickly_of_user(user)),
             timeout_at(deadline, host::look(move || target.steps())),
@@ -122,7 +122,7 @@ impl Steps {
         if !self.0.are_needed {
             return false;
         }
-        let checked = timeout(ADMISSION_LIMIT, self.quickly_of_user(user)).await;
+        let checked = timeout(ADMISSION_TIMEOUT, self.quickly_of_user(user)).await;
         let failure = checked
             .ok()
             .and_then(|(_, results)| self.first_failure(results));
@@ -178,7 +178,7 @@ impl Steps {
 
     /// Runs the steps of a profile, which say nothing about any user.
     pub(crate) async fn of_target(&self, target: Target) -> Vec<StepResult> {
-        let results = timeout(STEP_LIMIT, host::look(move || target.steps())).await;
+        let results = timeout(STEP_TIMEOUT, host::look(move || target.steps())).await;
         self.unless_skipped(results.ok().flatten().into_iter().flatten())
     }
 
@@ -218,7 +218,7 @@ impl Steps {
         of_factors.extend(sshd.exposed_password(&needs));
         let of_sshd = sshd.ports();
         let of_needs = host::look(move || needs.steps(&of_sshd));
-        let of_needs = timeout(STEP_LIMIT, of_needs).await;
+        let of_needs = timeout(STEP_TIMEOUT, of_needs).await;
         let mut results = vec![name];
         results.extend(of_factors);
         results.extend(of_needs.ok().flatten().into_iter().flatten());
@@ -249,7 +249,7 @@ impl Steps {
 
     /// Runs all steps that depend on the user.
     async fn of_user(&self, user: &Username) -> Vec<StepResult> {
-        let quick = timeout(STEP_LIMIT, self.quickly_of_user(user)).await;
+        let quick = timeout(STEP_TIMEOUT, self.quickly_of_user(user)).await;
         let Ok((account, mut results)) = quick else {
             return vec![Step::Account.unknown("the name service does not answer")];
         };
@@ -257,7 +257,7 @@ impl Steps {
             return results;
         };
         let Shared { shim, probing, .. } = &*self.0;
-        let Ok(_permit) = timeout(STEP_LIMIT, probing.acquire()).await else {
+        let Ok(_permit) = timeout(STEP_TIMEOUT, probing.acquire()).await else {
             results.push(Step::Home.unknown("other users are being checked; try again"));
             return results;
         };
@@ -311,7 +311,7 @@ const ON_SERVER: [Step; 9] = [
     Step::Desktop,
 ];
 /// Brokers wait 250 ms for the answer.
-const ADMISSION_LIMIT: Duration = Duration::from_millis(150);
+const ADMISSION_TIMEOUT: Duration = Duration::from_millis(150);
 
 #[cfg(test)]
 mod tests {

@@ -58,7 +58,7 @@ impl Server {
         tasks.spawn_blocking(move || poller.without_owner_check().run(&stopped));
         let mut snapshots = inventory.snapshots();
         let ready = snapshots.wait_for(|snapshot| snapshot.state.readiness.is_ready());
-        tokio::time::timeout(LIMIT, ready).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, ready).await.unwrap().unwrap();
 
         let program = folder.path().join("program");
         write_program(&program, script);
@@ -177,4 +177,4 @@ pub(crate) fn write_program(path: &Path, script: &str) {
 }
 
 /// Timeout for steps that take milliseconds on an idle machine.
-pub(crate) const LIMIT: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);

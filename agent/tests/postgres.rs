@@ -15,7 +15,7 @@ use proto::{NodeId, Session, SessionState};
 use tempfile::TempDir;
 use tests::postgres::Postgres;
 use tests::process::{Process, command};
-use tests::wait::{LIMIT, Progress, now, wait_until};
+use tests::wait::{Progress, TIMEOUT, now, wait_until};
 use tokio::runtime::Runtime;
 
 /// The role as in docs/migration.md, and roles of users as `x2godbadmin --adduser` makes them.
@@ -200,7 +200,7 @@ fn password_and_last_connections_are_protected() {
     let mut sleepers: Vec<Process> = (0..5).map(|n| sleeper(&fixture, n)).collect();
     let mut database = fixture.database(PostgresTls::Required);
     wait_until(|| {
-        let read = database.poll(now() + LIMIT, false).unwrap();
+        let read = database.poll(now() + TIMEOUT, false).unwrap();
         Progress::when(read.is_some() && database.shortage().is_some(), || {
             format!("{read:?}")
         })
@@ -209,7 +209,7 @@ fn password_and_last_connections_are_protected() {
     wait_until_free(&fixture);
     sleepers.clear();
     wait_until(|| {
-        database.poll(now() + LIMIT, false).unwrap();
+        database.poll(now() + TIMEOUT, false).unwrap();
         Progress::when(database.shortage().is_none(), || "few are free".to_owned())
     });
 

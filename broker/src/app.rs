@@ -335,7 +335,7 @@ impl Replica {
     async fn stop(mut self) {
         self.phase.send_replace(Phase::Stopping);
         self.client_parts.stop(GRACE + GRACE_MARGIN).await;
-        self.authenticator.wait_for_checks(CHECKS_LIMIT).await;
+        self.authenticator.wait_for_checks(CHECKS_TIMEOUT).await;
         self.parts.stop(GRACE_MARGIN).await;
     }
 }
@@ -357,7 +357,7 @@ fn mesh_config(config: &MeshConfig, is_standalone: bool, clock: &Clock) -> Resul
 const GRACE: Duration = SUSPEND_TIMEOUT.saturating_add(Duration::from_secs(5));
 
 /// Time for password checks whose clients have left.
-const CHECKS_LIMIT: Duration = Duration::from_secs(5);
+const CHECKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Extra time for tasks to end on a busy machine.
 const GRACE_MARGIN: Duration = Duration::from_secs(2);

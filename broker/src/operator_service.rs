@@ -228,7 +228,7 @@ impl Operator for OperatorService {
         feed.report(FarmEvent::Forget(node.clone()));
         let mut views = feed.views();
         let removed = views.wait_for(|view| view.node(node).is_none());
-        match timeout(FORGET_LIMIT, removed).await {
+        match timeout(FORGET_TIMEOUT, removed).await {
             Ok(Ok(_)) => Ok(Response::new(ForgetResponse {
                 node: node.to_string(),
             })),
@@ -238,7 +238,7 @@ impl Operator for OperatorService {
 }
 
 /// The view changes within milliseconds.
-const FORGET_LIMIT: Duration = Duration::from_secs(2);
+const FORGET_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl From<UnknownServer> for Status {
     fn from(error: UnknownServer) -> Self {

@@ -3,9 +3,9 @@
 import { create, Prompts, sendForm } from "./prompts.js";
 
 // Three heartbeats of the broker.
-const SILENCE_LIMIT = 15_000;
+const SILENCE_TIMEOUT = 15_000;
 // A proxy that does not know WebSockets may never answer.
-const OPENING_LIMIT = 5_000;
+const OPENING_TIMEOUT = 5_000;
 
 const form = document.forms[0];
 const button = /** @type {HTMLButtonElement} */ (form.querySelector("button"));
@@ -47,11 +47,11 @@ function logIn(fields) {
   socket.addEventListener("open", () => {
     atLoss = () => showForm(["The connection to the broker was lost. Try again."], prompts);
     sendForm(socket, fields);
-    expectNews(SILENCE_LIMIT);
+    expectNews(SILENCE_TIMEOUT);
   }, { signal });
   socket.addEventListener("close", () => end(atLoss), { signal });
   socket.addEventListener("message", ({ data }) => {
-    expectNews(SILENCE_LIMIT);
+    expectNews(SILENCE_TIMEOUT);
     const news = JSON.parse(data);
     if (news.is === "prompt") {
       form.hidden = true;
@@ -63,7 +63,7 @@ function logIn(fields) {
   }, { signal });
   document.querySelector("[role=alert]")?.remove();
   button.disabled = true;
-  expectNews(OPENING_LIMIT);
+  expectNews(OPENING_TIMEOUT);
 }
 
 /**

@@ -54,7 +54,7 @@ pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
             .await?;
         lists.into_inner().message().await
     };
-    let list = timeout(CALL_LIMIT, first_list).await;
+    let list = timeout(CALL_TIMEOUT, first_list).await;
     let list = list
         .context("the CA service does not answer")?
         .map_err(call_error)?;
@@ -69,7 +69,7 @@ pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
 /// Has the certificate in a directory revoked, and removes it. The agent with this certificate leaves its farm.
 pub async fn give_up_certificate(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
     let mut request = tonic::Request::new(LeaveRequest {});
-    request.set_timeout(CALL_LIMIT);
+    request.set_timeout(CALL_TIMEOUT);
     let mut ca = connect_member(dir, clock).await?;
     ca.leave(request).await.map_err(call_error)?;
     // The address first, so that x2gobroker-renew does not look after this directory again.
@@ -244,7 +244,7 @@ impl Member {
             self.connect(identity).await?
         };
         let mut request = tonic::Request::new(request);
-        request.set_timeout(CALL_LIMIT);
+        request.set_timeout(CALL_TIMEOUT);
         Ok(ca.renew(request).await.map_err(call_error)?.into_inner())
     }
 
@@ -285,7 +285,7 @@ impl Member {
         let ca = self.ca_address()?;
         let mut last_error = anyhow!("the CA service has no address");
         for address in resolve(&ca).await? {
-            match mesh_connect(address, &CA, &identity, CONNECT_LIMIT).await {
+            match mesh_connect(address, &CA, &identity, CONNECT_TIMEOUT).await {
                 Ok(stream) => return Ok(CaClient::new(one_connection(stream).await?)),
                 Err(error) => last_error = error.into(),
             }
@@ -300,7 +300,7 @@ impl Member {
         for address in resolve(&ca).await? {
             for root in identity.roots() {
                 let connecting = connect_pinned(address, root_hash(root), &self.clock);
-                match timeout(CONNECT_LIMIT, connecting).await {
+                match timeout(CONNECT_TIMEOUT, connecting).await {
                     Ok(Ok((stream, _farm))) => {
                         return Ok(CaClient::new(one_connection(stream).await?));
                     }
@@ -332,10 +332,10 @@ fn no_connection(ca: &str) -> String {
 
 const CA: Expect = Expect::AnyOf(&[Role::Ca]);
 /// Short, like the pause, so that a host that was cut off soon learns revocations.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// The difference between the clocks of two hosts that is accepted, in seconds.
 const MAX_SKEW: u64 = proto::MAX_SKEW / 1000;
 /// The CA host is back sooner after an update or a reboot.
 const CA_RESTART: Duration = Duration::from_secs(120);
-const CALL_LIMIT: Duration = Duration::from_secs(15);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);

@@ -44,7 +44,7 @@ impl ListedBroker {
                     .ip()
             }
         };
-        let found = timeout(LOOKUP_LIMIT, lookup_host((broker.node.as_str(), 0))).await;
+        let found = timeout(LOOKUP_TIMEOUT, lookup_host((broker.node.as_str(), 0))).await;
         let mut found = found.into_iter().flatten().flatten();
         let is_named = found.any(|found| found.ip() == address);
         let host = if is_named {
@@ -125,7 +125,7 @@ const SEEN: &str = "brokers-seen";
 /// A line with the name of each server.
 const DEPARTED: &str = "departed";
 /// The next revocation waits for these lookups.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const BROKER_PORT: u16 = 7465;
 /// Farms have fewer.
 const MAX_BROKERS: usize = 16;

@@ -139,7 +139,7 @@ impl KeyOutcome {
 /// Maximum time that an agent takes to install a key. After that it reports a failure and removes
 /// partial changes. Callers use a slightly longer timeout. Usually a key takes a few milliseconds,
 /// but the home can be on a slow network file system, or PAM must first create it, and asks the directory for that.
-pub const KEY_LIMIT: Duration = Duration::from_secs(6);
+pub const ADD_KEY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Default lifetime of a key, the same as in x2gobroker 0.0.4.3.
 pub const KEY_LIFE: Duration = Duration::from_secs(20);

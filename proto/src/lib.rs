@@ -51,7 +51,7 @@ pub use drain::{
 };
 pub use duration::{parse_duration, parse_seconds};
 pub use key_grant::{
-    KEY_LIFE, KEY_LIMIT, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,
+    ADD_KEY_TIMEOUT, KEY_LIFE, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,
 };
 pub use labels::{LabelCondition, LabelError, Labels};
 pub use login_proof::{LoginFacts, LoginProof, MAX_SKEW, SecretDigest};

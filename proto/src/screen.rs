@@ -27,7 +27,7 @@ pub const LINGER: Duration = Duration::from_secs(10);
 /// How often a replica asks the browser for a VNC message, as a sign of life.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
 /// After this time without a sign of life, a browser or replica counts as gone. Wireless networks pause for seconds.
-pub const SILENCE_LIMIT: Duration = Duration::from_secs(30);
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The key exchanges that brokers offer to sshd.
 pub const KEY_EXCHANGES: [&str; 5] = [

@@ -23,7 +23,7 @@ use tests::bench::performance_targets::{PerformanceTargets, headline, machine, m
 use tests::binaries::binary;
 use tests::config::BrokerConfig;
 use tests::process::{Process, command};
-use tests::wait::{LIMIT, Progress, now, wait_until};
+use tests::wait::{Progress, TIMEOUT, now, wait_until};
 
 /// Logs in as foo with the password bar.
 const HELLO: &[u8] = include_bytes!("../../broker/gateway/tests/data/xpra/3-hello1-attach.bin");
@@ -149,7 +149,7 @@ fn measure(name: &str, program: &Process, port: SocketAddr) -> anyhow::Result<Fi
 /// Logs a client in, and returns after the hello of the session.
 fn attach(port: SocketAddr) -> anyhow::Result<TcpStream> {
     let mut stream = TcpStream::connect(port)?;
-    stream.set_read_timeout(Some(LIMIT))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(HELLO)?;
     let challenge = read_packet(&mut stream)?;
     let (header, content) = unpacked(&challenge)?;

@@ -44,7 +44,7 @@ pub(crate) fn complaint(servers: &Servers, check: &KeyCheck<'_>) -> Option<Strin
     }
     check.noted.all_go.then_some(())?;
     let begun = now();
-    let gone = wait_for(GONE_LIMIT, || {
+    let gone = wait_for(GONE_TIMEOUT, || {
         let left: Vec<KeyLine> = servers.keys().into_iter().filter(&is_it).collect();
         Progress::when(left.is_empty(), || format!("{left:?}"))
     });
@@ -101,4 +101,4 @@ fn key_data(check: &KeyCheck<'_>) -> Option<String> {
 /// The minimum lifetime of a key: 20 s as in the original, minus the time that the checks take.
 const KEY_LIFE: Duration = Duration::from_secs(18);
 /// The recorder checked after 24 s; the rest is for a busy machine.
-const GONE_LIMIT: Duration = Duration::from_secs(60);
+const GONE_TIMEOUT: Duration = Duration::from_secs(60);

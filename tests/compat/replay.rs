@@ -213,7 +213,7 @@ impl Group<'_> {
             Some(open) => open,
             None => Connection::open(step.noted.from, replica.http).unwrap(),
         };
-        let limit = silence(&step.recorded).unwrap_or(ANSWER_LIMIT);
+        let limit = silence(&step.recorded).unwrap_or(ANSWER_TIMEOUT);
         let answer = open.exchange(&request, limit).unwrap();
         *connection = Some(open);
         let theirs = authid(&step.recorded);
@@ -295,7 +295,7 @@ fn post(replica: &Replica, form: &str) -> String {
     let client = "10.77.0.20".parse().unwrap();
     let mut connection = Connection::open(client, replica.http).unwrap();
     let answer = connection
-        .exchange(request.as_bytes(), ANSWER_LIMIT)
+        .exchange(request.as_bytes(), ANSWER_TIMEOUT)
         .unwrap();
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -388,4 +388,4 @@ fn difference(allowed: &[String], ours: &str) -> String {
 }
 
 /// The original took 2.3 s for a wrong password; the rest is for a busy machine.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

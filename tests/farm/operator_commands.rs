@@ -84,7 +84,7 @@ impl<'a> Transcript<'a> {
     /// Repeats a command until its output is the expected one. Replicas learn of changes after a moment.
     fn ask(&mut self, command: &str) {
         let mut output = String::new();
-        let _differs = wait_for(ANSWER_LIMIT, || {
+        let _differs = wait_for(ANSWER_TIMEOUT, || {
             output = self.output(command);
             let rest = self.expected.get(self.text.len()..);
             let is_expected = rest.is_some_and(|rest| rest.starts_with(&output));
@@ -154,4 +154,4 @@ const X2GOBROKERCTL: &str =
     r#"ctl=$0 id=$1; x2gobrokerctl() { "$ctl" --identity "$id" --replica broker1 "$@"; }"#;
 const OPERATOR_HOST: HostName = HostName::broker(1);
 /// Gossip and streams need a second, and the end of a session some more. Longer on a busy machine.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

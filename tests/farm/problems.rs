@@ -147,7 +147,7 @@ fn doctor_on_a_server_reports_its_problem_once() {
 fn wait_for_doctor(lab: &Lab, expected: &[&str]) {
     let ask = r#""$0" --identity "$1" --replica broker1 doctor || :"#;
     let ask = ["sh", "-c", ask, &program("x2gobrokerctl"), OPERATOR];
-    let found = wait_for(LIMIT, || match lab.exec(BROKER, SERVICE, &ask) {
+    let found = wait_for(TIMEOUT, || match lab.exec(BROKER, SERVICE, &ask) {
         Ok(text) => {
             let has_all = expected.iter().all(|expected| text.contains(expected));
             Progress::when(has_all, || text.clone())
@@ -158,4 +158,4 @@ fn wait_for_doctor(lab: &Lab, expected: &[&str]) {
 }
 
 /// A check runs each minute, and reports what lasts for half a minute. Longer on a busy machine.
-const LIMIT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);

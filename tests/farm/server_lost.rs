@@ -43,7 +43,7 @@ fn no_login_fails_or_waits_when_a_replica_or_server_is_lost() {
         Progress::when(!learnt.is_empty(), || "it knows no revocation".to_owned())
     });
     println!("it knew the revocation after {:.1?}", begun.elapsed());
-    assert!(begun.elapsed() < REVOCATION_LIMIT);
+    assert!(begun.elapsed() < REVOCATION_TIMEOUT);
     check_recovery(&site, &mut users);
 }
 
@@ -118,7 +118,7 @@ fn check_loss(site: &mut LabSite, users: &mut Users, lose: impl FnOnce(&mut LabS
     let begun = now();
     let mut during = Logins::default();
     let mut dropped = BTreeSet::new();
-    while dropped.len() < brokers.len() && begun.elapsed() < DROP_LIMIT {
+    while dropped.len() < brokers.len() && begun.elapsed() < DROP_TIMEOUT {
         users.log_in_next(site, &brokers, &mut during);
         for (broker, n_before) in &left_before {
             if n_left(site, *broker) > *n_before && dropped.insert(*broker) {
@@ -134,7 +134,7 @@ fn check_loss(site: &mut LabSite, users: &mut Users, lose: impl FnOnce(&mut LabS
     for logins in [&during, &after] {
         assert_eq!(logins.at(LOST), 0, "{logins:?}");
         let waited = logins.slowest().saturating_sub(before.median());
-        assert!(waited <= WAIT_LIMIT, "a login waited {waited:?} more");
+        assert!(waited <= WAIT_TIMEOUT, "a login waited {waited:?} more");
     }
     assert_eq!(dropped.len(), brokers.len(), "a broker lists the server");
 }
@@ -238,8 +238,8 @@ const N_USERS: usize = 370;
 const PACE: Duration = Duration::from_millis(50);
 /// The longest extra delay of a login due to a dead server: 250 ms, and the rest for a busy machine.
 /// Without a deadline, a login would wait for minutes.
-const WAIT_LIMIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The failure detector needs several missed gossip rounds.
-const DROP_LIMIT: Duration = Duration::from_secs(120);
+const DROP_TIMEOUT: Duration = Duration::from_secs(120);
 /// 10 s according to SECURITY.md; the rest is for a busy machine.
-const REVOCATION_LIMIT: Duration = Duration::from_secs(60);
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tests::config::{AgentConfig, BrokerConfig};
 use tests::lab::{Booted, HostName, Lab, Plan, SERVICE, password};
-use tests::wait::{LIMIT, Progress, wait_for, wait_until};
+use tests::wait::{Progress, TIMEOUT, wait_for, wait_until};
 
 use crate::mesh::{IDENTITY, PROFILES_PATH, enrol_all, install_shim, operate, program};
 
@@ -397,7 +397,7 @@ pub(crate) fn start(booted: &Booted<'_>, units: &[&str]) {
 fn wait_for_answer(broker: &Booted<'_>, profile: &str, is_right: impl Fn(&str) -> bool) {
     let password = password("alice");
     let form = format!("task=selectsession&sid={profile}&user=alice&password={password}");
-    let right = wait_for(LIMIT, || match ask(broker, &form) {
+    let right = wait_for(TIMEOUT, || match ask(broker, &form) {
         Ok(answer) => Progress::when(is_right(&answer), || answer.clone()),
         Err(error) => Progress::NotYet(format!("{error:#}")),
     });

@@ -162,7 +162,7 @@ impl<'a> Screen<'a> {
             let mut typing = self.lab.command(CLIENT_HOST, USER, &choose).unwrap();
             // Fails if the client did not get the key.
             let _ = run(typing.env("DISPLAY", SCREEN));
-            Progress::retry(wait_for(UPLOAD_LIMIT, || {
+            Progress::retry(wait_for(UPLOAD_TIMEOUT, || {
                 let received = read(session.host, session.user).unwrap_or_default();
                 Progress::when(received == sent, || format!("received: {received:?}"))
             }))
@@ -253,7 +253,7 @@ timeout 10 xdotool search --sync --name 'File to upload' windowfocus --sync key 
     type --delay 40 "/////////////////////////$1"
 xdotool key Return"#;
 /// After this time, another try.
-const UPLOAD_LIMIT: Duration = Duration::from_secs(20);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// Lets a client open its dialog for uploads when this key is pressed.
 pub(crate) const UPLOAD_KEY: &str = "--key-shortcut=F9:show_file_upload";
 const SCREEN: &str = ":31";

@@ -11,7 +11,7 @@ use tests::http::HttpClient;
 use tests::plain::list_sessions;
 use tests::process::{command, run};
 use tests::site::{BROKER, LoopbackSite, PROFILES_FILE};
-use tests::wait::{LIMIT, Progress, wait_until};
+use tests::wait::{Progress, TIMEOUT, wait_until};
 
 use crate::small_farm::{PROFILES, field};
 
@@ -199,7 +199,7 @@ fn daemon_notifies_systemd_of_readiness_and_reloads() {
     site.write(PROFILES_FILE, PROFILES);
     let config = site.write("x2gobroker.conf", &site.replica(BROKER, &[]));
     let socket = UnixDatagram::bind(site.path("notify")).unwrap();
-    socket.set_read_timeout(Some(LIMIT)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut start = site.daemon(&config);
     start.env("NOTIFY_SOCKET", site.path("notify"));
     // --daemonize must have no effect, because systemd watches this process.

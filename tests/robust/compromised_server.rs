@@ -49,7 +49,7 @@ const MAX_AGENT_GROWTH_KB: u64 = 12 * 1024;
 /// How much the replica may grow.
 const MAX_GROWTH_KB: u64 = 24 * 1024;
 /// The limit for a login during the attack. On a busy machine, agents may miss their deadline.
-const LOGIN_LIMIT: Duration = Duration::from_secs(30);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Streams to each victim. A member may have four.
 const N_STREAMS: usize = 6;
 
@@ -191,7 +191,7 @@ async fn assert_calls_are_refused(agent: SocketAddr, replica: SocketAddr, own: &
 /// Logs a user in, if necessary repeatedly, and returns the duration.
 fn log_in(farm: &SmallFarm, user: &str) -> Duration {
     let begun = now();
-    let placed = wait_for(LOGIN_LIMIT, || {
+    let placed = wait_for(LOGIN_TIMEOUT, || {
         let answer = farm.select(user, "farm");
         let port = answer.server.map_or(0, |(_, port)| port);
         Progress::when(port >= FIRST_SSH_PORT, || answer.text)

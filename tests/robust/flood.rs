@@ -9,7 +9,7 @@ use std::time::Duration;
 use tests::bench::performance_targets::max_open_files;
 use tests::http::connect_from;
 use tests::process::Process;
-use tests::wait::{LIMIT, Progress, now, wait_until};
+use tests::wait::{Progress, TIMEOUT, now, wait_until};
 
 use crate::raw::{RawAnswer, is_closed, login_form, post};
 use crate::small_farm::{OTHER_CLIENT, Plan, SmallFarm};
@@ -90,7 +90,7 @@ fn connection_flood_from_one_address_is_limited() {
 fn open(to: SocketAddr, n_connections: usize, bytes: &[u8]) -> Vec<TcpStream> {
     let some = || {
         let open_one = |_| {
-            let mut stream = TcpStream::connect_timeout(&to, LIMIT).ok()?;
+            let mut stream = TcpStream::connect_timeout(&to, TIMEOUT).ok()?;
             // The daemon may have closed the connection already.
             let _ = stream.write_all(bytes);
             Some(stream)

@@ -10,7 +10,7 @@ use tests::binaries;
 use tests::config::{BrokerConfig, Setting};
 use tests::process::{Process, command};
 use tests::site::LoopbackSite;
-use tests::wait::{LIMIT, Progress, wait_until};
+use tests::wait::{Progress, TIMEOUT, wait_until};
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
@@ -200,7 +200,7 @@ fn get_page_of_sessions(gateway: SocketAddr, certificate: &Path) -> String {
     let tls = pki::https_client_config(certificate).unwrap();
     let name = ServerName::try_from("broker1").unwrap();
     let stream = connect(gateway);
-    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut browser = StreamOwned::new(ClientConnection::new(tls, name).unwrap(), stream);
     let request = "GET /Sessions HTTP/1.1\r\nHost: broker1\r\nConnection: close\r\n\r\n";
     browser.write_all(request.as_bytes()).unwrap();

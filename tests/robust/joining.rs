@@ -16,7 +16,7 @@ use tests::http::HttpClient;
 use tests::plain::select_session;
 use tests::process::{Process, command, run, run_with_input};
 use tests::site::{BROKER, LoopbackSite};
-use tests::wait::{LIMIT, Progress, now, wait_until};
+use tests::wait::{Progress, TIMEOUT, now, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm, is_placed};
 
@@ -212,7 +212,7 @@ fn users_log_in_while_cas_and_servers_are_replaced() {
     let revoked = ca.run("revoke", &["s2"]);
     let (_, serial) = revoked.trim().rsplit_once(' ').unwrap();
     let ready = UnixDatagram::bind(ca.folder.join("notify")).unwrap();
-    ready.set_read_timeout(Some(LIMIT)).unwrap();
+    ready.set_read_timeout(Some(TIMEOUT)).unwrap();
     renewals[1] = ca.renew("s1", "notify");
     ready.recv(&mut [0; 64]).unwrap();
     let list = std::fs::read_to_string(ca.folder.join("s1").join(AGENT_REVOKED)).unwrap();
@@ -226,7 +226,7 @@ fn users_log_in_while_cas_and_servers_are_replaced() {
     ] {
         farm.daemon.wait_for_log(&report).unwrap();
     }
-    assert!(begun.elapsed() < REVOCATION_LIMIT);
+    assert!(begun.elapsed() < REVOCATION_TIMEOUT);
     assert!(farm.agents[0].is_running());
     let answer = farm.select("alice", "second");
     assert!(!is_placed(&answer), "{}", answer.text);
@@ -480,7 +480,7 @@ fn root_runs_commands_as_the_owner_of_the_ca() {
 }
 
 /// 10 s according to SECURITY.md; the rest is for a busy machine.
-const REVOCATION_LIMIT: Duration = Duration::from_secs(60);
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(60);
 const LOGIN_PAUSE: Duration = Duration::from_millis(100);
 /// Renewals are due at once, since the validity starts a minute early.
 const SHORT_LIFE: &[&str] = &["--certificate-life", "10s"];

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use tests::wait::{LIMIT, now};
+use tests::wait::{TIMEOUT, now};
 
 /// The bytes received on a connection until it was closed or the time limit.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(crate) struct RawAnswer {
 }
 
 impl RawAnswer {
-    /// Reads from `stream` until it is closed, for at most [`LIMIT`].
+    /// Reads from `stream` until it is closed, for at most [`TIMEOUT`].
     pub(crate) fn from(stream: &mut TcpStream) -> Self {
         let begun = now();
         let mut got = Self {
@@ -26,8 +26,8 @@ impl RawAnswer {
             took: Duration::ZERO,
         };
         let mut chunk = [0; 16 * 1024];
-        while !got.closed && begun.elapsed() < LIMIT {
-            let left = LIMIT.saturating_sub(begun.elapsed());
+        while !got.closed && begun.elapsed() < TIMEOUT {
+            let left = TIMEOUT.saturating_sub(begun.elapsed());
             stream
                 .set_read_timeout(Some(left.max(Duration::from_millis(1))))
                 .unwrap();
@@ -66,9 +66,9 @@ impl RawAnswer {
 
 /// Connects from 127.0.0.1.
 pub(crate) fn connect(to: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect_timeout(&to, LIMIT).unwrap();
+    let stream = TcpStream::connect_timeout(&to, TIMEOUT).unwrap();
     stream.set_nodelay(true).unwrap();
-    stream.set_write_timeout(Some(LIMIT)).unwrap();
+    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 

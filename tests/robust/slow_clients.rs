@@ -93,7 +93,7 @@ fn client_that_does_not_read_answers_is_disconnected() {
     stream.set_write_timeout(Some(PAUSE)).unwrap();
     let (begun, mut at) = (now(), 0);
     // Write errors show that the connection has ended.
-    while begun.elapsed() < FILLED_LIMIT {
+    while begun.elapsed() < FILLED_TIMEOUT {
         match stream.write(&requests.as_bytes()[at..]) {
             Ok(n_taken) => at = (at + n_taken) % requests.len(),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
@@ -116,7 +116,7 @@ fn client_that_does_not_read_answers_is_disconnected() {
 }
 
 /// The time to fill all buffers; a busy machine answers some hundred requests per second.
-const FILLED_LIMIT: Duration = Duration::from_secs(15);
+const FILLED_TIMEOUT: Duration = Duration::from_secs(15);
 
 fn silent(farm: &SmallFarm) -> RawAnswer {
     RawAnswer::from(&mut connect(farm.http))

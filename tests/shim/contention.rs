@@ -62,7 +62,7 @@ fn held_lock_is_reported_before_agent_timeout() {
         ),
     );
     assert!(found.is_refusal(75, "locked"), "{found:?}");
-    // RUN_LIMIT of the agent is 16 s.
+    // RUN_TIMEOUT of the agent is 16 s.
     assert!(
         start.elapsed() < Duration::from_secs(16),
         "{:?}",

@@ -102,7 +102,7 @@ impl SshLogin {
         let took = start.elapsed();
         assert!(output.status.success(), "{output:?}");
         println!("the helper took {took:.1?}");
-        assert!(took < HELPER_LIMIT, "{took:?}");
+        assert!(took < HELPER_TIMEOUT, "{took:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 }
@@ -253,4 +253,4 @@ fn example(name: &str) -> String {
 
 const SSHD: &str = "/usr/sbin/sshd";
 /// The helper's timeout is a second; the rest is for a busy machine.
-const HELPER_LIMIT: Duration = Duration::from_secs(15);
+const HELPER_TIMEOUT: Duration = Duration::from_secs(15);

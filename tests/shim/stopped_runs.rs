@@ -96,9 +96,9 @@ async fn run_suspend(server: &Server, request: &v1::SuspendRequest) {
             return;
         }
         assert_eq!(failed.code(), Code::ResourceExhausted, "{failed:?}");
-        assert!(begun.elapsed() < BLOCKED_LIMIT, "{failed:?}");
+        assert!(begun.elapsed() < BLOCKED_TIMEOUT, "{failed:?}");
     }
 }
 
 /// Several times as long as the agent waits for a run.
-const BLOCKED_LIMIT: Duration = Duration::from_secs(90);
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(90);

@@ -267,7 +267,7 @@ async fn two_hundred_concurrent_keys_are_installed_and_removed() {
         requests.spawn(async move {
             let user = format!("user{}", 1 + number / 2);
             let mut tries = 0;
-            // Retry: a busy machine may exceed KEY_LIMIT with so many keys.
+            // Retry: a busy machine may exceed ADD_KEY_TIMEOUT with so many keys.
             while outcome(&mut client, &user, key(number % 2, 10)).await
                 != v1::KeyOutcome::Installed
             {

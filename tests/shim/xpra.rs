@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use agent::shim_client::{Act, ShimClient, ShimError};
 use proto::{SessionId, Username};
 use tests::process::Process;
-use tests::wait::{LIMIT, Progress, wait_until};
+use tests::wait::{Progress, TIMEOUT, wait_until};
 use tokio::io::AsyncReadExt as _;
 
 use crate::sandbox::{BROKER, Caller, PROGRAM, Sandbox};
@@ -126,7 +126,7 @@ async fn users_reach_and_end_only_their_own_xpra_sessions() {
             }
         }
     };
-    let refused = tokio::time::timeout(LIMIT, refused).await.unwrap();
+    let refused = tokio::time::timeout(TIMEOUT, refused).await.unwrap();
     assert!(refused.contains("does not respond"), "{refused}");
 
     for (display, is_own) in [

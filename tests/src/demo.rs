@@ -142,7 +142,7 @@ impl Demo {
     /// Waits until `probe` succeeds. Prints how long it took, or why it failed.
     fn check_soon(&mut self, text: &str, mut probe: impl FnMut(&mut Self) -> Progress<()>) {
         let begun = now();
-        let waited = wait_for(WAIT_LIMIT, || probe(self));
+        let waited = wait_for(WAIT_TIMEOUT, || probe(self));
         match waited {
             Ok(()) => self.check(true, &format!("{text} after {:.1?}", begun.elapsed())),
             Err(error) => self.check(false, &format!("{text}: {error}")),
@@ -299,6 +299,6 @@ const FIRST_DISPLAY: u16 = 50;
 const CLEAN: &str =
     "while read -r _; do :; done; for n in 1 2 3 4 5; do rm -rf -- \"$1\" && exit; sleep 0.2; done";
 /// The failure detector waits for several missed gossip rounds, and longer on a busy machine.
-const WAIT_LIMIT: Duration = Duration::from_secs(45);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
 /// The longest extra delay of a login when a server has failed.
 const MAX_DELAY: Duration = Duration::from_millis(500);

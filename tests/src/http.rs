@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use anyhow::{Context as _, ensure};
 use tokio::net::TcpSocket;
 
-use crate::wait::LIMIT;
+use crate::wait::TIMEOUT;
 
 /// A client for one server, as simple as x2goclient's: HTTP/1.1 with one keep-alive connection,
 /// which is reopened after the server closed it.
@@ -77,11 +77,11 @@ impl HttpClient {
             return Ok(response);
         }
         let server = self.server;
-        let stream = TcpStream::connect_timeout(&server, LIMIT)
+        let stream = TcpStream::connect_timeout(&server, TIMEOUT)
             .with_context(|| format!("no connection to {server}"))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(LIMIT))?;
-        stream.set_write_timeout(Some(LIMIT))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         let response = self.exchange(stream, request);
         response.with_context(|| format!("no complete response from {server}"))
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::wait::{LIMIT, Progress, wait_for};
+use crate::wait::{Progress, TIMEOUT, wait_for};
 use proc::{children, cpu_time, cpu_time_of_children, resident_kb};
 
 /// Returns the CPU time that this process has used so far, user and system.
@@ -82,7 +82,7 @@ impl Process {
     /// or unshare.
     pub fn unwrap_child(mut self) -> anyhow::Result<Self> {
         let wrapper = self.child.id();
-        let found = wait_for(LIMIT, || {
+        let found = wait_for(TIMEOUT, || {
             if let Some(status) = self.poll() {
                 return Progress::Failed(format!("{} exited: {status}", self.name));
             }
@@ -144,7 +144,7 @@ impl Process {
 
     /// Waits until the process exits by itself. The error contains the end of its log.
     pub fn wait_exit(&mut self) -> anyhow::Result<ExitStatus> {
-        let ended = wait_for(LIMIT, || match self.poll() {
+        let ended = wait_for(TIMEOUT, || match self.poll() {
             Some(status) => Progress::Ready(status),
             None => Progress::NotYet(format!("{} is still running", self.name)),
         });
@@ -154,7 +154,7 @@ impl Process {
     /// Waits for a log line that contains all of `words`, and returns the first one.
     /// The error contains the end of its log.
     pub fn wait_for_log(&mut self, words: &[&str]) -> anyhow::Result<String> {
-        let seen = wait_for(LIMIT, || {
+        let seen = wait_for(TIMEOUT, || {
             let running = self.is_running();
             match self.log_lines(words).into_iter().next() {
                 Some(line) => Progress::Ready(line),

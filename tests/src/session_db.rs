@@ -108,7 +108,7 @@ impl SessionDatabase {
     fn open_any(path: &Path, server: &str) -> anyhow::Result<Self> {
         let open = || {
             let connection = Connection::open(path)?;
-            connection.busy_timeout(BUSY_LIMIT)?;
+            connection.busy_timeout(BUSY_TIMEOUT)?;
             Ok::<_, rusqlite::Error>(connection)
         };
         let connection = open().with_context(|| format!("opening {}", path.display()))?;
@@ -143,4 +143,4 @@ const SCHEMA: &str = include_str!("../golden/x2goserver-sqlite.sql");
 const INSERT: &str = "INSERT INTO sessions VALUES (?1, ?2, ?3, ?4, '10.77.0.20', 'R', \
     datetime('now', 'localtime'), datetime('now', 'localtime'), ?5, ?6, ?7, ?8, ?9, -1, -1)";
 /// Long enough, since the program under test holds its locks only briefly.
-const BUSY_LIMIT: Duration = Duration::from_secs(5);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);

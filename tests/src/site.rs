@@ -27,7 +27,7 @@ use crate::binaries::binary;
 use crate::config::{AgentConfig, BrokerConfig};
 use crate::process::{Process, command};
 use crate::session_db::SessionDatabase;
-use crate::wait::{LIMIT, now};
+use crate::wait::{TIMEOUT, now};
 
 /// A temporary folder with the CA and all files of a farm. The last clone deletes it.
 #[derive(Clone, Debug)]
@@ -270,7 +270,7 @@ impl Server {
             if is_expected(&state) {
                 return;
             }
-            assert!(begun.elapsed() < LIMIT, "still {state:?}");
+            assert!(begun.elapsed() < TIMEOUT, "still {state:?}");
             tokio::time::sleep(PAUSE).await;
         }
     }

@@ -63,11 +63,11 @@ impl fmt::Debug for WaitError {
     }
 }
 
-/// Waits until `probe` is ready. Panics with its last status after [`LIMIT`].
+/// Waits until `probe` is ready. Panics with its last status after [`TIMEOUT`].
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 #[track_caller]
 pub fn wait_until<T>(probe: impl FnMut() -> Progress<T>) -> T {
-    wait_for(LIMIT, probe).unwrap()
+    wait_for(TIMEOUT, probe).unwrap()
 }
 
 /// Calls `probe` repeatedly until it is ready, but at least once, for about `limit` at most.
@@ -107,7 +107,7 @@ pub fn now() -> Instant {
 
 /// The time limit of all waits for something that must happen. A real session takes seconds to start on an
 /// idle machine, and minutes on a busy one.
-pub const LIMIT: Duration = Duration::from_secs(240);
+pub const TIMEOUT: Duration = Duration::from_secs(240);
 /// Short, so that times measured by waiting are accurate.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 /// Long, so that waiting uses almost no CPU.

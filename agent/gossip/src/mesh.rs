@@ -141,7 +141,7 @@ async fn first_address(
     let mut lookups = JoinSet::new();
     for seed in seeds {
         let seed = seed.clone();
-        lookups.spawn(async move { timeout(FIRST_LOOKUP_LIMIT, look_up(&seed)).await });
+        lookups.spawn(async move { timeout(FIRST_LOOKUP_TIMEOUT, look_up(&seed)).await });
     }
     let found = lookups.join_all().await.into_iter();
     let mut targets: Vec<SocketAddr> = found.flatten().flatten().flatten().collect();
@@ -160,4 +160,4 @@ const ROUNDS_BETWEEN_STARTS: u32 = 5;
 /// A look at the known brokers reads two small files.
 const ROUNDS_BETWEEN_LOOKS: u32 = 5;
 /// Users wait for an agent that restarts, also while DNS is down.
-const FIRST_LOOKUP_LIMIT: Duration = Duration::from_secs(1);
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);

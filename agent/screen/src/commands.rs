@@ -31,7 +31,7 @@ pub(super) async fn internal_command(program: &str) -> Result<Command> {
 pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<String> {
     let name = command.as_std().get_program().display().to_string();
     command.process_group(0);
-    let output = runtime::program::run_isolated(command, input, RUN_LIMIT).await;
+    let output = runtime::program::run_isolated(command, input, RUN_TIMEOUT).await;
     let output = output.with_context(|| format!("{name} failed"))?;
     if !output.status.success() {
         let why = output.stderr.lines().last().unwrap_or("no reason given");
@@ -41,4 +41,4 @@ pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<String> {
 }
 
 /// x2gostartagent takes two seconds on an idle server.
-const RUN_LIMIT: Duration = Duration::from_secs(60);
+const RUN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 
 use anyhow::{Context as _, Result, bail};
 use proto::SessionId;
-use proto::screen::{PROGRAM, Report, SILENCE_LIMIT, ScreenRequest, ScreenSession};
+use proto::screen::{PROGRAM, Report, SILENCE_TIMEOUT, ScreenRequest, ScreenSession};
 use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -29,7 +29,7 @@ pub(super) async fn run(stop: CancellationToken) -> Result<()> {
 }
 
 async fn show(owner: &mut Option<Link>) -> Result<()> {
-    let bytes = timeout(SILENCE_LIMIT, spawn_blocking(read_request)).await;
+    let bytes = timeout(SILENCE_TIMEOUT, spawn_blocking(read_request)).await;
     let bytes = bytes.context("no request has arrived")???;
     let request = ScreenRequest::from_bytes(&bytes)?;
     let rendezvous = Rendezvous::open()?;
@@ -94,7 +94,7 @@ async fn wait_for_answer(owner: &mut Link) -> Result<Option<Status>> {
             Some(Status::InUse) => {
                 report(&Report::InUse)?;
                 let answer = spawn_blocking(|| io::stdin().read_exact(&mut [0]));
-                let answer = timeout(SILENCE_LIMIT, answer).await;
+                let answer = timeout(SILENCE_TIMEOUT, answer).await;
                 answer.context("the broker does not answer")???;
                 owner.send(&Order::GoOn).await;
             }
@@ -105,7 +105,7 @@ async fn wait_for_answer(owner: &mut Link) -> Result<Option<Status>> {
 
 async fn serve(owner: &mut Link, place: Place, request: ScreenRequest) -> Result<()> {
     let started = timeout(
-        SILENCE_LIMIT,
+        SILENCE_TIMEOUT,
         spawn_blocking(move || Relay::start(place, request)),
     )
     .await;
@@ -116,7 +116,7 @@ async fn serve(owner: &mut Link, place: Place, request: ScreenRequest) -> Result
             status = owner.receive() => {
                 return finish(Some(status?.context("the process that shows the desktop has ended")?));
             }
-            heard = timeout(SILENCE_LIMIT, relay.heard.changed()) => {
+            heard = timeout(SILENCE_TIMEOUT, relay.heard.changed()) => {
                 if !matches!(heard, Ok(Ok(()))) {
                     bail!("the connection to the screen was lost");
                 }

@@ -221,7 +221,7 @@ impl Viewer {
 }
 
 async fn read_request(link: &mut Link) -> Result<ScreenRequest> {
-    let Some(Order::Show(bytes)) = timeout(REQUEST_LIMIT, link.receive()).await?? else {
+    let Some(Order::Show(bytes)) = timeout(REQUEST_TIMEOUT, link.receive()).await?? else {
         bail!("no request has arrived");
     };
     let mut request = ScreenRequest::from_bytes(&bytes)?;
@@ -280,7 +280,7 @@ async fn attach(
         }
         Ok(proxy)
     };
-    let attached = timeout(WINDOW_LIMIT, attached).await;
+    let attached = timeout(WINDOW_TIMEOUT, attached).await;
     attached.context("the session opens no window")?
 }
 
@@ -295,6 +295,6 @@ fn status_of(error: &anyhow::Error) -> Status {
 }
 
 /// A connection sends its request at once.
-const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// x2goagent waits as long for nxproxy.
-const WINDOW_LIMIT: Duration = Duration::from_secs(60);
+const WINDOW_TIMEOUT: Duration = Duration::from_secs(60);

@@ -58,7 +58,7 @@ impl Rendezvous {
     /// the lock.
     pub(super) async fn lock(&self) -> Result<File> {
         let file = File::create(self.folder.join("lock")).context("no lock can be created")?;
-        let until = Instant::now() + LOCK_LIMIT;
+        let until = Instant::now() + LOCK_TIMEOUT;
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(file),
@@ -115,7 +115,7 @@ fn private_folder(parent: &Path) -> Result<TempDir> {
 
 const NAME: &str = "x2gobroker-screen";
 /// Longer than a start on a server that is overloaded.
-const LOCK_LIMIT: Duration = Duration::from_secs(120);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
 const LOCK_PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

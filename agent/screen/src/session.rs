@@ -123,7 +123,7 @@ impl Session {
         if let Ok(pid) = i32::try_from(self.agent_pid) {
             let _has_ended = kill(Pid::from_raw(pid), Signal::SIGTERM);
         }
-        let until = Instant::now() + ANSWER_LIMIT;
+        let until = Instant::now() + ANSWER_TIMEOUT;
         while own_sessions().contains(&self.id) && Instant::now() < until {
             sleep(END_PAUSE).await;
         }
@@ -198,9 +198,9 @@ impl Session {
                 display.write_all(b"l\0\x0b\0\0\0\0\0\0\0\0\0").await?;
                 display.read_u8().await
             });
-            let mut answer = timeout(ANSWER_LIMIT, &mut greeting).await;
+            let mut answer = timeout(ANSWER_TIMEOUT, &mut greeting).await;
             if answer.is_err() && read_state(&id) == "SUSPENDING" {
-                answer = timeout(SUSPENDING_LIMIT, greeting).await;
+                answer = timeout(SUSPENDING_TIMEOUT, greeting).await;
             }
             if answer.is_ok() {
                 pending::<()>().await;
@@ -220,7 +220,7 @@ impl State {
 
     /// Waits a moment, in which x2goagent notices a client that has just left.
     pub(super) async fn becomes_suspended(id: &SessionId) -> bool {
-        let until = Instant::now() + LEAVING_LIMIT;
+        let until = Instant::now() + LEAVING_TIMEOUT;
         while Self::of(id) != Self::Suspended && Instant::now() < until {
             sleep(END_PAUSE).await;
         }
@@ -310,12 +310,12 @@ const LINK: [&str; 2] = ["lan", "nopack"];
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
 const PROXY_LOG: &str = "nxproxy.log";
-const LEAVING_LIMIT: Duration = Duration::from_secs(3);
+const LEAVING_TIMEOUT: Duration = Duration::from_secs(3);
 const END_PAUSE: Duration = Duration::from_millis(100);
 /// x2goagent answers within milliseconds, and within seconds if its memory was swapped out.
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The further time for an x2goagent that waits for a client that has vanished.
-const SUSPENDING_LIMIT: Duration = Duration::from_secs(30);
+const SUSPENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

@@ -70,7 +70,7 @@ impl Sound {
                 self.spawn(PIPEWIRE, &["-c", &settings.to_string_lossy()])?;
             }
         }
-        let until = Instant::now() + START_LIMIT;
+        let until = Instant::now() + START_TIMEOUT;
         while !self.runs() {
             ensure!(Instant::now() < until, "the sound server does not start");
             sleep(START_PAUSE).await;
@@ -125,5 +125,5 @@ const PULSEAUDIO_OPTIONS: [&str; 9] = [
     "--load=module-native-protocol-unix",
 ];
 /// A start takes a tenth of a second on an idle server.
-const START_LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 const START_PAUSE: Duration = Duration::from_millis(20);

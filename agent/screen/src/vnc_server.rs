@@ -51,7 +51,7 @@ impl VncServer {
         let mut process = Terminated(server.spawn().context("TigerVNC can't be started")?);
         let mut ready = process.0.stdout.take().context("TigerVNC has no output")?;
         // Up to the line break, which the server writes separately. It fails if the pipe is closed before.
-        let line = timeout(START_LIMIT, async {
+        let line = timeout(START_TIMEOUT, async {
             while ready.read_u8().await? != b'\n' {}
             std::io::Result::Ok(())
         })
@@ -181,11 +181,11 @@ fn server_command(request: &ScreenRequest, display: &Display) -> Command {
     // Selecting the text that a paste is to replace must not overwrite the browser's clipboard.
     server.arg("-SendPrimary=0");
     // Ends the server, and with it nxproxy, if this program is killed.
-    server.arg(format!("-MaxDisconnectionTime={}", START_LIMIT.as_secs()));
+    server.arg(format!("-MaxDisconnectionTime={}", START_TIMEOUT.as_secs()));
     server
 }
 
 /// Far from the displays of local screens, of sshd and of X2Go, which count from 0, 10 and 50.
 const DISPLAYS: std::ops::Range<u32> = 20_000..50_000;
 /// A start takes a fifth of a second on an idle server.
-const START_LIMIT: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);

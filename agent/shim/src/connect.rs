@@ -88,7 +88,7 @@ pub(crate) fn terminate(
     // The connection ends with the process. Without flags, `poll` waits only for that, and ignores what the
     // session sends.
     let mut end = [PollFd::new(session.as_fd(), PollFlags::empty())];
-    let n_ended = poll(&mut end, END_LIMIT_MS).map_err(failed("waiting for the end of xpra"))?;
+    let n_ended = poll(&mut end, END_TIMEOUT_MS).map_err(failed("waiting for the end of xpra"))?;
     if n_ended > 0 {
         return Ok(());
     }
@@ -178,7 +178,7 @@ fn connect(path: &Path) -> nix::Result<(OwnedFd, UnixCredentials)> {
 /// Sessions accept connections within milliseconds, unless they hang.
 const CONNECT_SECONDS: i64 = 2;
 /// Sessions end within a second or two. The agent waits 16 s for this program.
-const END_LIMIT_MS: u16 = 8000;
+const END_TIMEOUT_MS: u16 = 8000;
 const STDIN: RawFd = 0;
 /// All Unix sockets, see proc_net(5).
 const SOCKETS: &str = "/proc/net/unix";

@@ -57,7 +57,7 @@ fn is_perl(program: &Path) -> io::Result<bool> {
 
 /// Returns the first module that Perl does not find for a program, which it loads, but does not run.
 async fn missing_module(program: &Path) -> Option<String> {
-    let checked = run("perl", &["-c", program.to_str()?], Stdio::null(), LIMIT).await;
+    let checked = run("perl", &["-c", program.to_str()?], Stdio::null(), TIMEOUT).await;
     module_in(&checked.err()?.to_string())
 }
 
@@ -68,7 +68,7 @@ fn module_in(errors: &str) -> Option<String> {
 }
 
 /// For one program. Longer than the minute after which a check that hangs is reported.
-const LIMIT: Duration = Duration::from_secs(100);
+const TIMEOUT: Duration = Duration::from_secs(100);
 
 #[cfg(test)]
 mod tests {

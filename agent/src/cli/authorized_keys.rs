@@ -64,7 +64,7 @@ fn print_temporary_keys(cli: &Cli) -> io::Result<()> {
     if !host::is_ordinary(&user) {
         return Ok(());
     }
-    let lines = query(&cli.socket, &format!("{user}\n"), LIMIT)?;
+    let lines = query(&cli.socket, &format!("{user}\n"), TIMEOUT)?;
     for line in lines.lines() {
         let line = KeyLine::parse(line.as_bytes())
             .map_err(|_invalid| io::Error::other("the agent has sent an invalid line"))?;
@@ -83,4 +83,4 @@ fn run_other(program: &Path, user: &str) -> io::Result<()> {
 }
 
 /// Timeout of the query. Short, since the user waits for the password prompt.
-const LIMIT: Duration = Duration::from_millis(900);
+const TIMEOUT: Duration = Duration::from_millis(900);

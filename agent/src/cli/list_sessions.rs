@@ -44,7 +44,7 @@ fn list_all(original: &Path, socket: &Path, out: &mut impl Write) -> io::Result<
         .stdout(Stdio::piped())
         .spawn()?;
     // Without an error message: x2gosessionlimit(8) counts each line as a session.
-    let others = query(socket, "", AGENT_LIMIT).unwrap_or_default();
+    let others = query(socket, "", AGENT_TIMEOUT).unwrap_or_default();
     let output = original.wait_with_output()?;
     out.write_all(&output.stdout)?;
     if !output.status.success() {
@@ -79,7 +79,7 @@ const ALL_SERVERS: &str = "--all-servers";
 /// The program of x2goserver.
 const ORIGINAL: &str = "/usr/bin/x2golistsessions";
 /// A user is waiting. The agent gives up after 250 ms.
-const AGENT_LIMIT: Duration = Duration::from_millis(300);
+const AGENT_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[cfg(test)]
 mod tests {

@@ -84,7 +84,7 @@ mod tests {
     use tokio::task::JoinSet;
     use tokio::time::timeout;
 
-    use crate::testing::{LIMIT, Server};
+    use crate::testing::{Server, TIMEOUT};
 
     #[tokio::test]
     async fn users_are_warned_at_the_start_and_twice_before_the_deadline() {
@@ -111,7 +111,7 @@ mod tests {
             manual.set(at(seconds));
             let id = (NOW + seconds) * 1000;
             let issued = snapshots.wait_for(|now| now.notices.contains_key(&id));
-            let notices = timeout(LIMIT, issued)
+            let notices = timeout(TIMEOUT, issued)
                 .await
                 .unwrap()
                 .unwrap()
@@ -135,6 +135,6 @@ mod tests {
         }
         inventory.set_drain(None).await.unwrap();
         let withdrawn = snapshots.wait_for(|now| now.notices.is_empty());
-        timeout(LIMIT, withdrawn).await.unwrap().unwrap();
+        timeout(TIMEOUT, withdrawn).await.unwrap().unwrap();
     }
 }

@@ -41,7 +41,7 @@ pub async fn serve<F>(
         if n_of_user >= max_of_user {
             continue;
         }
-        let answered = tokio::time::timeout(ANSWER_LIMIT, answer(stream, uid));
+        let answered = tokio::time::timeout(ANSWER_TIMEOUT, answer(stream, uid));
         let task = clients.spawn(async move {
             let answered = answered.await;
             tracing::debug!(uid, ?answered, "answered a local program");
@@ -53,4 +53,4 @@ pub async fn serve<F>(
 /// Enough for a burst of logins. sshd sends a query for each key that a client tries.
 pub const MAX_CLIENTS: usize = 64;
 /// The clients time out after a second, too.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -168,7 +168,7 @@ impl Inventory {
     /// Waits briefly until a new reservation of the user is saved, if it counts for a limit.
     pub async fn wait_until_saved(&self, user: &Username) {
         if self.lock().0.has_unsaved {
-            let _or_late = timeout(SAVE_LIMIT, self.refresh_user(user)).await;
+            let _or_late = timeout(SAVE_TIMEOUT, self.refresh_user(user)).await;
         }
     }
 
@@ -185,12 +185,12 @@ impl Inventory {
         self.poll(None).await;
     }
 
-    /// Waits for a new poll of the database, at most [`POLL_LIMIT`].
+    /// Waits for a new poll of the database, at most [`POLL_TIMEOUT`].
     async fn poll(&self, user: Option<Username>) {
         let (caller, polled) = oneshot::channel();
         // If the queue is full, polls are slow already, so the caller uses the last result.
         if self.0.polls.try_send((user, caller)).is_ok() {
-            let _late_or_gone = timeout(POLL_LIMIT, polled).await;
+            let _late_or_gone = timeout(POLL_TIMEOUT, polled).await;
         }
     }
 
@@ -474,8 +474,8 @@ impl Clocks {
 
 /// Maximum time that a login waits for current data. A poll with a check of all sessions takes some
 /// 20 ms, and several times as long on a busy server.
-const POLL_LIMIT: Duration = Duration::from_millis(200);
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 /// Saving takes less than a millisecond. A slow disk must not delay logins.
-const SAVE_LIMIT: Duration = Duration::from_millis(20);
+const SAVE_TIMEOUT: Duration = Duration::from_millis(20);
 /// Maximum delay of changes that come with time.
 const TICK: Duration = Duration::from_secs(1);

@@ -137,7 +137,7 @@ impl SessionDatabase {
             | OpenFlags::SQLITE_OPEN_NO_MUTEX
             | OpenFlags::SQLITE_OPEN_URI;
         let mut connection = Connection::open_with_flags(uri, flags)?;
-        connection.busy_timeout(BUSY_LIMIT)?;
+        connection.busy_timeout(BUSY_TIMEOUT)?;
         // `true` interrupts the query.
         connection.progress_handler(MAX_STEPS, Some(|| true))?;
         Ok(connection)
@@ -145,7 +145,7 @@ impl SessionDatabase {
 }
 
 /// How long a poll waits for a lock. A login waits 200 ms for a poll.
-const BUSY_LIMIT: Duration = Duration::from_millis(50);
+const BUSY_TIMEOUT: Duration = Duration::from_millis(50);
 /// About a thousand times as long as x2goserver's transactions.
 const BLOCKED_AFTER: Duration = Duration::from_secs(2);
 /// Limits the steps of SQLite for a query, so that it ends before x2goserver gives up. 10 000 sessions

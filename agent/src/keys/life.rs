@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::journal::StoredKey;
 use super::{Holder, Key, Keys};
 use crate::host;
-use crate::shim_client::{LATE_EFFECT_LIMIT, ShimError};
+use crate::shim_client::{LATE_EFFECT_TIMEOUT, ShimError};
 
 /// What came of adding a line to a file.
 struct Addition {
@@ -103,7 +103,7 @@ impl Keys {
             self.spawn(async move {
                 keys.wait_for_end(&key).await;
                 // A run that the earlier process started may still add the line.
-                keys.remove(&key, now + LATE_EFFECT_LIMIT).await;
+                keys.remove(&key, now + LATE_EFFECT_TIMEOUT).await;
             });
         }
     }
@@ -270,7 +270,7 @@ fn failed_addition(key: &Key, error: &ShimError) -> Addition {
     };
     let mut addition = Addition::ended(outcome);
     if matches!(error, ShimError::TimedOut) {
-        addition.may_appear_until += LATE_EFFECT_LIMIT;
+        addition.may_appear_until += LATE_EFFECT_TIMEOUT;
     }
     addition
 }

@@ -3,7 +3,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{KEY_LIMIT, KeyFile, KeyGrant, KeyOutcome, PublicKey, Username};
+use proto::{ADD_KEY_TIMEOUT, KeyFile, KeyGrant, KeyOutcome, PublicKey, Username};
 use runtime::Clock;
 use runtime::ended_logins::{EndedLogins, Login, Scope};
 use tempfile::TempDir;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Holder, Keys, KeysMode, KeysSetup, LineRules, MAX_KEYS, MAX_KEYS_OF_USER};
-use crate::shim_client::{LATE_EFFECT_LIMIT, ShimClient};
+use crate::shim_client::{LATE_EFFECT_TIMEOUT, ShimClient};
 use crate::testing::write_program;
 
 /// Fake setuid program. Keeps the keys of a user in USER.keys in its own folder. Waits while a
@@ -106,7 +106,7 @@ impl Server {
     }
 
     async fn wait_until(&self, what: &str, good: impl Fn(&Self) -> bool) {
-        let until = Instant::now() + LIMIT;
+        let until = Instant::now() + TIMEOUT;
         while !good(self) {
             let journal = self.journal();
             assert!(Instant::now() < until, "not yet: {what}\n{journal}");
@@ -135,7 +135,10 @@ impl KeysTask {
     async fn wait_until_it_installs(&self, installs: bool) {
         let mut state = self.handle.watch_state();
         let changed = state.wait_for(|state| state.installs == installs);
-        tokio::time::timeout(LIMIT, changed).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, changed)
+            .await
+            .unwrap()
+            .unwrap();
     }
 
     /// Ends all tasks without cleanup, like SIGKILL.
@@ -205,7 +208,7 @@ async fn key_is_installed_with_the_answer_and_removed_when_it_expires() {
     fs::write(server.path("alice.keys"), &own).unwrap();
     let began = Instant::now();
     // The key is still there after the answer, however slow this machine is.
-    let life = KEY_LIMIT + Duration::from_secs(2);
+    let life = ADD_KEY_TIMEOUT + Duration::from_secs(2);
     assert_eq!(task.grant("alice", 1, life).await, KeyOutcome::Installed);
     println!("installed after {:?}", began.elapsed());
     let lines = server.lines("alice");
@@ -276,7 +279,10 @@ async fn hanging_home_does_not_delay_other_users() {
     assert_eq!(task.grant("bob", 1, LONG).await, KeyOutcome::Installed);
     let began = Instant::now();
     assert_eq!(slow.join_next().await.unwrap().unwrap(), KeyOutcome::Failed);
-    assert!(began.elapsed() < KEY_LIMIT * 4, "it waited for the program");
+    assert!(
+        began.elapsed() < ADD_KEY_TIMEOUT * 4,
+        "it waited for the program"
+    );
     // The home is available again: the key is added and removed at once.
     fs::remove_file(server.path("alice.wait")).unwrap();
     server
@@ -357,7 +363,7 @@ async fn line_that_an_earlier_run_adds_late_is_removed() {
     };
     removed().await;
     fs::write(server.path("alice.keys"), format!("{line}\n")).unwrap();
-    tokio::time::advance(LATE_EFFECT_LIMIT).await;
+    tokio::time::advance(LATE_EFFECT_TIMEOUT).await;
     removed().await;
 }
 
@@ -420,4 +426,4 @@ async fn installs_is_false_while_program_is_unusable() {
 /// Longer than any test.
 const LONG: Duration = Duration::from_secs(600);
 /// Generous, for busy machines.
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);

@@ -189,7 +189,7 @@ impl Desktops {
             session,
             text,
         } = showing;
-        let shown = timeout(SHOW_LIMIT, self.shim.show_message(&user, &session, &text)).await;
+        let shown = timeout(SHOW_TIMEOUT, self.shim.show_message(&user, &session, &text)).await;
         if let Err(error) = shown.unwrap_or(Err(ShimError::TimedOut)) {
             let error = runtime::chain_text(&error);
             tracing::warn!(%user, %session, error, "a message was not shown");
@@ -242,7 +242,7 @@ async fn meant_by<'a>(
 }
 
 /// With the lookup of a name, less than the limit of a request.
-const SHOW_LIMIT: Duration = Duration::from_secs(15);
+const SHOW_TIMEOUT: Duration = Duration::from_secs(15);
 /// By then, the window of an earlier message has closed.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 const MAX_ATTEMPTS: u32 = 5;

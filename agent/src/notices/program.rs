@@ -144,7 +144,7 @@ impl NoticeProgram {
             ("X2GO_NOTICE", &notice.kind.name()),
             ("X2GO_CAUSE", &notice.cause.name()),
         ]);
-        let output = run_isolated(command, format!("{text}\n").as_bytes(), RUN_LIMIT).await?;
+        let output = run_isolated(command, format!("{text}\n").as_bytes(), RUN_TIMEOUT).await?;
         let errors = runtime::printable(&output.stderr);
         ensure!(output.status.success(), "{}: {errors}", output.status);
         Ok(())
@@ -153,4 +153,4 @@ impl NoticeProgram {
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 /// Enough for a slow mail server.
-const RUN_LIMIT: Duration = Duration::from_secs(30);
+const RUN_TIMEOUT: Duration = Duration::from_secs(30);

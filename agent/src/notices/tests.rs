@@ -13,7 +13,7 @@ use super::file::NoticeFile;
 use super::program::NoticeProgram;
 use crate::operations::Operations;
 use crate::shim_client::Act;
-use crate::testing::{LIMIT, Server, write_program};
+use crate::testing::{Server, TIMEOUT, write_program};
 
 /// The desktop of bob hangs, and that of carol opens a window, which stays.
 const PROGRAM: &str = r#"echo "$1 $4" >>"${0%/*}/ran"
@@ -33,7 +33,7 @@ async fn server_with(sessions: &[(&str, &str)]) -> (Server, Desktops) {
     }
     let mut snapshots = server.inventory.snapshots();
     let known = snapshots.wait_for(|now| now.sessions.len() == sessions.len());
-    timeout(LIMIT, known).await.unwrap().unwrap();
+    timeout(TIMEOUT, known).await.unwrap().unwrap();
     let desktops = Desktops::new(
         node(),
         server.inventory.clone(),
@@ -124,7 +124,7 @@ async fn reason_of_an_end_survives_a_restart_and_reaches_the_program_once() {
                 .keys()
                 .next_back()
                 .unwrap();
-            timeout(LIMIT, passed_on.wait_for(|id| *id == last))
+            timeout(TIMEOUT, passed_on.wait_for(|id| *id == last))
                 .await
                 .unwrap()
                 .unwrap();

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::{OperationError, Operations};
 use crate::shim_client::{Act, ShimError};
-use crate::testing::{LIMIT, Server};
+use crate::testing::{Server, TIMEOUT};
 
 struct Fixture {
     server: Server,
@@ -32,7 +32,7 @@ impl Fixture {
                 .await
         });
         let ran = self.server.folder.path().join("ran");
-        let until = tokio::time::Instant::now() + LIMIT;
+        let until = tokio::time::Instant::now() + TIMEOUT;
         while !ran.exists() {
             assert!(
                 tokio::time::Instant::now() < until,
@@ -48,7 +48,7 @@ impl Fixture {
         let id = self.server.session("alice", "R");
         let mut snapshots = self.server.inventory.snapshots();
         let shown = snapshots.wait_for(|now| now.sessions.contains_key(&id));
-        tokio::time::timeout(LIMIT, shown).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, shown).await.unwrap().unwrap();
         id
     }
 }
@@ -58,7 +58,7 @@ struct RunningOperation(JoinSet<Result<(), OperationError>>);
 
 impl RunningOperation {
     async fn ended(mut self) -> Result<(), OperationError> {
-        let ended = tokio::time::timeout(LIMIT, self.0.join_next()).await;
+        let ended = tokio::time::timeout(TIMEOUT, self.0.join_next()).await;
         ended.unwrap().unwrap().unwrap()
     }
 

@@ -44,7 +44,7 @@ pub struct FarmSessions {
 enum FarmSessionsError {
     #[error("no broker is live")]
     NoReplica,
-    #[error("no broker answered within {REPLICA_LIMIT:?}")]
+    #[error("no broker answered within {REPLICA_TIMEOUT:?}")]
     Timeout,
     #[error("the brokers refused the request")]
     Refused(#[source] Box<Status>),
@@ -86,7 +86,7 @@ impl FarmSessions {
 
     /// Returns a line for each session on another server, in the order of x2golistsessions(8).
     async fn lines(&self, user: &Username) -> Result<String, FarmSessionsError> {
-        let answer = tokio::time::timeout(REPLICA_LIMIT, self.ask_replicas(user))
+        let answer = tokio::time::timeout(REPLICA_TIMEOUT, self.ask_replicas(user))
             .await
             .map_err(|_elapsed| FarmSessionsError::Timeout)??;
         let mut sessions: Vec<(NodeId, Session)> = answer
@@ -148,7 +148,7 @@ fn parse(placed: v1::PlacedSession) -> Option<(NodeId, Session)> {
 }
 
 /// The caller waits for 300 ms.
-const REPLICA_LIMIT: Duration = Duration::from_millis(250);
+const REPLICA_TIMEOUT: Duration = Duration::from_millis(250);
 /// Enough for simultaneous session starts of a user.
 const MAX_OF_USER: usize = 4;
 /// Any user can cause many warnings.

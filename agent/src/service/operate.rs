@@ -181,7 +181,7 @@ impl AgentService {
         self.check_node(&NodeId::parse(&node)?)?;
         let user = Username::parse(&user)?;
         let (allowed, displays) = tokio::join!(
-            timeout(GROUP_LIMIT, self.xpra.is_allowed(&user)),
+            timeout(GROUP_TIMEOUT, self.xpra.is_allowed(&user)),
             xpra::displays(user.clone()),
         );
         Ok(v1::ListXpraSessionsResponse {
@@ -253,4 +253,4 @@ fn reason_of(caller: &Subject, of_broker: Cause) -> Reason {
 }
 
 /// Brokers wait 250 ms for the answer. A slow lookup of groups must not hide the running sessions.
-const GROUP_LIMIT: Duration = Duration::from_millis(100);
+const GROUP_TIMEOUT: Duration = Duration::from_millis(100);

@@ -105,7 +105,7 @@ impl Tunnels {
         if let Err(error) = pki::keep_alive(&stream, LOST_AFTER) {
             tracing::debug!(%by, %error, "keep-alive could not be set");
         }
-        let received = timeout(REQUEST_LIMIT, stream.receive_message(MAX_TUNNEL_MESSAGE)).await;
+        let received = timeout(REQUEST_TIMEOUT, stream.receive_message(MAX_TUNNEL_MESSAGE)).await;
         let Ok(Ok(request)) = received else {
             tracing::debug!(%by, "a gateway has sent no request");
             return;
@@ -131,7 +131,7 @@ impl Tunnels {
             stream.shutdown().await?;
             tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
         };
-        let _may_fail = timeout(CLOSE_LIMIT, closing).await;
+        let _may_fail = timeout(CLOSE_TIMEOUT, closing).await;
     }
 
     async fn connect(&self, gateway: &Subject, request: &[u8]) -> Result<OpenSession, Refusal> {
@@ -188,7 +188,7 @@ async fn relay(gateway: &mut MeshStream, session: &mut UnixStream) {
             .is_err()
         {
             // The session is gone. Its last packet, which tells why, may still be on its way.
-            tokio::time::sleep(CLOSE_LIMIT).await;
+            tokio::time::sleep(CLOSE_TIMEOUT).await;
         }
     };
     tokio::select! {
@@ -214,7 +214,7 @@ async fn copy(
             to.write_all(bytes).await?;
             to.flush().await
         };
-        timeout(WRITE_LIMIT, written).await??;
+        timeout(WRITE_TIMEOUT, written).await??;
     }
 }
 
@@ -223,13 +223,13 @@ const MAX_TUNNELS: usize = 1024;
 /// More than a user needs. Each takes about 100 KB of the agent's memory.
 const MAX_TUNNELS_OF_USER: usize = 32;
 /// Gateways send the request at once.
-const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// After this time without a sign of life, the host of a gateway counts as lost.
 const LOST_AFTER: Duration = Duration::from_secs(30);
 /// A side that reads nothing for this long is considered hung.
-const WRITE_LIMIT: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Gateways close the connection as soon as they have read everything, and sessions send their last packet at once.
-const CLOSE_LIMIT: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Clients send little: keys, and positions of the pointer.
 const UP_BUFFER_BYTES: usize = 8 * 1024;
 /// Larger buffers save no CPU time.

@@ -259,7 +259,7 @@ mod tests {
         }
         let (mut reserved, mut n_snapshots, mut version) = (BTreeSet::new(), 0, 0);
         while version < 20 {
-            let event = timeout(LIMIT, events.recv()).await.unwrap();
+            let event = timeout(TIMEOUT, events.recv()).await.unwrap();
             let event = event.unwrap().unwrap();
             let state = event.state.unwrap();
             assert!(state.version > version, "{state:?} after {version}");
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(reserved, BTreeSet::from(expected));
         assert!(n_snapshots >= 2, "no snapshot replaced the missed changes");
         drop(events);
-        let ended = timeout(LIMIT, tasks.join_next()).await;
+        let ended = timeout(TIMEOUT, tasks.join_next()).await;
         assert!(ended.is_ok(), "the stream did not end");
     }
 
@@ -302,7 +302,7 @@ mod tests {
         for expected in [vec![], vec![disk], vec![]] {
             board.send_replace(expected.clone().into());
             loop {
-                let event = timeout(LIMIT, events.recv()).await.unwrap();
+                let event = timeout(TIMEOUT, events.recv()).await.unwrap();
                 let sent = event.unwrap().unwrap().problems;
                 if sent == Some(super::problems_to_wire(&expected)) {
                     break;
@@ -311,5 +311,5 @@ mod tests {
         }
     }
 
-    const LIMIT: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 }

@@ -50,7 +50,7 @@ pub enum StartError {
     #[error("xpra can't be started: {0}")]
     Failed(#[from] ShimError),
     /// xpra accepts no connections.
-    #[error("xpra did not start within {START_LIMIT:?}, see its log on the server")]
+    #[error("xpra did not start within {START_TIMEOUT:?}, see its log on the server")]
     TimedOut,
 }
 
@@ -106,7 +106,7 @@ impl XpraStarter {
             Ok(()) | Err(ShimError::TimedOut) => {}
             Err(error) => return Err(error.into()),
         }
-        let started = timeout(START_LIMIT, async {
+        let started = timeout(START_TIMEOUT, async {
             while !displays(user.clone()).await.contains(&display) {
                 sleep(POLL_INTERVAL).await;
             }
@@ -195,7 +195,7 @@ fn displays_by_uid() -> Option<BTreeMap<u32, BTreeSet<u32>>> {
 }
 
 /// Most starts take seconds, but xpra itself allows this much.
-const START_LIMIT: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// Each search asks the name service and lists all sockets, in one of the agent's few threads.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two searches for the sessions of all users, which take milliseconds.

@@ -20,7 +20,7 @@ pub enum ShimError {
     Socket(#[source] io::Error),
     #[error("x2gobroker-agent ended with {status}: {text:?}")]
     Failed { status: ExitStatus, text: String },
-    #[error("x2gobroker-agent did not end within {RUN_LIMIT:?}")]
+    #[error("x2gobroker-agent did not end within {RUN_TIMEOUT:?}")]
     TimedOut,
     /// The program succeeded, but did not print OK: it does not know the task.
     #[error("x2gobroker-agent did not answer OK")]
@@ -57,7 +57,7 @@ impl ShimError {
 
 /// x2gosuspend-session normally takes a second or two. It starts a hundred processes, so on an
 /// overloaded server it takes ten seconds.
-pub(super) const RUN_LIMIT: Duration = Duration::from_secs(16);
+pub(super) const RUN_TIMEOUT: Duration = Duration::from_secs(16);
 /// Exit code of the program if it refuses the request or the user.
 const REFUSED: i32 = 255;
 /// Exit codes that mean that the key file is unchanged: refused, process state not safe (71), key

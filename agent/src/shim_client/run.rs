@@ -10,7 +10,7 @@ use tokio::net::UnixStream;
 use tokio::process::Child;
 
 use super::child::{RunOutput, end_of_child, start_child};
-use super::error::{RUN_LIMIT, ShimError};
+use super::error::{RUN_TIMEOUT, ShimError};
 use super::job::{Job, Kind};
 use super::unit;
 
@@ -30,7 +30,7 @@ pub(super) enum Run {
     Unit(UnixStream),
 }
 
-/// Runs the program and returns the result, after [`RUN_LIMIT`] at the latest. Also returns
+/// Runs the program and returns the result, after [`RUN_TIMEOUT`] at the latest. Also returns
 /// the run if it has not ended by then. Without `input`, the program reads an empty file.
 pub(super) async fn to_end(
     launcher: &Launcher,
@@ -48,7 +48,7 @@ pub(super) async fn to_end(
             return (Err(error), None);
         }
     };
-    let result = match tokio::time::timeout(RUN_LIMIT, run.end()).await {
+    let result = match tokio::time::timeout(RUN_TIMEOUT, run.end()).await {
         Err(_elapsed) => return (Err(ShimError::TimedOut), Some(run)),
         // The unit was refused or killed, so the effect of the run is unknown.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -139,6 +139,6 @@ const XPRA_UNIT_CHANGES: [&str; 2] = [
 /// How long a run that timed out may still change the key file. The setuid program ends itself and
 /// its children after 60 s. A user can delay that by stopping the process, but it changes only
 /// the user's own file.
-pub const LATE_EFFECT_LIMIT: Duration = Duration::from_secs(75);
+pub const LATE_EFFECT_TIMEOUT: Duration = Duration::from_secs(75);
 /// Maximum number of characters of an error text in [`ShimError::Failed`].
 pub(super) const MAX_ERROR_CHARS: usize = 200;

@@ -48,7 +48,7 @@ async fn suspend(client: &ShimClient, user: &str) -> Result<(), ShimError> {
     let user = Username::parse(user).unwrap();
     let session = SessionId::parse(SESSION).unwrap();
     let run = client.change_session(Act::Suspend, &user, &session);
-    tokio::time::timeout(LIMIT, run).await.unwrap()
+    tokio::time::timeout(TIMEOUT, run).await.unwrap()
 }
 
 #[tokio::test]
@@ -329,7 +329,7 @@ async fn hanging_removals_do_not_block_additions() {
     while client.stuck.available_permits() > 0 {
         tokio::task::yield_now().await;
     }
-    let removed = tokio::time::timeout(super::QUEUE_LIMIT, client.remove_key(edit(100)));
+    let removed = tokio::time::timeout(super::QUEUE_TIMEOUT, client.remove_key(edit(100)));
     removed.await.unwrap().unwrap();
     for number in 10..10 + MAX_REMOVALS_RUNNING {
         let client = client.clone();
@@ -338,7 +338,7 @@ async fn hanging_removals_do_not_block_additions() {
     while client.removals.available_permits() > 0 {
         tokio::task::yield_now().await;
     }
-    let added = tokio::time::timeout(super::QUEUE_LIMIT, client.add_key(edit(1)));
+    let added = tokio::time::timeout(super::QUEUE_TIMEOUT, client.add_key(edit(1)));
     added.await.unwrap().unwrap();
     fs::write(program.file("go"), "").unwrap();
     for ended in runs.join_all().await {
@@ -372,7 +372,7 @@ async fn exit_code_tells_whether_key_file_may_have_changed() {
 }
 
 /// Longer than the module's own limits.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Accepts connections like systemd with `Accept=yes`, and runs each task like its unit.
 fn serve_tasks(program: &Program) -> (PathBuf, JoinSet<()>) {

@@ -14,7 +14,7 @@ use shim::folder_state::FolderState;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::limit::STEP_LIMIT;
+use super::limit::STEP_TIMEOUT;
 use crate::config::Config;
 use crate::inventory::Backend;
 use crate::shim_client::{ShimClient, ShimError};
@@ -142,7 +142,7 @@ impl<T> Probed<T> {
 }
 
 pub(super) async fn probe<T>(run: impl Future<Output = Result<T, ShimError>>) -> Probed<T> {
-    match timeout(STEP_LIMIT, run).await {
+    match timeout(STEP_TIMEOUT, run).await {
         Ok(Ok(answer)) => Probed::Answer(answer),
         // The run of an earlier probe has not ended.
         Err(_) | Ok(Err(ShimError::AlreadyRunning)) => Probed::Hangs,

@@ -3,4 +3,4 @@
 use std::time::Duration;
 
 /// Each step takes milliseconds, unless a disk or the name service hangs.
-pub(super) const STEP_LIMIT: Duration = Duration::from_secs(3);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(3);

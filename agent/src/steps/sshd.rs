@@ -17,7 +17,7 @@ use runtime::locked;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use super::limit::STEP_LIMIT;
+use super::limit::STEP_TIMEOUT;
 use super::needs::Needs;
 use crate::config::Config;
 use crate::host;
@@ -240,7 +240,7 @@ impl Sshd {
     }
 
     async fn ask(&self, scope: Scope<'_>) -> Option<Rules> {
-        let printed = timeout(STEP_LIMIT, sshd_settings::print(&self.own_key, scope)).await;
+        let printed = timeout(STEP_TIMEOUT, sshd_settings::print(&self.own_key, scope)).await;
         Some(Rules::new(&printed.ok()?.ok()?))
     }
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Steps;
-use super::limit::STEP_LIMIT;
+use super::limit::STEP_TIMEOUT;
 use crate::inventory::Inventory;
 
 struct Watch {
@@ -105,7 +105,7 @@ impl Watch {
         let steps = &self.steps;
         let results = if needs_all {
             steps.of_user(user).await
-        } else if let Ok((_, results)) = timeout(STEP_LIMIT, steps.quickly_of_user(user)).await {
+        } else if let Ok((_, results)) = timeout(STEP_TIMEOUT, steps.quickly_of_user(user)).await {
             results
         } else {
             return;

@@ -15,7 +15,7 @@ use proto::v1::watch_event::What;
 use proto::{Drain, NodeState, Readiness, SessionRecord, v1};
 use tests::config::AgentConfig;
 use tests::site::{LoopbackSite, Server};
-use tests::wait::LIMIT;
+use tests::wait::TIMEOUT;
 use tonic::{Code, Streaming};
 
 /// Starts the agent of s1, and waits until it accepts new sessions.
@@ -237,7 +237,7 @@ async fn number_of_watch_streams_is_limited() {
     drop(streams);
     let began = tokio::time::Instant::now();
     while broker.watch(v1::WatchRequest {}).await.is_err() {
-        assert!(began.elapsed() < LIMIT, "no permit was released");
+        assert!(began.elapsed() < TIMEOUT, "no permit was released");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

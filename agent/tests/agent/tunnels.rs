@@ -3,7 +3,7 @@
 use pki::{Expect, Role, mesh_connect};
 use proto::{MAX_TUNNEL_MESSAGE, gateway_audience, v1};
 use tests::site::Server;
-use tests::wait::LIMIT;
+use tests::wait::TIMEOUT;
 
 use crate::proofs::{proof, proof_for, start_strict};
 
@@ -16,7 +16,7 @@ async fn refusal(
 ) -> String {
     let identity = server.site.identity("gateway", "b1");
     let expect = Expect::AnyOf(&[Role::Agent]);
-    let connected = mesh_connect(server.mesh, &expect, &identity, LIMIT).await;
+    let connected = mesh_connect(server.mesh, &expect, &identity, TIMEOUT).await;
     let mut stream = connected.unwrap();
     let request = v1::TunnelRequest {
         user: user.to_owned(),

@@ -39,7 +39,7 @@ impl Gateway {
         let file = format!("--config-file={}", self.config_file.display());
         let arguments = [file.as_str(), &format!("--rights-of={user}")];
         let program = program.display().to_string();
-        let rights = program::run(&program, &arguments, Stdio::null(), RUN_LIMIT).await?;
+        let rights = program::run(&program, &arguments, Stdio::null(), RUN_TIMEOUT).await?;
         match (rights.trim_end(), needed) {
             ("start", _) | ("connect", Right::Connect) => Ok(()),
             ("connect", Right::Start) => refuse("you may not start sessions on this host"),
@@ -82,4 +82,4 @@ fn refuse(why: &str) -> io::Result<()> {
 const PROGRAM: &str = "x2gobroker-gateway";
 
 /// The name service may be slow.
-const RUN_LIMIT: Duration = Duration::from_secs(10);
+const RUN_TIMEOUT: Duration = Duration::from_secs(10);

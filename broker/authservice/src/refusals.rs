@@ -87,7 +87,7 @@ impl Refusals {
 pub(crate) async fn account_of(user: &str) -> Option<String> {
     let user = user.to_owned();
     let lookup = tokio::task::spawn_blocking(move || User::from_name(&user));
-    let account = tokio::time::timeout(LOOKUP_LIMIT, lookup)
+    let account = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
         .await
         .ok()?
         .ok()?
@@ -96,7 +96,7 @@ pub(crate) async fn account_of(user: &str) -> Option<String> {
 }
 
 /// PAM has just looked up the same account.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Enough for one line.
 const MAX_USERS: usize = 5;
 /// Until the operators are back.

@@ -68,7 +68,7 @@ impl XpraSessions {
             let late = io::Error::other("the login was too long ago");
             return (refuse("", &late), None);
         };
-        let Ok(Ok(_permit)) = timeout(RUN_LIMIT, opening.acquire()).await else {
+        let Ok(Ok(_permit)) = timeout(RUN_TIMEOUT, opening.acquire()).await else {
             let busy = io::Error::other("other sessions of yours are being opened; try again");
             return (refuse(&user, &busy), None);
         };
@@ -178,15 +178,15 @@ async fn start(user: &str, wanted: u32, commands: &[String]) -> io::Result<u32> 
     let number = display.to_string();
     let mut arguments = vec![user, "startxpralogin", &number];
     arguments.extend(commands.iter().map(String::as_str));
-    program::run(PROGRAM, &arguments, Stdio::null(), START_LIMIT).await?;
+    program::run(PROGRAM, &arguments, Stdio::null(), START_TIMEOUT).await?;
     Ok(display)
 }
 
 /// Runs a task as the user, and returns its output.
 async fn run(user: &str, task: &[&str], input: Stdio) -> io::Result<String> {
     static PERMITS: Semaphore = Semaphore::const_new(MAX_RUNNING);
-    let _permit = timeout(RUN_LIMIT, PERMITS.acquire()).await?;
-    program::run(PROGRAM, &[&[user], task].concat(), input, RUN_LIMIT).await
+    let _permit = timeout(RUN_TIMEOUT, PERMITS.acquire()).await?;
+    program::run(PROGRAM, &[&[user], task].concat(), input, RUN_TIMEOUT).await
 }
 
 /// Also in the package of the broker, so that this works without the agent of an X2Go server.
@@ -200,8 +200,8 @@ const MAX_OPENING: usize = 4;
 /// Processes that run as users at the same time.
 const MAX_RUNNING: usize = 32;
 /// Connecting to a session takes milliseconds, or two seconds if it hangs.
-const RUN_LIMIT: Duration = Duration::from_secs(10);
-const START_LIMIT: Duration = Duration::from_secs(60);
+const RUN_TIMEOUT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// As on X2Go servers: each has an X server.
 const MAX_SESSIONS: usize = 8;
 

@@ -41,7 +41,7 @@ pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> R
         profile: options.profile.clone().unwrap_or_default(),
     };
     let call = async |mut replica: Client| replica.check_login(request.clone()).await;
-    let check = replicas.ask_within(LIMIT, call).await?;
+    let check = replicas.ask_within(TIMEOUT, call).await?;
     print(&render(json, &check, |check| {
         let rows = step_rows(check, options.all).into_iter().map(|row| {
             let result = row.result;
@@ -60,4 +60,4 @@ pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> R
 }
 
 /// A replica waits for PAM and for the agents.
-const LIMIT: Duration = Duration::from_secs(18);
+const TIMEOUT: Duration = Duration::from_secs(18);

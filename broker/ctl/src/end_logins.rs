@@ -1,7 +1,7 @@
 //! `x2gobrokerctl end-logins`.
 
 use anyhow::{Result, ensure};
-use broker::operator_service::events::ANSWER_LIMIT;
+use broker::operator_service::events::ANSWER_TIMEOUT;
 use proto::BrokerUser;
 use proto::operator::{EndLoginsRequest, Replica};
 use serde_json::json;
@@ -24,7 +24,7 @@ pub(crate) async fn run(replicas: &Replicas, user: &BrokerUser, json: bool) -> R
             user: user.to_string(),
         };
         let mut replica = replicas.clients.at(address.parse()?);
-        match timeout(ANSWER_LIMIT, replica.end_logins(request)).await {
+        match timeout(ANSWER_TIMEOUT, replica.end_logins(request)).await {
             Ok(Ok(answer)) => {
                 has_account |= answer.get_ref().has_account;
                 done.push(node);

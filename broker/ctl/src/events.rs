@@ -64,7 +64,7 @@ pub(crate) async fn follow(replicas: &Replicas, options: &Options, json: bool) -
                 }
                 answered_at = Some(Instant::now());
             }
-            Err(error) if answered_at.is_none_or(|at| at.elapsed() >= RESTART_LIMIT) => {
+            Err(error) if answered_at.is_none_or(|at| at.elapsed() >= RESTART_TIMEOUT) => {
                 return Err(error);
             }
             Err(_restarting) => {}
@@ -151,7 +151,7 @@ fn text(events: &[ReplicaEvent]) -> String {
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 
 /// Time for a restart, if there is only one replica.
-const RESTART_LIMIT: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Events have their time in milliseconds.
 const MILLIS: u64 = 1000;

@@ -8,7 +8,9 @@ use broker::cli::options::SourceOptions;
 use broker::cli::sources::configuration;
 use broker::config::{HostAndPort, MESH_PORT};
 use broker::operator_service::ServerState;
-use broker::operator_service::events::{ANSWER_LIMIT, Events, ReplicaClients, SeenEvents, events};
+use broker::operator_service::events::{
+    ANSWER_TIMEOUT, Events, ReplicaClients, SeenEvents, events,
+};
 use clap::Args;
 use futures_util::future::{join_all, select_ok};
 use gossip::all_seeds;
@@ -214,7 +216,7 @@ impl Replicas {
                 server: server.to_owned(),
             };
             let mut replica = self.clients.at(address.parse()?);
-            match timeout(ANSWER_LIMIT, replica.forget(request)).await {
+            match timeout(ANSWER_TIMEOUT, replica.forget(request)).await {
                 Ok(Ok(_)) => done.push(node),
                 // It may have been restarted since the server went down.
                 Ok(Err(status)) if status.code() == Code::NotFound => {}
@@ -238,7 +240,7 @@ impl Replicas {
         &self,
         call: impl AsyncFn(Client) -> Result<Response<T>, Status>,
     ) -> Result<T> {
-        self.ask_within(ANSWER_LIMIT, call).await
+        self.ask_within(ANSWER_TIMEOUT, call).await
     }
 
     /// Like [`Self::ask`], for a call that takes longer.
@@ -310,7 +312,7 @@ async fn first_to_accept(hosts: &[HostAndPort]) -> Option<HostAndPort> {
             connected.map(|_stream| host.clone())
         })
     });
-    let (host, _slower) = timeout(ANSWER_LIMIT, select_ok(attempts))
+    let (host, _slower) = timeout(ANSWER_TIMEOUT, select_ok(attempts))
         .await
         .ok()?
         .ok()?;
@@ -319,7 +321,7 @@ async fn first_to_accept(hosts: &[HostAndPort]) -> Option<HostAndPort> {
 
 /// Returns what a replica sees; None if it does not answer.
 async fn status_of(mut replica: Client) -> Option<StatusResponse> {
-    let answer = timeout(ANSWER_LIMIT, replica.status(StatusRequest::default())).await;
+    let answer = timeout(ANSWER_TIMEOUT, replica.status(StatusRequest::default())).await;
     Some(answer.ok()?.ok()?.into_inner())
 }
 

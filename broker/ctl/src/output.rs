@@ -43,11 +43,11 @@ pub(crate) async fn ask_all<F: Future<Output = Result<Answer>>>(
     ask: impl Fn(Agent) -> F,
 ) -> Result<String> {
     let ask_in_time = |agent| {
-        let answer = timeout(AGENT_LIMIT, ask(agent));
+        let answer = timeout(AGENT_TIMEOUT, ask(agent));
         async move {
             answer
                 .await
-                .map_err(|_elapsed| anyhow!("no answer within {AGENT_LIMIT:?}"))?
+                .map_err(|_elapsed| anyhow!("no answer within {AGENT_TIMEOUT:?}"))?
         }
     };
     let (answers, mut errors) = for_each(agents, ask_in_time).await;
@@ -107,7 +107,7 @@ const MAX_ERRORS: usize = 5;
 
 /// Shorter than the timeout of a command, so that one server with a broken disk does not hide the
 /// answers of the others. Longer than a connection attempt, and than a message with a window.
-const AGENT_LIMIT: Duration = Duration::from_secs(12);
+const AGENT_TIMEOUT: Duration = Duration::from_secs(12);
 
 #[cfg(test)]
 mod tests {

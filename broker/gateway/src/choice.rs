@@ -77,7 +77,7 @@ pub(crate) async fn select(
                 described.extend(ask_for_names(connector, session, hello).await);
             }
         };
-        let _incomplete = timeout(NAMES_LIMIT, asked).await;
+        let _incomplete = timeout(NAMES_TIMEOUT, asked).await;
         chosen = choose(described, wanted);
     }
     chosen
@@ -250,7 +250,7 @@ fn shortened(text: &str) -> String {
 }
 
 /// Time to ask all sessions with a known display for their names.
-const NAMES_LIMIT: Duration = Duration::from_secs(10);
+const NAMES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of sessions that are asked for their names, and of sockets that count in a directory.
 const MAX_SESSIONS: usize = 64;

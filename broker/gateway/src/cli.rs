@@ -117,7 +117,7 @@ fn request(options: &GatewayOptions) -> Option<String> {
 /// Sends a request to the running gateway, and prints the answer.
 fn ask(sources: &SourceOptions, request: &str) -> Result<ExitCode> {
     let socket = configuration(sources)?.gateway.operator_socket;
-    let answer = query(&socket, request, ANSWER_LIMIT).with_context(|| {
+    let answer = query(&socket, request, ANSWER_TIMEOUT).with_context(|| {
         let socket = socket.display();
         format!("no answer at {socket}; is x2gobroker-gateway running, and are you root?")
     })?;
@@ -130,7 +130,7 @@ fn ask(sources: &SourceOptions, request: &str) -> Result<ExitCode> {
 const PROGRAM: &str = "x2gobroker-gateway";
 
 /// The gateway answers at once.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const AFTER_HELP: &str = "\
 Clients connect with `xpra attach tcp://USER@HOST:14500/`, or with ssl:// if the gateway has a \

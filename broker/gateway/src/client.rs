@@ -62,7 +62,7 @@ impl Clients {
         let mut encoding = Encoding::Rencode;
         // In a box, so that the task needs no memory for it while it copies bytes.
         let connected = Box::pin(async {
-            let first = timeout(HELLO_LIMIT, receive_hello(&mut stream))
+            let first = timeout(HELLO_TIMEOUT, receive_hello(&mut stream))
                 .await
                 .map_err(|_elapsed| Refusal::TimedOut)??;
             encoding = first.encoding();
@@ -223,4 +223,4 @@ fn gateway_hello(encoding: Encoding, entries: &[(&str, &str)]) -> Vec<u8> {
 }
 
 /// Clients send the first packet at once.
-const HELLO_LIMIT: Duration = Duration::from_secs(10);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);

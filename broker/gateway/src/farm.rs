@@ -99,7 +99,7 @@ impl Farm {
             login_name: user.to_string(),
             client: client.to_string(),
         };
-        let servers = timeout(LIST_LIMIT, self.ask_brokers(&request)).await??;
+        let servers = timeout(LIST_TIMEOUT, self.ask_brokers(&request)).await??;
         let ticket = Arc::new(ticket);
         let mut found = ServerSessions::default();
         for server in servers {
@@ -202,7 +202,7 @@ impl Farm {
             role: Role::Agent,
             node: session.node.clone(),
         };
-        let mut stream = mesh_connect(session.agent, &expect, &self.identity, CONNECT_LIMIT)
+        let mut stream = mesh_connect(session.agent, &expect, &self.identity, CONNECT_TIMEOUT)
             .await
             .map_err(io::Error::other)?;
         let request = TunnelRequest {
@@ -229,7 +229,7 @@ impl fmt::Display for ServerSession {
 }
 
 /// Replicas wait up to 4 s for an agent that is being restarted.
-const LIST_LIMIT: Duration = Duration::from_secs(5);
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time to connect to an agent, with the TLS handshake.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

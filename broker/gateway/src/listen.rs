@@ -102,7 +102,7 @@ impl Listener {
         connections.close();
         // After a drain, clients may stay until `stop`.
         let _all_left = stop.run_until_cancelled(connections.wait()).await;
-        if timeout(STOP_LIMIT, connections.wait()).await.is_err() {
+        if timeout(STOP_TIMEOUT, connections.wait()).await.is_err() {
             warn!(
                 n_open = connections.len(),
                 "connections did not end in time"
@@ -129,7 +129,7 @@ impl Connection {
     /// Finds out the protocol, and serves it. Inside of TLS, the first bytes tell the protocol again.
     async fn serve_protocol(mut self, mut stream: BoxedStream) -> io::Result<()> {
         loop {
-            let peeked = timeout(FIRST_BYTES_LIMIT, peek(stream));
+            let peeked = timeout(FIRST_BYTES_TIMEOUT, peek(stream));
             let Some(peeked) = self.stop.run_until_cancelled(peeked).await else {
                 return Ok(());
             };
@@ -142,7 +142,7 @@ impl Connection {
                         io::Error::other("a client wants TLS, but [gateway] has no certificate")
                     })?;
                     let accepted = TlsAcceptor::from(tls).accept(stream);
-                    stream = Box::new(timeout(FIRST_BYTES_LIMIT, accepted).await??);
+                    stream = Box::new(timeout(FIRST_BYTES_TIMEOUT, accepted).await??);
                     self.origin.is_encrypted = true;
                 }
                 // A packet of xpra starts like POST and PUT, but its second byte is a small bit field.
@@ -170,10 +170,10 @@ impl Connection {
 }
 
 /// Time until a client sends something. Browsers open spare connections that they may use only later.
-const FIRST_BYTES_LIMIT: Duration = Duration::from_secs(10);
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// After this time without a sign of life, a client counts as lost. xpra itself waits as long.
 const LOST_AFTER: Duration = Duration::from_secs(60);
 
 /// Time for all clients to be told that the gateway stops.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -18,7 +18,7 @@ use crate::connections::{Connection, Connections};
 
 /// Answers one request.
 pub(crate) async fn serve(clients: Arc<Clients>, mut stream: Stream) {
-    let answered = timeout(REQUEST_LIMIT, async {
+    let answered = timeout(REQUEST_TIMEOUT, async {
         let mut request = String::new();
         let mut input = BufReader::new((&mut stream).take(MAX_REQUEST));
         input.read_line(&mut request).await?;
@@ -104,7 +104,7 @@ pub(crate) const ERROR: &str = "error: ";
 pub(crate) const MAX_OPERATORS: usize = 16;
 
 /// Time for one request and its answer.
-const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest request in bytes, with the text for a client.
 const MAX_REQUEST: u64 = 1000;

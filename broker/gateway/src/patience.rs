@@ -38,7 +38,7 @@ impl Patience {
             let were_silent = unanswered
                 .values()
                 .all(|session| self.silent().contains(session));
-            let limit = if were_silent { SILENT_LIMIT } else { LIMIT };
+            let limit = if were_silent { SILENT_TIMEOUT } else { TIMEOUT };
             match timeout_at(begun + limit, asked.join_next_with_id()).await {
                 Ok(Some(Ok((id, answer)))) => {
                     unanswered.remove(&id);
@@ -60,10 +60,10 @@ impl Patience {
 }
 
 /// Sessions answer within milliseconds, but on a busy host they need seconds for a new client.
-const LIMIT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// If only sessions are missing that did not answer the last time either.
-const SILENT_LIMIT: Duration = Duration::from_millis(250);
+const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
@@ -71,7 +71,7 @@ mod tests {
 
     use tokio::time::{Instant, sleep};
 
-    use super::{LIMIT, Patience, SILENT_LIMIT};
+    use super::{Patience, SILENT_TIMEOUT, TIMEOUT};
 
     #[tokio::test(start_paused = true)]
     async fn silent_session_delays_only_the_first_login() {
@@ -91,11 +91,11 @@ mod tests {
             (answers, begun.elapsed())
         };
         let minute = Duration::from_secs(60);
-        assert_eq!(ask(minute).await, (vec!["alive"], LIMIT));
-        assert_eq!(ask(minute).await, (vec!["alive"], SILENT_LIMIT));
+        assert_eq!(ask(minute).await, (vec!["alive"], TIMEOUT));
+        assert_eq!(ask(minute).await, (vec!["alive"], SILENT_TIMEOUT));
         // It is back, but slow.
         let second = Duration::from_secs(1);
-        assert_eq!(ask(second).await, (vec!["alive"], SILENT_LIMIT));
+        assert_eq!(ask(second).await, (vec!["alive"], SILENT_TIMEOUT));
         sleep(second).await;
         assert_eq!(ask(second).await, (vec!["alive", "dead"], second));
     }

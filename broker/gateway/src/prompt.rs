@@ -13,7 +13,7 @@ pub(crate) async fn ask_user(client: &mut BoxedStream, challenge: &[u8]) -> Resu
     send(client, challenge)
         .await
         .map_err(ReceiveError::Closed)?;
-    let hello = timeout(PASSWORD_LIMIT, receive_hello(client))
+    let hello = timeout(PASSWORD_TIMEOUT, receive_hello(client))
         .await
         .map_err(|_elapsed| Refusal::TimedOut)??;
     Ok(hello)
@@ -26,4 +26,4 @@ pub(crate) fn random_salt() -> Result<Vec<u8>, Refusal> {
 }
 
 /// Time for a user to type the password.
-const PASSWORD_LIMIT: Duration = Duration::from_secs(120);
+const PASSWORD_TIMEOUT: Duration = Duration::from_secs(120);

@@ -69,7 +69,7 @@ async fn copy_up(client: &mut ReadHalf<BoxedStream>, session: &mut WriteHalf<Box
         }
         if send(session, bytes).await.is_err() {
             // The last packet of the session, which tells why it has ended, may still be on its way.
-            tokio::time::sleep(STOP_LIMIT).await;
+            tokio::time::sleep(STOP_TIMEOUT).await;
             return End::Session;
         }
     }
@@ -119,7 +119,7 @@ impl Down<'_> {
             }
             Ok(())
         };
-        match tokio::time::timeout(STOP_LIMIT, complete_packet).await {
+        match tokio::time::timeout(STOP_TIMEOUT, complete_packet).await {
             Ok(Ok(())) | Err(_) => Ok(End::Gateway(packet)),
             Ok(Err(error)) => Err(error),
         }
@@ -144,7 +144,7 @@ const UP_BUFFER_BYTES: usize = 8 * 1024;
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Time to complete the last packet when the gateway stops or the session has ended.
-const STOP_LIMIT: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

@@ -165,7 +165,7 @@ impl Connector {
                 Startable::Here(host) => host.start(new).await.map(Session::Here),
             }
         };
-        timeout(START_LIMIT, starting)
+        timeout(START_TIMEOUT, starting)
             .await
             .unwrap_or_else(|elapsed| Err(elapsed.into()))
             .map_err(Refusal::NotStarted)
@@ -216,12 +216,12 @@ impl Connector {
 
     async fn connect(&self, session: &Session) -> Result<BoxedStream, Refusal> {
         let opened = match session {
-            Session::At(url) => timeout(CONNECT_LIMIT, self.open(&url.address)).await,
+            Session::At(url) => timeout(CONNECT_TIMEOUT, self.open(&url.address)).await,
             // Connecting to the agent has a limit of its own. After that, a busy server needs time to
             // start the program that opens the socket of the session.
-            Session::On(session) => timeout(ANSWER_LIMIT, self.open_on_server(session)).await,
+            Session::On(session) => timeout(ANSWER_TIMEOUT, self.open_on_server(session)).await,
             Session::Here(session) => {
-                let connected = timeout(ANSWER_LIMIT, session.connect()).await;
+                let connected = timeout(ANSWER_TIMEOUT, session.connect()).await;
                 connected.map(|opened| opened.map(|stream| Box::new(stream) as BoxedStream))
             }
         };
@@ -291,7 +291,7 @@ async fn greet(
 /// Sends a packet to a session, and receives the first frame of the answer. The content of a long one,
 /// for example a picture, is copied later.
 async fn ask(session: &Session, stream: &mut BoxedStream, packet: &[u8]) -> Result<Frame, Refusal> {
-    let asked = timeout(ANSWER_LIMIT, async {
+    let asked = timeout(ANSWER_TIMEOUT, async {
         send(stream, packet).await.map_err(ReceiveError::Closed)?;
         receive(stream).await
     });
@@ -313,13 +313,13 @@ fn wants_password(challenge: &Frame) -> bool {
 }
 
 /// Time to connect, with the TLS handshake.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Clients wait as long for a new session.
-const START_LIMIT: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Sessions answer within milliseconds, but on a busy host they need seconds for a new client.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// After this time without a sign of life, the host of a session counts as lost. TCP doubles its pauses between
 /// attempts, so this outlasts a gap of 12 seconds. Data that is sent meanwhile starts this time once more.

@@ -96,7 +96,7 @@ impl FailureCounts for SharedFailures {
         for replica in replicas.into_iter().take(MAX_REPORTS) {
             let mut client = ReplicaClient::new(replica);
             let reported = client.report_logins(v1::LoginNews::from(news));
-            if let Ok(Ok(_)) = timeout(REPORT_LIMIT, reported).await {
+            if let Ok(Ok(_)) = timeout(REPORT_TIMEOUT, reported).await {
                 return;
             }
         }
@@ -108,7 +108,7 @@ impl FailureCounts for SharedFailures {
 const MAX_REPORTS: usize = 2;
 
 /// Replicas answer within milliseconds.
-const REPORT_LIMIT: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause before a replica that was lost is followed again.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

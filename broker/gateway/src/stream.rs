@@ -112,7 +112,7 @@ pub(crate) async fn close(stream: &mut BoxedStream, packet: &[u8]) {
         tokio::io::copy(stream, &mut discarded).await
     };
     // The client is gone, or has had enough time to read the packet.
-    let _ = timeout(CLOSE_LIMIT, closed).await;
+    let _ = timeout(CLOSE_TIMEOUT, closed).await;
 }
 
 /// Sends a packet, or a part of one. Fails if the peer does not read it in time.
@@ -121,7 +121,7 @@ pub(crate) async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -
         stream.write_all(bytes).await?;
         stream.flush().await
     };
-    timeout(WRITE_LIMIT, sent).await?
+    timeout(WRITE_TIMEOUT, sent).await?
 }
 
 /// Reads the first two bytes, which tell the protocols apart. The returned stream starts with them
@@ -135,13 +135,13 @@ pub(crate) async fn peek(mut stream: BoxedStream) -> io::Result<([u8; 2], BoxedS
 }
 
 /// Clients close the connection as soon as they have read the packet.
-const CLOSE_LIMIT: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Enough for a browser on a busy machine.
 const READ_TIME: Duration = Duration::from_secs(1);
 
 /// A client or session that does not read a packet for this long is considered hung. On TCP, the kernel can
 /// end the connection earlier, see [`pki::keep_alive`].
-const WRITE_LIMIT: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The longest line of text that a session sends instead of a packet, in bytes.
 const MAX_TEXT: u64 = 500;

@@ -105,7 +105,7 @@ fn in_lines(bytes: &[u8], name: Option<&str>) -> Vec<Entry> {
 fn in_database(path: &Path, name: Option<&str>) -> rusqlite::Result<Vec<Entry>> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let database = Connection::open_with_flags(path, flags)?;
-    database.busy_timeout(BUSY_LIMIT)?;
+    database.busy_timeout(BUSY_TIMEOUT)?;
     // A user without a password can't log in.
     let sql = "SELECT username, password, CAST(uid AS TEXT), displays, session_options FROM users \
                WHERE password IS NOT NULL AND (?1 IS NULL OR username = ?1)";
@@ -175,7 +175,7 @@ impl Entry {
 const MAX_REPORTED: usize = 100;
 
 /// Adding a user locks the database for milliseconds.
-const BUSY_LIMIT: Duration = Duration::from_secs(1);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Some editors write it at the start of a text in UTF-8.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";

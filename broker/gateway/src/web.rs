@@ -71,7 +71,7 @@ pub(crate) async fn serve(
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(IDLE_LIMIT)
+        .header_read_timeout(IDLE_TIMEOUT)
         .max_buf_size(MAX_HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
@@ -226,7 +226,7 @@ fn is_own_page(headers: &HeaderMap, own_name: Option<&str>) -> bool {
 }
 
 /// Time until the next request. Browsers keep connections open for it.
-const IDLE_LIMIT: Duration = Duration::from_secs(75);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Maximum size of a request head; hyper needs at least 8 KB.
 const MAX_HEAD_BYTES: usize = 16 * 1024;

@@ -42,9 +42,9 @@ async fn pass_on(
     connections: &TaskTracker,
 ) -> Result<(Response, Option<(OnUpgrade, OnUpgrade)>), Box<dyn Error + Send + Sync>> {
     let connected = TcpStream::connect((server.host.as_str(), server.port));
-    let stream = timeout(CONNECT_LIMIT, connected).await??;
+    let stream = timeout(CONNECT_TIMEOUT, connected).await??;
     // Bodies and WebSockets have no other limit.
-    pki::keep_alive(&stream, ANSWER_LIMIT)?;
+    pki::keep_alive(&stream, ANSWER_TIMEOUT)?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // It ends with the request and the body of the answer.
     connections.spawn(connection.with_upgrades());
@@ -59,7 +59,7 @@ async fn pass_on(
     let headers = request.headers_mut();
     headers.append(FORWARDED_FOR, origin.address.to_string().parse()?);
     headers.insert(FORWARDED_PROTO, HeaderValue::from_static(protocol));
-    let mut response = timeout(ANSWER_LIMIT, sender.send_request(request)).await??;
+    let mut response = timeout(ANSWER_TIMEOUT, sender.send_request(request)).await??;
     let upgraded = match client {
         Some(client) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
             Some((client, hyper::upgrade::on(&mut response)))
@@ -77,7 +77,7 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// The web server is usually on the same host.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Until the head of the answer. Some pages compute for minutes.
-const ANSWER_LIMIT: Duration = Duration::from_secs(600);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);

@@ -89,7 +89,7 @@ pub(super) async fn names_other_broker(seeds: &[String], node: &NodeId, own: Soc
     };
     let own_name = format!("{node}:");
     for seed in seeds.iter().filter(|seed| !seed.starts_with(&own_name)) {
-        let found = timeout(LOOKUP_LIMIT, lookup_host(seed)).await;
+        let found = timeout(LOOKUP_TIMEOUT, lookup_host(seed)).await;
         if !found.is_ok_and(|found| found.is_ok_and(|mut addresses| addresses.all(is_own))) {
             return true;
         }
@@ -130,7 +130,7 @@ fn problem() -> Problem {
     Problem::new(Code::ReplicaCutOff, text)
 }
 
-const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than the replicas need to reconnect to an agent that was restarted.
 const PATIENCE: Duration = Duration::from_secs(3);
 

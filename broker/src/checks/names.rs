@@ -19,7 +19,7 @@ pub(super) struct Resolved {
 
 /// `others` are further names that show whether the resolver knows the servers.
 pub(super) async fn resolve(names: &[&str], others: &[&str]) -> Resolved {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     let found = look_up(names, deadline).await;
     let knows_servers = found.values().any(|exists| *exists == Some(true))
         || look_up(others, deadline)
@@ -68,7 +68,7 @@ fn exists(error: Option<LookupErrorKind>) -> Option<bool> {
 /// A resolver that hangs blocks these threads.
 static LOOKING: Semaphore = Semaphore::const_new(4);
 /// A lookup takes milliseconds.
-const LIMIT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {

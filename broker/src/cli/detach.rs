@@ -40,7 +40,7 @@ pub fn start_in_background() -> Result<ExitCode> {
         // Fails after the timeout, when the receiver is dropped.
         let _ = sender.send(is_ready);
     });
-    match receiver.recv_timeout(READY_LIMIT) {
+    match receiver.recv_timeout(READY_TIMEOUT) {
         Ok(true) => return Ok(ExitCode::SUCCESS),
         // It ended before it was ready.
         Ok(false) => {}
@@ -71,4 +71,4 @@ pub fn leave_terminal() -> Result<()> {
 const DETACHED: &str = "--detached";
 
 /// Timeout of the start, which normally takes about a second.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);

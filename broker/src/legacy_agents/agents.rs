@@ -108,7 +108,7 @@ impl LegacyAgents {
         limit: Duration,
     ) -> Result<String, CallError> {
         let connection = self.connection(agent);
-        let permits = timeout(QUEUE_LIMIT, self.permits(agent, call.user()))
+        let permits = timeout(QUEUE_TIMEOUT, self.permits(agent, call.user()))
             .await
             .map_err(|_elapsed| CallError::Busy)?;
         // In a task, which holds the permits until the program has ended, also after the limit: a setuid
@@ -174,7 +174,7 @@ impl LegacyAgents {
 }
 
 /// How long a call waits for a permit. After that, another server is the better choice.
-const QUEUE_LIMIT: Duration = Duration::from_secs(1);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of concurrent calls. Each needs a few MB. Calls for one user get at most half of these
 /// permits, and half of those of an agent, so that a home that hangs does not block others.

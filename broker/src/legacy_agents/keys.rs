@@ -42,7 +42,7 @@ pub(crate) async fn install_key(
     let user = user.clone();
     // The task continues if the caller goes away, so that the key is always removed.
     tasks.spawn(async move {
-        let outcome = match agents.call(&agent, add, ADD_LIMIT).await {
+        let outcome = match agents.call(&agent, add, ADD_TIMEOUT).await {
             Ok(_) => KeyOutcome::Installed,
             Err(CallError::Refused { .. }) => KeyOutcome::Refused,
             Err(_logged) => KeyOutcome::Failed,
@@ -51,7 +51,7 @@ pub(crate) async fn install_key(
         let remove_after = match outcome {
             KeyOutcome::Installed if login_waits => grant.life,
             // The call may still run, and could add the line after an earlier removal.
-            KeyOutcome::Failed => ADD_LIMIT,
+            KeyOutcome::Failed => ADD_TIMEOUT,
             _ => Duration::ZERO,
         };
         let stopping = agents.shared.stopping.cancelled();
@@ -69,7 +69,7 @@ pub(crate) async fn install_key(
 async fn remove_key(agents: &LegacyAgents, agent: &LegacyAgent, remove: &Call) -> bool {
     for _ in 0..MAX_ATTEMPTS {
         if agents
-            .call(agent, remove.clone(), REMOVE_LIMIT)
+            .call(agent, remove.clone(), REMOVE_TIMEOUT)
             .await
             .is_ok()
         {
@@ -94,10 +94,10 @@ fn line(key: &PublicKey) -> Result<PublicKey, proto::PublicKeyError> {
 }
 
 /// A login waits for this call.
-const ADD_LIMIT: Duration = Duration::from_secs(4);
+const ADD_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// No login waits for this call.
-const REMOVE_LIMIT: Duration = Duration::from_secs(8);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// About two minutes. If the server is unreachable for longer, the key stays there.

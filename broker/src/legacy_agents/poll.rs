@@ -52,7 +52,7 @@ impl Poller {
         let shared = &self.agents.shared;
         shared.stopping.cancel();
         shared.tasks.close();
-        let ended = tokio::time::timeout(END_LIMIT, shared.tasks.wait()).await;
+        let ended = tokio::time::timeout(END_TIMEOUT, shared.tasks.wait()).await;
         if ended.is_err() {
             debug!("some calls to legacy agents did not end in time and were abandoned");
         }
@@ -153,4 +153,4 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const CHECKS_PER_LISTING: u32 = 10;
 
 /// Time to remove keys. The rest of a broker's shutdown timeout is for other tasks.
-const END_LIMIT: Duration = Duration::from_millis(1800);
+const END_TIMEOUT: Duration = Duration::from_millis(1800);

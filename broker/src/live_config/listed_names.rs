@@ -215,7 +215,7 @@ impl Names {
                 self.record(name, answer);
             }
         };
-        if timeout(LIMIT, recording).await.is_err() {
+        if timeout(TIMEOUT, recording).await.is_err() {
             log_error("the name service does not answer in time");
         }
         self.forget_old();
@@ -353,7 +353,7 @@ fn log_error(error: &str) {
 const MAX_AT_ONCE: usize = 32;
 
 /// After this time, profiles are used although some names are unknown.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longer than the time between two lookups of a name.
 const MAX_AGE: Duration = Duration::from_secs(15 * 60);

@@ -346,7 +346,7 @@ pub(crate) async fn reload_settings(
                 }
                 reloaders
             });
-            let in_time = tokio::time::timeout(RELOAD_LIMIT, &mut reading).await;
+            let in_time = tokio::time::timeout(RELOAD_TIMEOUT, &mut reading).await;
             if is_requested {
                 notify_ready();
             }
@@ -387,7 +387,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_SILENT_WAITS: u32 = 300;
 
 /// Reading takes milliseconds. The bound keeps systemd from waiting for a hung disk.
-const RELOAD_LIMIT: Duration = Duration::from_secs(30);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests;

@@ -89,7 +89,7 @@ pub async fn events(
             ..wanted.clone()
         };
         asked.spawn(async move {
-            match timeout(ANSWER_LIMIT, client.events(request)).await {
+            match timeout(ANSWER_TIMEOUT, client.events(request)).await {
                 Ok(Ok(answer)) => (node, Some(answer.into_inner().events)),
                 Ok(Err(_)) | Err(_) => (node, None),
             }
@@ -122,7 +122,7 @@ impl Events {
 }
 
 /// A replica answers within milliseconds; the rest is for the connection.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Enough for 100,000 sessions, which x2gobrokerctl lists through these clients.
 const MAX_ANSWER_BYTES: usize = 32 * 1024 * 1024;

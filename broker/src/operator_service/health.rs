@@ -11,7 +11,7 @@ use runtime::sha256;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use super::events::ANSWER_LIMIT;
+use super::events::ANSWER_TIMEOUT;
 use super::overview::Overview;
 use crate::auth::pam::Pam;
 use crate::config::SettingDigests;
@@ -27,7 +27,7 @@ impl Overview {
             .filter(|member| member.node != self.replica);
         let asked = others.map(|member| async move {
             let mut client = self.clients.at(member.address);
-            let answer = match timeout(ANSWER_LIMIT, client.health(HealthRequest {})).await {
+            let answer = match timeout(ANSWER_TIMEOUT, client.health(HealthRequest {})).await {
                 Ok(answer) => answer.map(|answer| answer.into_inner().into()),
                 Err(_elapsed) => Err(Status::deadline_exceeded("it does not answer")),
             };
@@ -59,7 +59,7 @@ pub(crate) struct Health {
 
 /// Returns what the authservice at this socket asks for. One that hangs must not make this broker seem down.
 pub(crate) async fn pam_policy(socket: Option<PathBuf>) -> Option<PamPolicy> {
-    timeout(ANSWER_LIMIT / 2, Pam::new(&socket?).policy())
+    timeout(ANSWER_TIMEOUT / 2, Pam::new(&socket?).policy())
         .await
         .ok()?
 }

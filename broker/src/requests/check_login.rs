@@ -243,7 +243,7 @@ async fn ask_agents<'a>(
     questions: impl Iterator<Item = &'a Question>,
     proof: Option<&LoginProof>,
 ) -> HashMap<Question, Vec<StepResult>> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     let permits = Arc::new(Semaphore::new(MAX_CALLS));
     let mut answers = HashMap::new();
     let mut calls = JoinSet::new();
@@ -259,7 +259,7 @@ async fn ask_agents<'a>(
                 let _permit = permits.acquire().await;
                 let (_, account, target) = &question;
                 let steps = link
-                    .check_login(account, target.clone(), proof.as_ref(), LIMIT)
+                    .check_login(account, target.clone(), proof.as_ref(), TIMEOUT)
                     .await;
                 (question, steps)
             });
@@ -306,4 +306,4 @@ const MAX_SERVERS: usize = 1000;
 const MAX_PROFILES: usize = 10_000;
 const MAX_CALLS: usize = 64;
 /// An agent needs 6 s if a home hangs and another user is being checked.
-const LIMIT: Duration = Duration::from_secs(9);
+const TIMEOUT: Duration = Duration::from_secs(9);

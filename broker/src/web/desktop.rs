@@ -101,7 +101,7 @@ impl<G: DesktopGate> DesktopServices<G> {
             &desktop.account,
             target,
             desktop.proof.as_ref(),
-            CHECK_LIMIT,
+            CHECK_TIMEOUT,
         );
         failure.explain(check.await.unwrap_or_default());
     }
@@ -138,4 +138,4 @@ async fn alongside<T>(
 }
 
 /// The page waits for 15 s without a sign of life.
-const CHECK_LIMIT: Duration = Duration::from_secs(8);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(8);

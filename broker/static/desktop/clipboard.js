@@ -2,9 +2,9 @@
 
 const MAX_PASTE_BYTES = 1_000_000;
 // The VNC server announces each copy, but sends only text that is short enough. This is the time that it has for that.
-const COPY_LIMIT = 4000;
+const COPY_TIMEOUT = 4000;
 // The server announces pasted text as a copy within this time.
-const RETURN_LIMIT = 3000;
+const RETURN_TIMEOUT = 3000;
 const CUT_TEXT = 6;
 
 /**
@@ -84,12 +84,12 @@ export class Clipboard {
     this.#isDesktopNewer = true;
     this.#cancelNotice();
     const text = "What you have copied stays in the desktop: only text of up to 256 KB reaches this computer.";
-    this.#cancelNotice = this.#page.clock.after(COPY_LIMIT, () => this.#page.notify(text));
+    this.#cancelNotice = this.#page.clock.after(COPY_TIMEOUT, () => this.#page.notify(text));
     return true;
   }
 
   #recentlySent() {
-    return this.#sentAt.filter((time) => this.#page.clock.now() - time < RETURN_LIMIT);
+    return this.#sentAt.filter((time) => this.#page.clock.now() - time < RETURN_TIMEOUT);
   }
 
   /** Handles a copy in the desktop. @param {string} text */

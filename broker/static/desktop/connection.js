@@ -6,9 +6,9 @@
 import { FrameReader, frame, VNC } from "./frames.js";
 
 // Three heartbeats of the broker.
-const SILENCE_LIMIT = 15_000;
+const SILENCE_TIMEOUT = 15_000;
 // After this time without the desktop, the user has probably left.
-const RECONNECT_LIMIT = 120_000;
+const RECONNECT_TIMEOUT = 120_000;
 
 /** @typedef {{ server: string, session: string }} Place */
 /** What the user can do after an end. @typedef {"retry" | "login" | "open" | "start"} Next */
@@ -95,7 +95,7 @@ export class Connection {
     socket.onmessage = ({ data }) => this.#receive(data, socket);
     this.#socket = socket;
     this.#frames = new FrameReader();
-    this.#after(SILENCE_LIMIT, () => this.#lose());
+    this.#after(SILENCE_TIMEOUT, () => this.#lose());
   }
 
   /** @param {string | ArrayBuffer} data @param {WebSocket} socket */
@@ -105,7 +105,7 @@ export class Connection {
       if (!this.#isRecent()) return this.end("The connection was lost while this page was asleep.", "open");
       this.#lastUse = this.#page.clock.now();
     }
-    this.#after(SILENCE_LIMIT, () => this.#lose());
+    this.#after(SILENCE_TIMEOUT, () => this.#lose());
     if (typeof data === "string") return this.#read(JSON.parse(data), socket);
     if (this.state.is !== "shown") return;
     const bytes = new Uint8Array(data);
@@ -175,7 +175,7 @@ export class Connection {
   }
 
   #isRecent() {
-    return this.#page.clock.now() - this.#lastUse <= RECONNECT_LIMIT;
+    return this.#page.clock.now() - this.#lastUse <= RECONNECT_TIMEOUT;
   }
 
   #close() {

@@ -12,7 +12,7 @@ import { Sound } from "./sound.js";
 import { Transfers } from "./transfers.js";
 import { focusKeys, readKeys, showLatches } from "./typing.js";
 
-const ORDER_LIMIT = 20_000;
+const ORDER_TIMEOUT = 20_000;
 const KEY_EVENT = 4;
 /** @type {Record<import("./connection.js").Next, { label: string, run(): void }>} */
 const ACTIONS = {
@@ -162,7 +162,7 @@ function accept(offer) {
 /** Returns the broker's answer, or null if there is none. @param {string} action @param {import("./connection.js").Place} place */
 function order(action, place) {
   const body = new URLSearchParams({ action, ...place });
-  return fetch("order", { method: "POST", body, signal: AbortSignal.timeout(ORDER_LIMIT) }).catch(() => null);
+  return fetch("order", { method: "POST", body, signal: AbortSignal.timeout(ORDER_TIMEOUT) }).catch(() => null);
 }
 
 /** Ends a session that can't be shown, and starts a new one. @param {import("./connection.js").Place} place */

@@ -10,7 +10,7 @@ const MAX_MEMORY_BYTES = 500_000_000;
 // Each write to the storage has a cost of its own.
 const BATCH_BYTES = 2 << 20;
 // The time that the browser has to copy a file out of the storage.
-const COPY_LIMIT = 5 * 60_000;
+const COPY_TIMEOUT = 5 * 60_000;
 
 /** @typedef {import("./frames.js").Bytes} Bytes */
 /** @typedef {import("./transfers.js").Sink} Sink */
@@ -31,14 +31,14 @@ export async function openSink(name, size) {
 
 /** Removes what pages that were closed early have left in the storage, now and when the last of it has been copied. */
 export function removeLeftovers() {
-  for (const delay of [0, COPY_LIMIT]) setTimeout(() => removeOld().catch(() => {}), delay);
+  for (const delay of [0, COPY_TIMEOUT]) setTimeout(() => removeOld().catch(() => {}), delay);
 }
 
 /** The browser protects files that are being written. */
 async function removeOld() {
   const storage = await navigator.storage.getDirectory();
   for await (const [name, handle] of storage.entries()) {
-    const isOld = handle instanceof FileSystemFileHandle && Date.now() - (await handle.getFile()).lastModified > COPY_LIMIT;
+    const isOld = handle instanceof FileSystemFileHandle && Date.now() - (await handle.getFile()).lastModified > COPY_TIMEOUT;
     if (isOld && name.startsWith("download-")) await storage.removeEntry(name).catch(() => {});
   }
 }
@@ -66,7 +66,7 @@ async function onDisk(name) {
       await flush();
       await stream.close();
       await save(name, [await handle.getFile()], verify);
-      setTimeout(remove, COPY_LIMIT);
+      setTimeout(remove, COPY_TIMEOUT);
     },
     async discard() {
       await stream.abort().catch(() => {});
@@ -86,5 +86,5 @@ async function save(name, parts, verify) {
   await verify?.(file);
   const href = URL.createObjectURL(file);
   create("a", { href, download: name }).click();
-  setTimeout(() => URL.revokeObjectURL(href), COPY_LIMIT);
+  setTimeout(() => URL.revokeObjectURL(href), COPY_TIMEOUT);
 }

@@ -560,7 +560,7 @@ fn standard_input() -> Result<NamedTempFile> {
 
 /// Returns the full name of this host, if it has one, and its short name.
 async fn own_names(node: &NodeName) -> Vec<NodeName> {
-    let printed = program::run("hostname", &["--fqdn"], Stdio::null(), LOOKUP_LIMIT).await;
+    let printed = program::run("hostname", &["--fqdn"], Stdio::null(), LOOKUP_TIMEOUT).await;
     let printed = printed.unwrap_or_default();
     // Installers make up `localdomain`, which no other host knows.
     let full = NodeName::parse(printed.trim()).ok().filter(|full| {
@@ -571,4 +571,4 @@ async fn own_names(node: &NodeName) -> Vec<NodeName> {
 }
 
 const PROGRAM: &str = "x2gobroker-setup";
-const LOOKUP_LIMIT: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -103,7 +103,7 @@ impl NameService {
                 let _held_until_the_answer = permit;
                 this.look();
             });
-            let _or_late = timeout(LIMIT, looking).await;
+            let _or_late = timeout(TIMEOUT, looking).await;
         }
         locked(&self.memory).last.clone()
     }
@@ -258,7 +258,7 @@ const MAX_ACCOUNTS: usize = 4;
 /// Accounts that are missing for longer no longer count, since a whole class may have been deleted.
 const DELETED_AFTER: Duration = Duration::from_secs(3600);
 /// Lookups take milliseconds. A refused login waits longer than this anyway.
-const LIMIT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

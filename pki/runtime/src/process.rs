@@ -40,7 +40,7 @@ pub fn run(
 /// Runs the work of a program on this thread.
 pub fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let mut threads = Builder::new_current_thread();
-    with_runtime(&mut threads, BLOCKED_LIMIT, |runtime| {
+    with_runtime(&mut threads, BLOCKED_TIMEOUT, |runtime| {
         runtime.block_on(work)
     })
     .context("the asynchronous runtime can't be started")?
@@ -124,4 +124,4 @@ fn notify(states: &[NotifyState<'_>]) {
 }
 
 /// How long the end of a program waits for calls that block. One to the name service can do so forever.
-const BLOCKED_LIMIT: Duration = Duration::from_secs(5);
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(5);

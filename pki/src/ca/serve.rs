@@ -61,14 +61,14 @@ pub(crate) async fn serve(
     let following = ca.clone().follow_revocations();
     let service = CertificateAuthorityServer::new(ca).max_decoding_message_size(MAX_REQUEST_BYTES);
     let server = mesh_server(ChannelLimits::default())
-        .timeout(CALL_LIMIT)
+        .timeout(CALL_TIMEOUT)
         .concurrency_limit_per_connection(CALLS_PER_CONNECTION)
         .add_service(service);
     let serving =
         server.serve_with_incoming_shutdown(listener.incoming(), stop.clone().cancelled_owned());
     let shutdown_limit = async {
         stop.cancelled().await;
-        tokio::time::sleep(SHUTDOWN_LIMIT).await;
+        tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
     };
     tokio::select! {
         result = serving => result.context("the gRPC server has failed"),
@@ -133,11 +133,11 @@ const WARN_PERIOD: Duration = Duration::from_secs(1);
 /// A request for a certificate has about 300 bytes.
 const MAX_REQUEST_BYTES: usize = 16 * 1024;
 /// A call signs with a P-256 key and syncs a few files to disk.
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A server that leaves revokes its own certificate, and still needs the answer to that call.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
 /// Members watch the list of revoked certificates, so calls never all end.
-const SHUTDOWN_LIMIT: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// More than members need, which make one call over each connection.
 const CALLS_PER_CONNECTION: usize = 4;
 /// More would only wait for the lock of the CA.

@@ -51,7 +51,7 @@ async fn attempt(
     let (stream, farm) = connect(token, clock).await?;
     let channel = one_connection(stream).await.with_context(no_answer)?;
     let mut request = tonic::Request::new(request.clone());
-    request.set_timeout(CALL_LIMIT);
+    request.set_timeout(CALL_TIMEOUT);
     match CertificateAuthorityClient::new(channel).join(request).await {
         Ok(issued) => Ok((farm, issued.into_inner())),
         Err(status) => match status.code() {
@@ -78,7 +78,7 @@ pub(super) async fn is_accepted(
     let service = Expect::AnyOf(&[Role::Ca]);
     for address in resolve(&token.address).await? {
         let connecting = connect_until_accepted(address, &service, &identity);
-        match tokio::time::timeout(CONNECT_LIMIT, connecting).await {
+        match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(stream)) => return is_member(stream, token).await,
             // The next address may work.
             Err(_) | Ok(Err(HandshakeFailure::Network(_))) => {}
@@ -98,7 +98,7 @@ async fn is_member(stream: MeshStream, token: &JoinToken) -> anyhow::Result<bool
     let list = ca.watch_revocations(WatchRevocationsRequest {
         secret: token.secret.to_vec(),
     });
-    match tokio::time::timeout(CALL_LIMIT, list).await {
+    match tokio::time::timeout(CALL_TIMEOUT, list).await {
         Ok(Ok(_list)) => Ok(true),
         Ok(Err(status)) if status.code() == Code::FailedPrecondition => Ok(false),
         Ok(Err(status)) => Err(status).with_context(no_answer),
@@ -114,7 +114,7 @@ async fn connect(
     let mut last_error = anyhow!("the CA service has no address");
     for address in resolve(&token.address).await? {
         let connecting = connect_pinned(address, token.root, clock);
-        last_error = match tokio::time::timeout(CONNECT_LIMIT, connecting).await {
+        last_error = match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(connected)) => return Ok(connected),
             Ok(Err(HandshakeFailure::Network(source))) => {
                 anyhow::Error::new(source).context(Temporary(format!(
@@ -125,7 +125,7 @@ async fn connect(
             Ok(Err(source)) => anyhow::Error::new(source)
                 .context(format!("{address} is not the CA service of this token")),
             Err(_elapsed) => anyhow::Error::new(Temporary(format!(
-                "the CA service at {address} did not answer within {CONNECT_LIMIT:?}"
+                "the CA service at {address} did not answer within {CONNECT_TIMEOUT:?}"
             ))),
         };
     }
@@ -183,9 +183,9 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// Pause between two attempts. The CA service restarts within this time.
 const PAUSE: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 3;
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The service waits for its disk.
-const CALL_LIMIT: Duration = Duration::from_secs(15);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// A host rarely has more than one IPv4 and one IPv6 address.
 const MAX_ADDRESSES: usize = 4;
 

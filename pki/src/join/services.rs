@@ -40,7 +40,7 @@ pub(super) async fn start(units: &[&str], has_new_files: bool) -> anyhow::Result
     let start_or_restart = if has_new_files { "restart" } else { "start" };
     for command in [&["enable", "--quiet"][..], &[start_or_restart]] {
         let arguments = [command, units].concat();
-        if let Err(error) = run("systemctl", &arguments, Stdio::null(), START_LIMIT).await {
+        if let Err(error) = run("systemctl", &arguments, Stdio::null(), START_TIMEOUT).await {
             bail!(
                 "\"systemctl {}\" failed: {}; see: journalctl -u {}",
                 arguments.join(" "),
@@ -55,9 +55,9 @@ pub(super) async fn start(units: &[&str], has_new_files: bool) -> anyhow::Result
 /// Lets sshd of an X2Go server find the temporary keys of its users. Returns what was done.
 pub(super) async fn set_up_sshd() -> io::Result<String> {
     let arguments = ["--set-up-sshd"];
-    run(AGENT, &arguments, Stdio::null(), START_LIMIT).await
+    run(AGENT, &arguments, Stdio::null(), START_TIMEOUT).await
 }
 
 const AGENT: &str = "/usr/sbin/x2gobroker-agentd";
 /// Longer than systemd waits for the services of a host.
-const START_LIMIT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);

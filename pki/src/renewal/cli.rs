@@ -67,7 +67,7 @@ async fn renew_all(dir: &Path, clock: &Clock, stop: CancellationToken) -> anyhow
             let _ended = has_current_list.wait_for(|is_current| *is_current).await;
         }
     };
-    if timeout(FIRST_LIST_LIMIT, first_lists).await.is_err() {
+    if timeout(FIRST_LIST_TIMEOUT, first_lists).await.is_err() {
         tracing::warn!("the CA service is not reachable; using the stored lists of revocations");
     }
     notify_ready();
@@ -94,4 +94,4 @@ fn members(dir: &Path, clock: &Clock) -> io::Result<Vec<Member>> {
 
 /// The services of this host start after this program is ready, so that they know revoked certificates.
 /// They also start while the CA host is down.
-const FIRST_LIST_LIMIT: Duration = Duration::from_secs(5);
+const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -50,7 +50,7 @@ impl EndOfTrust {
     /// Gives a peer without a certificate the time that it needs to join.
     pub(super) fn of_stranger() -> Self {
         Self {
-            waiting: Some(Box::pin(tokio::time::sleep(STRANGER_LIMIT))),
+            waiting: Some(Box::pin(tokio::time::sleep(STRANGER_TIMEOUT))),
             reason: || HandshakeFailure::NoCertificate,
         }
     }
@@ -78,4 +78,4 @@ impl EndOfTrust {
 }
 
 /// Longer than the limit of a call.
-const STRANGER_LIMIT: Duration = Duration::from_secs(30);
+const STRANGER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -318,7 +318,7 @@ impl<P: fmt::Debug> Shared<P> {
         // Clients without a certificate can stall after their first message, and keep their permits.
         // So after a while, others continue without one.
         let acquiring = async { (of_source.acquire().await, self.handshakes.acquire().await) };
-        let _handshake_permits = tokio::time::timeout(PERMIT_LIMIT, acquiring).await;
+        let _handshake_permits = tokio::time::timeout(PERMIT_TIMEOUT, acquiring).await;
         let identity = self.identity.borrow().clone();
         let tls = hello
             .into_stream(identity.server_config())
@@ -398,7 +398,7 @@ const SUSPICIOUS: usize = 8;
 /// A handshake takes 0.7 ms of CPU time. More concurrent ones would only delay each other.
 const HANDSHAKES: usize = 16;
 /// Longer than the handshakes of a few hundred members take together.
-const PERMIT_LIMIT: Duration = Duration::from_millis(500);
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Two for each member of a farm with 1,000 members. Each takes about 50 KB.
 const CONNECTIONS: usize = 2048;
 /// Peers without a valid certificate can only request one, and get this part of the connections.

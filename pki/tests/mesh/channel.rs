@@ -20,7 +20,7 @@ use tonic::server::NamedService;
 use tonic::transport::Channel;
 
 use crate::farm::{DAY, Farm, node};
-use crate::wait::{LIMIT, within};
+use crate::wait::{TIMEOUT, within};
 
 /// A service with one method, which returns the identity of the caller.
 #[derive(Clone)]
@@ -177,7 +177,7 @@ async fn channel_reconnects_with_the_current_identity() {
     }
     server.end().await;
     let server = Grpc::start_at(server.address, identity);
-    let end = tokio::time::Instant::now() + LIMIT;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     let who = loop {
         // The first call may fail because the old connection has ended.
         match who_am_i(&mut channel).await {

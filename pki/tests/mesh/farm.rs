@@ -208,7 +208,7 @@ impl Talk {
         expect: &Expect,
         identity: &IdentityWatch,
     ) -> Result<(Self, String), String> {
-        let connected = pki::mesh_connect(address, expect, identity, crate::wait::LIMIT).await;
+        let connected = pki::mesh_connect(address, expect, identity, crate::wait::TIMEOUT).await;
         let stream = connected.map_err(|error| chain_text(&error))?;
         let mut talk = Self(BufReader::new(stream));
         let hello = talk.line().await?;

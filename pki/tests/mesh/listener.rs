@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::farm::{Echo, Farm, Talk, any_member};
 use crate::logs::Logs;
-use crate::wait::{LIMIT, wait_for, within};
+use crate::wait::{TIMEOUT, wait_for, within};
 
 /// A listener, and a member that it must always accept.
 struct ListenerSite {
@@ -126,7 +126,7 @@ fn is_closed(tcp: &TcpStream) -> bool {
 async fn silent_connections_of_one_source_use_at_most_half_of_the_limit() {
     let site = ListenerSite::new(ListenerLimits {
         unfinished: 64,
-        handshake_timeout: 3 * LIMIT,
+        handshake_timeout: 3 * TIMEOUT,
         ..ListenerLimits::default()
     });
     let mut flood = Vec::new();
@@ -148,7 +148,7 @@ async fn silent_connections_of_one_source_use_at_most_half_of_the_limit() {
 async fn stalled_handshakes_of_one_source_do_not_block_others() {
     let site = ListenerSite::new(ListenerLimits {
         handshakes: 4,
-        handshake_timeout: 3 * LIMIT,
+        handshake_timeout: 3 * TIMEOUT,
         ..ListenerLimits::default()
     });
     let mut stalled = Vec::new();
@@ -172,7 +172,7 @@ async fn several_sources_do_not_block_others() {
     let site = ListenerSite::new(ListenerLimits {
         unfinished: 64,
         handshakes: 4,
-        handshake_timeout: 3 * LIMIT,
+        handshake_timeout: 3 * TIMEOUT,
         ..ListenerLimits::default()
     });
     let mut stalled = Vec::new();
@@ -256,7 +256,7 @@ async fn connections_above_the_limits_are_closed() {
         assert_eq!(talk.ask("still in").await.unwrap(), "still in");
     }
     drop(open.remove(0));
-    let end = Instant::now() + LIMIT;
+    let end = Instant::now() + TIMEOUT;
     while site.talk().await.is_err() {
         assert!(Instant::now() < end, "no connection although one ended");
     }
@@ -267,7 +267,7 @@ async fn stopped_listener_refuses_connections() {
     let mut site = ListenerSite::new(ListenerLimits::default());
     let mut open = site.talk().await.unwrap();
     site.echo.stop();
-    let end = Instant::now() + LIMIT;
+    let end = Instant::now() + TIMEOUT;
     while TcpStream::connect(site.echo.address).await.is_ok() {
         assert!(Instant::now() < end, "the port is still open");
     }

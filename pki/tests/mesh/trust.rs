@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::farm::{DAY, Echo, Farm, Talk, any_member, connect_text, load, node, uri};
 use crate::logs::Logs;
-use crate::wait::{LIMIT, within};
+use crate::wait::{TIMEOUT, within};
 
 #[tokio::test]
 async fn all_roles_can_connect_and_know_the_identity_of_the_peer() {
@@ -285,7 +285,7 @@ async fn connection_to_another_member_is_refused() {
         ),
     ];
     for (expect, expected) in table {
-        let result = pki::mesh_connect(address, &expect, &client, LIMIT).await;
+        let result = pki::mesh_connect(address, &expect, &client, TIMEOUT).await;
         assert_eq!(connect_text(result), expected);
     }
 }
@@ -317,7 +317,7 @@ async fn server_with_an_invalid_certificate_is_refused() {
     ] {
         let echo = Echo::start(server);
         let wanted = node(Role::Agent, "web1");
-        let result = pki::mesh_connect(echo.address, &wanted, client, LIMIT).await;
+        let result = pki::mesh_connect(echo.address, &wanted, client, TIMEOUT).await;
         let start = format!("no TLS connection to agent web1 at {}", echo.address);
         let expected = format!("{start}: {reason}");
         assert_eq!(connect_text(result), expected);
@@ -343,7 +343,7 @@ async fn error_names_the_member_the_address_and_the_reason() {
         )
     );
     drop(free);
-    let result = pki::mesh_connect(address, &wanted, &client, LIMIT).await;
+    let result = pki::mesh_connect(address, &wanted, &client, TIMEOUT).await;
     let expected = format!(
         "no TLS connection to agent web1 at {address}: the connection failed: Connection refused \
          (os error 111)"
@@ -360,7 +360,7 @@ async fn error_names_the_member_the_address_and_the_reason() {
             .unwrap();
         tcp.read_to_end(&mut Vec::new()).await.unwrap();
     });
-    let result = pki::mesh_connect(address, &wanted, &client, LIMIT).await;
+    let result = pki::mesh_connect(address, &wanted, &client, TIMEOUT).await;
     let expected = format!("no TLS connection to agent web1 at {address}: it does not speak TLS");
     assert_eq!(connect_text(result), expected);
 }

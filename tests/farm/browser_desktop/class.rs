@@ -31,7 +31,7 @@ pub(crate) fn class_gets_its_desktops(n_pupils: u32, setup: &str) {
         |(number, broker)| Tab::open(&site.lab, broker, &farm_user(number), "profile=office");
     let tabs: Vec<Tab> = (1..=n_pupils).zip(brokers).map(open).collect();
     for tab in &tabs {
-        tab.wait("picture", QUEUE_LIMIT).unwrap();
+        tab.wait("picture", QUEUE_TIMEOUT).unwrap();
     }
     println!("FIGURE {n_pupils} desktops after {:.0?}", begun.elapsed());
     assert!(tabs.iter().any(|tab| tab.has_seen("in line")));
@@ -55,4 +55,4 @@ pub(crate) fn class_gets_its_desktops(n_pupils: u32, setup: &str) {
 const SLOW_DIRECTORY: &str =
     "sed -i '1i account required pam_exec.so /bin/sleep 1' /etc/pam.d/sshd";
 /// That of brokers.
-const QUEUE_LIMIT: Duration = Duration::from_secs(15 * 60);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(15 * 60);

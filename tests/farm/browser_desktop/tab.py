@@ -12,13 +12,13 @@ import socket
 import struct
 import sys
 
-SILENCE_LIMIT = 60
+SILENCE_TIMEOUT = 60
 broker, user, query = sys.argv[1:]
 cookie_file = f"/tmp/cookie-of-{user}"
 
 
 def post(path, form="", cookie=""):
-    page = http.client.HTTPConnection(broker, 8080, timeout=SILENCE_LIMIT)
+    page = http.client.HTTPConnection(broker, 8080, timeout=SILENCE_TIMEOUT)
     page.request("POST", f"/sessions/{path}", form, {"Sec-Fetch-Site": "same-origin", "Cookie": cookie})
     return page.getresponse()
 
@@ -37,7 +37,7 @@ def log_in():
 
 class Tab:
     def __init__(self, cookie):
-        self.socket = socket.create_connection((broker, 8080), timeout=SILENCE_LIMIT)
+        self.socket = socket.create_connection((broker, 8080), timeout=SILENCE_TIMEOUT)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.sendall(
             f"GET /sessions/socket?{query}&width=800&height=600&keyboard=us HTTP/1.1\r\nHost: {broker}:8080\r\n"

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tests::lab::{CLIENT_HOST, Entrance, HostName, Lab};
 use tests::process::Process;
-use tests::wait::{LIMIT, Progress, wait_for};
+use tests::wait::{Progress, TIMEOUT, wait_for};
 
 /// Opens tabs on the client host, also while something else has the lab.
 pub(crate) struct Tabs {
@@ -70,7 +70,7 @@ impl Tab {
     /// Returns the line with this text. Panics if the connection ends without it.
     #[track_caller]
     pub(crate) fn wait_for(&self, text: &str) -> String {
-        self.wait(text, LIMIT).unwrap()
+        self.wait(text, TIMEOUT).unwrap()
     }
 
     /// Like [`Self::wait_for`], with another time limit.

@@ -12,7 +12,7 @@ use tests::config::Setting;
 use tests::faults::{Conditions, Fault, Habits, Manner, Shape, Visit};
 use tests::lab::{Entrance, HostName, Lab};
 use tests::process::run;
-use tests::wait::{LIMIT, Progress, wait_until};
+use tests::wait::{Progress, TIMEOUT, wait_until};
 
 use super::users::Users;
 use crate::autologin::take_keys_only;
@@ -153,7 +153,7 @@ impl BrowserUsers {
             "picture"
         };
         // Each tab has to come to a result.
-        let results = Vec::from_iter(tabs.iter().map(|tab| tab.wait(expected, LIMIT).is_ok()));
+        let results = Vec::from_iter(tabs.iter().map(|tab| tab.wait(expected, TIMEOUT).is_ok()));
         let report = || String::from_iter(tabs.iter().map(Tab::diagnostics));
         for (tab, is_served) in tabs.iter().zip(&results) {
             assert!(
@@ -189,7 +189,7 @@ impl BrowserUsers {
     fn second_tab_resumes_nothing(&self, name: &str) {
         let shown = [(); 2].map(|()| {
             let tab = self.tabs.open(HostName::broker(1), name, "profile=office");
-            let is_shown = tab.wait("picture", LIMIT).is_ok();
+            let is_shown = tab.wait("picture", TIMEOUT).is_ok();
             assert!(is_shown, "{name} is not served: {}", tab.diagnostics());
             (self.processes(name, "nxproxy"), tab)
         });

@@ -9,7 +9,7 @@ use tests::binaries;
 use tests::config::BrokerConfig;
 use tests::process::{Process, command, run};
 use tests::site::{BROKER, LoopbackSite};
-use tests::wait::{LIMIT, Progress, wait_until};
+use tests::wait::{Progress, TIMEOUT, wait_until};
 
 use super::account::{Account, owner_and_mode};
 use crate::small_farm::{Plan, SmallFarm};
@@ -46,7 +46,7 @@ fn loadchecker(farm: &SmallFarm) -> Process {
 /// Sends a request, shuts down the write side, and returns the whole answer.
 fn ask(socket: &Path, request: &str) -> String {
     let mut stream = UnixStream::connect(socket).unwrap();
-    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     stream.shutdown(std::net::Shutdown::Write).unwrap();
     let mut answer = String::new();

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use super::accounts::CLIENT_USER;
 use super::{CLIENT_HOST, Lab};
 use crate::process::{Process, run};
-use crate::wait::{LIMIT, Progress, wait_for};
+use crate::wait::{Progress, TIMEOUT, wait_for};
 
 /// A virtual screen with its own home folder.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl<'a> Screen<'a> {
             home,
             _server: server,
         };
-        wait_for(LIMIT, || {
+        wait_for(TIMEOUT, || {
             let size = screen.run(&["xdotool", "getdisplaygeometry"]);
             // Without a screen xdotool prints an error, but exits with 0.
             Progress::when(

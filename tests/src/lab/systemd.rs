@@ -10,7 +10,7 @@ use anyhow::Context as _;
 
 use super::{HostName, Lab};
 use crate::process::{Process, run};
-use crate::wait::{LIMIT, Progress, wait_for};
+use crate::wait::{Progress, TIMEOUT, wait_for};
 
 /// A running systemd in a host. Dropping it stops its services.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Lab {
             group,
             systemd,
         };
-        let up = wait_for(LIMIT, || {
+        let up = wait_for(TIMEOUT, || {
             Progress::retry(booted.exec(&["systemctl", "is-active", "basic.target"]))
         });
         up.with_context(|| booted.systemd.diagnostics())?;

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail};
 use super::screen::Screen;
 use super::{ClientRelease, Lab, ListedSession, password};
 use crate::process::Process;
-use crate::wait::{LIMIT, Progress, now, wait_for};
+use crate::wait::{Progress, TIMEOUT, now, wait_for};
 use labels::Bus;
 use windows::main_window;
 
@@ -110,7 +110,7 @@ impl<'a> Desktop<'a> {
     /// Waits until a session of the user runs on one of the servers, and returns it.
     pub fn wait_until_running(&mut self, user: &str) -> anyhow::Result<ListedSession> {
         let mut sessions = Vec::new();
-        let running = wait_for(SEEN_LIMIT, || {
+        let running = wait_for(SEEN_TIMEOUT, || {
             match self.press_resume_when_asked() {
                 Ok(()) => {}
                 Err(error) => return Progress::Failed(format!("{error:#}")),
@@ -138,7 +138,7 @@ impl<'a> Desktop<'a> {
     /// sees the session. Presses "Resume" if the client offers a suspended session.
     pub fn wait_until_seen(&mut self, window: &str) -> anyhow::Result<()> {
         let search = ["search", "--onlyvisible", "--name", "--class", window];
-        let seen = wait_for(SEEN_LIMIT, || {
+        let seen = wait_for(SEEN_TIMEOUT, || {
             if let Err(error) = self.press_resume_when_asked() {
                 return Progress::Failed(format!("{error:#}"));
             }
@@ -200,7 +200,7 @@ impl<'a> Desktop<'a> {
 
     /// Waits for the login form and returns its window ID.
     fn login_form(&mut self) -> anyhow::Result<String> {
-        let form = wait_for(LIMIT, || {
+        let form = wait_for(TIMEOUT, || {
             if !self.client.is_running() {
                 return Progress::Failed("x2goclient exited".to_owned());
             }
@@ -222,18 +222,18 @@ impl<'a> Desktop<'a> {
         let form = self.login_form()?;
         let begun = now();
         // Keys can be lost while the form is being drawn, so type until the client sends a request.
-        while begun.elapsed() < LIMIT {
+        while begun.elapsed() < TIMEOUT {
             let n_requests = self.client.log_lines(&[REQUEST]).len();
             self.xdotool(&["windowfocus", "--sync", &form])?;
             self.xdotool(&["key", "ctrl+a"])?;
             self.xdotool(&["type", "--delay", "10", password])?;
             self.xdotool(&["key", "Return"])?;
             let typed = now();
-            let is_answered = wait_for(LIMIT, || match done(self) {
+            let is_answered = wait_for(TIMEOUT, || match done(self) {
                 Ok(true) => Progress::Ready(true),
                 Ok(false) => {
                     let is_sent = self.client.log_lines(&[REQUEST]).len() > n_requests;
-                    if is_sent || typed.elapsed() < TYPED_LIMIT {
+                    if is_sent || typed.elapsed() < TYPED_TIMEOUT {
                         return Progress::NotYet("no answer".to_owned());
                     }
                     Progress::Ready(false)
@@ -260,10 +260,10 @@ impl<'a> Desktop<'a> {
         self.wait_for_choice()?;
         let begun = now();
         // A click can be lost while the box is being drawn.
-        while begun.elapsed() < LIMIT {
+        while begun.elapsed() < TIMEOUT {
             let id = main_window(&self.windows()?).context("there is no main window")?;
             self.click(&id, NEW_BUTTON)?;
-            let starting = wait_for(CLICK_LIMIT, || {
+            let starting = wait_for(CLICK_TIMEOUT, || {
                 let is_starting = !self.client.log_lines(&[STARTING]).is_empty();
                 Progress::when(is_starting, String::new)
             });
@@ -283,7 +283,7 @@ impl<'a> Desktop<'a> {
         // A click can be lost while the box is being drawn.
         let waited = self
             .pressed
-            .is_none_or(|pressed| pressed.elapsed() > CLICK_LIMIT);
+            .is_none_or(|pressed| pressed.elapsed() > CLICK_TIMEOUT);
         if asked && !resuming && waited {
             let id = main_window(&self.windows()?).context("there is no main window")?;
             self.click(&id, self.release.resume_button())?;
@@ -335,10 +335,10 @@ const RESUMING: &str = "x2goresume-session";
 /// x2goclient logs this if the session does not accept its connection. It does not try again.
 const NOT_CONNECTED: &str = "Failure negotiating the session";
 /// The client reacts to a click within a second, unless the window was not ready yet.
-const CLICK_LIMIT: Duration = Duration::from_secs(10);
+const CLICK_TIMEOUT: Duration = Duration::from_secs(10);
 /// On a busy machine, the client sometimes shows a desktop without its programs. Longer waits do not help then.
-const SEEN_LIMIT: Duration = Duration::from_secs(150);
+const SEEN_TIMEOUT: Duration = Duration::from_secs(150);
 /// x2goclient logs this when it sends the password.
 const REQUEST: &str = "Starting broker request";
 /// After this time without a request, the keys were lost.
-const TYPED_LIMIT: Duration = Duration::from_secs(8);
+const TYPED_TIMEOUT: Duration = Duration::from_secs(8);

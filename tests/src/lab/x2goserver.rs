@@ -30,7 +30,7 @@ impl Lab {
             "sqlite3",
             "-readonly",
             "-cmd",
-            BUSY_LIMIT,
+            BUSY_TIMEOUT,
             SESSION_DATABASE,
             &query,
         ];
@@ -152,4 +152,4 @@ pub(super) const SESSIONS_OF_USER: &str = "\
         AND coalesce(cookie, '') <> '' THEN 1 ELSE 0 END \
     FROM sessions WHERE uname = 'USER'";
 /// Long enough, since x2goserver locks the database only for milliseconds.
-const BUSY_LIMIT: &str = ".timeout 5000";
+const BUSY_TIMEOUT: &str = ".timeout 5000";

@@ -319,7 +319,7 @@ impl Run {
         let ended = self.chitchat.termination_watcher();
         // An error means that chitchat has already ended.
         let _ = self.chitchat.initiate_shutdown();
-        if timeout(CLOSE_LIMIT, ended).await.is_err() {
+        if timeout(CLOSE_TIMEOUT, ended).await.is_err() {
             self.chitchat.abort();
         }
     }
@@ -380,4 +380,4 @@ const DEAD_ROUNDS: u32 = 600;
 const COUNTER_BYTES: usize = 24;
 
 /// Time for chitchat to stop. It reads its commands between two messages.
-const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

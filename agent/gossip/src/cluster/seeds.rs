@@ -96,12 +96,12 @@ impl Seeds {
 
 /// Returns the addresses of a seed, which has the form `HOST:PORT`.
 pub(crate) async fn look_up(host_and_port: &str) -> io::Result<Vec<SocketAddr>> {
-    let found = timeout(LOOKUP_LIMIT, tokio::net::lookup_host(host_and_port)).await??;
+    let found = timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(host_and_port)).await??;
     Ok(found.take(MAX_ADDRESSES).collect())
 }
 
 /// Timeout of a lookup.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All addresses may be contacted at once, so their number is limited.
 const MAX_ADDRESSES: usize = 32;

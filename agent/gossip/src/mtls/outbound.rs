@@ -53,7 +53,7 @@ async fn exchange(hub: &Hub, to: SocketAddr, queue: mpsc::Receiver<Bytes>) -> Re
     let mut request = Request::new(frames);
     let cell = MetadataValue::from(u32::from(hub.filter.cell_number()));
     request.metadata_mut().insert(CELL, cell);
-    let mut replies = timeout(CONNECT_LIMIT, client.exchange(request))
+    let mut replies = timeout(CONNECT_TIMEOUT, client.exchange(request))
         .await
         .map_err(|_elapsed| Status::deadline_exceeded("the member does not answer"))??
         .into_inner();
@@ -98,7 +98,7 @@ const MEMBERS: &[Role] = &[Role::Agent, Role::Broker];
 
 /// Timeout for the connection and the first answer. With a shorter one, busy machines would repeat
 /// handshakes when a farm starts.
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A stream is replaced after this time or up to twice as long, so that both sides check each
 /// other's current certificate.

@@ -30,7 +30,7 @@ pub(crate) async fn await_cleaner(session: &SessionId) -> Result<()> {
                 .iter()
                 .any(|command| process.command_line.contains(command))
     };
-    let until = Instant::now() + LIMIT;
+    let until = Instant::now() + TIMEOUT;
     // The second look covers the moment between two commands.
     let mut n_quiet_looks = 0;
     while n_quiet_looks < 2 && Instant::now() < until {
@@ -90,7 +90,7 @@ pub(crate) async fn wake(session: &SessionId) -> Result<()> {
     let Some((display, port)) = display_and_port(&options) else {
         return Ok(());
     };
-    let until = Instant::now() + LIMIT;
+    let until = Instant::now() + TIMEOUT;
     while Instant::now() < until {
         let _is_starting = UnixStream::connect(socket_of(display)).await;
         // If the kernel does not tell, one connection has to do.
@@ -114,7 +114,7 @@ fn display_and_port(options: &str) -> Option<(u32, u16)> {
 /// The commands that x2gocleansessions runs for a session that it finds suspended.
 const CLEANING: [&str; 3] = ["x2gochangestatus", "x2goumount-session", "x2gormforward"];
 /// These commands need a second. x2goagent needs a tenth of that, unless its memory was swapped out.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl AskedNames {
         }
         let asked = self.clone();
         let asking = host::ask(move || asked.cached(&names).unwrap_or_else(|| asked.find(names)));
-        timeout(host::LOOK_UP_LIMIT, asking).await.ok()?
+        timeout(host::LOOK_UP_TIMEOUT, asking).await.ok()?
     }
 
     fn find(&self, names: Names) -> Ids {

@@ -52,7 +52,7 @@ impl Tables {
         // Does not create the file, whose owner and mode matter.
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE;
         let mut sqlite = rusqlite::Connection::open_with_flags(database, flags)?;
-        sqlite.busy_timeout(BUSY_LIMIT)?;
+        sqlite.busy_timeout(BUSY_TIMEOUT)?;
         let transaction = sqlite.transaction_with_behavior(TransactionBehavior::Immediate)?;
         if replaces_all {
             transaction.execute_batch(CLEAR)?;
@@ -217,4 +217,4 @@ const FREE_DISPLAY: [&str; 3] = [
 ];
 
 /// x2goserver locks its database for milliseconds.
-const BUSY_LIMIT: Duration = Duration::from_secs(5);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -67,7 +67,7 @@ impl Connection {
             .application_name("x2gobroker")
             .ssl_mode(ssl_mode)
             .channel_binding(channel_binding)
-            .connect_timeout(CONNECT_LIMIT)
+            .connect_timeout(CONNECT_TIMEOUT)
             .keepalives_idle(KEEPALIVE)
             .tcp_user_timeout(KEEPALIVE);
         let connector = MakeRustlsConnect::new(tls_config);
@@ -107,7 +107,7 @@ impl Connection {
 }
 
 /// For each address of the server. Only `x2gobroker-move-sessions` waits so long: polls have a shorter limit.
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Idle time until TCP checks whether the server still exists, and how long TCP waits for it.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 

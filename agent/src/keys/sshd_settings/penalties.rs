@@ -25,7 +25,7 @@ pub(super) async fn brokers(identity: &Path, seeds: &[String]) -> BTreeSet<IpAdd
         names = seeds.to_vec();
     }
     for name in names {
-        let found = timeout(LOOKUP_LIMIT, lookup_host(name)).await;
+        let found = timeout(LOOKUP_TIMEOUT, lookup_host(name)).await;
         addresses.extend(
             found
                 .into_iter()
@@ -111,7 +111,7 @@ pub(super) const FILE: &str = "/etc/ssh/sshd_config.d/01-x2gobroker-brokers.conf
 const KEYWORD: &str = "PerSourcePenaltyExemptList";
 const TITLE: &str = "# Written by x2gobroker-agentd --set-up-sshd: the brokers, which log in for all browsers, and the entries\n\
                      # of your own list. While the agent runs, this file follows both. To end that, remove it.\n";
-const LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

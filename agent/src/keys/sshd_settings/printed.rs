@@ -58,7 +58,7 @@ pub(super) async fn print(own_key: Option<&Path>, scope: Scope<'_>) -> anyhow::R
     let mut arguments = vec!["-T"];
     arguments.extend(own_key.iter().flat_map(|path| ["-h", path]));
     arguments.extend(connection.iter().flat_map(|connection| ["-C", connection]));
-    run(SSHD, &arguments, Stdio::null(), RUN_LIMIT)
+    run(SSHD, &arguments, Stdio::null(), RUN_TIMEOUT)
         .await
         .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))
 }
@@ -215,7 +215,7 @@ const SSHD: &str = "/usr/sbin/sshd";
 
 /// These programs take milliseconds, unless the name service is slow. Longer than the minute after which
 /// [`runtime::Checks`] reports that a check hangs.
-pub(super) const RUN_LIMIT: Duration = Duration::from_secs(100);
+pub(super) const RUN_TIMEOUT: Duration = Duration::from_secs(100);
 pub(super) const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
 
 #[cfg(test)]

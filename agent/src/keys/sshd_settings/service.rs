@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::printed::{RUN_LIMIT, Scope, listen_addresses, print_as_root};
+use super::printed::{RUN_TIMEOUT, Scope, listen_addresses, print_as_root};
 
 /// The state of sshd before a reload.
 pub(super) struct SshdService {
@@ -159,7 +159,7 @@ async fn property(unit: &str, name: &str) -> String {
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<String> {
-    let output = run("systemctl", arguments, Stdio::null(), RUN_LIMIT).await;
+    let output = run("systemctl", arguments, Stdio::null(), RUN_TIMEOUT).await;
     output.with_context(|| format!("\"systemctl {}\" failed", arguments.join(" ")))
 }
 

@@ -24,10 +24,10 @@ pub(super) fn ask(socket: &Path, request: &LocalRequest) -> Result<LocalAnswer, 
         .build()
         .map_err(|error| Failure::new(error.to_string(), FAILED))?;
     runtime.block_on(async {
-        let mut stream = timeout(CONNECT_LIMIT, connect(socket))
+        let mut stream = timeout(CONNECT_TIMEOUT, connect(socket))
             .await
             .unwrap_or_else(|_elapsed| Err(no_daemon(socket)))?;
-        timeout(ANSWER_LIMIT, exchange(&mut stream, &line))
+        timeout(ANSWER_TIMEOUT, exchange(&mut stream, &line))
             .await
             .unwrap_or_else(|_elapsed| {
                 let message = "the session broker did not answer in time";
@@ -85,14 +85,14 @@ fn group_of(socket: &Path) -> String {
 }
 
 /// Timeout for connecting; a running daemon accepts within milliseconds.
-const CONNECT_LIMIT: Duration = Duration::from_millis(800);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Pause between attempts to connect.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Timeout for the answer. The daemon may first suspend a running session, within 15 s, and run
 /// hook scripts.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

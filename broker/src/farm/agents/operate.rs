@@ -10,7 +10,7 @@ use proto::v1::{
     MissingProgramsResponse, SetDrainRequest, SuspendRequest, TerminateRequest, XpraServer,
 };
 use proto::{
-    Desktop, Drain, FailedStart, KEY_LIMIT, KeyGrant, KeyOutcome, NodeState, SessionId,
+    ADD_KEY_TIMEOUT, Desktop, Drain, FailedStart, KeyGrant, KeyOutcome, NodeState, SessionId,
     SessionRecord, StepResult, Username, WireError,
 };
 
@@ -162,7 +162,7 @@ impl AgentLink {
             proof: proof.cloned(),
         };
         let response = self
-            .answer(KEY_TIMEOUT, self.client().add_key(request))
+            .answer(ADD_KEY_CALL_TIMEOUT, self.client().add_key(request))
             .await?;
         Ok(KeyOutcome::from_wire(response.key))
     }
@@ -231,7 +231,7 @@ impl AgentLink {
 const MAX_STEPS: usize = 16;
 
 /// The agent's own limit, and some time for its answer.
-const KEY_TIMEOUT: Duration = KEY_LIMIT.saturating_add(Duration::from_millis(500));
+const ADD_KEY_CALL_TIMEOUT: Duration = ADD_KEY_TIMEOUT.saturating_add(Duration::from_millis(500));
 
 /// The agent writes the drain to its disk, and may look up the groups of the operator.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

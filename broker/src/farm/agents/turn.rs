@@ -90,7 +90,7 @@ impl AgentLink {
                     last_answer = Instant::now();
                     Some(position)
                 }
-                Err(_) if last_answer.elapsed() < SILENCE_LIMIT => None,
+                Err(_) if last_answer.elapsed() < SILENCE_TIMEOUT => None,
                 Err(error) => {
                     let error = runtime::chain_text(&error);
                     tracing::warn!(node = %self.node, error, "a browser has lost its place in the queue");
@@ -121,7 +121,7 @@ impl AgentLink {
 
     async fn ask_position(&self, request: TakeTurnRequest) -> Result<Position, AskError> {
         match self
-            .answer(CALL_LIMIT, self.client().take_turn(request))
+            .answer(CALL_TIMEOUT, self.client().take_turn(request))
             .await
         {
             Ok(answer) => Ok(match (answer.refusal, answer.position) {
@@ -163,6 +163,6 @@ const PAUSE_PER_PLACE: Duration = Duration::from_millis(100);
 /// Agents drop a ticket after ten times as long.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The agent of a server with a queue is busy.
-const CALL_LIMIT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// systemd restarts an agent within this time.
-const SILENCE_LIMIT: Duration = Duration::from_secs(15);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -113,7 +113,7 @@ impl HttpServer {
                 return;
             };
             if let Stream::Left(tcp) = &stream
-                && let Err(error) = pki::keep_alive(tcp, self.idle_timeout.max(MIN_READ_LIMIT))
+                && let Err(error) = pki::keep_alive(tcp, self.idle_timeout.max(MIN_READ_TIMEOUT))
             {
                 debug!(%peer, error = %error, "the timeout for reading answers could not be set");
             }
@@ -165,14 +165,14 @@ impl Connection {
         let served = self.serve_until_stop(stream, tls, first_head.clone());
         // These two end only if the connection must be closed.
         let too_late = async {
-            let head = timeout(FIRST_HEAD_LIMIT, first_head.cancelled()).await;
+            let head = timeout(FIRST_HEAD_TIMEOUT, first_head.cancelled()).await;
             if head.is_ok() {
                 std::future::pending::<()>().await;
             }
         };
         let unfinished = async {
             stop.cancelled().await;
-            tokio::time::sleep(UNFINISHED_LIMIT).await;
+            tokio::time::sleep(UNFINISHED_TIMEOUT).await;
             if permit.is_processing() {
                 std::future::pending::<()>().await;
             }
@@ -324,7 +324,7 @@ async fn wait_for(
 async fn must_end(stop: &CancellationToken, first_head: &CancellationToken) {
     stop.cancelled().await;
     // After this, the connection must end, whether or not the request has arrived.
-    let _ = timeout(LAST_REQUEST_LIMIT, first_head.cancelled()).await;
+    let _ = timeout(LAST_REQUEST_TIMEOUT, first_head.cancelled()).await;
 }
 
 /// Time between two warnings about the same address.
@@ -335,21 +335,21 @@ const THIS_HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// Maximum time from the start of a connection, with its TLS handshake, to the end of the first
 /// request head.
-const FIRST_HEAD_LIMIT: Duration = Duration::from_secs(10);
+const FIRST_HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client gets at least this time to read an answer, since a wireless network can be interrupted for
 /// seconds. The kernel ends the connection; see `TCP_USER_TIMEOUT` in tcp(7).
-const MIN_READ_LIMIT: Duration = Duration::from_secs(10);
+const MIN_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time to accept the connections that are waiting when the replica stops. The event loop needs a few
 /// microseconds to notice them.
 const LAST_ACCEPT: Duration = Duration::from_millis(10);
 
 /// Time for the first request of a new connection while the replica stops. Clients send it at once.
-const LAST_REQUEST_LIMIT: Duration = Duration::from_secs(1);
+const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time to complete a request that has begun when the replica stops.
-const UNFINISHED_LIMIT: Duration = Duration::from_secs(5);
+const UNFINISHED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum size of a request head. Clients send a few hundred bytes; hyper needs at least 8 KB.
 const MAX_HEAD_BYTES: usize = 16 * 1024;
@@ -366,7 +366,7 @@ mod tests {
     use tokio::time::{Instant, sleep};
     use tokio_util::sync::CancellationToken;
 
-    use super::{Connection, HttpServer, UNFINISHED_LIMIT};
+    use super::{Connection, HttpServer, UNFINISHED_TIMEOUT};
     use crate::config::Location;
     use crate::frontend::https::sites::{Site, Sites};
     use crate::net::connection_limits::{ConnectionLimits, ConnectionPermit};
@@ -376,7 +376,7 @@ mod tests {
     async fn slow(request: Request) -> &'static str {
         let permit = request.extensions().get::<ConnectionPermit>().unwrap();
         let _processing = permit.process();
-        sleep(3 * UNFINISHED_LIMIT).await;
+        sleep(3 * UNFINISHED_TIMEOUT).await;
         "done"
     }
 
@@ -390,7 +390,7 @@ mod tests {
         let server = HttpServer {
             sites: Sites::new(vec![site]),
             connections: ConnectionLimits::new(9, 9),
-            idle_timeout: 9 * UNFINISHED_LIMIT,
+            idle_timeout: 9 * UNFINISHED_TIMEOUT,
             proxies: Arc::default(),
         };
         let stop = CancellationToken::new();
@@ -423,6 +423,6 @@ mod tests {
         );
         assert!(answer.ends_with("done"), "{answer}");
         assert_eq!(nothing, "");
-        assert!(took < 2 * UNFINISHED_LIMIT, "{took:?}");
+        assert!(took < 2 * UNFINISHED_TIMEOUT, "{took:?}");
     }
 }

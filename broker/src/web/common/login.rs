@@ -75,7 +75,10 @@ where
     let connection = request.extensions_mut().remove::<ConnectionPermit>();
     let work = async move {
         let mut browser = BrowserSocket::new(TokioIo::new(stream.await.ok()?));
-        let form = timeout(FORM_LIMIT, browser.read_form()).await.ok()?.ok()?;
+        let form = timeout(FORM_TIMEOUT, browser.read_form())
+            .await
+            .ok()?
+            .ok()?;
         let _processing = connection.as_ref().map(ConnectionPermit::process);
         let (person, prompts) = Person::new();
         let login = log_in(Credentials {
@@ -128,4 +131,4 @@ pub(in crate::web) fn is_encrypted(headers: &HeaderMap) -> bool {
 pub(in crate::web) const EXPIRED: &str = "Your password has expired, and can't be changed here. Ask your administrator how to set a new one.";
 pub(in crate::web) const UNCHECKED: &str = "Your login can't be checked at the moment. Close other tabs in which you are logging in, and try again in a minute.";
 /// The script sends the form as soon as the socket is open.
-const FORM_LIMIT: Duration = Duration::from_secs(10);
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);

@@ -36,12 +36,12 @@ pub(in crate::web) async fn protect(request: Request, next: Next) -> Response {
 
 async fn answer_in_time(request: Request, next: Next) -> Result<Response, Elapsed> {
     let (head, body) = request.into_parts();
-    let Ok(form) = timeout(FORM_LIMIT, to_bytes(body, MAX_FORM_BYTES)).await? else {
+    let Ok(form) = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await? else {
         let text = "The form is too large or incomplete.";
         return Ok((StatusCode::PAYLOAD_TOO_LARGE, text).into_response());
     };
     let request = Request::from_parts(head, form.into());
-    timeout(ANSWER_LIMIT, next.run(request)).await
+    timeout(ANSWER_TIMEOUT, next.run(request)).await
 }
 
 /// Returns whether this page sent a request. Old browsers send only the origin.
@@ -72,9 +72,9 @@ const HEADERS: [(HeaderName, &str); 5] = [
 /// A login, or an order such as a drain with its reason.
 const MAX_FORM_BYTES: usize = 16 * 1024;
 /// For receiving a form.
-const FORM_LIMIT: Duration = Duration::from_secs(30);
+const FORM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longer than a password check with the slowest second factor.
-const ANSWER_LIMIT: Duration = Duration::from_secs(360);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(360);
 
 #[cfg(test)]
 mod tests {

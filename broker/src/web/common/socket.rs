@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use proto::screen::{HEARTBEAT, SILENCE_LIMIT};
+use proto::screen::{HEARTBEAT, SILENCE_TIMEOUT};
 use proto::{PromptKind, Secret};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -196,7 +196,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> BrowserSocket<S> {
             }
             self.socket.shutdown().await.ok()
         };
-        let _too_late = timeout(CLOSE_LIMIT, closing).await;
+        let _too_late = timeout(CLOSE_TIMEOUT, closing).await;
     }
 }
 
@@ -233,11 +233,11 @@ fn name_of(kind: PromptKind) -> &'static str {
 
 /// Fails if the browser does not read in time.
 async fn in_time(sent: impl Future<Output = io::Result<()>>) -> Result<(), Disconnected> {
-    let sent = timeout(SILENCE_LIMIT, sent).await;
+    let sent = timeout(SILENCE_TIMEOUT, sent).await;
     sent.or(Err(Disconnected))?.or(Err(Disconnected))
 }
 
 /// The longest password of PAM, with each byte escaped, and a preset AUTHID.
 const MAX_FORM_BYTES: usize = 4096;
 /// The page closes the connection as soon as it has read the message.
-const CLOSE_LIMIT: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -197,7 +197,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             self.purpose(),
             part,
         );
-        let until = Instant::now() + QUEUE_LIMIT;
+        let until = Instant::now() + QUEUE_TIMEOUT;
         let mut text = logging_in(desktop);
         loop {
             let change = Box::pin(async {
@@ -231,7 +231,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             Ok(login) => login,
             Err(error) => {
                 let outdated = wait_until_outdated(self.services, &self.choice, Wait::FailedLogin);
-                return Err(match timeout(SETTINGS_LIMIT, outdated).await {
+                return Err(match timeout(SETTINGS_TIMEOUT, outdated).await {
                     Ok(()) => Interruption::Outdated(turn),
                     Err(_elapsed) => self.failure(error).into(),
                 });
@@ -332,7 +332,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
                         .all(|id| find_session(view, desktop, id).is_some())
                 };
                 let _or_no_session =
-                    timeout(REPORT_LIMIT, self.services.feed.wait_until(are_known)).await;
+                    timeout(REPORT_TIMEOUT, self.services.feed.wait_until(are_known)).await;
                 self.found.extend(sessions);
                 Err(Interruption::Outdated(turn))
             }
@@ -475,8 +475,8 @@ const RESUMING: &str = "Resuming your desktop…";
 /// A login starts again if another tab has started a session meanwhile, or its server has been drained.
 const MAX_ATTEMPTS: usize = 5;
 /// A small server starts some hundred desktops in this time.
-const QUEUE_LIMIT: Duration = Duration::from_secs(15 * 60);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// An agent reads the settings of sshd in a fraction of this time.
-const SETTINGS_LIMIT: Duration = Duration::from_secs(1);
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
 /// An agent reports a new session within a second or two.
-const REPORT_LIMIT: Duration = Duration::from_secs(6);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(6);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::SessionId;
-use proto::screen::{LINGER, Report, SILENCE_LIMIT};
+use proto::screen::{LINGER, Report, SILENCE_TIMEOUT};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -75,7 +75,7 @@ impl Shown {
             }
             let is_final =
                 |view: &FarmView| outcome_in(view).is_some_and(|outcome| outcome.is_final());
-            let _or_too_late = timeout(NOTICE_LIMIT, feed.wait_until(is_final)).await;
+            let _or_too_late = timeout(NOTICE_TIMEOUT, feed.wait_until(is_final)).await;
             outcome = outcome_in(&feed.view());
             if outcome.is_some() || failure.is_some() {
                 break;
@@ -114,7 +114,7 @@ impl Shown {
                     let bytes = bytes.filter(|bytes| !bytes.is_empty()).ok_or(Disconnected)?;
                     heard = Instant::now();
                     // If the screen has ended, `receive` says so. If it hangs, the page connects again.
-                    if self.screen.send(bytes).await.is_err() && heard.elapsed() >= SILENCE_LIMIT {
+                    if self.screen.send(bytes).await.is_err() && heard.elapsed() >= SILENCE_TIMEOUT {
                         return Ok(());
                     }
                     if bytes.len() == MIN_INPUT_BYTES {
@@ -122,7 +122,7 @@ impl Shown {
                     }
                 }
                 _ = heartbeat.tick() => {
-                    if heard.elapsed() > SILENCE_LIMIT {
+                    if heard.elapsed() > SILENCE_TIMEOUT {
                         return Err(Disconnected);
                     }
                     browser.send(ServerMessage::Heartbeat).await?;
@@ -137,6 +137,6 @@ const MIN_INPUT_BYTES: usize = 4096;
 /// For uploads. A record of TLS holds no more.
 const MAX_INPUT_BYTES: usize = 16 * 1024;
 /// An agent reports a suspension when x2goserver has recorded it.
-const NOTICE_LIMIT: Duration = Duration::from_secs(4);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(4);
 /// On a busy server, the scripts that end a session take longer.
 const MAX_WAITS: usize = 4;

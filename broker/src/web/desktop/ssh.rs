@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::screen::{
-    ByKeyType, CIPHERS, KEY_EXCHANGES, PROGRAM, Report, SILENCE_LIMIT, ScreenRequest,
+    ByKeyType, CIPHERS, KEY_EXCHANGES, PROGRAM, Report, SILENCE_TIMEOUT, ScreenRequest,
 };
 use proto::{PublicKey, Username};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -97,7 +97,7 @@ impl SshLogin {
             let known = KnownHost(host_key.clone());
             russh::client::connect_stream(config(host_key), stream, known).await
         };
-        let until = Instant::now() + LOGIN_LIMIT;
+        let until = Instant::now() + LOGIN_TIMEOUT;
         let mut connection = timeout_at(until, connecting)
             .await
             .map_err(russh::Error::from)??;
@@ -121,7 +121,7 @@ impl SshLogin {
             let channel = self.0.channel_open_session().await?;
             channel.exec(false, PROGRAM).await.map(|()| channel)
         };
-        let channel = timeout(LOGIN_LIMIT, starting).await;
+        let channel = timeout(LOGIN_TIMEOUT, starting).await;
         let (channel, input) = channel.map_err(russh::Error::from)??.split();
         Ok(Screen {
             input,
@@ -166,7 +166,7 @@ impl Screen {
                 .failure()
                 .unwrap_or_else(|| ScreenError::program(NO_PROGRAMS)))
         };
-        let report = timeout(START_LIMIT, reading).await;
+        let report = timeout(START_TIMEOUT, reading).await;
         report.unwrap_or_else(|_elapsed| Err(ScreenError::program("the start takes too long")))
     }
 
@@ -177,7 +177,7 @@ impl Screen {
             let _has_ended = self.input.signal(Sig::TERM).await;
             self.wait_for_end().await;
         };
-        let _too_late = timeout(SIGNAL_LIMIT, ending).await;
+        let _too_late = timeout(SIGNAL_TIMEOUT, ending).await;
     }
 
     /// Discards the output.
@@ -196,7 +196,7 @@ impl Screen {
     pub(super) async fn send(&mut self, bytes: &[u8]) -> Result<(), ScreenError> {
         let sent = tokio::select! {
             biased;
-            sent = timeout(SILENCE_LIMIT, self.input.data_bytes(bytes.to_vec())) => sent,
+            sent = timeout(SILENCE_TIMEOUT, self.input.data_bytes(bytes.to_vec())) => sent,
             // russh sends nothing while its queue of output is full.
             never = self.output.collect() => match never {},
         };
@@ -266,7 +266,7 @@ pub(super) async fn connect(routes: &Routes) -> std::io::Result<TcpStream> {
         if routes.peek().is_none() {
             break connecting.await?;
         }
-        if let Ok(Ok(stream)) = timeout(DIRECT_LIMIT, connecting).await {
+        if let Ok(Ok(stream)) = timeout(DIRECT_TIMEOUT, connecting).await {
             break stream;
         }
     };
@@ -305,8 +305,8 @@ fn config(host_key: &PublicKey) -> Arc<Config> {
     config.maximum_packet_size = MAX_PACKET_BYTES;
     config.channel_buffer_size = MAX_QUEUED_PACKETS;
     config.window_size = WINDOW_BYTES;
-    config.keepalive_interval = Some(SILENCE_LIMIT / 4);
-    config.inactivity_timeout = Some(START_LIMIT);
+    config.keepalive_interval = Some(SILENCE_TIMEOUT / 4);
+    config.inactivity_timeout = Some(START_TIMEOUT);
     Arc::new(config)
 }
 
@@ -324,13 +324,13 @@ fn split_report(mut output: &[u8]) -> Option<(Report, &[u8])> {
 
 const NO_PROGRAMS: &str = "your account can't run programs there";
 /// The program ends within milliseconds.
-const SIGNAL_LIMIT: Duration = Duration::from_secs(2);
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A server of the mesh accepts a connection within milliseconds.
-const DIRECT_LIMIT: Duration = Duration::from_secs(2);
+const DIRECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Includes PAM, which may mount a home folder.
-const LOGIN_LIMIT: Duration = Duration::from_secs(30);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longer than the limits of the program, which can tell which step is slow.
-const START_LIMIT: Duration = Duration::from_secs(200);
+const START_TIMEOUT: Duration = Duration::from_secs(200);
 /// Two records of TLS hold it with its frame. Buffers whose size is a multiple of a page are slow to copy on AMD processors.
 const MAX_PACKET_BYTES: u32 = 32_000;
 /// russh joins consecutive packets, so this is what a stalled browser holds. It allows 40 Mbit/s at a round trip of 100 ms.

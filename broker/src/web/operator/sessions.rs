@@ -83,7 +83,7 @@ impl Sessions {
 
 impl Session {
     fn is_valid(&self, now: Instant) -> bool {
-        now < self.ends_at && now < self.used_at + IDLE_LIMIT
+        now < self.ends_at && now < self.used_at + IDLE_TIMEOUT
     }
 }
 
@@ -96,7 +96,7 @@ fn digest_of(token: &str) -> Digest {
 const LONGEST: Duration = Duration::from_secs(10 * 3600);
 
 /// Time without a request. An open page sends one every few seconds.
-const IDLE_LIMIT: Duration = Duration::from_secs(30 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// More than the operators of a farm have open.
 const MAX_SESSIONS: usize = 1000;
@@ -107,7 +107,7 @@ mod tests {
 
     use proto::BrokerUser;
 
-    use super::{IDLE_LIMIT, MAX_SESSIONS, Operator, Sessions};
+    use super::{IDLE_TIMEOUT, MAX_SESSIONS, Operator, Sessions};
 
     fn alice() -> Operator {
         Operator {
@@ -122,23 +122,23 @@ mod tests {
     async fn session_ends_without_use_after_its_length_and_at_the_logout() {
         let sessions = Sessions::default();
         let [idle, ended, used] =
-            [(); 3].map(|()| sessions.begin(alice(), 3 * IDLE_LIMIT).unwrap());
+            [(); 3].map(|()| sessions.begin(alice(), 3 * IDLE_TIMEOUT).unwrap());
         let is_valid = |token: &str| sessions.find(token).is_some();
         sessions.end(&ended);
         assert!(is_valid(&idle) && !is_valid(&ended) && !is_valid(""));
         for _ in 0..5 {
-            tokio::time::advance(IDLE_LIMIT / 2).await;
+            tokio::time::advance(IDLE_TIMEOUT / 2).await;
             assert!(is_valid(&used));
         }
         assert!(!is_valid(&idle));
-        tokio::time::advance(IDLE_LIMIT / 2).await;
+        tokio::time::advance(IDLE_TIMEOUT / 2).await;
         assert!(!is_valid(&used));
     }
 
     #[tokio::test(start_paused = true)]
     async fn oldest_session_is_dropped_if_there_are_too_many() {
         let sessions = Sessions::default();
-        let begin = || sessions.begin(alice(), IDLE_LIMIT).unwrap();
+        let begin = || sessions.begin(alice(), IDLE_TIMEOUT).unwrap();
         let first = begin();
         tokio::time::advance(Duration::from_secs(1)).await;
         let second = begin();

@@ -112,7 +112,7 @@ impl UserPage {
             }
         };
         let mut views = self.feed.views();
-        let _too_late = timeout(VIEW_LIMIT, views.wait_for(|view| is_shown(view))).await;
+        let _too_late = timeout(VIEW_TIMEOUT, views.wait_for(|view| is_shown(view))).await;
         Ok(())
     }
 
@@ -189,4 +189,4 @@ impl OrderError {
 }
 
 /// A longer wait would not help the user, who can load the page again.
-const VIEW_LIMIT: Duration = Duration::from_secs(2);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);

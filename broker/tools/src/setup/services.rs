@@ -40,7 +40,7 @@ pub(super) async fn join(role: Role, token: &str, memory: &Memory) -> Result<()>
     let (input, mut writer) = io::pipe()?;
     writer.write_all(token.as_bytes())?;
     drop(writer);
-    let report = program::run(JOIN, &["-"], input.into(), RUN_LIMIT).await;
+    let report = program::run(JOIN, &["-"], input.into(), RUN_TIMEOUT).await;
     print(&report.with_context(|| format!("this host can't join with the role {role}"))?)?;
     Ok(memory.finish(role.as_str())?)
 }
@@ -108,7 +108,7 @@ fn connect(mut address: SocketAddr) -> Result<()> {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    TcpStream::connect_timeout(&address, CONNECT_LIMIT)
+    TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
         .with_context(|| format!("the broker does not answer at {address} ({SEE_JOURNAL})"))?;
     Ok(())
 }
@@ -126,7 +126,7 @@ pub(super) fn require(program: &str, package: &str) -> Result<()> {
 }
 
 pub(super) async fn run(name: &str, arguments: &[&str]) -> Result<String> {
-    let output = program::run(name, arguments, Stdio::null(), RUN_LIMIT).await;
+    let output = program::run(name, arguments, Stdio::null(), RUN_TIMEOUT).await;
     output.with_context(|| format!("\"{name} {}\" failed", arguments.join(" ")))
 }
 
@@ -143,5 +143,5 @@ const SOCKET: &str = "x2gobroker-daemon.socket";
 const SEE_JOURNAL: &str = "see journalctl -u x2gobroker-daemon";
 
 /// Longer than x2gobroker-join waits for systemd.
-const RUN_LIMIT: Duration = Duration::from_secs(600);
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

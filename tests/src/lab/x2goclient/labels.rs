@@ -7,7 +7,7 @@ use anyhow::Context as _;
 
 use crate::lab::screen::Screen;
 use crate::process::Process;
-use crate::wait::{LIMIT, Progress, wait_for};
+use crate::wait::{Progress, TIMEOUT, wait_for};
 
 /// The message bus of a virtual screen.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl Bus {
             address,
             _daemon: daemon,
         };
-        wait_for(LIMIT, || {
+        wait_for(TIMEOUT, || {
             Progress::retry(call(screen, &bus.address, BUS, "ListNames", &[]).map(drop))
         })?;
         Ok(bus)

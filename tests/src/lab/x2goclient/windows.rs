@@ -6,14 +6,14 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 
-use super::{CLICK_LIMIT, Desktop};
+use super::{CLICK_TIMEOUT, Desktop};
 use crate::lab::CLIENT_HOST;
-use crate::wait::{LIMIT, Progress, now, wait_for};
+use crate::wait::{Progress, TIMEOUT, now, wait_for};
 
 impl Desktop<'_> {
     /// Waits for a message window and returns its title.
     pub fn wait_for_message(&mut self) -> anyhow::Result<String> {
-        self.message_within(LIMIT)
+        self.message_within(TIMEOUT)
     }
 
     fn message_within(&mut self, limit: Duration) -> anyhow::Result<String> {
@@ -38,7 +38,7 @@ impl Desktop<'_> {
     /// Saves a picture of the whole screen as PNG, once it has stopped changing.
     pub fn save_still_picture(&self, file: &Path) -> anyhow::Result<()> {
         let mut last = (Vec::new(), now());
-        wait_for(LIMIT, || {
+        wait_for(TIMEOUT, || {
             let saved = self.save_picture(file, [0, 0, 1024, 768]);
             let picture = saved
                 .ok()
@@ -56,7 +56,7 @@ impl Desktop<'_> {
 
     /// Waits until the upper left corner of the screen, where the window of a session opens, is no longer black.
     pub fn wait_until_drawn(&self) -> anyhow::Result<()> {
-        let limit = LIMIT.as_secs().to_string();
+        let limit = TIMEOUT.as_secs().to_string();
         let watch = ["timeout", &limit, "python3", "-c", WATCH_CORNER];
         let drawn = self.screen.run(&watch).map(drop);
         drawn.with_context(|| self.diagnostics())
@@ -65,7 +65,7 @@ impl Desktop<'_> {
     /// Waits until a text that contains `part` is on the screen, and returns all texts. The screen
     /// must support [`Desktop::texts`]. The error contains the texts found.
     pub fn wait_for_text(&self, part: &str) -> anyhow::Result<Vec<String>> {
-        let texts = wait_for(LIMIT, || match self.texts() {
+        let texts = wait_for(TIMEOUT, || match self.texts() {
             Ok(texts) if texts.iter().any(|text| text.contains(part)) => Progress::Ready(texts),
             Ok(texts) => Progress::NotYet(format!("{part:?} is not among {texts:?}")),
             // Reading can fail while a window opens or closes.
@@ -77,14 +77,14 @@ impl Desktop<'_> {
     /// Presses `key` in the current message window until the window closes.
     pub fn answer_message(&mut self, key: &str) -> anyhow::Result<()> {
         let begun = now();
-        while begun.elapsed() < LIMIT {
+        while begun.elapsed() < TIMEOUT {
             // An error means that the client has exited, possibly because of the key.
             let Ok(Some((shown, _))) = self.message() else {
                 return Ok(());
             };
             // The window may close at any time, so errors are ignored.
             let _ = self.xdotool(&["windowfocus", "--sync", &shown, "key", key]);
-            let _ = wait_for(CLICK_LIMIT, || {
+            let _ = wait_for(CLICK_TIMEOUT, || {
                 let gone = self.message().map_or(true, |message| message.is_none());
                 Progress::when(gone, String::new)
             });
@@ -95,7 +95,7 @@ impl Desktop<'_> {
     /// Types `text` and Return in the current message window until the window closes.
     pub fn type_into_message(&mut self, text: &str) -> anyhow::Result<()> {
         let begun = now();
-        while begun.elapsed() < LIMIT {
+        while begun.elapsed() < TIMEOUT {
             let Some((shown, _)) = self.message()? else {
                 return Ok(());
             };
@@ -104,7 +104,7 @@ impl Desktop<'_> {
             let _ = self.xdotool(&["windowfocus", "--sync", &shown, "key", "ctrl+a"]);
             let _ = self.xdotool(&["type", "--delay", "10", text]);
             let _ = self.xdotool(&["key", "Return"]);
-            let _ = wait_for(CLICK_LIMIT, || {
+            let _ = wait_for(CLICK_TIMEOUT, || {
                 let gone = self.message().map_or(true, |message| message.is_none());
                 Progress::when(gone, String::new)
             });
@@ -143,9 +143,9 @@ impl Desktop<'_> {
     pub fn click_for_message(&mut self, position: [&str; 2]) -> anyhow::Result<String> {
         let window = self.login_form()?;
         let begun = now();
-        while begun.elapsed() < LIMIT {
+        while begun.elapsed() < TIMEOUT {
             self.click(&window, position)?;
-            if let Ok(title) = self.message_within(CLICK_LIMIT) {
+            if let Ok(title) = self.message_within(CLICK_TIMEOUT) {
                 return Ok(title);
             }
         }

@@ -44,7 +44,7 @@ impl<H: Handler> AuthMethods<'_, H> {
             n_prompts: 0,
             n_answers: 0,
         };
-        match timeout(PERSON_LIMIT, self.try_all(&mut prompter)).await {
+        match timeout(PERSON_TIMEOUT, self.try_all(&mut prompter)).await {
             // sshd ends the connection after LoginGraceTime.
             Ok(Err(ScreenError::Connection(_))) if prompter.n_prompts > 0 => {
                 Err(ScreenError::Unanswered)
@@ -161,7 +161,7 @@ impl Prompter<'_> {
         if self.n_prompts > MAX_PROMPTS {
             return Err(ScreenError::WrongAnswers);
         }
-        Ok(timeout(ANSWER_LIMIT, self.person.tell(prompt))
+        Ok(timeout(ANSWER_TIMEOUT, self.person.tell(prompt))
             .await
             .ok()
             .flatten())
@@ -175,9 +175,9 @@ impl Prompter<'_> {
 }
 
 /// Others wait for this place in the queue meanwhile.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough for a menu, and a push that takes a minute.
-const PERSON_LIMIT: Duration = Duration::from_secs(180);
+const PERSON_TIMEOUT: Duration = Duration::from_secs(180);
 /// As in OpenSSH's client.
 const MAX_WRONG: usize = 3;
 /// A key, a password and a code, with their repetitions.
