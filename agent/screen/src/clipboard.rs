@@ -53,12 +53,12 @@ impl Clipboard {
         )?;
         let (text, current) = watch::channel(Vec::new());
         let x = Arc::new(x);
-        let of_thread = Arc::clone(&x);
+        let for_thread = Arc::clone(&x);
         thread::spawn(move || {
-            while let Ok(event) = of_thread.wait_for_event() {
+            while let Ok(event) = for_thread.wait_for_event() {
                 if let Event::SelectionRequest(request) = event {
                     let text = current.borrow().clone();
-                    let _program_is_gone = answer(&of_thread, atoms, &request, &text);
+                    let _program_is_gone = answer(&for_thread, atoms, &request, &text);
                 }
             }
         });

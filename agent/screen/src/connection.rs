@@ -13,9 +13,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::commands::command;
-use super::link::{Link, Order, Place, Status};
+use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::relay::Relay;
-use super::rendezvous::Rendezvous;
+use super::runtime_dir::RuntimeDir;
 use super::session::own_sessions;
 
 /// Returns when the session is suspended or has ended, or the browser is gone.
@@ -23,27 +23,27 @@ pub(super) async fn run(stop: CancellationToken) -> Result<()> {
     let mut owner = None;
     let shown = stop.run_until_cancelled(Box::pin(show(&mut owner))).await;
     if let (None, Some(owner)) = (&shown, &mut owner) {
-        owner.send(&Order::Suspend).await;
+        owner.send(&OwnerCommand::Suspend).await;
     }
     shown.context("the connection was stopped on the server")?
 }
 
-async fn show(owner: &mut Option<Link>) -> Result<()> {
+async fn show(owner: &mut Option<OwnerLink>) -> Result<()> {
     let bytes = timeout(SILENCE_TIMEOUT, spawn_blocking(read_request)).await;
     let bytes = bytes.context("no request has arrived")???;
     let request = ScreenRequest::from_bytes(&bytes)?;
-    let rendezvous = Rendezvous::open()?;
+    let runtime_dir = RuntimeDir::open()?;
     for _ in 0..MAX_OWNERS {
-        let lock = rendezvous.lock().await?;
+        let lock = runtime_dir.lock().await?;
         let uncounted = uncounted_sessions(&request);
         if !uncounted.is_empty() {
             return report(&Report::Found(uncounted));
         }
-        let owner = owner.insert(find_owner(&rendezvous, &request, lock).await?);
-        owner.send(&Order::Show(bytes.clone())).await;
+        let owner = owner.insert(find_owner(&runtime_dir, &request, lock).await?);
+        owner.send(&OwnerCommand::Show(bytes.clone())).await;
         match wait_for_answer(owner).await? {
-            Some(Status::Ready(place)) => return serve(owner, place, request).await,
-            Some(Status::Taken) => return report(&Report::Taken),
+            Some(OwnerStatus::Ready(endpoints)) => return serve(owner, endpoints, request).await,
+            Some(OwnerStatus::Taken) => return report(&Report::Taken),
             // Unless that fails, the owner was just leaving.
             last => finish(last)?,
         }
@@ -71,11 +71,15 @@ fn uncounted_sessions(request: &ScreenRequest) -> Vec<SessionId> {
 }
 
 /// Connects to the owner of the desktop, or starts one. That keeps the lock until others can find it.
-async fn find_owner(rendezvous: &Rendezvous, request: &ScreenRequest, lock: File) -> Result<Link> {
+async fn find_owner(
+    runtime_dir: &RuntimeDir,
+    request: &ScreenRequest,
+    lock: File,
+) -> Result<OwnerLink> {
     if let ScreenSession::Resume(record) = &request.session
-        && let Some(stream) = rendezvous.connect(&record.id).await
+        && let Some(stream) = runtime_dir.connect(&record.id).await
     {
-        return Ok(Link::new(stream));
+        return Ok(OwnerLink::new(stream));
     }
     let (own_end, other_end) = UnixStream::pair()?;
     let mut start = command("setsid");
@@ -84,29 +88,29 @@ async fn find_owner(rendezvous: &Rendezvous, request: &ScreenRequest, lock: File
         .stdin(OwnedFd::from(other_end.into_std()?))
         .stdout(lock);
     start.status().await.context("setsid can't be started")?;
-    Ok(Link::new(own_end))
+    Ok(OwnerLink::new(own_end))
 }
 
-/// Returns the first status other than [`Status::InUse`].
-async fn wait_for_answer(owner: &mut Link) -> Result<Option<Status>> {
+/// Returns the first status other than [`OwnerStatus::InUse`].
+async fn wait_for_answer(owner: &mut OwnerLink) -> Result<Option<OwnerStatus>> {
     loop {
         match owner.receive().await? {
-            Some(Status::InUse) => {
+            Some(OwnerStatus::InUse) => {
                 report(&Report::InUse)?;
                 let answer = spawn_blocking(|| io::stdin().read_exact(&mut [0]));
                 let answer = timeout(SILENCE_TIMEOUT, answer).await;
                 answer.context("the broker does not answer")???;
-                owner.send(&Order::GoOn).await;
+                owner.send(&OwnerCommand::GoOn).await;
             }
             other => return Ok(other),
         }
     }
 }
 
-async fn serve(owner: &mut Link, place: Place, request: ScreenRequest) -> Result<()> {
+async fn serve(owner: &mut OwnerLink, endpoints: Endpoints, request: ScreenRequest) -> Result<()> {
     let started = timeout(
         SILENCE_TIMEOUT,
-        spawn_blocking(move || Relay::start(place, request)),
+        spawn_blocking(move || Relay::start(endpoints, request)),
     )
     .await;
     let mut relay = started.context("the session's display does not answer")???;
@@ -126,15 +130,18 @@ async fn serve(owner: &mut Link, place: Place, request: ScreenRequest) -> Result
 }
 
 /// Passes the owner's last status on.
-fn finish(status: Option<Status>) -> Result<()> {
+fn finish(status: Option<OwnerStatus>) -> Result<()> {
     match status {
-        Some(Status::Replaced) => Ok(writeln!(io::stderr(), "{}", Report::Replaced)?),
-        Some(Status::Hangs) => {
+        Some(OwnerStatus::Replaced) => Ok(writeln!(io::stderr(), "{}", Report::Replaced)?),
+        Some(OwnerStatus::Hangs) => {
             writeln!(io::stderr(), "{}", Report::Hangs)?;
             bail!("the session does not respond")
         }
-        Some(Status::Failed(why)) => bail!(why),
-        Some(Status::Ended | Status::InUse | Status::Taken | Status::Ready(_)) | None => Ok(()),
+        Some(OwnerStatus::Failed(why)) => bail!(why),
+        Some(
+            OwnerStatus::Ended | OwnerStatus::InUse | OwnerStatus::Taken | OwnerStatus::Ready(_),
+        )
+        | None => Ok(()),
     }
 }
 

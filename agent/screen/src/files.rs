@@ -26,7 +26,7 @@ use upload::{Slot, Upload};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase", tag = "do")]
-enum Order {
+enum FileCommand {
     /// Lists the names that contain `filter`. The default is the home folder.
     List {
         folder: Option<RawPath>,
@@ -57,7 +57,7 @@ enum Order {
 
 #[derive(Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase", tag = "is")]
-enum Answer {
+enum FileReply {
     Listed(Listing),
     Created {
         folder: RawPath,
@@ -87,7 +87,7 @@ enum Transfer {
     Download(File, Metadata, Crc),
 }
 
-struct Server {
+struct FileServer {
     allowed: Files,
     transfer: Transfer,
     slot: Slot,
@@ -103,19 +103,19 @@ pub(super) fn serve(
     desktop_umask: impl Fn() -> Mode + Send + 'static,
 ) -> SyncSender<(Channel, Vec<u8>)> {
     let (sender, frames) = sync_channel::<(Channel, Vec<u8>)>(MAX_WAITING);
-    let mut server = Server::new(allowed, leftover, desktop_umask);
+    let mut server = FileServer::new(allowed, leftover, desktop_umask);
     thread::spawn(move || {
         frames.iter().try_for_each(
             |(channel, content)| match server.answer(channel, &content) {
-                Answer::Data(bytes) => output.send(Channel::FileData, &bytes),
-                other => output.send_json(Channel::FileOrder, &other),
+                FileReply::Data(bytes) => output.send(Channel::FileData, &bytes),
+                other => output.send_json(Channel::FileCommand, &other),
             },
         )
     });
     sender
 }
 
-impl Server {
+impl FileServer {
     fn new(
         allowed: Files,
         leftover: &Leftover,
@@ -129,34 +129,37 @@ impl Server {
         }
     }
 
-    fn answer(&mut self, channel: Channel, content: &[u8]) -> Answer {
+    fn answer(&mut self, channel: Channel, content: &[u8]) -> FileReply {
         let answer = match channel {
             Channel::FileData => self.write(content),
             _ => serde_json::from_slice(content)
                 .or(Err(anyhow::anyhow!(
                     "The server does not understand this page"
                 )))
-                .and_then(|order| self.obey(order)),
+                .and_then(|command| self.handle(command)),
         };
         answer.unwrap_or_else(|error| {
             let reason = error.root_cause().to_string();
             let text = reason.split(" (os error").next().unwrap_or_default();
-            Answer::Failed {
+            FileReply::Failed {
                 text: text.to_owned(),
             }
         })
     }
 
-    fn obey(&mut self, order: Order) -> Result<Answer> {
+    fn handle(&mut self, command: FileCommand) -> Result<FileReply> {
         // A list may come in the middle of a transfer. After any other order, the transfer goes on only if that succeeds.
-        if let Order::List { folder, filter } = order {
+        if let FileCommand::List { folder, filter } = command {
             ensure!(self.allowed.allows_download, FORBIDDEN);
             let folder = folder.map_or_else(folders::home, |folder| Ok(folder.0))?;
-            return Ok(Answer::Listed(Listing::of(&folder, &filter)?));
+            return Ok(FileReply::Listed(Listing::read(&folder, &filter)?));
         }
-        match (order, std::mem::replace(&mut self.transfer, Transfer::None)) {
+        match (
+            command,
+            std::mem::replace(&mut self.transfer, Transfer::None),
+        ) {
             (
-                Order::Create {
+                FileCommand::Create {
                     folder,
                     name,
                     replaces,
@@ -168,17 +171,17 @@ impl Server {
                 let folder = folder.map_or_else(folders::desktop, |folder| Ok(folder.0))?;
                 let (umask, slot) = ((self.desktop_umask)(), self.slot.clone());
                 let Some(upload) = Upload::begin(&folder, &name, replaces, umask, slot)? else {
-                    return Ok(Answer::Exists);
+                    return Ok(FileReply::Exists);
                 };
                 self.transfer = Transfer::Upload(upload);
-                Ok(Answer::Created {
+                Ok(FileReply::Created {
                     folder: RawPath(folder),
                 })
             }
-            (Order::Finish { size, crc32 }, Transfer::Upload(upload)) => {
-                upload.finish(size, crc32).map(|()| Answer::Done)
+            (FileCommand::Finish { size, crc32 }, Transfer::Upload(upload)) => {
+                upload.finish(size, crc32).map(|()| FileReply::Done)
             }
-            (Order::Open { path }, _) => {
+            (FileCommand::Open { path }, _) => {
                 ensure!(self.allowed.allows_download, FORBIDDEN);
                 // Without the flag, a named pipe would block.
                 let file = File::options()
@@ -189,9 +192,9 @@ impl Server {
                 ensure!(found.is_file(), "This is not an ordinary file");
                 let size = found.len();
                 self.transfer = Transfer::Download(file, found, Crc::new());
-                Ok(Answer::Opened { size })
+                Ok(FileReply::Opened { size })
             }
-            (Order::Read { length }, Transfer::Download(mut file, before, mut sent))
+            (FileCommand::Read { length }, Transfer::Download(mut file, before, mut sent))
                 if length <= MAX_READ_BYTES =>
             {
                 let mut bytes = vec![0; length];
@@ -202,19 +205,22 @@ impl Server {
                 read?;
                 sent.update(&bytes);
                 self.transfer = Transfer::Download(file, before, sent);
-                Ok(Answer::Data(bytes))
+                Ok(FileReply::Data(bytes))
             }
-            (Order::Close, Transfer::Download(_, _, sent)) => {
-                Ok(Answer::Closed { crc32: sent.sum() })
+            (FileCommand::Close, Transfer::Download(_, _, sent)) => {
+                Ok(FileReply::Closed { crc32: sent.sum() })
             }
-            (Order::Close, _) => Ok(Answer::Done),
-            (Order::List { .. } | Order::Finish { .. } | Order::Read { .. }, _) => {
+            (FileCommand::Close, _) => Ok(FileReply::Done),
+            (
+                FileCommand::List { .. } | FileCommand::Finish { .. } | FileCommand::Read { .. },
+                _,
+            ) => {
                 bail!(NO_TRANSFER)
             }
         }
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<Answer> {
+    fn write(&mut self, bytes: &[u8]) -> Result<FileReply> {
         let upload = match std::mem::replace(&mut self.transfer, Transfer::None) {
             Transfer::Upload(upload) => Some(upload),
             Transfer::None | Transfer::Download(..) => None,
@@ -222,7 +228,7 @@ impl Server {
         let mut upload = upload.context(NO_TRANSFER)?;
         upload.write(bytes)?;
         self.transfer = Transfer::Upload(upload);
-        Ok(Answer::Done)
+        Ok(FileReply::Done)
     }
 }
 

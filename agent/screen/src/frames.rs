@@ -16,11 +16,11 @@ pub(super) enum Channel {
     /// Returned unchanged, so that the page can measure the line.
     Echo = 1,
     /// JSON.
-    Control = 2,
+    ControlCommand = 2,
     Opus = 3,
     Pcm = 4,
     /// JSON: an order about files, or its answer.
-    FileOrder = 5,
+    FileCommand = 5,
     FileData = 6,
 }
 
@@ -37,12 +37,12 @@ pub(super) struct VncReader<R, F> {
 
 impl Channel {
     /// Returns the channels on which a page sends.
-    fn of_page(number: u8) -> Option<Self> {
+    fn from_page(number: u8) -> Option<Self> {
         let all = [
             Self::Vnc,
             Self::Echo,
-            Self::Control,
-            Self::FileOrder,
+            Self::ControlCommand,
+            Self::FileCommand,
             Self::FileData,
         ];
         all.into_iter().find(|channel| *channel as u8 == number)
@@ -92,7 +92,7 @@ impl<R: Read, F: FnMut(Channel, Vec<u8>)> Read for VncReader<R, F> {
             }
             let mut content = vec![0; length];
             self.frames.read_exact(&mut content)?;
-            match Channel::of_page(number) {
+            match Channel::from_page(number) {
                 Some(Channel::Vnc) => self.unread = Cursor::new(content),
                 Some(other) => (self.on_other)(other, content),
                 // The page is of a later version.

@@ -12,29 +12,29 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use super::vnc_server::Display;
 
 /// One end of the socket. Both processes belong to the same user.
-pub(super) struct Link {
+pub(super) struct OwnerLink {
     lines: Lines<BufReader<OwnedReadHalf>>,
     writer: OwnedWriteHalf,
 }
 
 /// From a connection to the owner.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum OwnerCommand {
     /// The first message, with the broker's request.
     Show(Vec<u8>),
-    /// The answer to [`Status::InUse`].
+    /// The answer to [`OwnerStatus::InUse`].
     GoOn,
     Suspend,
 }
 
 /// From the owner to a connection. An owner that ends without a word has not served the connection.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Status {
+pub(super) enum OwnerStatus {
     /// Another client has the session.
     InUse,
     /// Another client has the session, and keeps it.
     Taken,
-    Ready(Place),
+    Ready(Endpoints),
     Replaced,
     /// The session is suspended or has ended.
     Ended,
@@ -44,7 +44,7 @@ pub(super) enum Status {
 
 /// Where a connection finds its desktop.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct Endpoints {
     pub(super) session: String,
     /// The name of the session's X display.
     pub(super) session_display: String,
@@ -53,7 +53,7 @@ pub(super) struct Place {
     pub(super) sound: Option<PathBuf>,
 }
 
-impl Link {
+impl OwnerLink {
     pub(super) fn new(stream: UnixStream) -> Self {
         let (reader, writer) = stream.into_split();
         Self {

@@ -18,7 +18,7 @@ mod owner;
 mod processes;
 mod recorder;
 mod relay;
-mod rendezvous;
+mod runtime_dir;
 mod session;
 mod sound;
 mod umask;

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::link::{Link, Order, Place, Status};
-use super::rendezvous::{Entrance, Rendezvous};
-use super::session::{self, Hangs, Session, State, allowed_clipboard};
+use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
+use super::runtime_dir::{OwnerListener, RuntimeDir};
+use super::session::{self, ClientState, Hangs, Session, allowed_clipboard};
 use super::sound::Sound;
 use super::vnc_server::VncServer;
 use super::window::{self, Fit};
@@ -38,7 +38,7 @@ struct Taken;
 
 /// Who watches the desktop.
 enum Viewer {
-    Attached(Link),
+    Attached(OwnerLink),
     /// The desktop is suspended at this time, unless a connection comes.
     Awaited(Instant),
 }
@@ -47,48 +47,48 @@ enum Viewer {
 pub(super) async fn run(stop: CancellationToken) -> Result<()> {
     let first = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let lock = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let mut first = Link::new(UnixStream::from_std(first)?);
-    let rendezvous = Rendezvous::open()?;
+    let mut first = OwnerLink::new(UnixStream::from_std(first)?);
+    let runtime_dir = RuntimeDir::open()?;
     let opening = async {
-        let desktop = Desktop::open(&rendezvous, &mut first).await?;
-        let entrance = rendezvous.listen(&desktop.session.id)?;
+        let desktop = Desktop::open(&runtime_dir, &mut first).await?;
+        let listener = runtime_dir.listen(&desktop.session.id)?;
         lock.unlock()?;
-        anyhow::Ok((desktop, entrance))
+        anyhow::Ok((desktop, listener))
     };
-    let (mut desktop, entrance) = match Box::pin(opening).await {
+    let (mut desktop, listener) = match Box::pin(opening).await {
         Ok(opened) => opened,
         Err(error) => {
             first.send(&status_of(&error)).await;
             return Ok(());
         }
     };
-    first.send(&Status::Ready(desktop.place())).await;
+    first.send(&OwnerStatus::Ready(desktop.endpoints())).await;
     let mut viewer = Viewer::Attached(first);
-    let served = Box::pin(desktop.serve(&entrance, &mut viewer));
+    let served = Box::pin(desktop.serve(&listener, &mut viewer));
     let last = match stop.run_until_cancelled(served).await {
         Some(Err(error)) => status_of(&error),
         Some(Ok(last)) => last,
-        None => Status::Ended,
+        None => OwnerStatus::Ended,
     };
-    viewer.tell(&last).await;
-    // If this fails, x2goserver notices the suspension by itself. Until the end, new connections wait at the entrance.
+    viewer.send(&last).await;
+    // If this fails, x2goserver notices the suspension by itself. Until the end, new connections wait at the listener.
     let _failed = desktop.leave().await;
     Ok(())
 }
 
 impl Desktop {
     /// A start is not abandoned if the connection is lost, since that would leave x2goagent waiting.
-    async fn open(rendezvous: &Rendezvous, first: &mut Link) -> Result<Self> {
+    async fn open(runtime_dir: &RuntimeDir, first: &mut OwnerLink) -> Result<Self> {
         let mut request = read_request(first).await?;
         let reconnects = request.tab.is_some_and(|tab| tab.reconnects);
         if let ScreenSession::Resume(record) = &request.session
             && reconnects
-            && !State::becomes_suspended(&record.id).await
+            && !ClientState::becomes_suspended(&record.id).await
         {
             bail!(Taken);
         }
         // First, so that no session is started or taken from its client without a screen to show it on.
-        let vnc = VncServer::start(&request, rendezvous.new_folder()?).await?;
+        let vnc = VncServer::start(&request, runtime_dir.new_folder()?).await?;
         let mut fit = window::keep_fitted(vnc.display.connect_x()?)?;
         let mut sound = Sound::new(vnc.folder());
         sound.provide(&request).await;
@@ -99,14 +99,16 @@ impl Desktop {
                 (session, proxy)
             }
             ScreenSession::Resume(record) => {
-                if request.known.is_some() && State::of(&record.id) != State::Suspended {
+                if request.known.is_some()
+                    && ClientState::read(&record.id) != ClientState::Suspended
+                {
                     ensure!(!reconnects, Taken);
-                    first.send(&Status::InUse).await;
-                    let Some(Order::GoOn) = first.receive().await? else {
+                    first.send(&OwnerStatus::InUse).await;
+                    let Some(OwnerCommand::GoOn) = first.receive().await? else {
                         bail!("the browser has left");
                     };
                 }
-                let mut session = Session::of(record);
+                let mut session = Session::from_record(record);
                 let proxy = resume(&mut session, &request, &vnc, &mut fit).await?;
                 session.send_sound_to(&sound.socket());
                 (session, proxy)
@@ -124,18 +126,22 @@ impl Desktop {
     }
 
     /// Serves connections until the desktop is to be left. Returns what the last one is told.
-    async fn serve(&mut self, entrance: &Entrance, viewer: &mut Viewer) -> Result<Status> {
+    async fn serve(
+        &mut self,
+        listener: &OwnerListener,
+        viewer: &mut Viewer,
+    ) -> Result<OwnerStatus> {
         loop {
             tokio::select! {
                 biased;
-                _ = self.proxy.wait() => return Ok(Status::Ended),
-                accepted = entrance.listener.accept() => {
-                    if let Some(last) = self.welcome(Link::new(accepted?.0), viewer).await {
+                _ = self.proxy.wait() => return Ok(OwnerStatus::Ended),
+                accepted = listener.socket.accept() => {
+                    if let Some(last) = self.accept(OwnerLink::new(accepted?.0), viewer).await {
                         return Ok(last);
                     }
                 }
-                () = viewer.wait_until_gone() => return Ok(Status::Ended),
-                () = window::has_wrong_size(&mut self.fit) => {
+                () = viewer.wait_until_gone() => return Ok(OwnerStatus::Ended),
+                () = window::wait_for_size_mismatch(&mut self.fit) => {
                     self.proxy.kill().await?;
                     self.proxy = resume(&mut self.session, &self.request, &self.vnc, &mut self.fit).await?;
                 }
@@ -144,10 +150,10 @@ impl Desktop {
     }
 
     /// Gives the desktop to a new connection. Returns a last status for the old one if the new one needs another owner.
-    async fn welcome(&mut self, mut new: Link, viewer: &mut Viewer) -> Option<Status> {
+    async fn accept(&mut self, mut new: OwnerLink, viewer: &mut Viewer) -> Option<OwnerStatus> {
         let request = read_request(&mut new).await.ok()?;
-        if State::of(&self.session.id) == State::Suspended {
-            return Some(Status::Ended);
+        if ClientState::read(&self.session.id) == ClientState::Suspended {
+            return Some(OwnerStatus::Ended);
         }
         if let (Some(tab), Viewer::Attached(_)) = (request.tab, &viewer)
             && tab.reconnects
@@ -156,12 +162,12 @@ impl Desktop {
                 .tab
                 .is_none_or(|attached| attached.id != tab.id)
         {
-            new.send(&Status::Taken).await;
+            new.send(&OwnerStatus::Taken).await;
             return None;
         }
         // The VNC server and x2goagent enforce the rule that they were started with.
         if request.clipboard != self.request.clipboard {
-            return Some(Status::Replaced);
+            return Some(OwnerStatus::Replaced);
         }
         let prepared = tokio::select! {
             prepared = self.session.set_layout(&request.keyboard) => prepared,
@@ -172,15 +178,15 @@ impl Desktop {
             return None;
         }
         self.sound.provide(&request).await;
-        viewer.tell(&Status::Replaced).await;
-        new.send(&Status::Ready(self.place())).await;
+        viewer.send(&OwnerStatus::Replaced).await;
+        new.send(&OwnerStatus::Ready(self.endpoints())).await;
         *viewer = Viewer::Attached(new);
         self.request = request;
         None
     }
 
-    fn place(&self) -> Place {
-        Place {
+    fn endpoints(&self) -> Endpoints {
+        Endpoints {
             session: self.session.id.to_string(),
             session_display: self.session.display(),
             screen: self.vnc.display.clone(),
@@ -199,7 +205,7 @@ impl Desktop {
 }
 
 impl Viewer {
-    async fn tell(&mut self, status: &Status) {
+    async fn send(&mut self, status: &OwnerStatus) {
         if let Self::Attached(link) = self {
             link.send(status).await;
         }
@@ -210,8 +216,8 @@ impl Viewer {
         loop {
             match self {
                 Self::Attached(link) => match link.receive().await {
-                    Ok(Some(Order::Suspend)) => return,
-                    Ok(Some(Order::Show(_) | Order::GoOn)) => {}
+                    Ok(Some(OwnerCommand::Suspend)) => return,
+                    Ok(Some(OwnerCommand::Show(_) | OwnerCommand::GoOn)) => {}
                     Ok(None) | Err(_) => *self = Self::Awaited(Instant::now() + LINGER),
                 },
                 Self::Awaited(until) => return sleep_until(*until).await,
@@ -220,8 +226,8 @@ impl Viewer {
     }
 }
 
-async fn read_request(link: &mut Link) -> Result<ScreenRequest> {
-    let Some(Order::Show(bytes)) = timeout(REQUEST_TIMEOUT, link.receive()).await?? else {
+async fn read_request(link: &mut OwnerLink) -> Result<ScreenRequest> {
+    let Some(OwnerCommand::Show(bytes)) = timeout(REQUEST_TIMEOUT, link.receive()).await?? else {
         bail!("no request has arrived");
     };
     let mut request = ScreenRequest::from_bytes(&bytes)?;
@@ -284,14 +290,14 @@ async fn attach(
     attached.context("the session opens no window")?
 }
 
-fn status_of(error: &anyhow::Error) -> Status {
+fn status_of(error: &anyhow::Error) -> OwnerStatus {
     if error.is::<Hangs>() {
-        return Status::Hangs;
+        return OwnerStatus::Hangs;
     }
     if error.is::<Taken>() {
-        return Status::Taken;
+        return OwnerStatus::Taken;
     }
-    Status::Failed(format!("{error:#}"))
+    OwnerStatus::Failed(format!("{error:#}"))
 }
 
 /// A connection sends its request at once.

@@ -19,7 +19,7 @@ use super::files::{self, Leftover};
 use super::frames::{Channel, Output, VncReader};
 use super::input::{self, Action};
 use super::keymap::Keymap;
-use super::link::Place;
+use super::link::Endpoints;
 use super::recorder::{Codec, Recorder};
 use super::session::{allowed_clipboard, connect_x, set_layout_of};
 use super::umask::desktop_umask;
@@ -34,7 +34,7 @@ pub(super) struct Relay {
 
 /// The channels beside VNC.
 struct Extras {
-    place: Place,
+    endpoints: Endpoints,
     output: Output,
     echoes: SyncSender<Vec<u8>>,
     files: SyncSender<(Channel, Vec<u8>)>,
@@ -44,7 +44,7 @@ struct Extras {
 
 /// The first frame: what the page may use.
 #[derive(Serialize)]
-struct Offer {
+struct Capabilities {
     sound: bool,
     upload: bool,
     download: bool,
@@ -52,10 +52,10 @@ struct Offer {
     copy: bool,
 }
 
-/// A message of the page on [`Channel::Control`].
+/// A message of the page on [`Channel::ControlCommand`].
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase", tag = "do")]
-enum Control {
+enum ControlCommand {
     /// Without a codec, the sound stops.
     Listen {
         codec: Option<Codec>,
@@ -67,23 +67,23 @@ enum Control {
 
 impl Relay {
     /// Announces the session, and starts the threads. Blocks.
-    pub(super) fn start(place: Place, mut request: ScreenRequest) -> Result<Self> {
-        let session = SessionId::parse(&place.session)?;
+    pub(super) fn start(endpoints: Endpoints, mut request: ScreenRequest) -> Result<Self> {
+        let session = SessionId::parse(&endpoints.session)?;
         request.clipboard = allowed_clipboard(&session, request.clipboard);
-        let mut keymap = Keymap::new(&place.session_display, &place.screen)?;
-        let clipboard = Clipboard::start(connect_x(&place.session_display)?)?;
+        let mut keymap = Keymap::new(&endpoints.session_display, &endpoints.screen)?;
+        let clipboard = Clipboard::start(connect_x(&endpoints.session_display)?)?;
         let allows_paste = request.clipboard.allows_paste;
         // The screen may have been made for another browser.
-        let is_resized = size_of(&place.screen.connect_x()?)? != request.size;
+        let is_resized = size_of(&endpoints.screen.connect_x()?)? != request.size;
         let new_size = is_resized.then_some(request.size);
-        let to_vnc = place.screen.connect_vnc()?;
+        let to_vnc = endpoints.screen.connect_vnc()?;
         let from_vnc = to_vnc.try_clone()?;
         // Unlike standard output, a file has no line buffer.
         let output = Output::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
         let leftover = Leftover::default();
         let from_page: Box<dyn Read + Send> = if request.tab.is_some() {
             output.send_plain(format!("{}\n", Report::Frames(session.clone())).as_bytes())?;
-            let mut extras = Extras::start(place, session, &request, &output, &leftover)?;
+            let mut extras = Extras::start(endpoints, session, &request, &output, &leftover)?;
             copy_picture(from_vnc, move |bytes| output.send(Channel::Vnc, bytes));
             Box::new(VncReader::new(io::stdin(), move |channel, content| {
                 extras.receive(channel, content);
@@ -115,30 +115,30 @@ impl Relay {
 
 impl Extras {
     fn start(
-        place: Place,
+        endpoints: Endpoints,
         session: SessionId,
         request: &ScreenRequest,
         output: &Output,
         leftover: &Leftover,
     ) -> io::Result<Self> {
-        let offer = Offer {
-            sound: place.sound.is_some(),
+        let offer = Capabilities {
+            sound: endpoints.sound.is_some(),
             upload: request.files.allows_upload,
             download: request.files.allows_download,
             paste: request.clipboard.allows_paste,
             copy: request.clipboard.allows_copy,
         };
-        output.send_json(Channel::Control, &offer)?;
+        output.send_json(Channel::ControlCommand, &offer)?;
         // The thread that reads keys must not wait for the output.
         let (echoes, to_echo) = sync_channel::<Vec<u8>>(MAX_ECHOES);
-        let of_thread = output.clone();
+        let for_thread = output.clone();
         thread::spawn(move || {
             to_echo
                 .iter()
-                .try_for_each(|echo| of_thread.send(Channel::Echo, &echo))
+                .try_for_each(|echo| for_thread.send(Channel::Echo, &echo))
         });
         Ok(Self {
-            place,
+            endpoints,
             output: output.clone(),
             echoes,
             files: files::serve(request.files, output.clone(), leftover, move || {
@@ -152,30 +152,30 @@ impl Extras {
     fn receive(&mut self, channel: Channel, content: Vec<u8>) {
         match channel {
             Channel::Echo => drop(self.echoes.try_send(content)),
-            Channel::FileOrder | Channel::FileData => drop(self.files.send((channel, content))),
-            Channel::Control => {
+            Channel::FileCommand | Channel::FileData => drop(self.files.send((channel, content))),
+            Channel::ControlCommand => {
                 if let Ok(control) = serde_json::from_slice(&content) {
-                    self.obey(control);
+                    self.handle(control);
                 }
             }
             Channel::Vnc | Channel::Opus | Channel::Pcm => {}
         }
     }
 
-    fn obey(&mut self, control: Control) {
+    fn handle(&mut self, control: ControlCommand) {
         match control {
-            Control::Listen { codec } => {
+            ControlCommand::Listen { codec } => {
                 self.recorder = None;
-                if let (Some(codec), Some(socket)) = (codec, &self.place.sound) {
+                if let (Some(codec), Some(socket)) = (codec, &self.endpoints.sound) {
                     self.recorder = Recorder::start(socket, codec, self.output.clone()).ok();
                 }
             }
-            Control::Layout { name } => {
+            ControlCommand::Layout { name } => {
                 let keyboard = Keyboard::parse(&name).unwrap_or_default();
                 // With the old layout, all characters still arrive.
                 let _failed = self
                     .runtime
-                    .block_on(set_layout_of(&self.place.session_display, &keyboard));
+                    .block_on(set_layout_of(&self.endpoints.session_display, &keyboard));
             }
         }
     }

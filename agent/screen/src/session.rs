@@ -18,7 +18,7 @@ use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, internal_command, run};
 use super::processes::{Process, own_processes};
-use super::vnc_server::{VncServer, last_words, set_layout, socket_of};
+use super::vnc_server::{VncServer, last_log_line, set_layout, socket_of};
 use crate::workarounds::resume::{add_keyboard, allow_other_displays, forget_sshd};
 
 /// A session of the user on this server.
@@ -33,7 +33,7 @@ pub(super) struct Session {
 
 /// What x2goagent says about its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum ClientState {
     /// It has none, or is closing the connection.
     Suspended,
     /// It has one or waits for one, or does not say.
@@ -45,7 +45,7 @@ pub(super) enum State {
 pub(super) struct Hangs;
 
 impl Session {
-    pub(super) fn of(record: &SessionRecord) -> Self {
+    pub(super) fn from_record(record: &SessionRecord) -> Self {
         Self {
             id: record.id.clone(),
             display: record.display,
@@ -58,7 +58,7 @@ impl Session {
 
     /// Starts x2goagent, which then waits for nxproxy.
     pub(super) async fn start(request: &ScreenRequest, program: &str) -> Result<Self> {
-        let mut start = of_client("x2gostartagent", request);
+        let mut start = client_command("x2gostartagent", request);
         start.arg(request.size.to_string()).args(LINK);
         start.arg("unix-kde-depth_24").args(KEYBOARD);
         start.args(["D", name_of(program), request.clipboard.mode()]);
@@ -134,7 +134,7 @@ impl Session {
 
     /// Starts the programs of a new session, which need a connected x2goagent.
     pub(super) async fn run_program(&self, request: &ScreenRequest, program: &str) -> Result<()> {
-        let mut start = of_client("setsid", request);
+        let mut start = client_command("setsid", request);
         start.args(["--fork", "x2goruncommand"]);
         start.args([self.display, self.agent_pid].map(|number| number.to_string()));
         start.args([self.id.to_string(), self.sound_port.to_string()]);
@@ -162,7 +162,7 @@ impl Session {
     /// Lets x2goagent listen again. A running session is suspended first.
     pub(super) async fn resume(&mut self, request: &ScreenRequest) -> Result<()> {
         allow_other_displays(&folder_of(&self.id));
-        let mut resume = of_client("x2goresume-session", request);
+        let mut resume = client_command("x2goresume-session", request);
         resume.args([self.id.to_string(), request.size.to_string()]);
         add_keyboard(resume.args(LINK));
         resume.arg(request.clipboard.mode());
@@ -210,8 +210,8 @@ impl Session {
     }
 }
 
-impl State {
-    pub(super) fn of(id: &SessionId) -> Self {
+impl ClientState {
+    pub(super) fn read(id: &SessionId) -> Self {
         match read_state(id).as_str() {
             "SUSPENDED" | "SUSPENDING" => Self::Suspended,
             _ => Self::InUse,
@@ -221,10 +221,10 @@ impl State {
     /// Waits a moment, in which x2goagent notices a client that has just left.
     pub(super) async fn becomes_suspended(id: &SessionId) -> bool {
         let until = Instant::now() + LEAVING_TIMEOUT;
-        while Self::of(id) != Self::Suspended && Instant::now() < until {
+        while Self::read(id) != Self::Suspended && Instant::now() < until {
             sleep(END_PAUSE).await;
         }
-        Self::of(id) == Self::Suspended
+        Self::read(id) == Self::Suspended
     }
 }
 
@@ -284,7 +284,7 @@ pub(super) fn connect_x(display: &str) -> Result<RustConnection> {
 
 /// Returns why nxproxy has ended.
 pub(super) fn proxy_error(vnc: &VncServer) -> String {
-    last_words(&vnc.folder().join(PROXY_LOG))
+    last_log_line(&vnc.folder().join(PROXY_LOG))
 }
 
 pub(super) fn folder_of(id: &SessionId) -> PathBuf {
@@ -293,7 +293,7 @@ pub(super) fn folder_of(id: &SessionId) -> PathBuf {
 }
 
 /// Creates a command for which x2goserver records the browser's address, not the broker's.
-fn of_client(program: &str, request: &ScreenRequest) -> Command {
+fn client_command(program: &str, request: &ScreenRequest) -> Command {
     let mut command = command(program);
     command.env("X2GO_CLIENT", request.client.to_string());
     command

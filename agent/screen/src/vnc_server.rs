@@ -26,7 +26,7 @@ pub(super) struct VncServer {
     pub(super) display: Display,
     /// A VNC connection that stays idle. Without any, the server ends.
     _presence: UnixStream,
-    _process: Terminated,
+    _process: TerminateOnDrop,
     folder: TempDir,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Display {
 }
 
 /// A process that gets SIGTERM when it is dropped, so that it removes its socket and lock file.
-struct Terminated(Child);
+struct TerminateOnDrop(Child);
 
 impl VncServer {
     pub(super) async fn start(request: &ScreenRequest, folder: TempDir) -> Result<Self> {
@@ -48,7 +48,7 @@ impl VncServer {
         let log = folder.path().join("vnc.log");
         let mut server = server_command(request, &display);
         server.stderr(fs::File::create(&log)?);
-        let mut process = Terminated(server.spawn().context("TigerVNC can't be started")?);
+        let mut process = TerminateOnDrop(server.spawn().context("TigerVNC can't be started")?);
         let mut ready = process.0.stdout.take().context("TigerVNC has no output")?;
         // Up to the line break, which the server writes separately. It fails if the pipe is closed before.
         let line = timeout(START_TIMEOUT, async {
@@ -57,7 +57,7 @@ impl VncServer {
         })
         .await;
         let is_ready = matches!(line, Ok(Ok(())));
-        ensure!(is_ready, "TigerVNC does not start: {}", last_words(&log));
+        ensure!(is_ready, "TigerVNC does not start: {}", last_log_line(&log));
         let presence = display.connect_vnc()?;
         set_layout(|| display.command("setxkbmap"), &request.keyboard).await?;
         Ok(Self {
@@ -119,7 +119,7 @@ impl Display {
     }
 }
 
-impl Drop for Terminated {
+impl Drop for TerminateOnDrop {
     fn drop(&mut self) {
         if let Some(pid) = self.0.id().and_then(|pid| i32::try_from(pid).ok()) {
             let _has_ended = kill(Pid::from_raw(pid), Signal::SIGTERM);
@@ -149,7 +149,7 @@ pub(super) async fn set_layout(setxkbmap: impl Fn() -> Command, keyboard: &Keybo
 }
 
 /// Returns the last line of a log that has any words.
-pub(super) fn last_words(log: &Path) -> String {
+pub(super) fn last_log_line(log: &Path) -> String {
     let text = fs::read_to_string(log).unwrap_or_default();
     let mut lines = text
         .lines()

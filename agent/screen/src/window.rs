@@ -77,7 +77,7 @@ pub(super) fn size_of(x: &RustConnection) -> Result<Size> {
 }
 
 /// Returns when the window has the wrong size, and the user has stopped resizing.
-pub(super) async fn has_wrong_size(fit: &mut watch::Receiver<Fit>) {
+pub(super) async fn wait_for_size_mismatch(fit: &mut watch::Receiver<Fit>) {
     while fit.wait_for(|fit| *fit == Fit::WrongSize).await.is_ok() {
         if timeout(SETTLED_AFTER, fit.changed()).await.is_err() {
             return;

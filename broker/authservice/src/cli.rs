@@ -18,11 +18,11 @@ use tracing::{info, warn};
 use crate::conversation::{self, Conversations};
 use crate::gateway::Gateway;
 use crate::hardening;
-use crate::lobby::Lobby;
 use crate::pam::PamOptions;
 use crate::proofs::Proofs;
 use crate::service::{self, Limits};
 use crate::socket::Socket;
+use crate::waiting_logins::WaitingLogins;
 
 /// PAM authentication service for the X2Go session broker.
 ///
@@ -187,7 +187,7 @@ async fn serve(options: &Options, stop: CancellationToken) -> Result<()> {
     process::notify_ready();
     let limits = Limits {
         at_once: options.conversations.into(),
-        lobby: Lobby::new(
+        waiting_logins: WaitingLogins::new(
             options.waiting.into(),
             Duration::from_secs(options.waiting_deadline),
         ),

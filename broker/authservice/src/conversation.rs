@@ -126,7 +126,7 @@ fn with_descendants(id: i32) -> Vec<i32> {
 /// The child process: runs PAM for the request on standard input.
 pub fn answer(options: &PamOptions) -> io::Result<()> {
     let question = PamQuestion::read(&receive()?).map_err(io::Error::other)?;
-    let tell = |prompt: Prompt| {
+    let prompter = |prompt: Prompt| {
         let needs_answer = prompt.needs_answer();
         let step = PamAnswer {
             prompt: Some(prompt),
@@ -135,7 +135,7 @@ pub fn answer(options: &PamOptions) -> io::Result<()> {
         send(&step).ok()?;
         needs_answer.then(receive)?.ok()
     };
-    send(&pam::ask(options, &question, &tell))
+    send(&pam::ask(options, &question, &prompter))
 }
 
 fn receive() -> io::Result<Zeroizing<Vec<u8>>> {

@@ -1,6 +1,6 @@
 //! Carries the prompts of a PAM process to a person, and the answers back.
 //!
-//! A login begins like any other. With its first question, or when it is slow, it moves to the [`Lobby`], so that people
+//! A login begins like any other. With its first question, or when it is slow, it moves to the [`WaitingLogins`], so that people
 //! take no place from those who only send a password.
 
 use std::io;
@@ -20,23 +20,23 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::lobby::{Guest, Lobby};
+use crate::waiting_logins::{WaitingLogin, WaitingLogins};
 
 /// The connection to a person, for one login.
 pub(crate) struct Dialogue<'a> {
     pub(crate) socket: UnixStream,
-    pub(crate) lobby: &'a Lobby,
-    pub(crate) guest: Arc<Guest>,
+    pub(crate) waiting_logins: &'a WaitingLogins,
+    pub(crate) login: Arc<WaitingLogin>,
     /// The permit to run a process. One of the lobby replaces it.
     pub(crate) place: &'a mut OwnedSemaphorePermit,
     pub(crate) stop: &'a CancellationToken,
 }
 
 /// The direction from PAM to the person.
-struct Teller<'a> {
+struct PromptSender<'a> {
     socket: WriteHalf<'a>,
-    lobby: &'a Lobby,
-    guest: &'a Arc<Guest>,
+    waiting_logins: &'a WaitingLogins,
+    login: &'a Arc<WaitingLogin>,
     place: &'a mut OwnedSemaphorePermit,
     stage: Stage,
 }
@@ -72,10 +72,10 @@ impl Dialogue<'_> {
         deadline: Duration,
     ) -> Result<PamAnswer> {
         let (mut from_person, socket) = self.socket.split();
-        let mut teller = Teller {
+        let mut sender = PromptSender {
             socket,
-            lobby: self.lobby,
-            guest: &self.guest,
+            waiting_logins: self.waiting_logins,
+            login: &self.login,
             place: self.place,
             stage: Stage::Quick(Vec::new()),
         };
@@ -96,13 +96,13 @@ impl Dialogue<'_> {
             sleep(QUICK).await;
         };
         let is_late = tokio::select! {
-            verdict = teller.run(output, deadline) => return verdict,
+            verdict = sender.run(output, deadline) => return verdict,
             () = person_has_left => false,
-            () = self.guest.displaced.cancelled() => false,
+            () = self.login.displaced.cancelled() => false,
             () = stopped => return Ok(PamVerdict::Unavailable.into()),
-            () = sleep(self.lobby.deadline.max(deadline)) => true,
+            () = sleep(self.waiting_logins.deadline.max(deadline)) => true,
         };
-        match teller.stage {
+        match sender.stage {
             Stage::Asked => Ok(PamRefusal::Unanswered.into()),
             // PAM may be in its pause after a wrong password.
             Stage::Quick(_) | Stage::Slow if !is_late => Ok(PamVerdict::Refused.into()),
@@ -111,7 +111,7 @@ impl Dialogue<'_> {
     }
 }
 
-impl Teller<'_> {
+impl PromptSender<'_> {
     async fn run(
         &mut self,
         mut output: impl AsyncRead + Unpin,
@@ -151,7 +151,7 @@ impl Teller<'_> {
         let Stage::Quick(held) = &mut self.stage else {
             return true;
         };
-        let Some(place) = self.lobby.enter(self.guest).await else {
+        let Some(place) = self.waiting_logins.enter(self.login).await else {
             return false;
         };
         *self.place = place;
@@ -188,27 +188,27 @@ mod tests {
     use tokio::sync::Semaphore;
     use tokio_util::sync::CancellationToken;
 
-    use super::{Dialogue, Guest, Lobby};
+    use super::{Dialogue, WaitingLogin, WaitingLogins};
 
-    fn verdict(of_person: &[u8], of_pam: &[u8]) -> Option<PamVerdict> {
-        relay(of_person, of_pam, 1).0
+    fn verdict(from_person: &[u8], from_pam: &[u8]) -> Option<PamVerdict> {
+        relay(from_person, from_pam, 1).0
     }
 
     /// Returns the verdict for these bytes of a person and of a PAM process, which then hangs. Also returns what the
     /// person gets.
-    fn relay(of_person: &[u8], of_pam: &[u8], n_places: usize) -> (Option<PamVerdict>, String) {
+    fn relay(from_person: &[u8], from_pam: &[u8], n_places: usize) -> (Option<PamVerdict>, String) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().unwrap();
         runtime.block_on(async {
             let (socket, mut person) = UnixStream::pair().unwrap();
-            person.write_all(of_person).await.unwrap();
+            person.write_all(from_person).await.unwrap();
             socket.writable().await.unwrap();
             let (output, mut pam) = tokio::io::duplex(1 << 16);
-            pam.write_all(of_pam).await.unwrap();
+            pam.write_all(from_pam).await.unwrap();
             let dialogue = Dialogue {
                 socket,
-                guest: Guest::at(""),
-                lobby: &Lobby::new(n_places, Duration::from_secs(180)),
+                login: WaitingLogin::from_client(""),
+                waiting_logins: &WaitingLogins::new(n_places, Duration::from_secs(180)),
                 place: &mut Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
                 stop: &CancellationToken::new(),
             };

@@ -59,10 +59,10 @@ impl PamOptions {
 }
 
 /// Shows a prompt to the person who logs in, and returns the answer.
-pub type Tell<'a> = &'a dyn Fn(Prompt) -> Option<Zeroizing<Vec<u8>>>;
+pub type Prompter<'a> = &'a dyn Fn(Prompt) -> Option<Zeroizing<Vec<u8>>>;
 
 /// Checks the password and the account, and changes the password if the request says so.
-pub fn ask(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamAnswer {
+pub fn ask(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>) -> PamAnswer {
     // PAM uses C strings, so no user or password contains a zero byte.
     let texts = [
         question.user.as_bytes(),
@@ -87,20 +87,20 @@ pub fn ask(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamA
             options,
             question,
             &Answers::new(question, None),
-            tell,
+            prompter,
             false,
         ),
-        AccountCheck::Unspecified => log_in(options, question, tell),
+        AccountCheck::Unspecified => log_in(options, question, prompter),
     }
 }
 
 /// PAM checks the password first, and may then wait for minutes. It would miss a lock or a reset during that time.
-fn log_in(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamAnswer {
+fn log_in(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>) -> PamAnswer {
     let user = &question.user;
     let at_start = shadow::Entry::read(user);
     let is_unchanged = || shadow::Entry::read(user) == at_start;
     let answer = check_password(options, question, &|prompt| {
-        tell(prompt).filter(|_| is_unchanged())
+        prompter(prompt).filter(|_| is_unchanged())
     });
     let was_right =
         answer.verdict == PamVerdict::Granted || answer.refusal == PamRefusal::Unanswered;
@@ -111,18 +111,22 @@ fn log_in(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamAn
     answer
 }
 
-fn check_password(options: &PamOptions, question: &PamQuestion, tell: Tell<'_>) -> PamAnswer {
+fn check_password(
+    options: &PamOptions,
+    question: &PamQuestion,
+    prompter: Prompter<'_>,
+) -> PamAnswer {
     // The answer to a test reports a separator that can't be used.
     let answers = Answers::new(question, options.separator().unwrap_or_default());
     let has_code = answers.has_unused_code();
-    let answer = attempt(options, question, &answers, tell, has_code);
+    let answer = attempt(options, question, &answers, prompter, has_code);
     let has_person = question.dialogue != Dialogue::Unspecified;
     if has_person && answer == PamVerdict::Refused.into() && answers.has_unused_code() {
         return attempt(
             options,
             question,
             &Answers::new(question, None),
-            tell,
+            prompter,
             has_code,
         );
     }
@@ -134,24 +138,30 @@ fn attempt(
     options: &PamOptions,
     question: &PamQuestion,
     answers: &Answers,
-    tell: Tell<'_>,
+    prompter: Prompter<'_>,
     quiet: bool,
 ) -> PamAnswer {
-    let course = Cell::new(if quiet { Course::Quiet } else { Course::Plain });
+    let state = Cell::new(if quiet {
+        ConversationState::Quiet
+    } else {
+        ConversationState::Plain
+    });
     let prompts = PromptAnswers {
         answers,
         dialogue: question.dialogue,
-        tell,
-        course: &course,
+        prompter,
+        state: &state,
     };
     let answer = converse(options, question, prompts).unwrap_or_else(|error| verdict(error).into());
-    match (course.get(), answer.verdict) {
-        (Course::NewPassword, PamVerdict::Granted) => PamVerdict::Changed.into(),
+    match (state.get(), answer.verdict) {
+        (ConversationState::NewPassword, PamVerdict::Granted) => PamVerdict::Changed.into(),
         (_, PamVerdict::Changed) => answer,
-        (Course::Unanswered, PamVerdict::NewPasswordRefused) if question.new_password.is_some() => {
+        (ConversationState::Unanswered, PamVerdict::NewPasswordRefused)
+            if question.new_password.is_some() =>
+        {
             answer
         }
-        (Course::Unanswered, _) => PamRefusal::Unanswered.into(),
+        (ConversationState::Unanswered, _) => PamRefusal::Unanswered.into(),
         _ => answer,
     }
 }
@@ -161,9 +171,7 @@ fn converse(
     question: &PamQuestion,
     prompts: PromptAnswers<'_>,
 ) -> nonstick::Result<PamAnswer> {
-    let PromptAnswers {
-        answers, course, ..
-    } = prompts;
+    let PromptAnswers { answers, state, .. } = prompts;
     let conversation = prompts.into_conversation();
     let service = match question.account_check {
         AccountCheck::Sshd => "sshd",
@@ -192,7 +200,7 @@ fn converse(
     }
     transaction.authenticate(flags)?;
     // Some modules let the user in if their prompt fails.
-    if course.get() == Course::Unanswered {
+    if state.get() == ConversationState::Unanswered {
         return Ok(PamRefusal::Unanswered.into());
     }
     let account = transaction.account_management(flags);
@@ -287,13 +295,13 @@ fn verdict(error: ErrorCode) -> PamVerdict {
 struct PromptAnswers<'a> {
     answers: &'a Answers,
     dialogue: Dialogue,
-    tell: Tell<'a>,
-    course: &'a Cell<Course>,
+    prompter: Prompter<'a>,
+    state: &'a Cell<ConversationState>,
 }
 
 /// What has happened in a conversation. A later state replaces an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Course {
+enum ConversationState {
     /// Messages are dropped until PAM asks for more than the password.
     Quiet,
     Plain,
@@ -305,10 +313,10 @@ enum Course {
 impl PromptAnswers<'_> {
     fn answer(&self, text: &OsStr, has_echo: bool) -> nonstick::Result<OsString> {
         let prompt = Prompt::question(&text.to_string_lossy(), has_echo);
-        let advance = |course| self.course.set(self.course.get().max(course));
+        let advance = |state| self.state.set(self.state.get().max(state));
         if let Some(answer) = self.answers.answer(&prompt) {
             if self.answers.has_given_code() {
-                advance(Course::Plain);
+                advance(ConversationState::Plain);
             }
             return Ok(OsStr::from_bytes(answer).to_owned());
         }
@@ -316,25 +324,25 @@ impl PromptAnswers<'_> {
         let answer = match self.dialogue {
             Dialogue::Unspecified => None,
             Dialogue::Login if is_new => return Err(ErrorCode::ConversationError),
-            Dialogue::Login | Dialogue::LoginAndChange => (self.tell)(prompt),
+            Dialogue::Login | Dialogue::LoginAndChange => (self.prompter)(prompt),
         };
         let Some(answer) =
             answer.filter(|answer| answer.len() <= MAX_ANSWER && !answer.contains(&0))
         else {
-            advance(Course::Unanswered);
+            advance(ConversationState::Unanswered);
             return Err(ErrorCode::ConversationError);
         };
         advance(if is_new {
-            Course::NewPassword
+            ConversationState::NewPassword
         } else {
-            Course::Plain
+            ConversationState::Plain
         });
         Ok(OsStr::from_bytes(&answer).to_owned())
     }
 
     fn show(&self, kind: PromptKind, text: &OsStr) {
-        if self.dialogue != Dialogue::Unspecified && self.course.get() != Course::Quiet {
-            (self.tell)(Prompt::new(kind, &text.to_string_lossy()));
+        if self.dialogue != Dialogue::Unspecified && self.state.get() != ConversationState::Quiet {
+            (self.prompter)(Prompt::new(kind, &text.to_string_lossy()));
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct Proofs {
 
 /// When a login counts as begun. A broker ends logins up to a time, which is exact to a second.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Begun {
+pub(crate) enum LoginStart {
     /// Before PAM has read the password, which may have been changed since.
     Ago(Duration),
     /// In the second after a change of the password, which ends all earlier logins.
@@ -71,15 +71,15 @@ impl Proofs {
         user: &str,
         account: Option<String>,
         request: &ProofRequest,
-        begun: Begun,
+        begun: LoginStart,
     ) -> Result<v1::LoginProof, Refusal> {
         let user = BrokerUser::parse(user).map_err(|_invalid| Refusal::User)?;
         let mut requested = LoginProof::from_claims(&request.claims).ok_or(Refusal::Malformed)?;
         requested.login.account = account;
         let now = self.now();
         let login_time = match begun {
-            Begun::Ago(time) => now.saturating_sub(runtime::milliseconds(time)),
-            Begun::NextSecond => (now / 1000 + 1) * 1000,
+            LoginStart::Ago(time) => now.saturating_sub(runtime::milliseconds(time)),
+            LoginStart::NextSecond => (now / 1000 + 1) * 1000,
         };
         self.sign(&self.granted(requested, Some(user), login_time, now))
     }
@@ -150,7 +150,7 @@ mod tests {
     use runtime::files::FileError;
     use runtime::{Clock, ManualClock, UnixTime};
 
-    use super::{Begun, Proofs, Refusal};
+    use super::{LoginStart, Proofs, Refusal};
 
     struct Farm {
         dir: tempfile::TempDir,
@@ -210,7 +210,12 @@ mod tests {
         let two = farm.proofs(Role::Auth, "b2").unwrap();
         let begin = one.now();
         let first = one
-            .issue("alice", None, &request(None), Begun::Ago(Duration::ZERO))
+            .issue(
+                "alice",
+                None,
+                &request(None),
+                LoginStart::Ago(Duration::ZERO),
+            )
             .unwrap();
         farm.hand.advance(Duration::from_secs(1800));
         let renewed = two.renew(&request(Some(first.clone())));
@@ -232,10 +237,10 @@ mod tests {
         let first =
             |begun| login(&proofs.issue("alice", None, &request(None), begun).unwrap()).first;
         assert_eq!(
-            first(Begun::Ago(Duration::from_secs(3))),
+            first(LoginStart::Ago(Duration::from_secs(3))),
             proofs.now() - 3000
         );
-        assert_eq!(first(Begun::NextSecond), proofs.now() + 1000);
+        assert_eq!(first(LoginStart::NextSecond), proofs.now() + 1000);
     }
 
     #[test]
@@ -255,7 +260,7 @@ mod tests {
             clock: farm.clock,
             max_lifetime: Duration::MAX,
         };
-        let forged = replica.issue("alice", None, &request(None), Begun::NextSecond);
+        let forged = replica.issue("alice", None, &request(None), LoginStart::NextSecond);
         let refused = ours.renew(&request(forged.ok()));
         let expected = VerifyStatementError::Role(Role::Broker);
         assert!(

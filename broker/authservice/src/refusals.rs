@@ -65,11 +65,14 @@ impl Refusals {
             .outage()
             .await
             .map(|outage| Problem::new(Code::DirectoryDown, outage.to_string()));
-        outage.into_iter().chain(self.of_account_step()).collect()
+        outage
+            .into_iter()
+            .chain(self.account_step_problem())
+            .collect()
     }
 
     /// One user may have an account that was closed on purpose.
-    fn of_account_step(&self) -> Option<Problem> {
+    fn account_step_problem(&self) -> Option<Problem> {
         let mut users = locked(&self.by_account_step);
         users.retain(|_, at| at.elapsed() < REMEMBERED);
         if users.len() < 2 {
@@ -121,7 +124,11 @@ mod tests {
             ("cid", PamVerdict::Granted.into(), false),
         ] {
             refusals.examine(user, &mut answer).await;
-            assert_eq!(refusals.of_account_step().is_some(), is_problem, "{user}");
+            assert_eq!(
+                refusals.account_step_problem().is_some(),
+                is_problem,
+                "{user}"
+            );
         }
     }
 }

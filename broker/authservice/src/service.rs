@@ -21,11 +21,11 @@ use zeroize::Zeroizing;
 use crate::conversation::Conversations;
 use crate::dialogue::{self, Dialogue, QUICK};
 use crate::gateway::{Gateway, Right};
-use crate::lobby::{Guest, Lobby};
 use crate::peer;
-use crate::proofs::{Begun, Proofs, Refusal};
+use crate::proofs::{LoginStart, Proofs, Refusal};
 use crate::refusals::{Refusals, account_of};
 use crate::socket::Socket;
+use crate::waiting_logins::{WaitingLogin, WaitingLogins};
 use crate::xpra::{self, XpraSessions};
 use proto::AccountCheck;
 use proto::v1::{XpraAnswer, XpraQuestion};
@@ -39,10 +39,10 @@ struct Service {
     xpra: Arc<XpraSessions>,
     gateway: Arc<Gateway>,
     refusals: Arc<Refusals>,
-    passwords: Arc<Lane>,
+    passwords: Arc<RequestQueue>,
     /// Checks of accounts, which open desktops repeat. They never delay a password.
-    rechecks: Arc<Lane>,
-    lobby: Arc<Lobby>,
+    rechecks: Arc<RequestQueue>,
+    waiting_logins: Arc<WaitingLogins>,
     running: TaskTracker,
     stop: CancellationToken,
 }
@@ -53,19 +53,19 @@ pub struct Limits {
     /// Those that check passwords.
     pub at_once: usize,
     /// Those that wait for a person.
-    pub lobby: Lobby,
+    pub waiting_logins: WaitingLogins,
 }
 
 /// The limits for one kind of request to PAM.
 #[derive(Debug)]
-struct Lane {
+struct RequestQueue {
     /// Permits for requests that wait or run.
     queued: Semaphore,
     /// Permits for those that run, each in its own process.
     active: Arc<Semaphore>,
 }
 
-impl Lane {
+impl RequestQueue {
     fn new(max_queued: usize, at_once: usize) -> Arc<Self> {
         Arc::new(Self {
             queued: Semaphore::new(max_queued),
@@ -81,7 +81,10 @@ pub async fn run(
     conversations: Conversations,
     proofs: Arc<OnceLock<Proofs>>,
     gateway: Gateway,
-    Limits { at_once, lobby }: Limits,
+    Limits {
+        at_once,
+        waiting_logins,
+    }: Limits,
     stop: CancellationToken,
 ) {
     let grace = conversations.deadline + GRACE_MARGIN;
@@ -91,9 +94,9 @@ pub async fn run(
         xpra: Arc::default(),
         gateway: Arc::new(gateway),
         refusals: Arc::new(Refusals::new()),
-        passwords: Lane::new(MAX_QUEUED, at_once),
-        rechecks: Lane::new(MAX_QUEUED / 2, at_once.div_ceil(2)),
-        lobby: Arc::new(lobby),
+        passwords: RequestQueue::new(MAX_QUEUED, at_once),
+        rechecks: RequestQueue::new(MAX_QUEUED / 2, at_once.div_ceil(2)),
+        waiting_logins: Arc::new(waiting_logins),
         running: TaskTracker::new(),
         stop: stop.clone(),
     };
@@ -181,19 +184,19 @@ impl Service {
         }
         let asked_at = Instant::now();
         let person = passed_socket.and_then(|file| dialogue::socket_of(file).ok());
-        let of_pam = self
+        let from_pam = self
             .ask_pam(&question, message, person, client_stream)
             .await?;
-        let verdict = of_pam.verdict;
+        let verdict = from_pam.verdict;
         if question.account_check != AccountCheck::Unspecified {
-            return Some(of_pam);
+            return Some(from_pam);
         }
         let proof = match (verdict, question.proof) {
             (PamVerdict::Granted | PamVerdict::Changed, Some(request)) => {
                 let account = account_of(&question.user).await;
                 let begun = match verdict {
-                    PamVerdict::Changed => Begun::NextSecond,
-                    _ => Begun::Ago(asked_at.elapsed()),
+                    PamVerdict::Changed => LoginStart::NextSecond,
+                    _ => LoginStart::Ago(asked_at.elapsed()),
                 };
                 self.prove(|proofs| proofs.issue(&question.user, account, &request, begun))
             }
@@ -214,7 +217,7 @@ impl Service {
         Some(PamAnswer {
             proof,
             xpra,
-            ..of_pam
+            ..from_pam
         })
     }
 
@@ -230,16 +233,16 @@ impl Service {
         let has_password = question.account_check == AccountCheck::Unspecified;
         let user = runtime::log_name(&question.user);
         let client = runtime::log_name(&question.client);
-        let lane = if has_password {
+        let queue = if has_password {
             &self.passwords
         } else {
             &self.rechecks
         };
-        let Ok(_queued) = lane.queued.try_acquire() else {
+        let Ok(_queued) = queue.queued.try_acquire() else {
             warn!(%user, %client, "too many logins at the same time; one was refused");
             return Some(PamVerdict::Busy.into());
         };
-        let waiting = Arc::clone(&lane.active).acquire_owned();
+        let waiting = Arc::clone(&queue.active).acquire_owned();
         let permit = tokio::select! {
             biased;
             () = self.stop.cancelled() => return Some(PamVerdict::Unavailable.into()),
@@ -256,8 +259,8 @@ impl Service {
         let conversations = Arc::clone(&self.conversations);
         let stop = self.stop.clone();
         let refusals = Arc::clone(&self.refusals);
-        let lobby = Arc::clone(&self.lobby);
-        let guest = Guest::at(&question.client);
+        let waiting_logins = Arc::clone(&self.waiting_logins);
+        let login = WaitingLogin::from_client(&question.client);
         let name = question.user.clone();
         // In its own task, so that the permit is held until the process has ended, even if the
         // connection is closed.
@@ -265,8 +268,8 @@ impl Service {
             let began = Instant::now();
             let dialogue = person.map(|socket| Dialogue {
                 socket,
-                lobby: &lobby,
-                guest,
+                waiting_logins: &waiting_logins,
+                login,
                 place: &mut active,
                 stop: &stop,
             });
@@ -352,7 +355,7 @@ impl Service {
                         &user,
                         Some(user.clone()),
                         request,
-                        Begun::Ago(Duration::ZERO),
+                        LoginStart::Ago(Duration::ZERO),
                     )
                 })
             }

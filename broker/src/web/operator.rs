@@ -4,8 +4,8 @@
 //! that the broker accepts, and must be in a configured group. An agent accepts a drain only with the proof
 //! of this login, so a replica can't drain servers by itself.
 
+mod commands;
 mod login;
-mod orders;
 mod pages;
 mod sessions;
 mod state;
@@ -107,12 +107,12 @@ fn router(page: Arc<Page>) -> Router {
         .route("/server/{node}", get(server))
         .route(
             "/server/{node}/drain",
-            get(ask_about_drain).post(orders::drain),
+            get(ask_about_drain).post(commands::drain),
         )
-        .route("/server/{node}/undrain", post(orders::undrain))
+        .route("/server/{node}/undrain", post(commands::undrain))
         .route(
             "/server/{node}/session/{id}",
-            get(ask_about_session).post(orders::end),
+            get(ask_about_session).post(commands::end),
         )
         .route("/logout", post(login::log_out))
         .route_layer(middleware::from_fn_with_state(

@@ -5,9 +5,9 @@
 //! the login in a cookie, which is valid only here. An AUTHID contains the proof of the login that agents require,
 //! so this page reaches only the sessions of the user.
 
+mod commands;
 mod login;
 mod offers;
-mod orders;
 mod own_sessions;
 mod pages;
 mod password;
@@ -41,7 +41,7 @@ pub fn router(page: UserPage) -> Router {
         .merge(login_scripts("/sessions"))
         .route("/sessions/logout", get(back).post(login::log_out))
         .route("/sessions/password", get(back).post(password::change))
-        .route("/sessions/order", get(back).post(orders::order))
+        .route("/sessions/order", get(back).post(commands::command))
         .route("/sessions/desktop", get(viewer::page))
         .route("/sessions/desktop.js", get(viewer::loader))
         .route("/sessions/desktop/{file}", get(viewer::module))

@@ -7,11 +7,11 @@ mod copy;
 mod edit;
 mod factors;
 mod https;
-mod memory;
 mod mode;
 mod permissions;
 mod services;
 mod source;
+mod state;
 
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -34,10 +34,10 @@ use runtime::{Clock, process, program};
 use tempfile::NamedTempFile;
 
 use bundle::Bundle;
-use https::{BROKER_FOLDER, Folder, Wanted};
-use memory::Memory;
+use https::{BROKER_FOLDER, CertificateRequest, HttpsFolder};
 use mode::{Mode, Progress, Request};
 use services::{CA, JOIN, RESTART, ROLES, create_token, require, run, token_arguments};
+use state::SetupState;
 
 /// Set up a broker of an X2Go farm.
 ///
@@ -126,7 +126,7 @@ pub(crate) struct Setup {
 struct Host {
     node: NodeName,
     config: Config,
-    memory: Memory,
+    state: SetupState,
     missing_roles: Vec<Role>,
 }
 
@@ -139,7 +139,7 @@ pub fn setup() -> ExitCode {
 impl Setup {
     async fn run(&self) -> Result<()> {
         if self.withdraw_exposed_key {
-            let folder = Folder::of_this_host()?;
+            let folder = HttpsFolder::system()?;
             folder.withdraw_exposed_key()?;
             warn_of_exposure(&folder, &folder.certificate());
             return Ok(());
@@ -164,7 +164,7 @@ impl Setup {
             self.address.is_none() || !matches!(ca, CaLocation::Elsewhere(_)),
             "--address is for the host of the CA"
         );
-        let folder = Folder::of_this_host()?;
+        let folder = HttpsFolder::system()?;
         let plan = match (mode, &self.certificate, &host.config.http.https) {
             // A proxy may provide HTTPS.
             (Mode::Change, None, None) => None,
@@ -183,7 +183,7 @@ impl Setup {
         if let Some(plan) = &plan {
             // Otherwise, joining restarts the broker.
             if plan.enables_https() && (host.is_in_farm() || mode == Mode::Change) {
-                host.memory.begin(RESTART)?;
+                host.state.begin(RESTART)?;
             }
             print(&plan.apply(&folder)?)?;
         }
@@ -193,17 +193,17 @@ impl Setup {
             print(&format!("Set browser-desktops in {}\n", file.display()))?;
         }
         if let Some(address) = &self.address {
-            host.memory.set_address(address)?;
+            host.state.set_address(address)?;
         }
-        let address = host.memory.address()?;
+        let address = host.state.address()?;
         if mode != Mode::Change {
             join_own_ca(host, address.as_deref()).await?;
         }
         self.warn_of_other_farm();
         let config = configuration(&SourceOptions::default())?;
-        services::restart_if_needed(config.http.https.as_ref(), &host.memory).await?;
+        services::restart_if_needed(config.http.https.as_ref(), &host.state).await?;
         if let Some(plan) = &plan {
-            tell_clients(&folder, plan, &config)?;
+            print_client_settings(&folder, plan, &config)?;
         }
         match mode {
             Mode::CreateFarm | Mode::JoinOwnCa => invite_server(host, address.as_deref()).await,
@@ -252,24 +252,24 @@ impl Setup {
         print(&plan.describe())?;
         replace_files(&plan, host).await?;
         for (role, _) in &tokens {
-            host.memory.begin(role.as_str())?;
+            host.state.begin(role.as_str())?;
         }
         for (role, token) in tokens {
-            services::join(role, &token, &host.memory).await?;
+            services::join(role, &token, &host.state).await?;
         }
         if !host.is_in_farm() {
             // Joining has restarted it.
-            host.memory.finish(RESTART)?;
+            host.state.finish(RESTART)?;
         }
-        let folder = Folder::of_this_host()?;
+        let folder = HttpsFolder::system()?;
         let config = configuration(&SourceOptions::default())?;
-        services::restart_if_needed(config.http.https.as_ref(), &host.memory).await?;
+        services::restart_if_needed(config.http.https.as_ref(), &host.state).await?;
         if let Some(text) = factors::other_separator(&bundle, &config.authservice_socket).await {
             warn(text);
         }
         if config.http.https.is_some() {
             let https = self.plan_https(&folder, &config, &host.node).await?;
-            tell_clients(&folder, &https, &config)?;
+            print_client_settings(&folder, &https, &config)?;
         }
         if !host.is_in_farm() {
             print("Add the address of this host to the name that clients use\n")?;
@@ -335,7 +335,7 @@ impl Setup {
 
     async fn plan_https(
         &self,
-        folder: &Folder,
+        folder: &HttpsFolder,
         config: &Config,
         node: &NodeName,
     ) -> Result<https::Plan> {
@@ -352,7 +352,7 @@ impl Setup {
                     .map_or(path, NamedTempFile::path)
             })
         });
-        let wanted = Wanted {
+        let wanted = CertificateRequest {
             files: files.map(Into::into),
             names: &self.name,
             own_names: own_names(node).await,
@@ -387,12 +387,12 @@ impl Host {
             "this needs systemd; without it, use x2gobroker-ca and x2gobroker-join"
         );
         require(JOIN, "x2gobroker-common")?;
-        let memory = Memory::of_this_host();
+        let state = SetupState::system();
         Ok(Self {
             node: NodeName::parse(&host_name()?).context("the name of this host is not usable")?,
             config: configuration(&SourceOptions::default())?,
-            missing_roles: services::missing_roles(&memory)?,
-            memory,
+            missing_roles: services::missing_roles(&state)?,
+            state,
         })
     }
 
@@ -413,7 +413,7 @@ impl Host {
     fn roles_to_join(&self) -> Result<Vec<Role>> {
         let mut roles = Vec::new();
         for &role in &self.missing_roles {
-            if !self.is_in_farm() || self.memory.is_unfinished(role.as_str())? {
+            if !self.is_in_farm() || self.state.is_unfinished(role.as_str())? {
                 roles.push(role);
             }
         }
@@ -432,7 +432,7 @@ async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
     }
     for &role in &host.missing_roles {
         let token = create_token(&token_arguments(role, Some(&host.node)), address).await?;
-        services::join(role, &token, &host.memory).await?;
+        services::join(role, &token, &host.state).await?;
     }
     Ok(())
 }
@@ -476,7 +476,7 @@ async fn export(with_tokens: bool) -> Result<()> {
         && CaLocation::of_this_host()? == CaLocation::Here
         && services::is_active("x2gobroker-ca").await
     {
-        let address = Memory::of_this_host().address()?;
+        let address = SetupState::system().address()?;
         for role in ROLES {
             let token = create_token(&token_arguments(role, None), address.as_deref()).await?;
             bundle.tokens.insert(role.to_string(), token);
@@ -492,7 +492,7 @@ async fn replace_files(plan: &copy::Plan, host: &Host) -> Result<()> {
     if plan.is_empty() {
         return Ok(());
     }
-    let previous = host.memory.previous_files();
+    let previous = host.state.previous_files();
     let apply = async {
         plan.apply(&previous)?;
         run("/usr/bin/x2gobroker", &["check-config", "--start-only"]).await?;
@@ -508,7 +508,7 @@ async fn replace_files(plan: &copy::Plan, host: &Host) -> Result<()> {
         }
     };
     if host.config.changes_for_a_restart(&config).next().is_some() {
-        host.memory.begin(RESTART)?;
+        host.state.begin(RESTART)?;
     }
     if plan.replaces_files() {
         print(&format!(
@@ -520,7 +520,7 @@ async fn replace_files(plan: &copy::Plan, host: &Host) -> Result<()> {
 }
 
 /// Says how clients connect, and what may keep them from it.
-fn tell_clients(folder: &Folder, plan: &https::Plan, config: &Config) -> Result<()> {
+fn print_client_settings(folder: &HttpsFolder, plan: &https::Plan, config: &Config) -> Result<()> {
     let Some(https) = &config.http.https else {
         return print(&format!("\n{}\n", folder.advice()));
     };
@@ -539,7 +539,7 @@ fn tell_clients(folder: &Folder, plan: &https::Plan, config: &Config) -> Result<
     print(&format!("\n{text}\n"))
 }
 
-fn warn_of_exposure(folder: &Folder, certificate: &Path) {
+fn warn_of_exposure(folder: &HttpsFolder, certificate: &Path) {
     if let Some(problem) = folder.exposure(certificate) {
         warn(problem);
     }

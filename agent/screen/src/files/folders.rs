@@ -32,7 +32,7 @@ struct Entry {
 impl Listing {
     /// Lists the files and folders whose names contain `filter`, in any case. Hidden ones need a filter that starts with
     /// a dot.
-    pub(super) fn of(folder: &Path, filter: &str) -> Result<Self> {
+    pub(super) fn read(folder: &Path, filter: &str) -> Result<Self> {
         let filter = filter.to_lowercase();
         let mut names = BTreeSet::new();
         let mut n_omitted = 0;

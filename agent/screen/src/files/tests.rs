@@ -13,11 +13,11 @@ use tempfile::TempDir;
 
 use super::folders::desktop_in;
 use super::upload::create_named;
-use super::{Answer, Channel, Leftover, Server};
+use super::{Channel, FileReply, FileServer, Leftover};
 
 /// A server, and a folder for its files.
 struct Site {
-    server: Server,
+    server: FileServer,
     folder: TempDir,
     _leftover: Leftover,
 }
@@ -26,7 +26,7 @@ impl Site {
     fn new(mode: &str) -> Self {
         let leftover = Leftover::default();
         Self {
-            server: Server::new(Files::parse(mode).unwrap(), &leftover, || Mode::S_IWOTH),
+            server: FileServer::new(Files::parse(mode).unwrap(), &leftover, || Mode::S_IWOTH),
             folder: tempfile::tempdir().unwrap(),
             _leftover: leftover,
         }
@@ -36,30 +36,30 @@ impl Site {
         self.folder.path().join(name)
     }
 
-    fn order(&mut self, order: &Value) -> Answer {
+    fn command(&mut self, command: &Value) -> FileReply {
         self.server
-            .answer(Channel::FileOrder, order.to_string().as_bytes())
+            .answer(Channel::FileCommand, command.to_string().as_bytes())
     }
 
-    fn create(&mut self, name: &str, replaces: bool) -> Answer {
+    fn create(&mut self, name: &str, replaces: bool) -> FileReply {
         let folder = self.folder.path();
-        self.order(&json!({"do": "create", "folder": folder, "name": name, "replaces": replaces}))
+        self.command(&json!({"do": "create", "folder": folder, "name": name, "replaces": replaces}))
     }
 
-    fn write(&mut self, text: &str) -> Answer {
+    fn write(&mut self, text: &str) -> FileReply {
         self.server.answer(Channel::FileData, text.as_bytes())
     }
 
-    fn finish(&mut self, size: u64) -> Answer {
-        self.order(&json!({"do": "finish", "size": size}))
+    fn finish(&mut self, size: u64) -> FileReply {
+        self.command(&json!({"do": "finish", "size": size}))
     }
 
-    fn open(&mut self, name: &str) -> Answer {
-        self.order(&json!({"do": "open", "path": self.path(name)}))
+    fn open(&mut self, name: &str) -> FileReply {
+        self.command(&json!({"do": "open", "path": self.path(name)}))
     }
 
     fn list(&mut self, filter: &str) -> Value {
-        json!(self.order(&json!({"do": "list", "folder": self.folder.path(), "filter": filter})))
+        json!(self.command(&json!({"do": "list", "folder": self.folder.path(), "filter": filter})))
     }
 
     fn n_files(&self) -> usize {
@@ -67,8 +67,8 @@ impl Site {
     }
 }
 
-fn failed(text: &str) -> Answer {
-    Answer::Failed {
+fn failed(text: &str) -> FileReply {
+    FileReply::Failed {
         text: text.to_owned(),
     }
 }
@@ -79,12 +79,12 @@ fn existing_file_changes_only_when_its_replacement_is_complete() {
     let path = site.path("notes");
     fs::write(&path, "old").unwrap();
     fs::set_permissions(&path, Permissions::from_mode(0o660)).unwrap();
-    assert_eq!(site.create("notes", false), Answer::Exists);
+    assert_eq!(site.create("notes", false), FileReply::Exists);
     assert_eq!(site.write("new"), failed("The transfer has ended"));
 
     site.create("notes", true);
-    assert_eq!(site.write("ha"), Answer::Done);
-    site.order(&json!({"do": "close"}));
+    assert_eq!(site.write("ha"), FileReply::Done);
+    site.command(&json!({"do": "close"}));
     assert_eq!(site.finish(2), failed("The transfer has ended"));
     site.create("notes", true);
     site.write("ha");
@@ -99,7 +99,7 @@ fn existing_file_changes_only_when_its_replacement_is_complete() {
     site.write("ne");
     site.list("");
     site.write("w");
-    assert_eq!(site.finish(3), Answer::Done);
+    assert_eq!(site.finish(3), FileReply::Done);
     assert_eq!(fs::read_to_string(&path).unwrap(), "new");
     assert_eq!(
         fs::metadata(&path).unwrap().permissions().mode() & 0o777,
@@ -115,19 +115,19 @@ fn checksums_cover_both_directions() {
     let mut site = Site::new("both");
     for (text, expected) in [
         ("123456780", failed("The file was damaged on its way")),
-        ("123456789", Answer::Done),
+        ("123456789", FileReply::Done),
     ] {
         assert_eq!(site.n_files(), 0);
         site.create("notes", false);
         site.write(text);
         let finish = json!({"do": "finish", "size": 9, "crc32": crc32});
-        assert_eq!(site.order(&finish), expected);
+        assert_eq!(site.command(&finish), expected);
     }
     site.open("notes");
     for length in [4, 5] {
-        site.order(&json!({"do": "read", "length": length}));
+        site.command(&json!({"do": "read", "length": length}));
     }
-    let closed = site.order(&json!({"do": "close"}));
+    let closed = site.command(&json!({"do": "close"}));
     assert_eq!(json!(closed), json!({"is": "closed", "crc32": crc32}));
 }
 
@@ -157,7 +157,7 @@ fn file_that_becomes_private_during_an_upload_stays_private() {
     fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
     site.create("notes", true);
     fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
-    assert_eq!(site.finish(0), Answer::Done);
+    assert_eq!(site.finish(0), FileReply::Done);
     let mode = fs::metadata(&path).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 }
@@ -194,7 +194,10 @@ fn upload_stays_in_its_folder() {
         site.create(&"a".repeat(256), false),
         failed("File name too long")
     );
-    assert!(matches!(site.create("a\0b", false), Answer::Failed { .. }));
+    assert!(matches!(
+        site.create("a\0b", false),
+        FileReply::Failed { .. }
+    ));
     assert_eq!(site.n_files(), 1);
 }
 
@@ -205,10 +208,10 @@ fn folder_that_is_exchanged_during_an_upload_is_not_followed() {
     for path in [&folder, &other] {
         fs::create_dir(path).unwrap();
     }
-    site.order(&json!({"do": "create", "folder": folder, "name": "notes", "replaces": true}));
+    site.command(&json!({"do": "create", "folder": folder, "name": "notes", "replaces": true}));
     fs::rename(&folder, &moved).unwrap();
     symlink(&other, &folder).unwrap();
-    assert_eq!(site.finish(0), Answer::Done);
+    assert_eq!(site.finish(0), FileReply::Done);
     assert!(moved.join("notes").exists() && !other.join("notes").exists());
 }
 
@@ -216,8 +219,8 @@ fn folder_that_is_exchanged_during_an_upload_is_not_followed() {
 fn temporary_name_is_removed_when_the_program_ends() {
     let site = Site::new("upload");
     let leftover = Leftover::default();
-    let of_thread = leftover.slot();
-    let _file = create_named(site.folder.path(), 0o600, &of_thread).unwrap();
+    let for_thread = leftover.slot();
+    let _file = create_named(site.folder.path(), 0o600, &for_thread).unwrap();
     assert_eq!(site.n_files(), 1);
     drop(leftover);
     assert_eq!(site.n_files(), 0);
@@ -264,16 +267,16 @@ fn name_that_is_not_utf_8_is_listed_and_read() {
         site.list(".H")["entries"],
         json!([{"name": ".hidden", "size": 0}])
     );
-    assert_eq!(site.open("caf\u{e9}"), Answer::Opened { size: 4 });
+    assert_eq!(site.open("caf\u{e9}"), FileReply::Opened { size: 4 });
     let read = json!({"do": "read", "length": 3});
-    assert_eq!(site.order(&read), Answer::Data(b"tex".to_vec()));
+    assert_eq!(site.command(&read), FileReply::Data(b"tex".to_vec()));
     fs::write(
         site.folder.path().join(OsStr::from_bytes(b"caf\xe9")),
         "longer",
     )
     .unwrap();
     assert_eq!(
-        site.order(&read),
+        site.command(&read),
         failed("The file has changed during the download")
     );
 }

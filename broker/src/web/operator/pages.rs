@@ -129,7 +129,7 @@ impl FarmPage {
 }
 
 /// The use of a resource, in percent.
-struct Use {
+struct Utilisation {
     name: &'static str,
     percent: Option<u32>,
     /// What the full length of the bar stands for.
@@ -138,14 +138,14 @@ struct Use {
 
 /// Returns the use of the resources. So that CPU bars in a table can be compared, all have the same scale:
 /// up to `busiest`, but at least to 100 %.
-fn loads(server: &Server, busiest: u32) -> [Use; 2] {
+fn loads(server: &Server, busiest: u32) -> [Utilisation; 2] {
     [
-        Use {
+        Utilisation {
             name: "CPU",
             percent: server.cpu_percent,
             full: busiest.max(100),
         },
-        Use {
+        Utilisation {
             name: "Memory",
             percent: server.memory_percent,
             full: 100,

@@ -13,7 +13,7 @@ use crate::operator_service::text::ago;
 pub(super) struct SessionsPage {
     pub(super) title: &'static str,
     pub(super) account: String,
-    pub(super) sessions: Vec<Shown>,
+    pub(super) sessions: Vec<SessionRow>,
     pub(super) starts: Vec<Start>,
     /// Messages and warnings.
     pub(super) notices: Vec<String>,
@@ -25,7 +25,7 @@ pub(super) struct SessionsPage {
 
 /// A session in words that users know.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Shown {
+pub(super) struct SessionRow {
     name: String,
     state: String,
     server: String,
@@ -35,7 +35,7 @@ pub(super) struct Shown {
     server_down: bool,
 }
 
-impl Shown {
+impl SessionRow {
     /// `profile` is the name of its profile, if that is known. `now` is the Unix time in seconds.
     pub(super) fn new(own: &OwnSession, profile: Option<&str>, resume: Resume, now: u64) -> Self {
         let session = &own.session;

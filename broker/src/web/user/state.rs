@@ -10,7 +10,7 @@ use runtime::Clock;
 
 use super::offers::Offers;
 use super::own_sessions::{OwnSession, User, own_notices, own_sessions};
-use super::pages::{SessionsPage, Shown, line_of};
+use super::pages::{SessionRow, SessionsPage, line_of};
 use crate::farm::view::feed::FeedHandle;
 use crate::frontend::form::field;
 use crate::requests::PageGate;
@@ -72,7 +72,7 @@ impl UserPage {
         let offers = Offers::new(&settings, &view, user);
         let shown = |own: &OwnSession| {
             let name = name_of(own.session.profile.as_ref());
-            Shown::new(own, name, offers.to_resume(own), now)
+            SessionRow::new(own, name, offers.to_resume(own), now)
         };
         render(&SessionsPage {
             title: TITLE,

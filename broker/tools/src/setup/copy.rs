@@ -101,9 +101,12 @@ impl Plan {
         keys: impl Iterator<Item = Key<'a>>,
     ) -> Result<Settings> {
         for key in keys {
-            let of_host =
-                |settings: &Settings| settings.get(key).filter(|value| is_of_one_host(key, value));
-            let value = match (of_host(own), of_host(&theirs)) {
+            let host_value = |settings: &Settings| {
+                settings
+                    .get(key)
+                    .filter(|value| is_host_specific(key, value))
+            };
+            let value = match (host_value(own), host_value(&theirs)) {
                 (Some(value), _) => Some(value),
                 (None, _) if MAY_DIFFER.contains(&key) => continue,
                 (None, Some(_)) if is_name(key) => None,
@@ -252,7 +255,7 @@ fn is_name(key: Key<'_>) -> bool {
 }
 
 /// Wildcard and loopback addresses fit every host.
-fn is_of_one_host(key: Key<'_>, value: &str) -> bool {
+fn is_host_specific(key: Key<'_>, value: &str) -> bool {
     is_name(key)
         || MAY_DIFFER.contains(&key)
         || ip_in(value).is_some_and(|ip| !ip.is_unspecified() && !ip.is_loopback())

@@ -13,7 +13,7 @@ use runtime::Clock;
 use runtime::files::{self, FileError, PRIVATE, PUBLIC, cannot, directory_of, write_file};
 
 /// [`BROKER_FOLDER`].
-pub(super) struct Folder {
+pub(super) struct HttpsFolder {
     pub(super) path: PathBuf,
     pub(super) daemon: Account,
 }
@@ -27,7 +27,7 @@ pub(super) struct Account {
 }
 
 /// What the operator has asked for.
-pub(super) struct Wanted<'a> {
+pub(super) struct CertificateRequest<'a> {
     /// A certificate and its key.
     pub(super) files: Option<(&'a Path, &'a Path)>,
     pub(super) names: &'a [NodeName],
@@ -46,8 +46,8 @@ pub(super) struct Plan {
     name: String,
 }
 
-impl Folder {
-    pub(super) fn of_this_host() -> Result<Self> {
+impl HttpsFolder {
+    pub(super) fn system() -> Result<Self> {
         let user = User::from_name("x2gobroker")
             .context("can't look up the user x2gobroker")?
             .context("there is no user x2gobroker; run: systemd-sysusers")?;
@@ -154,9 +154,9 @@ impl Folder {
 impl Plan {
     /// `configured` has the present settings of the broker.
     pub(super) fn new(
-        folder: &Folder,
+        folder: &HttpsFolder,
         configured: Option<&HttpsConfig>,
-        wanted: &Wanted<'_>,
+        wanted: &CertificateRequest<'_>,
         clock: &Clock,
     ) -> Result<Self> {
         let own = (folder.certificate(), folder.key());
@@ -213,7 +213,7 @@ impl Plan {
     }
 
     /// Writes the files. Returns what was done, for the operator.
-    pub(super) fn apply(&self, folder: &Folder) -> Result<String> {
+    pub(super) fn apply(&self, folder: &HttpsFolder) -> Result<String> {
         let (certificate, key) = (folder.certificate(), folder.key());
         let mut report = String::new();
         folder.withdraw_exposed_key()?;
@@ -288,7 +288,7 @@ fn usable_names(certificate: &Path, key: &Path, clock: &Clock) -> Result<Vec<Str
 }
 
 /// Returns a name that clients accept for a certificate with these names.
-fn name_for_clients(certified: &[String], wanted: &Wanted<'_>) -> Result<String> {
+fn name_for_clients(certified: &[String], wanted: &CertificateRequest<'_>) -> Result<String> {
     let is_certified = |name: &&str| {
         let pattern = name
             .split_once('.')

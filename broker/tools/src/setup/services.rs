@@ -12,7 +12,7 @@ use broker::config::HttpsConfig;
 use pki::{NodeName, ROOTS, Role, load_identity_as_root, member_directory};
 use runtime::{Clock, files, program};
 
-use super::memory::Memory;
+use super::state::SetupState;
 
 /// Returns the roles that a broker host can have.
 pub(super) fn roles_of_this_host() -> Vec<Role> {
@@ -21,10 +21,10 @@ pub(super) fn roles_of_this_host() -> Vec<Role> {
 }
 
 /// Returns the roles that this host has never had. One that it has had may be revoked, given up or disabled on purpose.
-pub(super) fn missing_roles(memory: &Memory) -> Result<Vec<Role>> {
+pub(super) fn missing_roles(state: &SetupState) -> Result<Vec<Role>> {
     let mut missing = Vec::new();
     for role in roles_of_this_host() {
-        if memory.is_unfinished(role.as_str())?
+        if state.is_unfinished(role.as_str())?
             || !files::exists(&member_directory(role).join(ROOTS))?
         {
             missing.push(role);
@@ -34,15 +34,15 @@ pub(super) fn missing_roles(memory: &Memory) -> Result<Vec<Role>> {
 }
 
 /// Joins with a token, and starts the services of its role.
-pub(super) async fn join(role: Role, token: &str, memory: &Memory) -> Result<()> {
-    memory.begin(role.as_str())?;
+pub(super) async fn join(role: Role, token: &str, state: &SetupState) -> Result<()> {
+    state.begin(role.as_str())?;
     // Not as an argument, which all users can see. It is far smaller than the buffer of a pipe.
     let (input, mut writer) = io::pipe()?;
     writer.write_all(token.as_bytes())?;
     drop(writer);
     let report = program::run(JOIN, &["-"], input.into(), RUN_TIMEOUT).await;
     print(&report.with_context(|| format!("this host can't join with the role {role}"))?)?;
-    Ok(memory.finish(role.as_str())?)
+    Ok(state.finish(role.as_str())?)
 }
 
 /// Says which roles this host does not have at present, and how it gets them.
@@ -88,8 +88,11 @@ pub(super) async fn create_token(arguments: &[&str], address: Option<&str>) -> R
 }
 
 /// Restarts the broker if a change has asked for that, unless the operator has stopped it.
-pub(super) async fn restart_if_needed(https: Option<&HttpsConfig>, memory: &Memory) -> Result<()> {
-    if memory.is_unfinished(RESTART)? && is_active("x2gobroker-daemon").await {
+pub(super) async fn restart_if_needed(
+    https: Option<&HttpsConfig>,
+    state: &SetupState,
+) -> Result<()> {
+    if state.is_unfinished(RESTART)? && is_active("x2gobroker-daemon").await {
         run("systemctl", &["try-restart", "x2gobroker-daemon"])
             .await
             .context(SEE_JOURNAL)?;
@@ -101,7 +104,7 @@ pub(super) async fn restart_if_needed(https: Option<&HttpsConfig>, memory: &Memo
         }
         print("Restarted x2gobroker-daemon.service\n")?;
     }
-    Ok(memory.finish(RESTART)?)
+    Ok(state.finish(RESTART)?)
 }
 
 fn connect(mut address: SocketAddr) -> Result<()> {
@@ -132,7 +135,7 @@ pub(super) async fn run(name: &str, arguments: &[&str]) -> Result<String> {
 
 /// In the order in which a host joins.
 pub(super) const ROLES: [Role; 3] = [Role::Broker, Role::Operator, Role::Agent];
-/// The step of [`restart_if_needed`] in the [`Memory`].
+/// The step of [`restart_if_needed`] in the [`SetupState`].
 pub(super) const RESTART: &str = "restart";
 
 pub(super) const CA: &str = "/usr/sbin/x2gobroker-ca";

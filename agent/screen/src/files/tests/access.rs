@@ -11,7 +11,7 @@ use rustix::fs::{Gid, Uid, XattrFlags, setxattr};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
 use super::super::permissions::{DEFAULT_ACL, POSIX_ACL, own_access};
-use super::{Answer, Site};
+use super::{FileReply, Site};
 
 /// The uploader, and her primary group.
 const ALICE: u32 = 61_001;
@@ -128,10 +128,10 @@ fn access_by_user(path: &Path) -> Vec<(u32, u32)> {
         .collect()
 }
 
-fn upload(site: &mut Site, mask: u32) -> Answer {
+fn upload(site: &mut Site, mask: u32) -> FileReply {
     site.server.desktop_umask = Box::new(move || Mode::from_bits_truncate(mask));
     run_as(ALICE, &[TEAM], || match site.create("file", true) {
-        Answer::Created { .. } => {
+        FileReply::Created { .. } => {
             site.write("new");
             site.finish(3)
         }
@@ -153,7 +153,7 @@ proptest! {
         umask(previous);
 
         let answer = upload(&mut site, mask);
-        prop_assert_eq!(answer == Answer::Done, is_allowed, "{:?}", answer);
+        prop_assert_eq!(answer == FileReply::Done, is_allowed, "{:?}", answer);
         prop_assert_eq!(access_by_user(&path), access_by_user(&model));
     }
 
@@ -172,7 +172,7 @@ proptest! {
         let before = access_by_user(&path);
 
         let answer = upload(&mut site, mask);
-        let is_replaced = answer == Answer::Done;
+        let is_replaced = answer == FileReply::Done;
         prop_assert_eq!(fs::read(&path).unwrap(), if is_replaced { b"new" } else { b"old" });
         prop_assert_eq!(site.n_files(), 1);
         prop_assert!(!is_replaced || fs::metadata(&path).unwrap().mode() & 0o7000 == 0);

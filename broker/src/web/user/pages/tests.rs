@@ -3,7 +3,7 @@
 use askama::Template as _;
 use proto::{Session, SessionId, SessionState};
 
-use super::{Resume, SessionsPage, Shown};
+use super::{Resume, SessionRow, SessionsPage};
 use crate::farm::view::testing::{node, user};
 use crate::operator_service::text::{DAY, HOUR};
 use crate::web::common::STYLE;
@@ -11,7 +11,7 @@ use crate::web::user::own_sessions::OwnSession;
 
 const NOW: u64 = 1_795_885_200;
 
-fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> Shown {
+fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> SessionRow {
     let own = OwnSession {
         node: node(server),
         session: Session {
@@ -23,7 +23,7 @@ fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> Shown {
         },
         server_down: server == "s3",
     };
-    Shown::new(&own, None, Resume::Unmentioned, NOW)
+    SessionRow::new(&own, None, Resume::Unmentioned, NOW)
 }
 
 #[test]

@@ -57,14 +57,14 @@ impl Brokers {
 #[test]
 fn file_in_a_closed_folder_stays_closed() {
     let brokers = Brokers::new();
-    for (name, of_folder, expected) in [
+    for (name, folder_mode, expected) in [
         ("a", 0o750, 0o640),
         ("b", 0o700, 0o600),
         ("c", 0o751, 0o644),
     ] {
         let key = format!("{name}/key");
         write(&brokers.theirs(&key), "s3cret", 0o644);
-        fs::set_permissions(brokers.theirs(name), Permissions::from_mode(of_folder)).unwrap();
+        fs::set_permissions(brokers.theirs(name), Permissions::from_mode(folder_mode)).unwrap();
         brokers.copy();
         assert_eq!(
             brokers.own(&key).metadata().unwrap().mode() & 0o777,

@@ -8,11 +8,11 @@ use pki::{NodeName, WebCertificate};
 use runtime::{Clock, DAY, UnixTime};
 use tempfile::TempDir;
 
-use super::{Account, Folder, Plan, Wanted, name_for_clients};
+use super::{Account, CertificateRequest, HttpsFolder, Plan, name_for_clients};
 
 struct Host {
     here: TempDir,
-    folder: Folder,
+    folder: HttpsFolder,
 }
 
 fn names(text: &str) -> Vec<NodeName> {
@@ -57,7 +57,7 @@ impl Host {
         };
         Self {
             here,
-            folder: Folder { path, daemon },
+            folder: HttpsFolder { path, daemon },
         }
     }
 
@@ -100,7 +100,7 @@ impl Host {
             certificate: certificate.into(),
             key: value("X2GOBROKER_SSL_KEYFILE=").unwrap().into(),
         });
-        let wanted = Wanted {
+        let wanted = CertificateRequest {
             files,
             names: &names(wanted_names),
             own_names: names("b1.lab.test b1"),
@@ -241,7 +241,7 @@ fn exposed_key_of_another_certificate_is_recorded_and_the_target_of_a_link_stays
 
 #[test]
 fn broker_reads_the_list_that_setup_writes() {
-    let folder = Folder {
+    let folder = HttpsFolder {
         path: super::BROKER_FOLDER.into(),
         ..Host::new().folder
     };
@@ -315,7 +315,7 @@ fn clients_get_a_name_that_the_certificate_covers() {
         ("www", "www other", None),
         ("", "", Some("b1.lab.test")),
     ] {
-        let wanted = Wanted {
+        let wanted = CertificateRequest {
             files: None,
             names: &names(wanted_names),
             own_names: names("b1.lab.test b1"),

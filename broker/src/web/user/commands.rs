@@ -26,7 +26,7 @@ use crate::telemetry::audit::Field;
 
 /// What a user wants, as in the form.
 #[derive(Debug)]
-struct Order {
+struct SessionCommand {
     /// `suspend` or `end`.
     action: String,
     server: String,
@@ -35,7 +35,7 @@ struct Order {
 
 /// Why an order was not carried out.
 #[derive(Debug, thiserror::Error)]
-enum OrderError {
+enum CommandError {
     #[error("the user has no such session")]
     NoSuchSession,
     #[error("{0} is down")]
@@ -47,7 +47,7 @@ enum OrderError {
 }
 
 /// Handles the form of a session.
-pub(super) async fn order(
+pub(super) async fn command(
     State(page): PageState,
     Extension(ClientAddress(client)): Extension<ClientAddress>,
     permit: Option<Extension<ConnectionPermit>>,
@@ -58,13 +58,13 @@ pub(super) async fn order(
     let Some(user) = page.user(&headers, client).await else {
         return Redirect::to("./").into_response();
     };
-    let order = Order {
+    let command = SessionCommand {
         action: field(&form, "action"),
         server: field(&form, "server"),
         session: field(&form, "session"),
     };
-    let result = page.carry_out(&order, &user).await;
-    page.report(&order, &user.account, client, &result);
+    let result = page.carry_out(&command, &user).await;
+    page.report(&command, &user.account, client, &result);
     match result {
         Ok(()) => Redirect::to("./").into_response(),
         Err(error) => {
@@ -76,27 +76,27 @@ pub(super) async fn order(
 
 impl UserPage {
     /// Asks the agent of the session, and returns when the page shows the result.
-    async fn carry_out(&self, order: &Order, user: &User) -> Result<(), OrderError> {
+    async fn carry_out(&self, command: &SessionCommand, user: &User) -> Result<(), CommandError> {
         let view = self.feed.view();
         let account = &user.account;
         let OwnSession { node, session, .. } = own_sessions(&view, user)
             .into_iter()
             .find(|own| {
-                own.node.as_str() == order.server && own.session.id.as_str() == order.session
+                own.node.as_str() == command.server && own.session.id.as_str() == command.session
             })
-            .ok_or(OrderError::NoSuchSession)?;
+            .ok_or(CommandError::NoSuchSession)?;
         let agent = view
             .link(&node)
-            .ok_or_else(|| OrderError::Down(node.clone()))?;
+            .ok_or_else(|| CommandError::Down(node.clone()))?;
         let proof = user.proof.as_ref();
-        match order.action.as_str() {
+        match command.action.as_str() {
             "suspend" => {
                 agent
                     .suspend(account, &session.id, proof, Cause::User)
                     .await?;
             }
             "end" => agent.terminate(account, &session.id, proof).await?,
-            _ => return Err(OrderError::UnknownAction),
+            _ => return Err(CommandError::UnknownAction),
         }
         // The view follows within milliseconds.
         let is_shown = |view: &FarmView| {
@@ -107,7 +107,7 @@ impl UserPage {
             match changed {
                 None => true,
                 Some(own) => {
-                    order.action == "suspend" && own.session.state == SessionState::Suspended
+                    command.action == "suspend" && own.session.state == SessionState::Suspended
                 }
             }
         };
@@ -119,17 +119,17 @@ impl UserPage {
     /// Writes the result into the log, the audit log and the history.
     fn report(
         &self,
-        order: &Order,
+        command: &SessionCommand,
         account: &Username,
         client: IpAddr,
-        result: &Result<(), OrderError>,
+        result: &Result<(), CommandError>,
     ) {
         static FAILURES: LogLimit<Username> = LogLimit::new(Duration::from_secs(10));
-        let Order {
+        let SessionCommand {
             action,
             server,
             session,
-        } = order;
+        } = command;
         let record = self
             .gate
             .record(client)
@@ -157,8 +157,8 @@ impl UserPage {
                     warn!(user = %account, %client, %session, %node, %action, error = why, "a user's order was refused");
                 }
                 let answer = match error {
-                    OrderError::NoSuchSession | OrderError::UnknownAction => "denied",
-                    OrderError::Down(_) | OrderError::Agent(_) => "failed",
+                    CommandError::NoSuchSession | CommandError::UnknownAction => "denied",
+                    CommandError::Down(_) | CommandError::Agent(_) => "failed",
                 };
                 record.with(Field::Answer, answer).with(Field::Why, why)
             }
@@ -167,7 +167,7 @@ impl UserPage {
     }
 }
 
-impl OrderError {
+impl CommandError {
     /// Returns the status and the text for the user.
     fn answer(&self) -> (StatusCode, &'static str) {
         match self {

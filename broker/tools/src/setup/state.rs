@@ -7,10 +7,10 @@ use runtime::files::{FileError, PRIVATE, make_directory, read_optional, write_fi
 
 /// A directory that only root can enter.
 #[derive(Debug)]
-pub(super) struct Memory(pub(super) PathBuf);
+pub(super) struct SetupState(pub(super) PathBuf);
 
-impl Memory {
-    pub(super) fn of_this_host() -> Self {
+impl SetupState {
+    pub(super) fn system() -> Self {
         Self("/var/lib/x2gobroker-setup".into())
     }
 

@@ -14,19 +14,19 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{Instant, sleep};
 
 /// A folder that only the user can use.
-pub(super) struct Rendezvous {
+pub(super) struct RuntimeDir {
     folder: PathBuf,
     /// Replaces the usual folder if another user has created that. Desktops then work, but are not found again.
     _substitute: Option<TempDir>,
 }
 
 /// The socket of an owner. Dropping it removes the file.
-pub(super) struct Entrance {
-    pub(super) listener: UnixListener,
+pub(super) struct OwnerListener {
+    pub(super) socket: UnixListener,
     path: PathBuf,
 }
 
-impl Rendezvous {
+impl RuntimeDir {
     pub(super) fn open() -> Result<Self> {
         // logind empties its folder after the last logout, also if this program was killed.
         let of_login =
@@ -77,11 +77,14 @@ impl Rendezvous {
     }
 
     /// Only for the holder of the lock.
-    pub(super) fn listen(&self, session: &SessionId) -> io::Result<Entrance> {
+    pub(super) fn listen(&self, session: &SessionId) -> io::Result<OwnerListener> {
         let path = self.socket_of(session);
         let _of_killed_owner = fs::remove_file(&path);
         let listener = UnixListener::bind(&path)?;
-        Ok(Entrance { listener, path })
+        Ok(OwnerListener {
+            socket: listener,
+            path,
+        })
     }
 
     /// A session ID can be longer than the path of a socket.
@@ -91,7 +94,7 @@ impl Rendezvous {
     }
 }
 
-impl Drop for Entrance {
+impl Drop for OwnerListener {
     fn drop(&mut self) {
         let _is_gone = fs::remove_file(&self.path);
     }
