@@ -14,7 +14,8 @@ jobs:
     timeout-minutes: 90
     # The tests need root, namespaces, and a C library no newer than Debian 12's.
     container:
-      image: rust:bookworm
+      # A newer Rust brings new lints, which are errors here. Change scheduled.yml with it.
+      image: rust:1.95-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
@@ -22,5 +23,5 @@ jobs:
           # Some checks read the history.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: rustup component add clippy rustfmt && cargo install --locked cargo-nextest
+      - run: rustup component add clippy rustfmt && cargo install --locked cargo-nextest@0.9.143
       - run: .ci/run

@@ -48,7 +48,12 @@ enum Command {
     /// nor further software. Installs nothing.
     Test(test::Options),
     /// Runs the benches and compares the results with the performance targets.
-    Bench,
+    Bench {
+        /// Instead, measure real desktops in browsers, or only those whose names start with NAME. Needs the
+        /// same as `test --farm`.
+        #[arg(long, value_name = "NAME", num_args = 0..=1, default_missing_value = "")]
+        farm: Option<String>,
+    },
     /// Builds Debian or RPM packages with the tools of this machine, for hosts with the same system.
     Package(package::Options),
     /// Builds, tests and signs the packages and repositories of the last commit, for all supported systems.
@@ -71,7 +76,8 @@ fn main() -> ExitCode {
         Command::Demo { desktop: true, .. } => demo::with_desktops(),
         Command::Demo { once, .. } => demo::demo(once),
         Command::Test(options) => test::test(&options),
-        Command::Bench => bench::bench(),
+        Command::Bench { farm: None } => bench::bench(),
+        Command::Bench { farm: Some(name) } => test::farm_benches(&name),
         Command::Package(options) => package::package(&options),
         Command::Release(options) => release::release(&options),
         Command::Install { root, programs } => programs

@@ -12,7 +12,7 @@ use crate::steps::{run, say, together};
 use crate::{demo, farm, lint, machine};
 
 /// The options of the command.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
     /// Also run the tests that need root and real software, such as X2Go, sshd and PostgreSQL, and the
     /// linters for JavaScript, Python and shell. That software is installed below `target`. This machine only gets
@@ -68,12 +68,14 @@ pub(crate) fn before_release(repository: &Path, passed: Passed) -> Result<()> {
     let mut simulation = cargo(&["test", "--release", "-p", "tests", "--test", "sim"]);
     simulation.args(runner(passed.runner()));
     simulation.args(["--", "--ignored", LARGE_SIMULATION]);
+    let mut memory = cargo(&["test", "--release", "-p", "tests", "--test", "robust"]);
+    memory
+        .args(runner(passed.runner()))
+        .arg("compromised_server::");
     let options = Options {
         farm: true,
-        no_install: false,
-        scripts: false,
-        names: Vec::new(),
         passed: Some(passed),
+        ..Options::default()
     };
     say("Tests that have passed in an earlier run pass at once.");
     farm::prepare_machine(true)?;
@@ -84,7 +86,21 @@ pub(crate) fn before_release(repository: &Path, passed: Passed) -> Result<()> {
         tests.args(["--skip", LARGE_SIMULATION, ON_REQUEST])
     })?;
     run("simulation of 5,000 servers", &simulation)?;
+    run("memory of an optimised agent", &memory)?;
     test(&options)
+}
+
+/// Runs the measurements that need the systems of the farm tests.
+pub(crate) fn farm_benches(name: &str) -> Result<()> {
+    let options = Options {
+        farm: true,
+        ..Options::default()
+    };
+    farm::prepare_machine(true)?;
+    build_all(&options)?;
+    run_tests("benches", &options, |benches| {
+        benches.args(["--nocapture", &format!("{FARM_BENCHES}{name}")])
+    })
 }
 
 fn build_all(options: &Options) -> Result<()> {
@@ -97,7 +113,7 @@ fn build_all(options: &Options) -> Result<()> {
 }
 
 fn all_tests(options: &Options) -> Result<()> {
-    let mut skipped = vec!["--skip", ON_REQUEST];
+    let mut skipped = vec!["--skip", ON_REQUEST, "--skip", FARM_BENCHES];
     if !farm::has_xpra_6()? {
         skipped.extend(["--skip", "xpra_6::"]);
     }
@@ -184,6 +200,8 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
 const ON_REQUEST: &str = "before_release::";
 /// One of these, which takes minutes even in a release build.
 const LARGE_SIMULATION: &str = "lecture_on_5000_servers";
+/// See `tests/farm/benches.rs`.
+const FARM_BENCHES: &str = "benches::";
 /// Farm tests that run a second time, on hosts with Debian 13: sessions, browsers, temporary keys and systemd units.
 const ON_DEBIAN_13: [&str; 6] = [
     "autologin::clients_start_and_take_over_sessions_without_a_password",

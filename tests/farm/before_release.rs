@@ -3,7 +3,6 @@
 mod active_directory;
 mod ansible;
 mod broken_servers;
-mod browser_figures;
 mod browser_versions;
 mod class;
 mod clocks;
@@ -22,7 +21,6 @@ mod packages;
 mod repositories;
 mod rolling_update;
 mod second_factor;
-mod slow_line;
 mod webkit;
 mod working_day;
 mod xpra_features;

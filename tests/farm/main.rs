@@ -38,6 +38,7 @@ mod all_servers;
 mod authids;
 mod autologin;
 mod before_release;
+mod benches;
 mod broken_links;
 mod browser_desktop;
 mod client_events;

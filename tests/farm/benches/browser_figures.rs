@@ -98,8 +98,13 @@ fn relay_is_cheaper_than_websockify() {
     let _screens = lab.start(SERVER, "root", "screens", &serve).unwrap();
 
     let script = "/run/browser_figures.py";
-    lab.write(BROKER, SERVICE, script, include_str!("browser_figures.py"))
-        .unwrap();
+    lab.write(
+        BROKER,
+        SERVICE,
+        script,
+        include_str!("../before_release/browser_figures.py"),
+    )
+    .unwrap();
     let figures = lab
         .exec(BROKER, SERVICE, &["/usr/bin/python3", script, STATE])
         .unwrap();

@@ -1,0 +1,4 @@
+//! Measurements with real desktops and browsers, for `cargo xtask bench --farm`.
+
+mod browser_figures;
+mod slow_line;
