@@ -74,7 +74,7 @@ fn packages_in(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// The commit of the last released version.
-const RELEASED: &str = "5f1e0168";
+const RELEASED: &str = "d12844eb";
 
 const UNPACK: &str = r#"
     for package in "$2"/apt/*_amd64.deb; do dpkg-deb --extract "$package" unpacked; done

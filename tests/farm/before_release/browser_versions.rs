@@ -39,8 +39,8 @@ fn desktop_is_shown_in_every_mix_of_versions() {
         run(site, BROKER, page);
         wait_until(|| Progress::when(n_shown() > before, String::new));
         user.does("desktop(), devices.reload()");
-        let has_modules = user.does("js('return !!document.querySelector(`#view`)')");
-        assert_eq!(has_modules == "True", page == Lab::TOOLS);
+        let is_new = user.does("js('return !!document.querySelector(`#paste-hint`)')");
+        assert_eq!(is_new == "True", page == Lab::TOOLS);
         for server in VERSIONS {
             site.script(
                 SERVER,

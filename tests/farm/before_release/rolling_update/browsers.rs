@@ -89,8 +89,7 @@ impl<'a> Browsers<'a> {
         n_logins
     }
 
-    /// A restart can interrupt the opening. erin has to click if her server has said so, or if her page is that of the
-    /// released version. Only that page lacks the button that ends a session.
+    /// A restart can interrupt the opening. erin has to click if her server has said so.
     fn open_desktop(&self) {
         let erin = &self.erin;
         let mut failure = erin.does(&format!(
@@ -98,12 +97,11 @@ impl<'a> Browsers<'a> {
         ));
         wait_until(|| {
             if !failure.is_empty() {
-                let is_new = erin.does("js('return !!document.querySelector(`#end`)')") == "True";
-                println!("erin clicks after \"{failure}\"; new page: {is_new}");
+                println!("erin clicks after \"{failure}\"");
                 let is_about_broker = ["The connection was lost", "The broker can't be reached"]
                     .iter()
                     .any(|text| failure.contains(text));
-                assert!(!(is_new && is_about_broker), "{failure}");
+                assert!(!is_about_broker, "{failure}");
                 failure = erin.does(&format!("{CLICK_AGAIN}, failure()"));
             }
             Progress::when(failure.is_empty(), || failure.clone())
@@ -115,19 +113,7 @@ impl<'a> Browsers<'a> {
     fn type_line(&self, user: &User<'_>, name: &str, number: usize) {
         let read = format!("cat /home/{name}/typed 2>&- || :");
         wait_until(|| {
-            let failure = user.does("failure()");
-            if !failure.is_empty() {
-                // Only our hook keeps x2gocleansessions from suspending a session right after its resume.
-                let version = shell(self.server_of(name), "x2gobrokerctl --version");
-                let is_old = !version.contains(env!("CARGO_PKG_VERSION"));
-                assert!(
-                    is_old && failure.contains("was suspended"),
-                    "{version}: {failure}"
-                );
-                println!("{name} clicks after \"{failure}\", on a server of the released version");
-                user.does(CLICK_AGAIN);
-                return Progress::NotYet(failure);
-            }
+            assert_eq!(user.does("failure()"), "", "{name}");
             user.does(&format!(
                 "click_desktop(50, 50), press('ctrl+u'), type_in('{number}.')"
             ));
