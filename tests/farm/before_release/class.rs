@@ -1,6 +1,5 @@
 //! The tests of a class, of take-overs and of people under faults, at full size.
 
-use crate::browser_desktop::IMPATIENT_CLEANER;
 use crate::browser_desktop::class::class_gets_its_desktops;
 use crate::browser_desktop::take_overs::take_over_in_turns;
 use crate::faults::{plan, run};
@@ -8,7 +7,7 @@ use crate::faults::{plan, run};
 #[test]
 #[ignore = "takes minutes"]
 fn thirty_browsers_at_once_get_thirty_desktops() {
-    class_gets_its_desktops(30, IMPATIENT_CLEANER);
+    class_gets_its_desktops(30);
 }
 
 #[test]

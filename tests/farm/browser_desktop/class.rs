@@ -10,17 +10,10 @@ use super::{PROFILES, SERVER, up_with};
 use crate::requests::give_passwords;
 use crate::site::BROKER;
 
-#[test]
-#[ignore = "needs root and X2Go software"]
-fn more_pupils_than_sshd_takes_at_once_get_their_desktops() {
-    // Beside other tests, even a single start can take longer than x2gocleansessions allows.
-    class_gets_its_desktops(12, "");
-}
-
-/// All click at once, on a server with sshd's defaults and a slow directory. `setup` is a further script for it.
-pub(crate) fn class_gets_its_desktops(n_pupils: u32, setup: &str) {
+/// All click at once, on a server with sshd's defaults and a slow directory.
+pub(crate) fn class_gets_its_desktops(n_pupils: u32) {
     let site = up_with(2, PROFILES, |lab| {
-        for script in [SLOW_DIRECTORY, setup] {
+        for script in [SLOW_DIRECTORY, super::IMPATIENT_CLEANER] {
             lab.exec(SERVER, "root", &["sh", "-ec", script]).unwrap();
         }
     });
