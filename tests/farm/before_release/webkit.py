@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 import gi
 
-LIMIT = 120
+TIMEOUT = 120
 # Safari has these from version 26.
 STORAGE_FEATURES = ("StorageAPI", "FileSystem", "AccessHandle", "FileSystemWritableStream")
 N_STORED = "(await Array.fromAsync((await navigator.storage.getDirectory()).keys())).length"
@@ -23,7 +23,7 @@ downloads = []
 
 
 def wait(probe: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + LIMIT
+    deadline = time.monotonic() + TIMEOUT
     while not probe():
         if time.monotonic() > deadline:
             raise TimeoutError(what)

@@ -56,6 +56,7 @@ const SIZES: [&str; 5] = ["0", "100001", "16777216", "16777217", "20000000"];
 /// rclone has no unnamed files, hard links or `RENAME_NOREPLACE`, and can't read a file that is open for writing.
 const MOUNT_DESKTOP: &str = "
     mkdir /home/alice/Desktop /tmp/cloud
+    mknod /dev/fuse c 10 229
     exec $1/usr/bin/rclone mount --allow-other --uid 2001 --gid 2001 /tmp/cloud /home/alice/Desktop";
 
 const WITH_WEBKIT: &str = r#"
