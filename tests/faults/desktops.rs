@@ -37,10 +37,10 @@ fn calm(login: BrowserLogin, session: Option<SessionState>) -> Script {
     }
 }
 
-fn with_event(script: Script, wait: Wait, event: Event) -> Script {
+fn with_event(script: &Script, wait: Wait, event: Event) -> Script {
     Script {
         events: vec![(wait, Duration::from_millis(130), event)],
-        ..script
+        ..*script
     }
 }
 
@@ -80,7 +80,7 @@ fn drain_at_any_wait_before_the_start_leads_to_another_server() {
         let without_drain = play(&script);
         let is_on_s1 = |text: &str| text.contains(r#""shown","server":"s1""#);
         for &wait in without_drain.waits.range(..Wait::Start) {
-            let recording = play(&with_event(script.clone(), wait, Event::Drain));
+            let recording = play(&with_event(&script, wait, Event::Drain));
             recording.assert_sound();
             let text = &recording.text;
             assert!(
@@ -107,7 +107,7 @@ fn each_event_at_each_wait_gives_the_same_messages_again() {
                 ..script.clone()
             }));
             for wait in play(&script).waits {
-                scripts.extend(Event::ALL.map(|event| with_event(script.clone(), wait, event)));
+                scripts.extend(Event::ALL.map(|event| with_event(&script, wait, event)));
             }
         }
     }

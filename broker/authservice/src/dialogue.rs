@@ -27,7 +27,7 @@ pub(crate) struct Dialogue<'a> {
     pub(crate) socket: UnixStream,
     pub(crate) waiting_logins: &'a WaitingLogins,
     pub(crate) login: Arc<WaitingLogin>,
-    /// The permit to run a process. One of the lobby replaces it.
+    /// The permit to run a process. One for waiting logins replaces it.
     pub(crate) place: &'a mut OwnedSemaphorePermit,
     pub(crate) stop: &'a CancellationToken,
 }
@@ -64,7 +64,7 @@ pub(crate) async fn read_step(output: &mut (impl AsyncRead + Unpin)) -> Result<P
 }
 
 impl Dialogue<'_> {
-    /// Returns the verdict of the process with these pipes. `deadline` applies outside of the lobby, and while PAM is silent.
+    /// Returns the verdict of the process with these pipes. `deadline` applies until the login waits, and while PAM is silent.
     pub(crate) async fn relay(
         mut self,
         mut input: impl AsyncWrite + Unpin,
@@ -146,7 +146,7 @@ impl PromptSender<'_> {
         Ok(PamRefusal::Unanswered.into())
     }
 
-    /// Returns false if the lobby is full.
+    /// Returns false if too many logins wait.
     async fn enter_lobby(&mut self) -> bool {
         let Stage::Quick(held) = &mut self.stage else {
             return true;

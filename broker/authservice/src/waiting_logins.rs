@@ -45,7 +45,7 @@ impl WaitingLogins {
         }
     }
 
-    /// Returns None if the guest's own network has its share already.
+    /// Returns None if the login's own network has its share already.
     pub(crate) async fn enter(&self, login: &Arc<WaitingLogin>) -> Option<OwnedSemaphorePermit> {
         let place = match Arc::clone(&self.places).try_acquire_owned() {
             Ok(place) => place,

@@ -154,7 +154,8 @@ fn diagram_in_the_manual_has_exactly_the_transitions_of_the_code() {
         }
     }
     let manual = include_str!("../../../../../docs/architecture.md");
-    let lines = manual
+    let (_, section) = manual.split_once("## States of a server").unwrap();
+    let lines = section
         .lines()
         .filter(|line| line.contains(" --> ") && !line.contains("[*]"));
     let of_manual = lines.map(|line| line.split(':').next().unwrap().trim().to_owned());
