@@ -3,4 +3,7 @@
 mod common;
 pub mod desktop;
 pub mod operator;
+#[cfg(test)]
+#[path = "../../tests/page/samples.rs"]
+mod samples;
 pub mod user;

@@ -36,7 +36,7 @@ function logIn(fields) {
     next();
   };
   /** @param {number} limit */
-  const expectNews = (limit) => {
+  const expectMessage = (limit) => {
     clearTimeout(timer);
     timer = setTimeout(() => end(atLoss), limit);
   };
@@ -47,23 +47,24 @@ function logIn(fields) {
   socket.addEventListener("open", () => {
     atLoss = () => showForm(["The connection to the broker was lost. Try again."], prompts);
     sendForm(socket, fields);
-    expectNews(SILENCE_TIMEOUT);
+    expectMessage(SILENCE_TIMEOUT);
   }, { signal });
   socket.addEventListener("close", () => end(atLoss), { signal });
   socket.addEventListener("message", ({ data }) => {
-    expectNews(SILENCE_TIMEOUT);
-    const news = JSON.parse(data);
-    if (news.is === "prompt") {
+    expectMessage(SILENCE_TIMEOUT);
+    /** @type {import("./messages.js").ServerMessage} */
+    const message = JSON.parse(data);
+    if (message.is === "prompt") {
       form.hidden = true;
       if (!prompts.element.isConnected) form.after(prompts.element);
-      prompts.show(news);
+      prompts.show(message);
     }
-    if (news.is === "refused") end(() => showForm([...prompts.close(), news.text], prompts));
-    if (news.is === "ticket") end(() => post({ user: fields.user, authid: news.authid }));
+    if (message.is === "refused") end(() => showForm([...prompts.close(), message.text], prompts));
+    if (message.is === "ticket") end(() => post({ user: fields.user, authid: message.authid }));
   }, { signal });
   document.querySelector("[role=alert]")?.remove();
   button.disabled = true;
-  expectNews(OPENING_TIMEOUT);
+  expectMessage(OPENING_TIMEOUT);
 }
 
 /**

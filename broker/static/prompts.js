@@ -1,6 +1,6 @@
-// Shows what PAM or sshd says during a login, and sends the answers. The messages are described in web/common/socket.rs.
+// Shows what PAM or sshd says during a login, and sends the answers.
 
-/** @typedef {{ kind: string, text: string, server?: string | null }} Prompt */
+/** @typedef {import("./messages.js").Prompt} Prompt */
 
 /** The field for each kind of question. @type {Record<string, { type: string, autocomplete: string } | undefined>} */
 const FIELDS = {

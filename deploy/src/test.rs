@@ -48,6 +48,7 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     // Most tests wait most of the time, so the source code is checked meanwhile.
     let check_all_sources = || {
         check_source(machine::unbuildable()?)?;
+        page_tests(options)?;
         if options.farm {
             lint::check_scripts()?;
         }
@@ -175,11 +176,32 @@ fn check_source(exclude: &[&str]) -> Result<()> {
     run("examples in the documentation", examples.args(exclude))
 }
 
+/// Runs the unit tests of the pages' modules. With `--farm`, Node.js has come with npm.
+fn page_tests(options: &Options) -> Result<()> {
+    if !options.farm && !has_node() {
+        return Ok(());
+    }
+    let mut tests = Command::new("sh");
+    run(
+        "tests of the pages",
+        tests.args(["-c", "node --test tests/page/*.mjs"]),
+    )
+}
+
+fn has_node() -> bool {
+    let is_recent = "process.exit(parseInt(process.versions.node) >= 18 ? 0 : 1)";
+    let checked = Command::new("node").args(["--eval", is_recent]).output();
+    checked.is_ok_and(|checked| checked.status.success())
+}
+
 /// Returns what did not run, each with the way to run it.
 fn left_out(options: &Options) -> Result<Vec<String>> {
     let mut lines = Vec::new();
     if !machine::can_link_pam()? {
         lines.push("the authservice: install libpam (Debian: libpam0g-dev)".to_owned());
+    }
+    if !has_node() {
+        lines.push("tests of the pages: install Node.js 18 or later".to_owned());
     }
     if !options.farm {
         let line = "tests that need root or real X2Go software: as root, cargo xtask test --farm";

@@ -5,7 +5,6 @@ mod ended_logins;
 mod ends;
 pub(crate) mod files;
 mod keys;
-mod modules;
 mod refusals;
 mod reloads;
 mod server_rules;

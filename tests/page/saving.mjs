@@ -26,7 +26,7 @@ async function download(store) {
   let offset = 0;
   const transfers = new Transfers((_channel, content) => {
     const { length } = fromJson(content);
-    if (!length) return transfers.receive(FILE_ORDER, toJson({ size: LARGE.length }));
+    if (!length) return transfers.receive(FILE_ORDER, toJson({ is: "opened", size: LARGE.length }));
     transfers.receive(FILE_DATA, LARGE.subarray(offset, offset + length));
     offset += length;
   }, () => 0);

@@ -25,6 +25,7 @@ pub(super) use upload::Leftover;
 use upload::{Slot, Upload};
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
 #[serde(rename_all = "lowercase", tag = "do")]
 enum FileCommand {
     /// Lists the names that contain `filter`. The default is the home folder.

@@ -16,7 +16,7 @@ pub(super) enum Channel {
     /// Returned unchanged, so that the page can measure the line.
     Echo = 1,
     /// JSON.
-    ControlCommand = 2,
+    Control = 2,
     Opus = 3,
     Pcm = 4,
     /// JSON: an order about files, or its answer.
@@ -41,7 +41,7 @@ impl Channel {
         let all = [
             Self::Vnc,
             Self::Echo,
-            Self::ControlCommand,
+            Self::Control,
             Self::FileCommand,
             Self::FileData,
         ];

@@ -19,6 +19,9 @@ mod processes;
 mod recorder;
 mod relay;
 mod runtime_dir;
+#[cfg(test)]
+#[path = "../../../tests/page/samples.rs"]
+mod samples;
 mod session;
 mod sound;
 mod umask;

@@ -15,6 +15,7 @@ use super::opus::{self, Encoder};
 
 /// The best form that the page can play.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Codec {
     Opus,

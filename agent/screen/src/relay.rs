@@ -52,8 +52,9 @@ struct Capabilities {
     copy: bool,
 }
 
-/// A message of the page on [`Channel::ControlCommand`].
+/// A message of the page on [`Channel::Control`].
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
 #[serde(rename_all = "lowercase", tag = "do")]
 enum ControlCommand {
     /// Without a codec, the sound stops.
@@ -128,7 +129,7 @@ impl Extras {
             paste: request.clipboard.allows_paste,
             copy: request.clipboard.allows_copy,
         };
-        output.send_json(Channel::ControlCommand, &offer)?;
+        output.send_json(Channel::Control, &offer)?;
         // The thread that reads keys must not wait for the output.
         let (echoes, to_echo) = sync_channel::<Vec<u8>>(MAX_ECHOES);
         let for_thread = output.clone();
@@ -153,7 +154,7 @@ impl Extras {
         match channel {
             Channel::Echo => drop(self.echoes.try_send(content)),
             Channel::FileCommand | Channel::FileData => drop(self.files.send((channel, content))),
-            Channel::ControlCommand => {
+            Channel::Control => {
                 if let Ok(control) = serde_json::from_slice(&content) {
                     self.handle(control);
                 }
@@ -194,3 +195,27 @@ fn copy_picture(mut from_vnc: UnixStream, send: impl Fn(&[u8]) -> io::Result<()>
 
 /// The page sends ten each second.
 const MAX_ECHOES: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::{Capabilities, Codec, ControlCommand};
+    use crate::samples;
+
+    #[test]
+    fn samples_for_the_page() {
+        let capabilities = Capabilities {
+            sound: true,
+            upload: true,
+            download: false,
+            paste: true,
+            copy: false,
+        };
+        samples::expect("Capabilities", [capabilities]);
+        let listen = [Some(Codec::Opus), Some(Codec::Pcm), None]
+            .map(|codec| ControlCommand::Listen { codec });
+        let layout = ControlCommand::Layout {
+            name: "de".to_owned(),
+        };
+        samples::expect("ControlCommand", listen.into_iter().chain([layout]));
+    }
+}

@@ -1,4 +1,4 @@
-// The connection to a desktop, as a state machine. The broker's messages are described in web/common/socket.rs.
+// The connection to a desktop, as a state machine. The broker's messages are described in ../messages.js.
 //
 // "opening" leads to "shown". Both lead to "ended", or to "pausing" after a fault that may pass. "pausing" leads back to
 // "opening" by itself, whereas "ended" waits for the user.
@@ -10,8 +10,8 @@ const SILENCE_TIMEOUT = 15_000;
 // After this time without the desktop, the user has probably left.
 const RECONNECT_TIMEOUT = 120_000;
 
-/** @typedef {{ server: string, session: string }} Place */
-/** What the user can do after an end. @typedef {"retry" | "login" | "open" | "start"} Next */
+/** @typedef {import("../messages.js").Place} Place */
+/** @typedef {import("../messages.js").NextAction} Next */
 /**
  * @typedef {{ is: "opening" | "pausing", text: string }
  *   | { is: "shown", place: Place, hasFrames: boolean }
@@ -23,7 +23,7 @@ const RECONNECT_TIMEOUT = 120_000;
  * @property {Clock} clock
  * @property {(query: URLSearchParams) => WebSocket} openSocket
  * @property {(state: State) => void} onState
- * @property {(prompt: import("../prompts.js").Prompt, socket: WebSocket) => void} onPrompt
+ * @property {(prompt: import("../messages.js").Prompt, socket: WebSocket) => void} onPrompt
  * @property {import("./frames.js").Send} onFrame
  * @property {() => void} onHeartbeat The broker expects a sign of life.
  */
@@ -117,36 +117,36 @@ export class Connection {
     }
   }
 
-  /** @param {ReturnType<typeof JSON.parse>} news @param {WebSocket} socket */
-  #read(news, socket) {
-    switch (news.is) {
+  /** @param {import("../messages.js").ServerMessage} message @param {WebSocket} socket */
+  #read(message, socket) {
+    switch (message.is) {
       case "heartbeat":
         if (this.state.is === "shown") this.#nAttempts = 0;
         return this.#page.onHeartbeat();
       case "address":
-        this.#addresses = [this.#addresses[0] ?? news.address, news.address];
+        this.#addresses = [this.#addresses[0] ?? message.address, message.address];
         return;
       case "progress":
-        return this.#enter({ is: "opening", text: news.text });
+        return this.#enter({ is: "opening", text: message.text });
       case "prompt":
         this.#wasAsked = true;
-        return this.#page.onPrompt(news, socket);
+        return this.#page.onPrompt(message, socket);
       case "shown":
         // A reconnection must not start a new session.
-        this.wanted.set("session", news.session);
+        this.wanted.set("session", message.session);
         this.#wasShown = true;
         this.#lastUse = this.#page.clock.now();
         this.#addresses = this.#addresses.slice(-1);
-        return this.#enter({ is: "shown", place: { server: news.server, session: news.session }, hasFrames: Boolean(news.has_frames) });
+        return this.#enter({ is: "shown", place: { server: message.server, session: message.session }, hasFrames: Boolean(message.has_frames) });
       case "end":
-        if (news.may_pass && this.#wasShown) return this.#fail(news.text);
+        if (message.may_pass && this.#wasShown) return this.#fail(message.text);
         this.#close();
         // A broker of version 0.2.0 names no next step.
         return this.#enter({
           is: "ended",
-          text: news.needs_login ? this.#whyLoggedOut(news.text) : news.text,
-          next: news.next ?? (news.needs_login ? "login" : this.state.is === "shown" ? "open" : "retry"),
-          stuck: news.stuck,
+          text: message.needs_login ? this.#whyLoggedOut(message.text) : message.text,
+          next: message.next ?? (message.needs_login ? "login" : this.state.is === "shown" ? "open" : "retry"),
+          stuck: message.stuck,
         });
     }
   }

@@ -108,7 +108,7 @@ export class Files {
     }).catch((error) => notify(`${readable(wanted ?? "Your home folder")} can't be listed: ${error.message}.`));
   }
 
-  /** @param {import("./transfers.js").Listing} listing */
+  /** @param {import("../messages.js").Listing} listing */
   #show(listing) {
     this.#folder = listing.folder;
     element("folder", HTMLElement).textContent = readable(listing.folder);

@@ -24,9 +24,9 @@ export function frame(channel, content) {
   return bytes;
 }
 
-/** @param {object} message */
+/** @param {import("../messages.js").ControlCommand | import("../messages.js").FileCommand} message */
 export const toJson = (message) => new TextEncoder().encode(JSON.stringify(message));
-/** @param {Bytes} content */
+/** The channel tells the type. @param {Bytes} content @returns {unknown} */
 export const fromJson = (content) => JSON.parse(new TextDecoder().decode(content));
 
 /** Finds the frames in a stream, however it is cut. */

@@ -63,7 +63,7 @@ const connection = new Connection(new URLSearchParams(location.search), {
   onFrame(channel, content) {
     if (channel === VNC) picture.receive(content);
     if (channel === ECHO) picture.echoed(content);
-    if (channel === CONTROL) accept(fromJson(content));
+    if (channel === CONTROL) accept(/** @type {import("../messages.js").Capabilities} */ (fromJson(content)));
     if (channel === OPUS || channel === PCM) sound.receive(channel, content);
     if (channel === FILE_ORDER || channel === FILE_DATA) files.receive(channel, content);
   },
@@ -145,7 +145,7 @@ function followMute() {
 
 /**
  * Shows the controls for what the server offers. Servers of version 0.3.0 don't mention the clipboard.
- * @param {{ sound: boolean, upload: boolean, download: boolean, paste?: boolean, copy?: boolean }} offer
+ * @param {import("../messages.js").Capabilities} offer
  */
 function accept(offer) {
   allowsPaste = offer.paste ?? profileAllowsPaste;

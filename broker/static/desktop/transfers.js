@@ -18,8 +18,7 @@ const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
 });
 
 /** @typedef {import("./frames.js").Bytes} Bytes */
-/** @typedef {{ folder: string, entries: { name: string, size: number | null }[], n_omitted: number }} Listing */
-/** @typedef {Listing & { is: string, text: string, size: number, bytes: Bytes, crc32?: number }} Answer Has only the fields of its kind. */
+/** @typedef {import("../messages.js").FileReply | { is: "data", bytes: Bytes }} Answer */
 /** @typedef {{ signal: AbortSignal, onProgress(nDone: number, size: number): void }} Watcher */
 /** @typedef {{ write(bytes: Bytes): Promise<void>, finish(verify?: (stored: Blob) => Promise<void>): Promise<void>, discard(): Promise<void> }} Sink */
 
@@ -47,7 +46,7 @@ export class Window {
 export class Transfers {
   #send;
   #now;
-  /** Those who wait for answers, the oldest first. Null once the connection has ended. @type {((answer: Partial<Answer>) => void)[] | null} */
+  /** Those who wait for answers, the oldest first. Null once the connection has ended. @type {((answer: Answer) => void)[] | null} */
   #waiting = [];
 
   /** @param {import("./frames.js").Send} send @param {() => number} now */
@@ -59,7 +58,8 @@ export class Transfers {
   /** @param {number} channel @param {Bytes} content */
   receive(channel, content) {
     // If this throws, the connection ends, and the first in line must still learn that.
-    const answer = channel === FILE_DATA ? { is: "data", bytes: content } : { ...fromJson(content) };
+    /** @type {Answer} */
+    const answer = channel === FILE_DATA ? { is: "data", bytes: content } : { .../** @type {Answer} */ (fromJson(content)) };
     this.#waiting?.shift()?.(answer);
   }
 
@@ -68,9 +68,9 @@ export class Transfers {
     this.#waiting = null;
   }
 
-  /** @param {string | null} folder null for the home folder @param {string} filter @returns {Promise<Listing>} */
-  list(folder, filter) {
-    return settled(this.#order({ do: "list", folder, filter }));
+  /** @param {string | null} folder null for the home folder @param {string} filter */
+  async list(folder, filter) {
+    return expect("listed", await settled(this.#order({ do: "list", folder, filter })));
   }
 
   /**
@@ -103,7 +103,7 @@ export class Transfers {
       await settled(this.#order({ do: "finish", size: file.size, crc32: sent })).catch((error) => {
         throw error.message === LOST ? new Error(`${LOST} at the very end, so the file may have arrived`) : error;
       });
-      return created.folder;
+      return expect("created", created).folder;
     } finally {
       this.#order({ do: "close" });
     }
@@ -114,23 +114,24 @@ export class Transfers {
     /** @type {Sink | undefined} */
     let sink;
     try {
-      const { size } = await settled(this.#order({ do: "open", path }), watcher.signal);
+      const { size } = expect("opened", await settled(this.#order({ do: "open", path }), watcher.signal));
       if (!Number.isSafeInteger(size) || size < 0) throw new Error("The server has sent a wrong size");
       sink = await openSink(size);
       let received = 0;
       await this.#pump(size, watcher, {
         channel: FILE_ORDER,
         request: async (_offset, length) => toJson({ do: "read", length }),
-        take: async ({ bytes }, length) => {
+        take: async (answer, length) => {
+          const { bytes } = expect("data", answer);
           if (bytes?.length !== length) throw new Error("The server has sent a wrong piece");
           received = crc32(bytes, received);
           await sink?.write(bytes);
         },
       });
       // Servers of version 0.3.0 send no checksum.
-      const { crc32: sent = received } = await settled(this.#order({ do: "close" }), watcher.signal);
-      if (sent !== received) throw new Error("The file was damaged on its way");
-      await sink.finish((stored) => verify(stored, size, sent));
+      const closed = await settled(this.#order({ do: "close" }), watcher.signal);
+      if (closed.is === "closed" && closed.crc32 !== received) throw new Error("The file was damaged on its way");
+      await sink.finish((stored) => verify(stored, size, received));
     } catch (error) {
       this.#order({ do: "close" });
       await sink?.discard();
@@ -165,7 +166,7 @@ export class Transfers {
     signal.throwIfAborted();
   }
 
-  /** @param {object} order */
+  /** @param {import("../messages.js").FileCommand} order */
   #order(order) {
     return this.#ask(FILE_ORDER, toJson(order));
   }
@@ -173,12 +174,21 @@ export class Transfers {
   /** Never rejects. @param {number} channel @param {Bytes} content @returns {Promise<Answer>} */
   #ask(channel, content) {
     return new Promise((resolve) => {
-      const tell = (/** @type {Partial<Answer>} */ answer) => resolve(/** @type {Answer} */ (answer));
-      if (!this.#waiting) return tell({ is: "failed", text: LOST });
-      this.#waiting.push(tell);
+      if (!this.#waiting) return resolve({ is: "failed", text: LOST });
+      this.#waiting.push(resolve);
       this.#send(channel, content);
     });
   }
+}
+
+/**
+ * @template {Answer["is"]} Kind
+ * @param {Kind} kind
+ * @param {Answer} answer
+ */
+function expect(kind, answer) {
+  if (answer.is !== kind) throw new Error("The server has sent a wrong answer");
+  return /** @type {Extract<Answer, { is: Kind }>} */ (answer);
 }
 
 /** Continues a CRC-32, as zlib does. Web Crypto can't hash a file in pieces. @param {Bytes} bytes @param {number} previous */

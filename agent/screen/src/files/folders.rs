@@ -16,7 +16,7 @@ pub(super) struct RawPath(pub(super) PathBuf);
 
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Listing {
-    folder: RawPath,
+    pub(super) folder: RawPath,
     entries: Vec<Entry>,
     /// How many more names match the filter.
     n_omitted: usize,

@@ -11,9 +11,10 @@ use proto::screen::Files;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::folders::desktop_in;
+use super::folders::{Listing, RawPath, desktop_in};
 use super::upload::create_named;
-use super::{Channel, FileReply, FileServer, Leftover};
+use super::{Channel, FileCommand, FileReply, FileServer, Leftover};
+use crate::samples;
 
 /// A server, and a folder for its files.
 struct Site {
@@ -320,4 +321,46 @@ fn desktop_folder_has_the_name_in_the_language_of_the_user() {
     ] {
         assert_eq!(desktop_in(settings), expected);
     }
+}
+
+#[test]
+fn samples_for_the_page() {
+    let path = || RawPath("/home/ann".into());
+    let commands = [
+        FileCommand::List {
+            folder: None,
+            filter: String::new(),
+        },
+        FileCommand::Create {
+            folder: Some(path()),
+            name: "notes".to_owned(),
+            replaces: false,
+        },
+        FileCommand::Finish {
+            size: 4,
+            crc32: Some(1),
+        },
+        FileCommand::Open { path: path() },
+        FileCommand::Read { length: 4 },
+        FileCommand::Close,
+    ];
+    samples::expect("FileCommand", commands);
+
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("Desktop")).unwrap();
+    fs::write(folder.path().join("notes"), "text").unwrap();
+    let mut listing = Listing::read(folder.path(), "").unwrap();
+    listing.folder = path();
+    let replies = [
+        FileReply::Listed(listing),
+        FileReply::Created { folder: path() },
+        FileReply::Exists,
+        FileReply::Opened { size: 4 },
+        FileReply::Done,
+        FileReply::Closed { crc32: 1 },
+        FileReply::Failed {
+            text: "Text".to_owned(),
+        },
+    ];
+    samples::expect("FileReply", replies);
 }

@@ -241,3 +241,47 @@ async fn in_time(sent: impl Future<Output = io::Result<()>>) -> Result<(), Disco
 const MAX_FORM_BYTES: usize = 4096;
 /// The page closes the connection as soon as it has read the message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::{NextAction, PromptKind, ServerMessage, StuckSession, name_of};
+
+    #[test]
+    fn samples_for_the_page() {
+        let (text, server, session) = ("Text", "s1", "ann-50-1_stDMATE_dp24");
+        let mut messages = vec![
+            ServerMessage::Heartbeat,
+            ServerMessage::Progress { text },
+            ServerMessage::Ticket { authid: "AUTHID" },
+            ServerMessage::Refused { text },
+            ServerMessage::Address {
+                address: [192, 0, 2, 1].into(),
+            },
+            ServerMessage::Shown {
+                server,
+                session,
+                has_frames: true,
+            },
+        ];
+        let kinds = (0..).map_while(|number| PromptKind::try_from(number).ok());
+        messages.extend(kinds.map(|kind| ServerMessage::Prompt {
+            kind: name_of(kind),
+            text,
+            server: (kind == PromptKind::Password).then_some(server),
+        }));
+        let actions = [
+            NextAction::Retry,
+            NextAction::Login,
+            NextAction::Open,
+            NextAction::Start,
+        ];
+        messages.extend(actions.map(|next| ServerMessage::End {
+            text,
+            may_pass: false,
+            next,
+            needs_login: next == NextAction::Login,
+            stuck: (next == NextAction::Retry).then_some(StuckSession { server, session }),
+        }));
+        crate::web::samples::expect("ServerMessage", messages);
+    }
+}

@@ -1,0 +1,47 @@
+// The types of the JSON messages that the pages exchange with the broker and with x2gobroker-screen. Rust's tests write
+// an example of each into samples/, and tsc checks these against the types. Browsers load neither.
+//
+// A page also meets brokers and servers of older versions, which lack the optional fields.
+
+/** @typedef {{ server: string, session: string }} Place */
+/** What the user can do after an end. @typedef {"retry" | "login" | "open" | "start"} NextAction */
+/** @typedef {"wait" | "info" | "error" | "visible" | "hidden" | "password" | "new-password"} PromptKind */
+/** @typedef {{ is: "prompt", kind: PromptKind, text: string, server: string | null }} Prompt */
+
+/**
+ * From the broker, see broker/src/web/common/socket.rs.
+ * @typedef {Prompt
+ *   | { is: "heartbeat" }
+ *   | { is: "progress", text: string }
+ *   | { is: "ticket", authid: string }
+ *   | { is: "refused", text: string }
+ *   | { is: "address", address: string }
+ *   | { is: "shown", server: string, session: string, has_frames?: boolean }
+ *   | { is: "end", text: string, may_pass: boolean, needs_login: boolean, next?: NextAction, stuck?: Place | null }} ServerMessage
+ */
+
+/**
+ * The channel CONTROL, see agent/screen/src/relay.rs.
+ * @typedef {{ sound: boolean, upload: boolean, download: boolean, paste?: boolean, copy?: boolean }} Capabilities
+ * @typedef {{ do: "listen", codec: "opus" | "pcm" | null } | { do: "layout", name: string }} ControlCommand
+ */
+
+/**
+ * The channel FILE_ORDER, see agent/screen/src/files.rs.
+ * @typedef {{ do: "list", folder: string | null, filter: string }
+ *   | { do: "create", folder: string | null, name: string, replaces: boolean }
+ *   | { do: "finish", size: number, crc32: number }
+ *   | { do: "open", path: string }
+ *   | { do: "read", length: number }
+ *   | { do: "close" }} FileCommand
+ * @typedef {{ is: "listed", folder: string, entries: { name: string, size: number | null }[], n_omitted: number }} Listing
+ * @typedef {Listing
+ *   | { is: "created", folder: string }
+ *   | { is: "exists" }
+ *   | { is: "opened", size: number }
+ *   | { is: "done" }
+ *   | { is: "closed", crc32: number }
+ *   | { is: "failed", text: string }} FileReply
+ */
+
+export {};
