@@ -100,7 +100,9 @@ fn log_in(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>) 
     let at_start = shadow::Entry::read(user);
     let is_unchanged = || shadow::Entry::read(user) == at_start;
     let answer = check_password(options, question, &|prompt| {
-        prompter(prompt).filter(|_| is_unchanged())
+        // Some modules repeat a prompt that got no answer.
+        let answer = is_unchanged().then(|| prompter(prompt))?;
+        answer.filter(|_| is_unchanged())
     });
     let was_right =
         answer.verdict == PamVerdict::Granted || answer.refusal == PamRefusal::Unanswered;
