@@ -21,7 +21,7 @@ use crate::vnc_server::socket_of;
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.
 ///
-/// Symptom: a client loses its connection or its shared folders right after a resume. Affects x2goserver 4.1.0.3 and 4.1.0.6.
+/// Symptom: a client loses its connection or its shared folders right after a resume. Affects at least x2goserver 4.1.0.3.
 pub(crate) async fn await_cleaner(session: &SessionId) -> Result<()> {
     let is_cleaning = |process: Process| {
         [0, getuid().as_raw()].contains(&process.uid)

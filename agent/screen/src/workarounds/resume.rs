@@ -38,7 +38,7 @@ pub(crate) fn allow_other_displays(folder: &Path) {
 /// The next resume kills the sshd process that this file names. To the browser, that would look like a fault of the
 /// network, after which it takes the session back.
 ///
-/// Symptom: a browser takes its desktop back from X2Go Client. Affects x2goserver 4.1.0.3 and 4.1.0.6.
+/// Symptom: a browser takes its desktop back from X2Go Client. Affects at least x2goserver 4.1.0.3.
 pub(crate) fn forget_sshd(folder: &Path) {
     let _not_in_all_versions = fs::remove_file(folder.join("sshd.pid"));
 }
