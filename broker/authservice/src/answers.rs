@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use proto::{Dialogue, PamQuestion, Prompt, PromptKind};
+use proto::{Dialogue, PamFactor, PamQuestion, Prompt, PromptKind};
 use zeroize::Zeroizing;
 
 /// The credentials that a client sent.
@@ -54,9 +54,9 @@ impl Answers {
         self.stage.set(Stage::Change);
     }
 
-    /// Returns whether PAM has not asked for what looked like a code. It may be the end of the password.
-    pub(crate) fn has_unused_code(&self) -> bool {
-        self.code.is_some() && !self.has_given_code()
+    /// Returns the text after the separator. It may be the end of the password.
+    pub(crate) fn code(&self) -> Option<&[u8]> {
+        self.code.as_ref().map(|code| code.as_slice())
     }
 
     pub(crate) fn has_given_code(&self) -> bool {
@@ -69,6 +69,12 @@ impl Answers {
         self.n_prompts.set(n_prompts);
         if n_prompts > MAX_PROMPTS {
             return None;
+        }
+        // pam_sss would append the password to itself. With no second factor, it passes on the first as it is, and
+        // the directory decides whether that contains a code or needs none.
+        let has_no_code = !self.has_person && self.code.is_none();
+        if has_no_code && n_prompts > 1 && prompt.text().starts_with("Second Factor") {
+            return Some(b"");
         }
         let (stage, answer) = match self.stage.get() {
             Stage::Change | Stage::NewPassword => self.at_change(prompt)?,
@@ -135,6 +141,25 @@ fn split(password: &[u8], separator: char) -> Option<(&[u8], &[u8])> {
     Some((before, code))
 }
 
+/// Returns whether a text is more likely an answer for a second factor than the end of a password.
+pub(crate) fn looks_like_code(text: &[u8], factors: &[PamFactor]) -> bool {
+    let text = str::from_utf8(text).unwrap_or_default().trim();
+    let n_digits = text.bytes().filter(u8::is_ascii_digit).count();
+    let is_number = text.chars().all(|c| matches!(c, '0'..='9' | ' ' | '-'));
+    let is_from_key = text.len() >= MIN_KEY_CODE && text.chars().all(char::is_alphanumeric);
+    let is_choice = match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
+        "push" | "phone" | "sms" => true,
+        "" => n_digits == 1 && factors.iter().any(|it| it.module.starts_with("pam_duo")),
+        _ => false,
+    };
+    (is_number && n_digits >= MIN_DIGITS) || is_from_key || is_choice
+}
+
+/// The shortest code of RFC 4226. Passwords often end with a year.
+const MIN_DIGITS: usize = 6;
+/// The shortest one-time password that a hardware key types.
+const MIN_KEY_CODE: usize = 32;
+
 /// Words in prompts for the new password, of Linux-PAM, sssd, winbind and Kerberos.
 const NEW: &[&str] = &["new", "retype", "re-type", "again", "confirm", "repeat"];
 
@@ -146,10 +171,10 @@ const MAX_PROMPTS: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use proto::{Dialogue, PamQuestion, Prompt};
+    use proto::{Dialogue, PamFactor, PamQuestion, Prompt};
     use zeroize::Zeroizing;
 
-    use super::{Answers, MAX_PROMPTS};
+    use super::{Answers, MAX_PROMPTS, looks_like_code};
 
     fn hidden(text: &str) -> Prompt {
         Prompt::question(text, false)
@@ -293,6 +318,43 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn second_factor_of_sssd_never_gets_the_password() {
+        for prompt in ["Second Factor: ", "Second Factor (optional): "] {
+            for (typed, expected) in [
+                ("pw123456", ["pw123456", ""]),
+                ("pw+123456", ["pw", "123456"]),
+            ] {
+                let answers = answers(typed, Some('+'));
+                let found = ["First Factor: ", prompt]
+                    .map(|text| answer_to(&answers, &hidden(text)).unwrap());
+                assert_eq!(found, expected);
+            }
+        }
+    }
+
+    #[test]
+    fn codes_differ_from_the_ends_of_passwords() {
+        for code in [
+            "123456",
+            "123 456",
+            "1234-5678",
+            "push",
+            "sms2",
+            &"cbde".repeat(11),
+        ] {
+            assert!(looks_like_code(code.as_bytes(), &[]), "{code}");
+        }
+        for end in ["pepper", "2026", "1", "x", "123456!", "pushkin", "------"] {
+            assert!(!looks_like_code(end.as_bytes(), &[]), "{end}");
+        }
+        let duo = PamFactor {
+            module: "pam_duo".to_owned(),
+            ..PamFactor::default()
+        };
+        assert!(looks_like_code(b"1", &[duo]));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use runtime::pam_stack::{CODE_SEPARATOR_FILE, SERVICES, factors};
 use tracing::{error, info, warn};
 use zeroize::Zeroizing;
 
-use crate::answers::Answers;
+use crate::answers::{Answers, looks_like_code};
 use crate::{failure_counters, shadow};
 
 /// The PAM service and its options.
@@ -113,26 +113,35 @@ fn log_in(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>) 
     answer
 }
 
+/// A separator can also be a part of the password. Each refusal counts towards a lock, so the likelier reading comes
+/// first: the right text after a typing error then needs only one attempt.
 fn check_password(
     options: &PamOptions,
     question: &PamQuestion,
     prompter: Prompter<'_>,
 ) -> PamAnswer {
     // The answer to a test reports a separator that can't be used.
-    let answers = Answers::new(question, options.separator().unwrap_or_default());
-    let has_code = answers.has_unused_code();
-    let answer = attempt(options, question, &answers, prompter, has_code);
+    let split = Answers::new(question, options.separator().unwrap_or_default());
     let has_person = question.dialogue != Dialogue::Unspecified;
-    if has_person && answer == PamVerdict::Refused.into() && answers.has_unused_code() {
-        return attempt(
-            options,
-            question,
-            &Answers::new(question, None),
-            prompter,
-            has_code,
-        );
+    let Some(code) = split.code().filter(|_| has_person) else {
+        return attempt(options, question, &split, prompter, false);
+    };
+    let whole = Answers::new(question, None);
+    let [first, second] = if looks_like_code(code, &options.policy().factors) {
+        [&split, &whole]
+    } else {
+        [&whole, &split]
+    };
+    let was_asked = Cell::new(false);
+    let ask_person = |prompt: Prompt| {
+        was_asked.set(was_asked.get() || prompt.needs_answer());
+        prompter(prompt)
+    };
+    let answer = attempt(options, question, first, &ask_person, true);
+    if answer != PamVerdict::Refused.into() || first.has_given_code() || was_asked.get() {
+        return answer;
     }
-    answer
+    attempt(options, question, second, prompter, true)
 }
 
 /// Two attempts take so long that the person would get their messages, so they can be `quiet`.

@@ -326,6 +326,45 @@ fn code_after_the_separator_answers_the_second_prompt() {
 
 #[test]
 #[ignore = "needs root"]
+fn one_typing_error_at_a_page_locks_no_account() {
+    let site = PamSite::start(&["--pam-service", "counting", "--code-separator=-"]);
+    for (password, expected) in [
+        ("pw-alise", PamVerdict::Refused),
+        ("pw-alice", PamVerdict::Granted),
+        // As this user must type it in X2Go Client.
+        ("pw-alice-x", PamVerdict::Granted),
+        ("pw-alise-123456", PamVerdict::Refused),
+        ("pw-alice-123456", PamVerdict::Granted),
+    ] {
+        let question = PamQuestion {
+            user: "alice".to_owned(),
+            password: password.as_bytes().to_vec().into(),
+            dialogue: Dialogue::Login,
+            ..PamQuestion::default()
+        };
+        let found = site::exchange(&site.socket(), &question.to_bytes().unwrap());
+        assert_eq!(found, Some(expected), "{password}");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn required_second_factor_is_not_satisfied_by_an_empty_answer() {
+    let site = PamSite::start(&["--code-separator=+"]);
+    // With one emergency code.
+    let secret = "AAAAAAAAAAAAAAAA\n\" TOTP_AUTH\n12345678\n";
+    runtime::files::write_file(&site.etc("secret"), secret, runtime::files::PRIVATE).unwrap();
+    let service = "@include common-auth\n\
+        auth required pam_google_authenticator.so secret=/etc/secret user=root [authtok_prompt=Second Factor: ]\n\
+        @include common-account\n";
+    std::fs::write(site.etc("pam.d/x2gobroker"), service).unwrap();
+    let verdict = |password| raw(&site.socket(), "alice", password).unwrap();
+    assert_eq!(verdict(b"pw-alice"), PamVerdict::Refused);
+    assert_eq!(verdict(b"pw-alice+12345678"), PamVerdict::Granted);
+}
+
+#[test]
+#[ignore = "needs root"]
 fn lock_or_reset_after_the_password_refuses_the_login() {
     let site = PamSite::start(&[]);
     let shadow = std::fs::read(site.etc("shadow")).unwrap();
