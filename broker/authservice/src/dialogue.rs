@@ -207,7 +207,7 @@ mod tests {
             pam.write_all(from_pam).await.unwrap();
             let dialogue = Dialogue {
                 socket,
-                login: WaitingLogin::from_client(""),
+                login: WaitingLogin::new("alice", ""),
                 waiting_logins: &WaitingLogins::new(n_places, Duration::from_secs(180)),
                 place: &mut Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
                 stop: &CancellationToken::new(),

@@ -260,7 +260,7 @@ impl Service {
         let stop = self.stop.clone();
         let refusals = Arc::clone(&self.refusals);
         let waiting_logins = Arc::clone(&self.waiting_logins);
-        let login = WaitingLogin::from_client(&question.client);
+        let login = WaitingLogin::new(&question.user, &question.client);
         let name = question.user.clone();
         // In its own task, so that the permit is held until the process has ended, even if the
         // connection is closed.

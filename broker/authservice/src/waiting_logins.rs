@@ -1,6 +1,6 @@
-//! The places of logins that wait for a person. If all are taken, the network with the most gives one up.
+//! The places of logins that wait for a person. If all are taken, the network or user with the most gives one up.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -19,20 +19,27 @@ pub struct WaitingLogins {
 /// A login that may come to wait.
 #[derive(Debug)]
 pub(crate) struct WaitingLogin {
-    /// An IPv4 address, or a /48 network.
+    /// An IPv4 address, or a /48 network. Every local user has all loopback addresses, so these are one network.
     network: Option<IpAddr>,
+    /// In normal form.
+    user: String,
     /// Cancelled when it must leave.
     pub(crate) displaced: CancellationToken,
 }
 
 impl WaitingLogin {
-    pub(crate) fn from_client(client: &str) -> Arc<Self> {
-        let network = client.parse().ok().map(|address| match address {
+    pub(crate) fn new(user: &str, client: &str) -> Arc<Self> {
+        let network = client.parse().ok().map(|address: IpAddr| match address {
+            _ if address.is_loopback() => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V4(_) => address,
             IpAddr::V6(address) => IpAddr::V6((address.to_bits() >> 80 << 80).into()),
         });
         let displaced = CancellationToken::new();
-        Arc::new(Self { network, displaced })
+        Arc::new(Self {
+            network,
+            user: proto::normal_form(user),
+            displaced,
+        })
     }
 }
 
@@ -45,7 +52,7 @@ impl WaitingLogins {
         }
     }
 
-    /// Returns None if the login's own network has its share already.
+    /// Returns None if the login's own network or user has its share already.
     pub(crate) async fn enter(&self, login: &Arc<WaitingLogin>) -> Option<OwnedSemaphorePermit> {
         let place = match Arc::clone(&self.places).try_acquire_owned() {
             Ok(place) => place,
@@ -63,9 +70,18 @@ impl WaitingLogins {
     fn displaced_by(&self, new: &WaitingLogin) -> Option<Arc<WaitingLogin>> {
         let mut logins = Vec::from_iter(locked(&self.logins).iter().filter_map(Weak::upgrade));
         logins.retain(|login| !login.displaced.is_cancelled());
-        let share = |of: &WaitingLogin| logins.iter().filter(|it| it.network == of.network).count();
-        let oldest_of_most = logins.iter().rev().max_by_key(|login| share(login))?;
-        (share(oldest_of_most) > share(new) + 1).then(|| Arc::clone(oldest_of_most))
+        let groupings: [fn(&WaitingLogin, &WaitingLogin) -> bool; 2] =
+            [|a, b| a.network == b.network, |a, b| a.user == b.user];
+        let mut has_place = false;
+        for is_same in groupings {
+            let share = |of: &WaitingLogin| logins.iter().filter(|it| is_same(it, of)).count();
+            let oldest_of_most = logins.iter().rev().max_by_key(|login| share(login))?;
+            if share(oldest_of_most) > share(new) + 1 {
+                return Some(Arc::clone(oldest_of_most));
+            }
+            has_place |= share(new) > 0;
+        }
+        logins.into_iter().next().filter(|_| !has_place)
     }
 }
 
@@ -76,32 +92,45 @@ mod tests {
     use super::{WaitingLogin, WaitingLogins};
 
     #[tokio::test]
-    async fn network_with_the_most_places_gives_up_its_oldest() {
-        let waiting_logins = WaitingLogins::new(3, Duration::MAX);
-        let logins =
-            ["192.0.2.1", "2001:db8:0:1::1", "2001:db8:0:2::1"].map(WaitingLogin::from_client);
-        let mut places = Vec::new();
-        for login in &logins {
-            places.push(waiting_logins.enter(login).await.unwrap());
+    async fn network_or_user_with_the_most_places_gives_up_its_oldest() {
+        let two_of_a_site = ["a@192.0.2.1", "b@2001:db8:0:1::1", "c@2001:db8:0:2::1"];
+        let all_different = ["a@192.0.2.1", "b@192.0.2.2", "c@192.0.2.3"];
+        for (waiting, new, expected) in [
+            (two_of_a_site, "d@192.0.2.1", None),
+            (two_of_a_site, "d@2001:db8:0:3::1", None),
+            (two_of_a_site, "d@192.0.2.2", Some(1)),
+            (
+                ["a@192.0.2.1", "b@127.0.0.1", "c@127.0.0.2"],
+                "d@192.0.2.9",
+                Some(1),
+            ),
+            (
+                ["a@192.0.2.1", "b@192.0.2.2", "B@192.0.2.3"],
+                "d@192.0.2.1",
+                Some(1),
+            ),
+            (all_different, "d@192.0.2.9", Some(0)),
+            (all_different, "c@192.0.2.9", None),
+        ] {
+            let login = |text: &str| {
+                let (user, client) = text.split_once('@').unwrap();
+                WaitingLogin::new(user, client)
+            };
+            let waiting_logins = WaitingLogins::new(3, Duration::MAX);
+            let logins = waiting.map(login);
+            let mut people = tokio::task::JoinSet::new();
+            for login in &logins {
+                let place = waiting_logins.enter(login).await.unwrap();
+                let displaced = login.displaced.clone();
+                people.spawn(async move {
+                    displaced.cancelled().await;
+                    drop(place);
+                });
+            }
+            let place = waiting_logins.enter(&login(new)).await;
+            let displaced = logins.iter().position(|it| it.displaced.is_cancelled());
+            assert_eq!(displaced, expected, "{new} after {waiting:?}");
+            assert_eq!(place.is_some(), expected.is_some());
         }
-        for client in ["192.0.2.1", "2001:db8:0:3::1"] {
-            assert!(
-                waiting_logins
-                    .enter(&WaitingLogin::from_client(client))
-                    .await
-                    .is_none(),
-                "{client}"
-            );
-        }
-        let leaving = async {
-            logins[1].displaced.cancelled().await;
-            drop(places.remove(1));
-        };
-        let other = WaitingLogin::from_client("192.0.2.2");
-        assert!(
-            tokio::join!(waiting_logins.enter(&other), leaving)
-                .0
-                .is_some()
-        );
     }
 }

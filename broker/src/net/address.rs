@@ -1,6 +1,6 @@
 //! Addresses of clients, and the networks that count as one client.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Returns the network that counts as one client: a single IPv4 address, or the /64 network of
 /// an IPv6 address, which usually belongs to one site.
@@ -8,9 +8,12 @@ pub(crate) fn network_of(client: IpAddr) -> IpAddr {
     with_prefix(client, 64)
 }
 
-/// Returns the largest network that one client may have: a single IPv4 address, or the /48 network
-/// of an IPv6 address.
+/// Returns the largest network that one client may have: a single IPv4 address, the /48 network
+/// of an IPv6 address, or all loopback addresses.
 pub(crate) fn site_of(client: IpAddr) -> IpAddr {
+    if client.to_canonical().is_loopback() {
+        return Ipv4Addr::LOCALHOST.into();
+    }
     with_prefix(client, 48)
 }
 
