@@ -45,7 +45,7 @@ use crate::queue::Queue;
 use crate::service::farm_sessions::FarmSessions;
 use crate::service::tunnel::Tunnels;
 use crate::service::xpra::{XpraStarter, report_sessions};
-use crate::service::{AgentService, MAX_WATCHES};
+use crate::service::{ADMISSION_LOG_PERIOD, AgentService, MAX_WATCHES};
 use crate::shim_client::ShimClient;
 use crate::steps::Steps;
 use crate::usage::UsageLog;
@@ -201,6 +201,7 @@ impl App {
             node: node.clone(),
             inventory: inventory.clone(),
             steps,
+            admission_lines: runtime::LogLimit::new(ADMISSION_LOG_PERIOD),
             queue: Queue::new(available_parallelism().map_or(1, usize::from)).into(),
             operations,
             desktops,

@@ -18,6 +18,7 @@ pub mod xpra;
 
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use gossip::Members;
 use pki::Subject;
@@ -39,7 +40,7 @@ use crate::notices::desktops::Desktops;
 use crate::operations::Operations;
 use crate::queue::Queue;
 use crate::steps::{Steps, lacks_account};
-use runtime::{Board, Clock};
+use runtime::{Board, Clock, LogLimit};
 use status::ServiceError;
 use watch::{Sources, sessions_to_wire, users_to_wire};
 use xpra::XpraStarter;
@@ -71,6 +72,8 @@ pub struct AgentService {
     pub(crate) xpra: XpraStarter,
     pub(crate) clock: Clock,
     pub(crate) meter: UserMeter,
+    /// By user and verdict, so that repeated requests do not push usage records out of the journal.
+    pub(crate) admission_lines: LogLimit<(Username, String)>,
     /// Permits for Watch streams.
     pub(crate) watches: Arc<Semaphore>,
     /// Streams, and operations that finish even if the caller leaves.
@@ -134,16 +137,20 @@ impl AgentService {
         };
         self.inventory.wait_until_saved(&user).await;
         let state = self.inventory.state();
-        tracing::info!(
-            %user,
-            profile = profile.as_ref().map(SessionProfileId::as_str),
-            forced,
-            only_new,
-            by = %caller.node,
-            verdict = %label(&verdict),
-            why = stopped_by.as_ref().map(|step| step.text.as_str()),
-            "admission decided"
-        );
+        let label = label(&verdict);
+        if let Some(n_times) = self.admission_lines.record((user.clone(), label.clone())) {
+            tracing::info!(
+                %user,
+                profile = profile.as_ref().map(SessionProfileId::as_str),
+                forced,
+                only_new,
+                by = %caller.node,
+                verdict = %label,
+                why = stopped_by.as_ref().map(|step| step.text.as_str()),
+                n_times,
+                "admission decided"
+            );
+        }
         Ok(v1::AdmitResponse {
             state: Some(state.into()),
             verdict: Some(verdict_to_wire(verdict)),
@@ -432,6 +439,8 @@ fn label(verdict: &Verdict) -> String {
     }
 }
 
+/// Shorter than the time between two logins of a person.
+pub(crate) const ADMISSION_LOG_PERIOD: Duration = Duration::from_secs(1);
 /// One per broker replica, and some for operators.
 pub(crate) const MAX_WATCHES: usize = 64;
 /// Events queued for a slow subscriber. Further changes are merged into one event.

@@ -78,6 +78,7 @@ pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
         let add_repository = format!("wget -qO- {URL}/install.sh | sh -s");
         shell(host, &from_the_lab(&add_repository));
     }
+    check_journal_limit(&first);
     check_package_scripts(&first, &server);
     if let Some(name) = lab.brokers().get(1) {
         let second = boot(lab, *name, &system);
@@ -97,6 +98,22 @@ fn run_beside_packages(host: &Booted<'_>, folder: &str, commands: &str) -> Strin
         rm {folder}/*.deb /etc/apt/apt.conf.d/yes"
     );
     shell(host, &script)
+}
+
+/// The rate limit of the host drops no audit record.
+fn check_journal_limit(first: &Booted<'_>) {
+    shell(first, FLOOD_THE_JOURNAL);
+    let count = || {
+        shell(
+            first,
+            r#"journalctl -u x2gobroker-daemon | grep -c '"authentication".*"user":"carol"' || :"#,
+        )
+    };
+    wait_until(|| Progress::when(count() == "40\n", count));
+    shell(
+        first,
+        "rm -r /run/systemd/journald.conf.d; systemctl restart systemd-journald",
+    );
 }
 
 /// An update leaves a service running that would not start again, and a reinstallation restores what a removal has undone.
@@ -175,6 +192,13 @@ fn allow_ssh(lab: &Lab, broker: &Booted<'_>) {
     );
     shell(broker, &install);
 }
+
+const FLOOD_THE_JOURNAL: &str = r"
+    mkdir /run/systemd/journald.conf.d
+    printf '[Journal]\nRateLimitBurst=2\nRateLimitIntervalSec=600\n' >/run/systemd/journald.conf.d/low.conf
+    systemctl restart systemd-journald
+    yes https://broker1:8443/plain/ | head -n 40 |
+        wget -qi- -O- --no-check-certificate --post-data 'task=listsessions&user=carol&password=pw-carol'";
 
 const SMALL_MATE: &str =
     "--no-install-recommends mate-desktop-environment mate-notification-daemon";
