@@ -41,7 +41,7 @@ use proto::logins::LoginRules;
 use proto::v1::ProofBasis;
 use proto::{AccountCheck, BrokerUser, Dialogue, NodeId, PamVerdict, Username};
 use runtime::Clock;
-use runtime::ended_logins::Scope;
+use runtime::ended_logins::{Login, Scope};
 use std::net::IpAddr;
 use tokio::time::sleep;
 use tracing::{debug, info};
@@ -157,12 +157,16 @@ impl Authenticator {
         authids.check_account(&config.mechanism, user, client).await
     }
 
-    /// Ends the login of an AUTHID, and returns its user. A valid signature is enough, since this only takes rights away.
+    /// Ends the login of an AUTHID, and returns its user, unless it has ended before. A valid signature is enough,
+    /// since this only takes rights away.
     pub(crate) fn log_out(&self, config: &AuthConfig, authid: &Secret) -> Option<BrokerUser> {
         let Parts {
             authids, shared, ..
         } = &*self.parts;
         let facts = authids.facts_of(authid, &self.audience, &config.mechanism)?;
+        if shared.ended.list.has_ended(&Login::of(&facts)) {
+            return None;
+        }
         let now = shared.now();
         shared
             .ended

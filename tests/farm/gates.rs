@@ -185,10 +185,16 @@ fn credentials_serve_one_purpose_until_an_operator_ends_them() {
     // From another address, where the cookie opens nothing.
     let left = log_in(&site, Way::UserPage);
     let post = "curl -s -X POST -H 'Sec-Fetch-Site: same-origin' broker1:8080/sessions/logout";
-    site.script(B2, &format!("{post} -b '{}'", left.0));
+    let n_logouts = || site.logged(BROKER, &["user logged out"]).len();
+    for _ in 0..3 {
+        site.script(B2, &format!("{post} -b '{}'", left.0));
+    }
     assert!(!works(&site, Way::UserPage, BROKER, &left));
     wait_until(|| Progress::when(!works(&site, Way::UserPage, B2, &left), String::new));
-    assert!(works(&site, Way::UserPage, BROKER, &cookie));
+    wait_until(|| Progress::when(n_logouts() > 0, String::new));
+    assert_eq!(n_logouts(), 1);
+    let with_foreign = Held(format!("campus=Zürich; {}", cookie.0));
+    assert!(works(&site, Way::UserPage, BROKER, &with_foreign));
 
     let operator = log_in(&site, Way::OperatorPage);
     let [unused, spare] = [(); 2].map(|()| log_in(&site, Way::Plain));

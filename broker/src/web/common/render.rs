@@ -19,13 +19,31 @@ pub(in crate::web) fn render(page: &impl Template) -> Response {
     }
 }
 
-/// Returns the value of a cookie.
+/// Returns the value of a cookie. Those of other sites in the domain can contain any bytes.
 pub(in crate::web) fn cookie_value<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     headers
         .get_all(header::COOKIE)
         .iter()
-        .filter_map(|cookies| cookies.to_str().ok())
-        .flat_map(|cookies| cookies.split("; "))
+        .flat_map(|cookies| cookies.as_bytes().split(|byte| *byte == b';'))
+        .filter_map(|cookie| str::from_utf8(cookie.trim_ascii()).ok())
         .filter_map(|cookie| cookie.split_once('='))
         .find_map(|(name, value)| (name == wanted).then_some(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HeaderMap, cookie_value, header};
+
+    #[test]
+    fn cookies_of_other_sites_do_not_hide_ours() {
+        for cookies in [
+            "a=Zürich; own=1".as_bytes(),
+            b"own=1; a=Z\xfcrich",
+            b"a;own=1;",
+            b"a=\"; not-own=2; own=1",
+        ] {
+            let headers = HeaderMap::from_iter([(header::COOKIE, cookies.try_into().unwrap())]);
+            assert_eq!(cookie_value(&headers, "own"), Some("1"), "{headers:?}");
+        }
+    }
 }
