@@ -31,6 +31,7 @@ pub use handle::Inventory;
 pub use poller::Poller;
 pub(crate) use postgres::Connection;
 pub use postgres::{ConnectError, PostgresAccess, PostgresDatabase, PostgresError};
+pub use processes::ProcError;
 pub(crate) use processes::has_process;
 pub use reading::{Owner, Reading, Skip};
 pub use sqlite::{DatabaseError, Locker, SessionDatabase};

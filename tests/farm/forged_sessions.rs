@@ -10,6 +10,10 @@ use crate::site::{BROKER, LabSite, Setup};
 const SERVER: HostName = HostName::server(1);
 /// Shell command that runs as a process with the name and arguments of an x2goagent.
 const AGENT: &str = "exec -a x2goagent sh -c 'sleep 600; :' \"$0\" \"$@\"";
+/// Under many names. x2gocleansessions ignores the full name of the server.
+const MANY_ROWS: &str = "INSERT INTO sessions (session_id, display, uname, server, cookie, agent_pid, gr_port, sound_port) \
+    WITH RECURSIVE n(i) AS (SELECT 100 UNION ALL SELECT i + 1 FROM n WHERE i < 500000) \
+    SELECT 'a-' || i, i, 'user' || i, 's1.lab.test', 'c0', 1, 2, 3 FROM n";
 const PROFILES: &str = "[farm]\nname=Farm\nhost=s1\ncommand=TERMINAL\nuser=BROKER_USER\n";
 
 #[test]
@@ -69,6 +73,13 @@ fn sessions_are_offered_only_if_their_process_belongs_to_the_user() {
     assert!(found.contains(&genuine), "{found}");
     let answer = offered();
     assert!(answer.contains(&genuine), "{answer}");
+
+    write(lab, SERVER, MANY_ROWS);
+    let (third, _process) = add_session(lab, SERVER, "alice", 63);
+    wait("session among forged rows", &|status| {
+        status.contains(&third)
+    });
+    assert!(status().contains(&genuine));
 }
 
 /// Starts a program of bob that listens on a port, and waits until it does.
@@ -103,7 +114,7 @@ pub(crate) fn add_session(
 /// Writes into the session database of a server.
 pub(crate) fn write(lab: &Lab, server: HostName, sql: &str) {
     let database = "/var/lib/x2go/x2go_sessions";
-    let write = ["sqlite3", "-cmd", ".timeout 5000", database, sql];
+    let write = ["sqlite3", "-cmd", ".timeout 60000", database, sql];
     lab.exec(server, "root", &write).unwrap();
 }
 

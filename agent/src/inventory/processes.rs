@@ -20,7 +20,8 @@ use nix::unistd::{Uid, User};
 use proto::{SessionId, SessionRecord, Username};
 
 use super::reading::{Owner, Reading, Skip};
-pub(super) use kernel::ProcError;
+pub use kernel::ProcError;
+pub(super) use kernel::claimed_sessions;
 
 /// Returns whether the process of a session exists.
 pub(crate) fn has_process(session: &SessionRecord) -> bool {

@@ -3,6 +3,9 @@
 //! Each poll compares the [`Fingerprint`] of the database with that of the last reading. Only if it
 //! has changed, the poll opens the database with SQLite, and reads the sessions in one transaction.
 //! This usually takes about a millisecond. x2goserver can't commit meanwhile, but tries for two seconds.
+//!
+//! Every user can add rows under any name. If there are too many to read them all, the poll starts from the processes,
+//! and reads only their rows. It does not always do that, because a busy server has thousands of processes.
 
 mod error;
 mod fingerprint;
@@ -13,10 +16,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use proto::NodeId;
+use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags};
 
+use super::processes::claimed_sessions;
 use super::reading::Reading;
-use error::MAX_BYTES;
 use fingerprint::{Fingerprint, Header};
 
 pub use error::{DatabaseError, Locker};
@@ -96,17 +100,32 @@ impl SessionDatabase {
     }
 
     fn read(&self, fingerprint: &Fingerprint) -> Result<Reading, DatabaseError> {
+        if fingerprint.size() <= MAX_BYTES
+            && let Some(reading) =
+                self.in_transaction(fingerprint, |database| rows::read_all(database, &self.node))?
+        {
+            return Ok(reading);
+        }
+        // Outside of a transaction, since it can take longer than x2goserver waits for the lock.
+        let ids = claimed_sessions()?;
+        self.in_transaction(fingerprint, |database| {
+            rows::read_only(database, &self.node, &ids)
+        })
+    }
+
+    fn in_transaction<T>(
+        &self,
+        fingerprint: &Fingerprint,
+        read: impl FnOnce(&Connection) -> Result<T, DatabaseError>,
+    ) -> Result<T, DatabaseError> {
         let size = fingerprint.size();
         let stated = fingerprint.stated_size();
-        if size > MAX_BYTES {
-            return Err(DatabaseError::TooLarge { size });
-        }
         // SQLite would create a missing log, which x2goserver could not write to. A database that is declared
         // immutable needs none.
         let is_immutable = fingerprint.lacks_log();
         let mut connection = self.open(is_immutable)?;
         let transaction = connection.transaction()?;
-        let reading = rows::read(&transaction, &self.node);
+        let reading = read(&transaction);
         if is_immutable {
             // It was read without a lock, so x2goserver may have written to it meanwhile.
             let is_unchanged =
@@ -138,12 +157,17 @@ impl SessionDatabase {
             | OpenFlags::SQLITE_OPEN_URI;
         let mut connection = Connection::open_with_flags(uri, flags)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
+        connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES)?;
         // `true` interrupts the query.
         connection.progress_handler(MAX_STEPS, Some(|| true))?;
         Ok(connection)
     }
 }
 
+/// A larger database is not read whole. 10 000 sessions take about 5 MB.
+const MAX_BYTES: u64 = 64 << 20;
+/// Far more than a valid row, or the definition of a table.
+const MAX_VALUE_BYTES: i32 = 64 << 10;
 /// How long a poll waits for a lock. A login waits 200 ms for a poll.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(50);
 /// About a thousand times as long as x2goserver's transactions.

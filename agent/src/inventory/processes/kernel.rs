@@ -1,19 +1,24 @@
 //! Facts about processes, from `/proc`.
 
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::Path;
 
-use proto::SessionRecord;
+use proto::{SessionId, SessionRecord};
+
+use crate::inventory::reading::{MAX_OF_USER, MAX_ROWS};
 
 /// Why sessions can't be confirmed.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::inventory) enum ProcError {
+pub enum ProcError {
     #[error(
         "the processes of users are hidden from the agent; add its account to the group in the \
          option gid= of the mount /proc, or mount it without hidepid="
     )]
     Hidden,
+    #[error("the processes can't be listed")]
+    Unlisted(#[from] std::io::Error),
 }
 
 /// Checks that processes of other users are visible. The first process belongs to root.
@@ -32,6 +37,34 @@ pub(super) fn owner_of_session(record: &SessionRecord) -> Option<u32> {
         return None;
     }
     owner(&read_start(&process.join("status"))?)
+}
+
+/// Returns the sessions that processes name in their command lines, sorted. Limits apply to the owners of the processes,
+/// so that no user can displace the sessions of another.
+pub(in crate::inventory) fn claimed_sessions() -> Result<Vec<SessionId>, ProcError> {
+    check_visibility()?;
+    let mut of_owners = BTreeMap::<u32, BTreeSet<SessionId>>::new();
+    for entry in fs::read_dir("/proc")? {
+        if let Some((uid, id)) = claim(&entry?.path()) {
+            let ids = of_owners.entry(uid).or_default();
+            if i64::try_from(ids.len()).is_ok_and(|n| n < MAX_OF_USER) {
+                ids.insert(id);
+            }
+        }
+    }
+    let mut of_owners = Vec::from_iter(of_owners.into_values());
+    of_owners.sort_by_key(BTreeSet::len);
+    let ids = BTreeSet::from_iter(of_owners.into_iter().flatten().take(MAX_ROWS));
+    Ok(Vec::from_iter(ids))
+}
+
+/// Returns the owner of a process, and the session that it names.
+fn claim(process: &Path) -> Option<(u32, SessionId)> {
+    let command_line = read_start(&process.join("cmdline"))?;
+    let mut arguments = command_line.split(|byte| *byte == 0);
+    let id = arguments.find_map(|argument| argument.strip_prefix(b"X2GO-"))?;
+    let id = SessionId::parse(str::from_utf8(id).ok()?).ok()?;
+    Some((owner(&read_start(&process.join("status"))?)?, id))
 }
 
 /// Returns whether a command line names the session and its display. The one of x2goagent ends

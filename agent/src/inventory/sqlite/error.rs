@@ -4,6 +4,8 @@ use std::{fmt, io};
 
 use rusqlite::ErrorCode;
 
+use crate::inventory::processes::ProcError;
+
 /// Why the session database can't be read.
 #[derive(Debug, thiserror::Error)]
 pub enum DatabaseError {
@@ -13,8 +15,8 @@ pub enum DatabaseError {
     NotSqlite,
     #[error("it is truncated: {size} of {stated} bytes")]
     Truncated { size: u64, stated: u64 },
-    #[error("it is too large: {size} bytes, limit {MAX_BYTES}")]
-    TooLarge { size: u64 },
+    #[error(transparent)]
+    Processes(#[from] ProcError),
     /// A process holds a write lock for too long, which blocks x2goserver.
     #[error("it is locked by {0}")]
     Locked(Locker),
@@ -57,6 +59,3 @@ impl From<rusqlite::Error> for DatabaseError {
         }
     }
 }
-
-/// 10 000 sessions take about 5 MB.
-pub(super) const MAX_BYTES: u64 = 64 << 20;

@@ -1,34 +1,74 @@
 //! Reads the rows of an SQLite session database, which does not enforce column types.
 
-use proto::NodeId;
+use std::collections::BTreeMap;
+
+use proto::{NodeId, SessionId};
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, Row};
+use rusqlite::{Connection, ErrorCode, Row};
 
 use super::error::DatabaseError;
 use crate::inventory::reading::{MAX_OF_USER, MAX_ROWS, Reading, Skip, parse_row};
 
-/// Reads the sessions of `node`.
-pub(super) fn read(connection: &Connection, node: &NodeId) -> Result<Reading, DatabaseError> {
+/// Reads all sessions of `node`. None if the table exceeds a limit.
+pub(super) fn read_all(
+    connection: &Connection,
+    node: &NodeId,
+) -> Result<Option<Reading>, DatabaseError> {
     check_table(connection)?;
     check_columns(connection)?;
-    let mut statement = connection.prepare(QUERY)?;
-    let mut rows = statement.query([])?;
+    let count =
+        format!("SELECT count(*) > {MAX_ROWS} FROM (SELECT 1 FROM sessions LIMIT {MAX_ROWS} + 1)");
+    if connection.query_row(&count, [], |row| row.get(0))? {
+        return Ok(None);
+    }
     let mut reading = Reading::default();
-    let mut n_rows = 0;
+    let mut statement = connection.prepare(&format!("{QUERY} ORDER BY session_id"))?;
+    match add_rows(&mut reading, node, statement.query([])?) {
+        Err(error) if is_too_long(&error) => return Ok(None),
+        added => added?,
+    }
+    let mut n_of_users = BTreeMap::new();
+    for session in &reading.sessions {
+        *n_of_users.entry(&session.user).or_insert(0) += 1;
+    }
+    let is_within_limits = n_of_users.into_values().all(|n| n <= MAX_OF_USER);
+    Ok(is_within_limits.then_some(reading))
+}
+
+/// Reads these sessions by their primary key, which takes the same time in a table of any size.
+pub(super) fn read_only(
+    connection: &Connection,
+    node: &NodeId,
+    ids: &[SessionId],
+) -> Result<Reading, DatabaseError> {
+    check_table(connection)?;
+    check_columns(connection)?;
+    let mut reading = Reading::default();
+    reading.add(Err(Skip::TooMany));
+    let mut statement = connection.prepare(&format!("{QUERY} AND session_id = ?1 LIMIT 1"))?;
+    for id in ids {
+        match add_rows(&mut reading, node, statement.query([id.as_str()])?) {
+            Err(error) if is_too_long(&error) => {}
+            added => added?,
+        }
+    }
+    Ok(reading)
+}
+
+fn add_rows(
+    reading: &mut Reading,
+    node: &NodeId,
+    mut rows: rusqlite::Rows<'_>,
+) -> rusqlite::Result<()> {
     while let Some(row) = rows.next()? {
-        if row.get(NTH_OF_USER).unwrap_or(0) > MAX_OF_USER {
-            reading.add(Err(Skip::TooMany));
-            continue;
-        }
-        n_rows += 1;
-        if n_rows > MAX_ROWS {
-            reading.add(Err(Skip::TooMany));
-            break;
-        }
         reading.utc_offset = row.get(UTC_OFFSET).unwrap_or(0);
         reading.add(parse_row(node, |name| column(row, name)));
     }
-    Ok(reading)
+    Ok(())
+}
+
+fn is_too_long(error: &rusqlite::Error) -> bool {
+    error.sqlite_error_code() == Some(ErrorCode::TooBig)
 }
 
 /// Checks that `sessions` is an ordinary table. Reading a view or virtual table could take
@@ -86,21 +126,10 @@ const REQUIRED: [&str; 10] = [
 ];
 
 /// Returns times in the format of x2golistsessions, or NULL if they are invalid.
-///
-/// Finished sessions stay in the table for a long time, and a user can create any number of rows.
-/// Neither may displace sessions of other users. So the query excludes finished sessions, and
-/// returns at most [`MAX_OF_USER`] + 1 rows per user. Shadow sessions count apart, because anybody can
-/// write one for another user.
 const QUERY: &str = "SELECT \
-    sessions.nth_of_user, \
     CAST(strftime('%s', 'now', 'localtime') AS INTEGER) \
         - CAST(strftime('%s', 'now') AS INTEGER), \
     strftime('%Y-%m-%dT%H:%M:%S', init_time) AS started_at, \
     strftime('%Y-%m-%dT%H:%M:%S', last_time) AS last_seen_at, \
-    sessions.* FROM (SELECT *, \
-            row_number() OVER (PARTITION BY uname, instr(session_id, 'XSHAD') > 0 \
-                ORDER BY session_id) AS nth_of_user \
-        FROM sessions WHERE status IS NULL OR status NOT IN ('T', 'F')) AS sessions \
-    WHERE nth_of_user <= 201 ORDER BY sessions.session_id";
-const NTH_OF_USER: usize = 0;
-const UTC_OFFSET: usize = 1;
+    * FROM sessions WHERE (status IS NULL OR status NOT IN ('T', 'F'))";
+const UTC_OFFSET: usize = 0;

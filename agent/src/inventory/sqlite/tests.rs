@@ -1,7 +1,9 @@
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use proto::{NodeId, SessionState};
@@ -221,49 +223,38 @@ fn older_databases_without_some_port_columns_are_read() {
 }
 
 #[test]
-fn number_of_rows_is_limited() {
-    let mut fixture = Fixture::with_schema();
-    let fill = "INSERT INTO sessions (session_id, display, uname, server, \
-            cookie, agent_pid, gr_port, sound_port) \
-        WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10001) \
-        SELECT 'user' || (i / 100) || '-' || i, i, 'user' || (i / 100), 's1', 'c0', 1, 2, 3 FROM n";
-    fixture.writer().execute(fill, []).unwrap();
-    let reading = fixture.reading();
-    assert_eq!(reading.sessions.len(), 10_000);
-    assert!(reading.skipped.contains_key(&Skip::TooMany));
-}
-
-#[test]
-fn many_rows_of_one_user_do_not_displace_other_sessions() {
-    let mut fixture = Fixture::with_schema();
-    let fill = "INSERT INTO sessions (session_id, display, uname, server, \
-            cookie, agent_pid, gr_port, sound_port, status) \
-        WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 15000) \
-        SELECT 'alice-' || i, i, 'alice', 's1', 'c0', 1, 2, 3, \
-            CASE WHEN i > 12000 THEN 'R' WHEN i % 2 THEN 'T' ELSE 'F' END FROM n";
-    fixture.writer().execute(fill, []).unwrap();
-    fixture.row("bob-20000-1", 20_000, "uname = 'bob'");
-    let begun = tokio::time::Instant::now();
-    let reading = fixture.reading();
-    println!("15001 rows were read in {:?}", begun.elapsed());
-    let of = |user: &str| {
-        let sessions = reading.sessions.iter();
-        sessions
-            .filter(|record| record.user.as_str() == user)
-            .count()
-    };
-    assert_eq!((of("alice"), of("bob")), (200, 1));
-    assert!(reading.skipped.contains_key(&Skip::TooMany));
-    fixture
-        .writer()
-        .execute(
-            "DELETE FROM sessions WHERE display > 12200 AND uname = 'alice'",
-            [],
-        )
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the process ends when its input is closed"
+)]
+fn no_forged_rows_hide_a_session_that_has_a_process() {
+    let id = "victim-50-1";
+    let mut process = std::process::Command::new("sh")
+        .args(["-c", "echo; read line", &format!("X2GO-{id}")])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
         .unwrap();
-    let reading = fixture.reading();
-    assert_eq!(reading.sessions.len(), 201);
-    assert!(reading.skipped.is_empty(), "{:?}", reading.skipped);
+    process.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    for (n_rows, user, client) in [
+        (10_001, "'user' || i", "''"),
+        (201, "'victim'", "''"),
+        (1, "'bob'", "zeroblob(100000)"),
+        (70, "'bob'", "zeroblob(1000000)"),
+    ] {
+        let mut fixture = Fixture::with_schema();
+        let fill = format!(
+            "INSERT INTO sessions (session_id, display, uname, client, server, cookie, agent_pid, gr_port, sound_port) \
+             WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {n_rows}) \
+             SELECT 'forged-' || i, 100 + i, {user}, {client}, 's1', 'c0', 1, 2, 3 FROM n"
+        );
+        fixture.writer().execute(&fill, []).unwrap();
+        fixture.row(id, 50, "uname = 'victim'");
+        let reading = fixture.reading();
+        assert_eq!(ids(&reading), [id], "{n_rows} rows");
+        assert!(reading.skipped.contains_key(&Skip::TooMany));
+    }
+    process.wait().unwrap();
 }
 
 #[test]
