@@ -24,7 +24,11 @@ use users::{UNPROVEN_ACCOUNT, Users};
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn promises_hold_under_random_faults() {
-    run(&plan(6));
+    let plan = plan(6);
+    run(&Schedule {
+        has_labels: plan.seed % 2 == 1,
+        ..plan
+    });
 }
 
 /// Plans a run whose faults last for at most such a part of it.
@@ -61,7 +65,7 @@ pub(crate) fn run(schedule: &Schedule) {
     // The checker knows no end of the wait, and faults may follow each other closely.
     settings.extend(has_people.then_some(("global", "other-server-after", "never")));
     let ca = WebCa::new("web").unwrap();
-    let mut profiles = shape.profiles(schedule.first_limit, |server| server.to_string());
+    let mut profiles = schedule.profiles(schedule.first_limit, |server| server.to_string());
     if has_people {
         settings.extend(BrowserUsers::SETTINGS);
         profiles += &browser_users::profile(shape);

@@ -251,7 +251,7 @@ impl Farm<'_> {
 
     fn set_limit(&self, limit: u32) {
         let host = |server| format!("{server} ({})", Lab::address(server));
-        let text = self.schedule.shape.profiles(limit, host);
+        let text = self.schedule.profiles(limit, host);
         let (profiles, _) = SessionProfiles::parse("profiles", &text).unwrap();
         let settings = Settings::new(&self.config, Arc::new(profiles));
         self.settings.send_replace(Arc::new(settings));

@@ -69,7 +69,7 @@ fn for_each_seed<T: Send>(n_seeds: u64, run: impl Fn(u64) -> T + Sync) -> Vec<T>
 #[test]
 fn promises_hold_under_random_faults() {
     // More than is promised, since simulated hosts are never busy. Without relays, it would be 994.
-    check_seeds(|seed| Schedule::new(seed, SHAPE), 1, 998);
+    check_seeds(with_or_without_labels, 1, 998);
 }
 
 #[test]
@@ -80,6 +80,13 @@ fn promises_hold_with_browsers_and_legacy_agents() {
 #[test]
 fn promises_hold_whatever_people_do() {
     check_seeds(with_people, 3, 990);
+}
+
+fn with_or_without_labels(seed: u64) -> Schedule {
+    Schedule {
+        has_labels: seed % 2 == 1,
+        ..Schedule::new(seed, SHAPE)
+    }
 }
 
 /// Plans a run that is long enough for reservations to end, and for the farm to heal between faults.

@@ -1,6 +1,6 @@
 //! A replica: the product's farm view, comparisons and selection of servers, with a model of gossip.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use broker::farm::view::startup::wait_for_farm;
 use broker::farm::view::{NodeView, State};
 use broker::legacy_agents::{LegacyAgents, Poller};
 use broker::live_config::SettingsWatch;
+use broker::live_config::labelled_hosts::LabelledHosts;
 use broker::operator_service::problems_in;
 use broker::placement::{CapacityBounds, PlacementKey};
 use broker::requests::{
@@ -84,6 +85,8 @@ impl Replica {
         let gossiping = gossip(host, Arc::clone(wires), published);
         let tasks = &wires.tasks;
         tasks.spawn(end.clone().run_until_cancelled_owned(gossiping));
+        let (labelled, settings) = LabelledHosts::new(settings, members.clone(), handle.clone());
+        tasks.spawn(labelled.run(end.clone()));
         tasks.spawn(feed.run(end.clone()));
         tasks.spawn(peers.clone().run(ROUND, end.clone()));
         tasks.spawn(end.clone().run_until_cancelled_owned(starting));
@@ -181,7 +184,10 @@ impl Replica {
         client: Client,
         browser: Option<&WantedDesktop>,
     ) -> Answer {
-        let host_at = |address: &str| self.wires.host_at(address.parse().unwrap());
+        let host_at = |host: &str| {
+            let by_name = self.wires.mesh.iter().find(|it| it.to_string() == host);
+            by_name.map_or_else(|| self.wires.host_at(host.parse().unwrap()), |it| *it)
+        };
         match self.select_server(user, profile, client, browser).await {
             Ok(Selected {
                 server,
@@ -228,21 +234,25 @@ pub(crate) fn read_config(schedule: &Schedule) -> Config {
     origin.read().unwrap().0
 }
 
-/// Lists all members, as a replica does that remembers them. Those whose heartbeats have lately arrived are live.
+/// Lists all members at first, since a replica remembers them, and then omits the servers that it has never heard. Those
+/// whose heartbeats have lately arrived are live.
 async fn gossip(host: HostName, wires: Arc<Wires>, published: watch::Sender<Arc<Members>>) {
     let mut heard_at = BTreeMap::new();
     let mut addresses = BTreeMap::from_iter(wires.mesh.iter().map(|it| (*it, wires.address(*it))));
+    let mut ever_heard = BTreeSet::new();
     let mut last = Vec::new();
     loop {
         let conditions = wires.conditions.borrow().clone();
         for heard in conditions.heard_by(host, &wires.mesh, Conditions::connects) {
             heard_at.insert(heard, Instant::now());
+            ever_heard.insert(heard);
             addresses.insert(heard, wires.address(heard));
         }
         heard_at.retain(|_, at| at.elapsed() < ROUND * 6);
         let listed: Vec<_> = wires
             .mesh
             .iter()
+            .filter(|it| last.is_empty() || !it.is_server() || ever_heard.contains(*it))
             .map(|it| (*it, addresses[it], heard_at.contains_key(it)))
             .collect();
         if listed != last {

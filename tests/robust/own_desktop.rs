@@ -245,3 +245,18 @@ fn broker_that_restarts_while_an_agent_is_down_still_knows_its_sessions() {
     let answer = farm.select("alice", "farm");
     assert!(is_told_to_wait(&answer), "{}", answer.text);
 }
+
+#[test]
+fn remembered_server_stays_in_profiles_that_select_by_label() {
+    let (mut farm, _s1) = up(Plan {
+        profiles: Some("[DEFAULT]\nsshport=22002\n[farm]\nhost=@all\n[second]\nhost=s2\n"),
+        ..TWO_SERVERS
+    });
+    // Gossip would tell the new broker about s1, as long as the agent of s2 has known it.
+    for agent in &mut farm.agents {
+        agent.kill().unwrap();
+    }
+    farm.restart_daemon();
+    let answer = farm.select("alice", "farm");
+    assert!(is_told_to_wait(&answer), "{}", answer.text);
+}

@@ -267,7 +267,7 @@ impl FarmView {
 
     /// The index of host names, which has servers that are down, too.
     #[must_use]
-    pub fn hosts(&self) -> &HostIndex {
+    pub fn hosts(&self) -> &Arc<HostIndex> {
         &self.hosts
     }
 

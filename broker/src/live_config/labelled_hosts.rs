@@ -44,14 +44,17 @@ impl LabelledHosts {
     }
 
     /// Runs until `stop`.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
+    pub async fn run(mut self, stop: CancellationToken) {
         self.members.mark_changed();
         let mut views = self.feed.views();
-        let mut forgotten = Arc::clone(views.borrow().forgotten());
+        // The view gets a new index whenever a server is added or removed.
+        let mut index = Arc::clone(views.borrow().hosts());
         loop {
-            let has_forgotten = async {
-                let view = views.wait_for(|view| *view.forgotten() != forgotten).await;
-                view.map(|view| Arc::clone(view.forgotten()))
+            let new_index = async {
+                let view = views
+                    .wait_for(|view| !Arc::ptr_eq(view.hosts(), &index))
+                    .await;
+                view.map(|view| Arc::clone(view.hosts()))
             };
             tokio::select! {
                 biased;
@@ -61,8 +64,8 @@ impl LabelledHosts {
                         return;
                     }
                 }
-                Ok(now) = has_forgotten => {
-                    forgotten = now;
+                Ok(new) = new_index => {
+                    index = new;
                     self.members.mark_changed();
                     continue;
                 }
@@ -94,18 +97,15 @@ impl LabelledHosts {
     }
 }
 
-/// Returns the servers that gossip lists, dead or not, and those that are connected to this replica,
-/// since forged gossip can leave them out. Omits those that an operator has removed.
+/// Returns the servers that gossip lists, and all others that this replica knows or remembers: one that is down may
+/// still have desktops. Omits those that an operator has removed.
 fn labelled(members: &Members, view: &FarmView) -> Vec<LabelledServer> {
-    let connected = view
-        .nodes()
-        .filter(|server| server.reachability.is_live())
-        .map(|server| &server.member);
+    let known = view.nodes().map(|server| &server.member);
     let listed = members
         .iter()
         .filter(|member| member.role == Role::Agent && !view.forgotten().contains(&member.node));
     // Of a server that is in both, gossip has the newer labels.
-    let all: BTreeMap<&NodeId, &Arc<Member>> = connected
+    let all: BTreeMap<&NodeId, &Arc<Member>> = known
         .chain(listed)
         .map(|member| (&member.node, member))
         .collect();

@@ -188,7 +188,7 @@ impl<'a> Operator<'a> {
             .record()
             .history
             .set_limit(self.users.now(), limit);
-        let text = schedule.shape.profiles(limit, |server| server.to_string());
+        let text = schedule.profiles(limit, |server| server.to_string());
         for broker in schedule.shape.brokers() {
             self.site
                 .lab

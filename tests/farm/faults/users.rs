@@ -193,7 +193,7 @@ impl<'a> Users<'a> {
             self.servers
                 .keys()
                 .copied()
-                .find(|it| it.to_string() == name)
+                .find(|it| it.to_string() == name.trim_end_matches(".lab.test"))
         };
         let Some((server, _)) = answer.server.as_ref().filter(|_| answer.granted) else {
             return Answer::Failed;

@@ -38,6 +38,8 @@ pub struct Schedule {
     pub first_limit: u32,
     /// Whether simulated agents sometimes answer too late, as on a busy host.
     pub has_slow_agents: bool,
+    /// Whether profiles select servers by label, as the packaged one does. Only for farms without further hosts.
+    pub has_labels: bool,
     /// Whether other programs can slow the farm down, as they do with real processes.
     pub shares_the_machine: bool,
     /// None if all clients are X2Go Client, and all servers have our agent.
@@ -116,19 +118,23 @@ impl Shape {
     pub fn members(self) -> Vec<HostName> {
         [self.brokers(), self.servers()].concat()
     }
+}
 
+impl Schedule {
     /// Returns the file with the session profiles. `host` returns the entry of a server.
-    pub fn profiles(self, limit: u32, host: fn(HostName) -> String) -> String {
-        let all: Vec<String> = self.servers().into_iter().map(host).collect();
-        let (all, first) = (all.join(","), host(HostName::server(1)));
+    pub fn profiles(&self, limit: u32, host: fn(HostName) -> String) -> String {
+        let all = if self.has_labels {
+            "@all".to_owned()
+        } else {
+            Vec::from_iter(self.shape.servers().into_iter().map(host)).join(",")
+        };
+        let first = host(HostName::server(1));
         format!(
             "[DEFAULT]\ncommand=TERMINAL\nuser=BROKER_USER\n[farm]\nhost={all}\n\
              [limited]\nhost={all}\nbroker-max-sessions={limit}\n[first]\nhost={first}\n"
         )
     }
-}
 
-impl Schedule {
     /// Plans a run. It begins without faults; then they come alone or in pairs.
     pub fn new(seed: u64, shape: Shape) -> Self {
         let rng = &mut Rng::with_seed(seed);
@@ -167,6 +173,7 @@ impl Schedule {
             max_of_user: (rng.u8(0..3) == 0).then_some(1),
             max_of_server: rng.u32(share * 2 / 3..=share * 2),
             first_limit: limit(rng),
+            has_labels: false,
             has_slow_agents: false,
             shares_the_machine: false,
             mix: None,
