@@ -49,9 +49,9 @@ struct Names {
     /// Whom uncertain names meant before, by ID. They may be deleted and their IDs used again, or their part of
     /// the name service is down. So they count in deny lists only.
     former: HashMap<Name, HashMap<u32, Identity>>,
-    /// The last members of groups that have vanished, without an error or with one. They count in deny lists, by name:
-    /// a directory that is down no longer lists the groups of local accounts either.
-    last_members: HashMap<Name, Vec<String>>,
+    /// The last known members of groups. They always count in deny lists, by name: a directory that is down no longer
+    /// lists the groups of local accounts, and a user's lookup can notice that before the group's does.
+    last_members: HashMap<Name, BTreeSet<String>>,
     /// Whether a lookup had another result than before.
     have_changed: bool,
     schedule: LookupSchedule,
@@ -249,15 +249,14 @@ impl Names {
         } else {
             self.uncertain.insert(name.clone());
         }
-        match (&answer.meaning, self.found.get(&name)) {
-            (Meaning::Known(_), _) => {
-                self.have_changed |= self.last_members.remove(&name).is_some();
+        if let Meaning::Known(group) = &answer.meaning {
+            let last = self.last_members.entry(name.clone()).or_default();
+            let mut members = BTreeSet::from_iter(group.members.iter().cloned());
+            if !answer.is_certain {
+                members.extend(last.iter().cloned());
             }
-            (Meaning::Unknown(_), Some(Meaning::Known(group))) => {
-                self.last_members
-                    .insert(name.clone(), group.members.clone());
-            }
-            (Meaning::Unknown(_), _) => {}
+            self.have_changed |= *last != members;
+            *last = members;
         }
         if self.found.get(&name) == Some(&answer.meaning) {
             return;
@@ -290,7 +289,7 @@ impl Names {
             }
         }
         for ((_, entry), members) in &self.last_members {
-            listed.groups.add_former_members(entry, members);
+            listed.groups.add_last_members(entry, members);
         }
         listed
     }

@@ -1,6 +1,6 @@
 //! The entries of all user lists, or of all group lists, by whom they mean.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use proto::is_same_user;
@@ -96,8 +96,8 @@ impl Listed {
         }
     }
 
-    /// Adds the names of the users who were in a group that has vanished.
-    pub fn add_former_members(&mut self, entry: &Entry, members: &[String]) {
+    /// Adds the names of the users who were in a group at its last lookup.
+    pub fn add_last_members(&mut self, entry: &Entry, members: &BTreeSet<String>) {
         for member in members {
             let with_this_name = self.by_name.entry(member.clone()).or_default();
             with_this_name.possible.push(Arc::clone(entry));

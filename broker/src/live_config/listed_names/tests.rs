@@ -117,8 +117,15 @@ async fn members_of_a_vanished_group_stay_in_deny_lists_until_it_is_back() {
     };
     names.record(name.clone(), Ok(with("bob")));
     for _ in 0..3 {
+        assert_eq!(of_bob(&names), (0, 1));
         names.record(name.clone(), Ok(answer(None)));
     }
+    assert_eq!(of_bob(&names), (0, 1));
+    let partial = Answer {
+        is_certain: false,
+        ..with("ann")
+    };
+    names.record(name.clone(), Ok(partial));
     assert_eq!(of_bob(&names), (0, 1));
     names.record(name, Ok(with("ann")));
     assert_eq!(of_bob(&names), (0, 0));
