@@ -78,9 +78,7 @@ const CHECKS: [(&str, Check); 17] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("chain of the web certificate", |host| {
-        let certificate = &host.config.http.https.as_ref()?.certificate;
-        let note = Problem::new(Code::SettingIgnored, pki::https_chain_note(certificate)?);
-        Some(note.in_file(certificate).with_remedy(""))
+        pki::https_chain_problem(&host.config.http.https.as_ref()?.certificate)
     }),
     ("certificate of the gateway", gateway_certificate),
     ("settings of the gateway", gateway_settings),

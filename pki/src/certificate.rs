@@ -137,20 +137,6 @@ pub(crate) fn in_order(bundle: Vec<CertificateDer<'static>>) -> Vec<CertificateD
     chain
 }
 
-/// Returns the name of the CA that has issued the first certificate of a chain, unless that CA comes next or the
-/// certificate is self-signed.
-pub(crate) fn missing_issuer(chain: &[CertificateDer<'_>]) -> Option<String> {
-    let mut parsed = chain.iter().map(|der| X509Certificate::from_der(der).ok());
-    let (_, own) = parsed.next()??;
-    let is_issuer =
-        |certificate: &X509Certificate<'_>| certificate.subject().as_raw() == own.issuer().as_raw();
-    let is_next = parsed
-        .next()
-        .flatten()
-        .is_some_and(|(_, next)| is_issuer(&next));
-    (!is_issuer(&own) && !is_next).then(|| own.issuer().to_string())
-}
-
 fn alternative_names(
     parsed: &X509Certificate<'_>,
     select: fn(&GeneralName<'_>) -> Option<String>,

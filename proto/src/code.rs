@@ -405,6 +405,9 @@ codes! {
     /// The certificate or key for HTTPS cannot be used.
     WebCertificateUnusable = "web-certificate-unusable", Error, stops_logins: false,
         General("check that the broker can read both files, and that they belong together");
+    /// The file of the HTTPS certificate lacks its issuer, or has the chain of another certificate.
+    WebChainIncomplete = "web-chain-incomplete", Warning, stops_logins: false,
+        Always("append the certificate of that CA to the file; certbot's fullchain.pem has it");
     /// A private key for HTTPS or the xpra gateway is, or was, in a certificate file that all users can read.
     WebKeyExposed = "web-key-exposed", Warning, stops_logins: false,
         Always("replace the key, get a certificate for the new key, and revoke the old certificate; see EXPOSED KEYS \

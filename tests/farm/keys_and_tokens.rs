@@ -21,6 +21,14 @@ pub(crate) fn check_life_cycle(first: &Booted<'_>, server: &Booted<'_>) {
     assert_no_leak(first, "the renewal of a farm certificate");
     assert_no_leak(server, "the renewal of its farm certificate");
 
+    shell(first, "x2gobroker-agentd --leave --deadline 1s");
+    let found = shell(first, "x2gobrokerctl doctor || :");
+    assert!(
+        found.contains("has left the farm") && !found.contains("pki/agent"),
+        "{found}"
+    );
+    assert!(found.contains("the chain lacks the issuer"), "{found}");
+
     check_purge(first);
 }
 

@@ -17,6 +17,7 @@ use broker::operator_service::ServerState;
 use broker::operator_service::text::{by_hosts, without_consequences};
 use clap::Args;
 use gossip::SeedCheck;
+use pki::{LEAF_CERTIFICATE, ROOTS, Role, member_directory};
 use proto::operator::{Replica, Server};
 use proto::{Code, Findings, Problem, Subject};
 use tokio::time::{Instant, sleep, timeout};
@@ -63,10 +64,17 @@ fn format_text(lines: &[String], notes: &[String]) -> String {
 fn examine(members: &MemberOptions) -> Result<Findings> {
     let origin = origin(&SourceOptions::default(), None, false)?;
     let is_broker = Path::new(DAEMON).exists();
-    let is_server = Path::new(AGENT).exists();
+    let config = origin.read().ok().map(|(config, _)| config);
+    let has_left = has_left_as_server();
+    let is_server = Path::new(AGENT).exists() && !has_left;
     let mut problems = stopped_services();
     let mut notes = Vec::new();
-    if !is_broker && !is_server && problems.is_empty() {
+    if has_left {
+        notes.push(
+            "note: this host has left the farm as an X2Go server, so its agent is not checked"
+                .to_owned(),
+        );
+    } else if !is_broker && !is_server && problems.is_empty() {
         // Only the farm is left to check. Fail if there is no certificate for that.
         members.load_identity()?;
     }
@@ -75,6 +83,15 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
             check::files_and_host(&origin, Path::new(check::DEFAULT_FILES), false)?.problems;
         found.retain(|problem| !problem.is_note());
         problems.extend(found);
+        let https = config
+            .as_ref()
+            .and_then(|config| config.http.https.as_ref());
+        let chain = https.and_then(|https| pki::https_chain_problem(&https.certificate));
+        notes.extend(
+            chain
+                .filter(Problem::is_note)
+                .map(|note| format!("note: {note}")),
+        );
     }
     if is_server {
         match check_agent() {
@@ -86,7 +103,7 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
         }
     }
     // x2gobroker.conf names the brokers. Hosts of operators may have it, too.
-    let mesh = origin.read().ok().map(|(config, _)| config.mesh);
+    let mesh = config.map(|config| config.mesh);
     let (this_host, identity) = match &mesh {
         Some(mesh) if is_broker => (mesh.node.to_string(), &mesh.identity),
         _ => (host_name()?, &members.identity),
@@ -124,6 +141,15 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
     }
     let problems = without_consequences(without_duplicates(&problems), &replicas);
     Ok(Findings { problems, notes })
+}
+
+/// `x2gobroker-agentd --leave` disables the agent, and removes its certificate, but not the roots.
+fn has_left_as_server() -> bool {
+    let identity = member_directory(Role::Agent);
+    identity.join(ROOTS).exists()
+        && !identity.join(LEAF_CERTIFICATE).exists()
+        && systemctl(&["is-enabled", "x2gobroker-agentd"])
+            .is_ok_and(|state| matches!(state.trim(), "disabled" | "masked"))
 }
 
 /// Keeps the first report of each problem. The programs of this host also report its problems to the farm, with

@@ -525,8 +525,10 @@ fn print_client_settings(folder: &HttpsFolder, plan: &https::Plan, config: &Conf
         return print(&format!("\n{}\n", folder.advice()));
     };
     warn_of_exposure(folder, &https.certificate);
-    if let Some(text) = pki::https_chain_note(&https.certificate) {
-        note(PROGRAM, &format!("note: {text}"));
+    match pki::https_chain_problem(&https.certificate) {
+        Some(problem) if problem.is_note() => note(PROGRAM, &format!("note: {problem}")),
+        Some(problem) => warn(problem),
+        None => {}
     }
     let base_path = &config.http.location.base_path;
     let mut text = plan.for_clients(https, base_path)?;

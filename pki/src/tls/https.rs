@@ -16,7 +16,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::server_trust::ServerTrust;
-use crate::certificate::{CertificateFacts, in_order, missing_issuer};
+use crate::certificate::{CertificateFacts, in_order};
 use crate::store::{self, KeyAccess};
 use crate::tls_config::outside_provider;
 
@@ -150,16 +150,6 @@ pub fn https_certificate_validity(certificate: &Path) -> Result<Range<UnixTime>,
 /// Returns the DNS names and IPv4 addresses for which an HTTPS certificate is valid. Names can begin with `*.`.
 pub fn https_certificate_names(certificate: &Path) -> Result<Vec<String>, FileError> {
     Ok(read_chain(certificate)?.1.hosts)
-}
-
-/// Returns a note if the file of an HTTPS certificate lacks its issuer. Clients that trust the issuer itself need no chain.
-pub fn https_chain_note(certificate: &Path) -> Option<String> {
-    let (chain, _facts) = read_chain(certificate).ok()?;
-    let issuer = runtime::printable(&missing_issuer(&chain)?);
-    Some(format!(
-        "the chain lacks the issuer \"{issuer}\", so clients refuse the certificate unless they trust that CA itself; \
-         include the intermediate certificates, as in certbot's fullchain.pem"
-    ))
 }
 
 /// Returns the certificates of a file as PEM, for publication. They are parsed and encoded again, so that nothing
