@@ -17,6 +17,7 @@ use super::brokers::{AddedBroker, BrokerSet};
 use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
+use crate::auth::pam::Pam;
 use crate::auth::sharing::Follower;
 use crate::autologin::{KeyPair, KeyPairsOwner, MissingKeys};
 use crate::checks::programs::ProgramCheck;
@@ -243,7 +244,8 @@ impl Builder<'_> {
         profile_files: &ProfileFiles,
     ) {
         let mut checks = std::mem::take(&mut brokers.checks);
-        let programs = ProgramCheck::new(brokers.settings.clone(), farm.feed.clone());
+        let pam = Pam::new(&self.config.authservice_socket);
+        let programs = ProgramCheck::new(brokers.settings.clone(), farm.feed.clone(), pam);
         checks.add("needs of profiles", Schedule::URGENT, move || {
             programs.run()
         });

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use super::{names, pam};
+use crate::auth::pam::Pam;
 use crate::config::Mechanism;
 use crate::farm::agents::AgentLink;
 use crate::farm::names::first_names;
@@ -26,6 +27,7 @@ use crate::profiles::{BrowserLogin, ProfileHost, SessionProfile};
 pub(crate) struct ProgramCheck {
     settings: Vec<SettingsWatch>,
     feed: FeedHandle,
+    pam: Pam,
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -105,10 +107,11 @@ impl KeyUse {
 }
 
 impl ProgramCheck {
-    pub(crate) fn new(settings: Vec<SettingsWatch>, feed: FeedHandle) -> Self {
+    pub(crate) fn new(settings: Vec<SettingsWatch>, feed: FeedHandle, pam: Pam) -> Self {
         Self {
             settings,
             feed,
+            pam,
             runtime: Handle::current(),
             state: Mutex::default(),
         }
@@ -128,7 +131,15 @@ impl ProgramCheck {
             .flat_map(|it| it.iter())
             .collect();
         let servers = servers_of(&all, &self.feed.view());
-        let factors = reached_factors(pam::SERVICE);
+        // Only the authservice knows its PAM service, and can read all of its files.
+        let factors = match self.runtime.block_on(self.pam.policy()) {
+            Some(policy) => policy
+                .factors
+                .into_iter()
+                .map(|factor| factor.module)
+                .collect(),
+            None => reached_factors(pam::SERVICE),
+        };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.answers.retain(|node, _| servers.contains_key(node));
         state.doubtful.retain(|node, _| servers.contains_key(node));
