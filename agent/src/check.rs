@@ -15,7 +15,8 @@ use pki::{LEAF_KEY, Role, certificate_problem, seen_brokers};
 use proto::{Code, Problem, StepResult, remedies};
 use runtime::distribution::selinux_enforces;
 use runtime::{
-    Board, Checks, Clock, OwnerGroups, Schedule, become_owner, chain_text, hidden_units,
+    AgentAccount, Board, Checks, Clock, OwnerGroups, Schedule, become_owner, chain_text,
+    hidden_units,
 };
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -176,7 +177,9 @@ fn session_database(server: &Server) -> Vec<Problem> {
                         see \"Keeping PostgreSQL\" in docs/migration.md"
                             .to_owned()
                     }
-                    _ => remedies::password_file(path.display()),
+                    _ => {
+                        remedies::password_file(path.display(), AgentAccount::of_this_host().name())
+                    }
                 };
             }
             return vec![problem];
@@ -233,7 +236,7 @@ fn setuid_program(server: &Server) -> Vec<Problem> {
 fn unusable_program(server: &Server) -> Option<Problem> {
     let program = &server.config.file.agent_program;
     let path = program.display();
-    let repair = remedies::setuid_program(&path);
+    let repair = remedies::setuid_program(&path, AgentAccount::of_this_host().name());
     let not_ready = |cause: &str, remedy: &str| {
         let text = format!("this server is not ready for take-over and autologin: {path}: {cause}");
         Some(Problem::new(Code::SetuidProgramUnusable, text).with_remedy(remedy))

@@ -24,7 +24,7 @@ use pki::{Role, certificate_problem};
 use proto::{Code, Problem};
 use runtime::distribution::Distribution;
 use runtime::files::FileError;
-use runtime::{Checks, Clock, Schedule, chain_text, hidden_units, rfc3339};
+use runtime::{AgentAccount, Checks, Clock, Schedule, chain_text, hidden_units, rfc3339};
 use tokio::runtime::Handle;
 
 use crate::auth::pam::{Pam, PamError};
@@ -74,7 +74,7 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 17] = [
+const CHECKS: [(&str, Check); 18] = [
     ("certificate", mesh_certificate),
     ("web certificate", https_certificate),
     ("chain of the web certificate", |host| {
@@ -101,6 +101,7 @@ const CHECKS: [(&str, Check); 17] = [
         named::socket_folders(&host.config, &host.origin.config_file)
     }),
     ("hook scripts", hook_scripts),
+    ("account for LOCAL", local_agent),
     ("audit file", audit_file),
 ];
 
@@ -388,6 +389,19 @@ fn hook_scripts(host: &Host) -> Option<Problem> {
         return Some(Problem::new(Code::ScriptUnusable, text).in_file(&path));
     }
     None
+}
+
+fn local_agent(host: &Host) -> Option<Problem> {
+    let is_refused =
+        AgentAccount::of_this_host() == AgentAccount::Own && host.origin.uses_local_agent();
+    let text =
+        "the query mode LOCAL can't work, because the agent of this host has its own account";
+    let remedy = "use the mode MESH, or run: x2gobroker-setup --share-account";
+    is_refused.then(|| {
+        Problem::new(Code::SetuidProgramUnusable, text)
+            .as_warning()
+            .with_remedy(remedy)
+    })
 }
 
 fn audit_file(host: &Host) -> Option<Problem> {

@@ -172,6 +172,10 @@ fi
 %create_accounts x2gobroker-agent.conf
 
 %post agent
+# rpm has reset the group that x2gobroker-setup --separate-accounts gave this file.
+if [ -e /etc/systemd/system/x2gobroker-task@.service.d/10-own-account.conf ]; then
+    echo 'z /usr/lib/x2go/x2gobroker-agent 4750 root x2gobroker-agent' | systemd-tmpfiles --create - || :
+fi
 /usr/lib/x2gobroker/connect-agent on || :
 if [ -e /etc/x2go/x2gobroker-agentd.toml ] && ! x2gobroker-agentd --show-config >/dev/null; then
     echo "The agent is not restarted. Correct the error, and run: systemctl try-restart x2gobroker-agentd" >&2

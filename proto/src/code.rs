@@ -368,7 +368,7 @@ codes! {
         Always("on the broker with the wrong ones, run: x2gobroker-setup --from OTHER-BROKER");
     /// An agent cannot run the setuid helper.
     SetuidProgramUnusable = "setuid-program-unusable", Error, stops_logins: false,
-        General("check that this program is installed with owner root:x2gobroker and mode 4750");
+        General("check that this program is installed with owner root, the group of the agent and mode 4750");
     /// An agent could not create the socket for `x2golistsessions --all-servers`.
     SocketMissing = "socket-missing", Warning, stops_logins: false,
         Always("set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd");

@@ -183,8 +183,12 @@ impl Problem {
     pub fn from_server(wire: v1::Problem, host: &str) -> Self {
         let mut problem = Self::from_member(wire).on_host(host);
         let alternatives = match problem.code {
-            Code::SessionsUnreadable => remedies::for_session_database(),
-            Code::SetuidProgramUnusable => remedies::for_setuid_program(),
+            Code::SessionsUnreadable => remedies::AGENT_ACCOUNTS
+                .map(remedies::for_session_database)
+                .concat(),
+            Code::SetuidProgramUnusable => remedies::AGENT_ACCOUNTS
+                .map(remedies::for_setuid_program)
+                .concat(),
             Code::UnitHidden => remedies::for_hidden_units(),
             _ => Vec::new(),
         };
@@ -393,7 +397,7 @@ mod tests {
             assert_eq!(shown, format!("it is broken; {remedy}"));
         }
         for (path, is_shown) in [("/usr/lib/x2go/x2gobroker-agent", true), ("/bin/sh", false)] {
-            let remedy = crate::remedies::setuid_program(path);
+            let remedy = crate::remedies::setuid_program(path, "x2gobroker");
             let sent = wire("setuid-program-unusable", "error", "", &remedy);
             assert_eq!(Problem::from_server(sent, "s1").remedy == remedy, is_shown);
         }

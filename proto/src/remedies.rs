@@ -5,13 +5,13 @@
 use std::fmt::Display;
 
 /// For the program at this path.
-pub fn setuid_program(path: impl Display) -> String {
-    format!("run: chown root:x2gobroker {path} && chmod 4750 {path}")
+pub fn setuid_program(path: impl Display, account: &str) -> String {
+    format!("run: chown root:{account} {path} && chmod 4750 {path}")
 }
 
 /// For the file with the password of PostgreSQL.
-pub fn password_file(path: impl Display) -> String {
-    format!("run: chown x2gobroker {path} && chmod 600 {path}")
+pub fn password_file(path: impl Display, account: &str) -> String {
+    format!("run: chown {account} {path} && chmod 600 {path}")
 }
 
 /// For the SQLite database of x2goserver.
@@ -29,24 +29,27 @@ pub fn hidden_unit(path: impl Display) -> String {
     )
 }
 
+/// The account that an agent shares with a broker, and the one of its own.
+pub const AGENT_ACCOUNTS: [&str; 2] = ["x2gobroker", "x2gobroker-agent"];
+
 pub const CREATE_DATABASE: &str = "if it is missing, run: x2godbadmin --createdb";
 pub const FIND_HANG: &str = "see whether a disk or the name service of this host hangs";
 pub const INSTALL_AGENT: &str = "install the package x2gobroker-agent";
 pub const RESTART_TASKS: &str = "run: systemctl restart x2gobroker-task.socket";
 
 /// Returns the remedies above that an agent may propose for a session database.
-pub(crate) fn for_session_database() -> Vec<String> {
+pub(crate) fn for_session_database(account: &str) -> Vec<String> {
     vec![
-        password_file("/etc/x2go/x2gobroker-agentd.pgpass"),
+        password_file("/etc/x2go/x2gobroker-agentd.pgpass", account),
         session_database("/var/lib/x2go/x2go_sessions"),
         CREATE_DATABASE.to_owned(),
     ]
 }
 
 /// The same for the setuid program.
-pub(crate) fn for_setuid_program() -> Vec<String> {
+pub(crate) fn for_setuid_program(account: &str) -> Vec<String> {
     vec![
-        setuid_program("/usr/lib/x2go/x2gobroker-agent"),
+        setuid_program("/usr/lib/x2go/x2gobroker-agent", account),
         FIND_HANG.to_owned(),
         INSTALL_AGENT.to_owned(),
         RESTART_TASKS.to_owned(),

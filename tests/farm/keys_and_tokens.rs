@@ -4,6 +4,7 @@ use tests::lab::{Booted, WebCa};
 use tests::wait::{Progress, wait_until};
 
 use crate::packaged_hosts::{join_command, shell};
+use crate::separate_accounts::assert_separate;
 
 /// Continues with a host that `x2gobroker-setup` has set up, and a server that has joined it.
 pub(crate) fn check_life_cycle(first: &Booted<'_>, server: &Booted<'_>) {
@@ -39,6 +40,7 @@ fn check_update_of_an_exposed_key(first: &Booted<'_>, ca: &WebCa) {
     let printed = shell(first, &logged(UPDATE));
     assert!(printed.contains(REPLACE_THE_KEY), "{printed}");
     assert_no_leak(first, "an update");
+    assert_separate(first);
 
     let printed = shell(first, &logged(INSTALL_CERTIFICATE));
     assert!(printed.contains(REPLACE_THE_KEY), "{printed}");

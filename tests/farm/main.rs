@@ -76,6 +76,7 @@ mod repository;
 mod requests;
 mod second_broker;
 mod second_factor;
+mod separate_accounts;
 mod server_lost;
 mod shadow;
 mod shared_database;

@@ -6,7 +6,7 @@ use tests::wait::{Progress, wait_until};
 use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
-use crate::{keys_and_tokens, second_broker};
+use crate::{keys_and_tokens, second_broker, separate_accounts};
 
 #[test]
 #[ignore = "creates a Debian system with a desktop"]
@@ -78,6 +78,7 @@ pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
         let add_repository = format!("wget -qO- {URL}/install.sh | sh -s");
         shell(host, &from_the_lab(&add_repository));
     }
+    separate_accounts::check_both_directions(&first);
     check_journal_limit(&first);
     check_package_scripts(&first, &server);
     if let Some(name) = lab.brokers().get(1) {

@@ -216,6 +216,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "pki/runtime/src",
         &[
+            "agent_account",
             "clock",
             "local_time",
             "digest",

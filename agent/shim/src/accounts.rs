@@ -3,11 +3,21 @@
 use std::fs;
 
 use nix::unistd::{Uid, User};
+use shim::caller;
 use shim::target::{self, Account};
 
 /// Looks up an account by name. Returns None also if the name service fails.
 pub(crate) fn by_name(name: &str) -> Option<Account> {
     User::from_name(name).ok().flatten().map(account)
+}
+
+/// Returns the name of the agent's account.
+pub(crate) fn of_agent() -> &'static str {
+    if matches!(fs::exists(caller::OWN_ACCOUNT_DROP_IN), Ok(true)) {
+        caller::OWN_ACCOUNT
+    } else {
+        caller::ACCOUNT
+    }
 }
 
 /// Looks up an account by user ID.

@@ -1,4 +1,4 @@
-//! Authorisation of the caller: only root and the broker's account.
+//! Authorisation of the caller: only root and the agent's account.
 
 /// Proof that the caller is authorised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -6,8 +6,13 @@ pub struct AllowedCaller(());
 
 /// The account that the agent runs as. Brokers of x2gobroker 0.0.4.3 log in as this user.
 pub const ACCOUNT: &str = "x2gobroker";
+/// Replaces [`ACCOUNT`] on a host that has [`OWN_ACCOUNT_DROP_IN`].
+pub const OWN_ACCOUNT: &str = "x2gobroker-agent";
+/// Written by `x2gobroker-setup --separate-accounts`.
+pub const OWN_ACCOUNT_DROP_IN: &str =
+    "/etc/systemd/system/x2gobroker-task@.service.d/10-own-account.conf";
 
-/// Checks the real user ID of the process. `broker` returns the user ID of [`ACCOUNT`], if the
+/// Checks the real user ID of the process. `broker` returns the user ID of the agent, if its
 /// account exists; it is called only if the caller is not root. Returns None for all other users.
 pub fn authorise(real_user: u32, broker: impl FnOnce() -> Option<u32>) -> Option<AllowedCaller> {
     let allowed = real_user == 0 || broker() == Some(real_user);

@@ -83,10 +83,11 @@ fn run() -> Result<(), Refusal> {
     if !starts_xpra {
         process_state::limit()?;
     }
-    let broker_user = || accounts::by_name(caller::ACCOUNT).map(|account| account.user);
+    let agent = accounts::of_agent();
+    let broker_user = || accounts::by_name(agent).map(|account| account.user);
     let allowed = caller::authorise(real_user, broker_user).ok_or_else(|| {
-        let denied = "only root and the account x2gobroker may run this";
-        Refusal::new(NO_PERMISSION, denied)
+        let denied = format!("only root and the account {agent} may run this");
+        Refusal::new(NO_PERMISSION, &denied)
     })?;
     match request {
         Request::AsUser(name, task) => {

@@ -61,6 +61,7 @@ pub fn is_ordinary(account: &Account, first_uid: u32) -> bool {
         && account.group != 0
         && account.group != NO_CHANGE
         && account.name != caller::ACCOUNT
+        && account.name != caller::OWN_ACCOUNT
 }
 
 /// Returns whether the shell of an account is not one that refuses logins.

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{anyhow, bail, ensure};
 use nix::unistd::{User, geteuid};
 use proto::{Code, KeyFile, Problem};
+use runtime::AgentAccount;
 use runtime::files::{FileState, directory_of, file_state, read_optional};
 use runtime::pam_stack::{further_factors, reached_factors};
 
@@ -278,8 +279,9 @@ pub(crate) fn unreadable() -> Option<String> {
     let written = Written::read(Path::new(OWN_FILE));
     Some(format!(
         "the running agent can't read {}, so only doctor on this server checks the settings of sshd; to change \
-         that, run: setfacl -R -m u:x2gobroker:rX /etc/ssh/sshd_config*",
-        written.forbidden()?.display()
+         that, run: setfacl -R -m u:{}:rX /etc/ssh/sshd_config*",
+        written.forbidden()?.display(),
+        AgentAccount::of_this_host().name()
     ))
 }
 
@@ -336,7 +338,7 @@ pub(crate) fn unfound_keys(
         KeysMode::Command if !settings.asks_agent() => {
             format!("sshd does not run {HELPER} for temporary keys")
         }
-        KeysMode::Command if settings.command_user == ["x2gobroker"] => {
+        KeysMode::Command if settings.command_user == [AgentAccount::of_this_host().name()] => {
             let text = format!("sshd runs {HELPER} as the agent, which could so give keys to root");
             return Some(Problem::new(Code::KeysAccount, text));
         }

@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use runtime::printable;
+use runtime::{AgentAccount, printable};
 use tokio::net::UnixStream;
 use tokio::process::Child;
 
@@ -76,9 +76,14 @@ impl Launcher {
     /// Returns the task that starts an xpra session. A login needs systemd, and runs in the slice of its user.
     /// There it would escape the limits that an admin has given to `x2gobroker-xpra@.service`.
     pub(super) fn xpra_task(&self) -> &'static str {
-        let is_changed = XPRA_UNIT_CHANGES
-            .iter()
-            .any(|path| Path::new(path).exists());
+        let drop_ins = std::fs::read_dir(format!("{XPRA_UNIT}.d"));
+        let is_changed = Path::new(XPRA_UNIT).exists()
+            || match drop_ins {
+                Ok(files) => files
+                    .flatten()
+                    .any(|file| file.file_name() != AgentAccount::DROP_IN),
+                Err(error) => error.kind() != io::ErrorKind::NotFound,
+            };
         match self {
             Self::Unit(_) if !is_changed => "startxpralogin",
             _ => "startxpra",
@@ -131,11 +136,8 @@ fn first_line(text: &[u8]) -> String {
 
 /// The path in `x2gobroker-xpra.socket`.
 const XPRA_SOCKET: &str = "/run/x2gobroker-xpra.sock";
-/// What `systemctl edit` writes, with and without `--full`.
-const XPRA_UNIT_CHANGES: [&str; 2] = [
-    "/etc/systemd/system/x2gobroker-xpra@.service",
-    "/etc/systemd/system/x2gobroker-xpra@.service.d",
-];
+/// What `systemctl edit --full` writes. Drop-ins are in a folder beside it.
+const XPRA_UNIT: &str = "/etc/systemd/system/x2gobroker-xpra@.service";
 /// How long a run that timed out may still change the key file. The setuid program ends itself and
 /// its children after 60 s. A user can delay that by stopping the process, but it changes only
 /// the user's own file.

@@ -20,6 +20,7 @@ use gossip::SeedCheck;
 use pki::{LEAF_CERTIFICATE, ROOTS, Role, member_directory};
 use proto::operator::{Replica, Server};
 use proto::{Code, Findings, Problem, Subject};
+use runtime::AgentAccount;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::farm::{FarmStatus, Selection};
@@ -92,6 +93,9 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
                 .filter(Problem::is_note)
                 .map(|note| format!("note: {note}")),
         );
+    }
+    if is_broker && is_server && AgentAccount::of_this_host() == AgentAccount::Shared {
+        notes.push(SHARED_ACCOUNT.to_owned());
     }
     if is_server {
         match check_agent() {
@@ -309,6 +313,9 @@ fn silent_replicas(status: &FarmStatus) -> Vec<Problem> {
         })
         .collect()
 }
+
+const SHARED_ACCOUNT: &str = "note: the broker and the agent of this host share an account, so a flaw in the broker \
+    would reach all local users; run: x2gobroker-setup --separate-accounts";
 
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
 /// The exit code of our programs for an unknown option.

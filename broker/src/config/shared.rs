@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use runtime::distribution::Distribution;
 use runtime::sha256;
 
-use super::load::{Origin, read_if_exists};
+use super::load::{Origin, read_if_exists, session_profiles};
 use super::raw::RawConfig;
 use super::{Config, Mechanism};
 use crate::config_keys::{ENV, MAY_DIFFER, OWN_KEYS, SECTIONS, SETTINGS, has_free_names};
 use crate::ini::{Ini, flag};
+use crate::profiles::AgentQueryMode;
 
 /// The broker's PAM service.
 pub const PAM_FILE: &str = "/etc/pam.d/x2gobroker";
@@ -58,6 +59,17 @@ impl Origin {
     pub fn authservice_socket(&self) -> Option<PathBuf> {
         let mut configs = self.all_brokers().into_iter().map(|(.., config)| config);
         Some(configs.rfind(Config::uses_pam)?.authservice_socket)
+    }
+
+    /// Returns whether a broker runs the setuid program of this host itself. Blocks.
+    pub fn uses_local_agent(&self) -> bool {
+        self.all_brokers().iter().any(|(.., config)| {
+            let (profiles, _problems) = session_profiles(&config.inifile).unwrap_or_default();
+            let modes = profiles.iter().filter_map(|profile| profile.query_mode);
+            modes
+                .chain([config.inifile.query_mode])
+                .any(|mode| mode == AgentQueryMode::Local)
+        })
     }
 
     /// Returns the files that brokers read because their settings name them, without those of an xpra gateway.

@@ -15,6 +15,7 @@ use clap::Parser;
 use http::Uri;
 use http::header::LOCATION;
 use http_body_util::{BodyExt as _, Limited};
+use runtime::AgentAccount;
 
 use crate::account::{AccountOptions, SshFolder};
 
@@ -54,6 +55,11 @@ pub fn pubkeyauthorizer() -> ExitCode {
 }
 
 fn run(options: &Authorizer) -> Result<()> {
+    ensure!(
+        AgentAccount::of_this_host() == AgentAccount::Shared,
+        "brokers can't run the agent of this host over SSH, because it has its own account; run x2gobroker-setup \
+         --share-account first"
+    );
     let url = &options.broker_url;
     // Root may be the only one who can read this file.
     let tls = match url.scheme_str() {

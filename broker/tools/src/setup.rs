@@ -2,6 +2,7 @@
 //!
 //! Each step does nothing if it is done already, so a second run completes an interrupted one.
 
+mod accounts;
 mod bundle;
 mod copy;
 mod edit;
@@ -30,7 +31,7 @@ use clap::Parser;
 use nix::unistd::geteuid;
 use pki::{CaLocation, FarmName, NodeName, ROOTS, Role, load_identity_as_root, member_directory};
 use runtime::files::{MAX_FILE_BYTES, read_optional};
-use runtime::{Clock, process, program};
+use runtime::{AgentAccount, Clock, process, program};
 use tempfile::NamedTempFile;
 
 use bundle::Bundle;
@@ -44,7 +45,8 @@ use state::SetupState;
 /// Without --from, configures this host as the farm's CA, its first broker and an operator host for
 /// x2gobrokerctl. Run it as root after installing the x2gobroker-ca and x2gobroker-daemon packages.
 /// With --from, configures a further broker and operator host, which needs only x2gobroker-daemon.
-/// If the x2gobroker-agent package is installed, the host also becomes an X2Go server.
+/// If the x2gobroker-agent package is installed, the host also becomes an X2Go server, whose agent
+/// gets an account of its own.
 ///
 /// By default, the first broker serves HTTPS on port 8443, with a self-signed certificate unless you
 /// provide a certificate. The output ends with the broker URL for clients and the join command for
@@ -117,6 +119,16 @@ pub(crate) struct Setup {
     #[arg(long, requires = "export")]
     with_tokens: bool,
 
+    /// On a broker that is also an X2Go server, run the agent as the user x2gobroker-agent, so that the
+    /// broker can't act as local users; see ACCOUNTS. Restarts both services, and changes nothing else.
+    #[arg(long, exclusive = true)]
+    separate_accounts: bool,
+
+    /// Undo --separate-accounts, for the query mode LOCAL, for brokers that call this server over SSH, or
+    /// before a downgrade to 0.3.0.
+    #[arg(long, exclusive = true)]
+    share_account: bool,
+
     /// Only withdraw access to a private key in the certificate file, for the package scripts.
     #[arg(long, exclusive = true, hide = true)]
     withdraw_exposed_key: bool,
@@ -149,6 +161,12 @@ impl Setup {
             return export(self.with_tokens).await;
         }
         let host = Host::read()?;
+        if self.separate_accounts {
+            return accounts::separate(&host.state).await;
+        }
+        if self.share_account {
+            return accounts::switch(AgentAccount::Shared, &host.state).await;
+        }
         match &self.from {
             Some(source) => self.copy(source, &host).await,
             None => self.set_up(&host).await,
@@ -255,7 +273,7 @@ impl Setup {
             host.state.begin(role.as_str())?;
         }
         for (role, token) in tokens {
-            services::join(role, &token, &host.state).await?;
+            host.join(role, &token).await?;
         }
         if !host.is_in_farm() {
             // Joining has restarted it.
@@ -396,6 +414,17 @@ impl Host {
         })
     }
 
+    /// An agent that is new on this host gets its own account first.
+    async fn join(&self, role: Role, token: &str) -> Result<()> {
+        if role == Role::Agent {
+            match accounts::check_separable().await {
+                Ok(()) => accounts::switch(AgentAccount::Own, &self.state).await?,
+                Err(error) => warn(format!("{error:#}")),
+            }
+        }
+        services::join(role, token, &self.state).await
+    }
+
     fn is_in_farm(&self) -> bool {
         !self.missing_roles.contains(&Role::Broker)
     }
@@ -432,7 +461,7 @@ async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
     }
     for &role in &host.missing_roles {
         let token = create_token(&token_arguments(role, Some(&host.node)), address).await?;
-        services::join(role, &token, &host.state).await?;
+        host.join(role, &token).await?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! What every service of the project needs: clock, start and stop, local sockets, files, limits for log
 //! lines, texts of errors, random bytes, and reports of problems. Knows nothing about certificates.
 
+mod agent_account;
 mod board;
 mod checks;
 mod clock;
@@ -30,6 +31,7 @@ mod text;
 mod units;
 mod version;
 
+pub use agent_account::AgentAccount;
 pub use board::Board;
 pub use checks::{Checks, Schedule};
 pub use clock::{Clock, DAY, ManualClock, after, milliseconds, parse_rfc3339, rfc3339};

@@ -9,8 +9,8 @@ use anyhow::Context as _;
 use nix::unistd::User;
 use proto::v1::{BrokerHost, IssuedCertificate};
 use rcgen::KeyPair;
-use runtime::Clock;
 use runtime::files::{self, FileError, PUBLIC};
+use runtime::{AgentAccount, Clock};
 
 use crate::ca::{next_key, write_member};
 use crate::identity::{Identity, load_identity_as_root};
@@ -111,7 +111,7 @@ impl MemberDir {
 /// Returns the user and group ids of the service with this role.
 fn owner_of(role: Role) -> anyhow::Result<(u32, u32)> {
     let (name, package) = match role {
-        Role::Agent => ("x2gobroker", "x2gobroker-agent"),
+        Role::Agent => (AgentAccount::of_this_host().name(), "x2gobroker-agent"),
         Role::Broker => ("x2gobroker", "x2gobroker-daemon"),
         Role::Gateway => ("x2gobroker-gateway", "x2gobroker-daemon"),
         Role::Operator | Role::Auth | Role::Ca => return Ok((0, 0)),

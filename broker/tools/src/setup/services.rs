@@ -140,7 +140,7 @@ pub(super) const RESTART: &str = "restart";
 
 pub(super) const CA: &str = "/usr/sbin/x2gobroker-ca";
 pub(super) const JOIN: &str = "/usr/sbin/x2gobroker-join";
-const AGENT: &str = "/usr/sbin/x2gobroker-agentd";
+pub(super) const AGENT: &str = "/usr/sbin/x2gobroker-agentd";
 const X2GOSERVER: &str = "/usr/bin/x2gostartagent";
 const SOCKET: &str = "x2gobroker-daemon.socket";
 const SEE_JOURNAL: &str = "see journalctl -u x2gobroker-daemon";
