@@ -22,7 +22,7 @@ fn numbers_keep_their_meaning() {
 }
 
 /// For a new release, copy the file `numbers` that the build script writes. Never change an old one.
-const RELEASED: [(&str, &str); 3] = [
+const RELEASED: [(&str, &str); 4] = [
     (
         "6c24205c",
         include_str!("../../tests/data/released/6c24205c/proto-numbers"),
@@ -34,5 +34,9 @@ const RELEASED: [(&str, &str); 3] = [
     (
         "5f1e0168",
         include_str!("../../tests/data/released/5f1e0168/proto-numbers"),
+    ),
+    (
+        "d12844eb",
+        include_str!("../../tests/data/released/d12844eb/proto-numbers"),
     ),
 ];

@@ -99,6 +99,8 @@ mod tests {
             ("94f91527/broker-state", 1_798_265_920_611),
             ("5f1e0168/agent-state", 1_798_525_492_696),
             ("5f1e0168/broker-state", 1_798_525_175_305),
+            ("d12844eb/agent-state", 1_798_688_648_621),
+            ("d12844eb/broker-state", 1_798_688_642_781),
         ] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::copy(format!("{released}/{state}/{FILE}"), dir.path().join(FILE)).unwrap();

@@ -155,6 +155,15 @@ mod tests {
             (&*drain.reason, &*drain.message),
             ("new disks", "Bitte speichern")
         );
+        let drain = load(&Path::new(released).join("d12844eb/agent-state/drain")).unwrap();
+        assert_eq!(drain.reason, "new disks");
+        assert_eq!(
+            drain.deadline,
+            Some(Deadline {
+                at: 1_800_416_684,
+                ..deadline
+            })
+        );
     }
 
     #[test]

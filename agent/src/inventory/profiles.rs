@@ -102,12 +102,16 @@ mod tests {
 
     #[test]
     fn released_history_is_read_whole() {
-        let released = include_str!("../../../tests/data/released/5f1e0168/agent-state/profiles");
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("profiles");
-        std::fs::write(&file, released).unwrap();
-        store(&file, &load(&file));
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), released);
+        for released in [
+            include_str!("../../../tests/data/released/5f1e0168/agent-state/profiles"),
+            include_str!("../../../tests/data/released/d12844eb/agent-state/profiles"),
+        ] {
+            let folder = tempfile::tempdir().unwrap();
+            let file = folder.path().join("profiles");
+            std::fs::write(&file, released).unwrap();
+            store(&file, &load(&file));
+            assert_eq!(std::fs::read_to_string(&file).unwrap(), released);
+        }
     }
 
     #[test]

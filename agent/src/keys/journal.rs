@@ -207,6 +207,7 @@ mod tests {
             ("6c24205c/agent-state", "bob"),
             ("94f91527/agent-state", "alice"),
             ("5f1e0168/agent-state", "u01"),
+            ("d12844eb/agent-state", ""),
         ] {
             let (journal, keys) = Journal::open(&Path::new(released).join(state));
             let found: Vec<&str> = keys.iter().map(|key| key.edit.user.as_str()).collect();

@@ -115,5 +115,12 @@ mod tests {
             (1_800_253_523, "Bitte speichern")
         );
         assert_eq!(stored.passed_on, notice.id);
+
+        let stored = read(file.replace("5f1e0168", "d12844eb").as_ref()).unwrap();
+        let notice = Notice::from_wire(&stored.notices[0]).unwrap();
+        assert_eq!(
+            (notice.user.as_str(), notice.time),
+            ("alice", 1_800_416_684)
+        );
     }
 }

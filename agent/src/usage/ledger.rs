@@ -259,6 +259,12 @@ mod tests {
     }
 
     #[test]
+    fn released_ledger_is_read_whole() {
+        let released = include_str!("../../../tests/data/released/d12844eb/agent-state/usage");
+        assert_eq!(Ledger::parse(released).to_text(), released);
+    }
+
+    #[test]
     fn each_change_is_recorded_once_also_while_no_agent_runs() {
         for (looks, expected) in [
             (

@@ -281,6 +281,8 @@ mod tests {
         let text = include_str!("../../../tests/data/released/5f1e0168/broker-state/servers");
         let found = Vec::from_iter(parse(text).into_keys());
         assert_eq!(found, ["s1", "s2", "s3"].map(node));
+        let text = include_str!("../../../tests/data/released/d12844eb/broker-state/servers");
+        assert_eq!(parse(text)[&node("s1")].names, "s1 10.88.0.101");
     }
 
     #[test]

@@ -213,6 +213,7 @@ mod tests {
             ("94f91527", "", "cad farm kiosk"),
             ("94f91527", "sales", "shop"),
             ("5f1e0168", "", "auto cad farm one"),
+            ("d12844eb", "", "desk"),
         ] {
             let state = Path::new(RELEASED).join(version).join("broker-state");
             let copies = LastGood::of_broker(&state, site);

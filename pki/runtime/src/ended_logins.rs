@@ -263,20 +263,22 @@ mod tests {
     }
 
     #[test]
-    fn released_list_is_read() {
-        let file = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../../tests/data/released/5f1e0168/broker-state/ended-logins"
-        );
-        let ended = EndedLogins::default();
-        drop(
-            ended
-                .keep_in(file.into(), CancellationToken::new())
-                .unwrap(),
-        );
-        for (first, expected) in [(1_798_525_522_072, true), (1_798_525_522_073, false)] {
-            let login = Login::of(&facts("u02", "u02", 1, first));
-            assert_eq!(ended.has_ended(&login), expected);
+    fn released_lists_are_read() {
+        let released = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released");
+        for (state, user, until) in [
+            ("5f1e0168/broker-state", "u02", 1_798_525_522_072),
+            ("d12844eb/broker-state", "bob", 1_798_688_682_175),
+            ("d12844eb/agent-state", "bob", 1_798_688_682_175),
+        ] {
+            let file = format!("{released}/{state}/ended-logins");
+            let ended = EndedLogins::default();
+            drop(
+                ended
+                    .keep_in(file.into(), CancellationToken::new())
+                    .unwrap(),
+            );
+            let has_ended = |first| ended.has_ended(&Login::of(&facts(user, user, 1, first)));
+            assert_eq!([until, until + 1].map(has_ended), [true, false], "{state}");
         }
     }
 

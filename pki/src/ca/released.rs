@@ -13,6 +13,7 @@ use super::{Authority, IssueRequest, issue, members, revoke, tokens};
 use crate::identity::load_identity;
 use crate::join_token::JoinToken;
 use crate::name::{FarmName, NodeName, Role, Subject};
+use crate::roster::{departed_servers, listed_brokers, seen_brokers};
 
 /// Copies a folder of a version. Git does not keep the permissions of keys.
 fn copy(from: &Path, to: &Path) {
@@ -35,6 +36,7 @@ fn released(version: &str) -> (TempDir, Clock, ManualClock) {
     let here = tempfile::tempdir().unwrap();
     copy(&data.join(version), &here.path().join("data"));
     let seconds = match version {
+        "d12844eb" => 1_798_688_700,
         "5f1e0168" => 1_798_525_560,
         "94f91527" => 1_798_266_000,
         _ => 1_798_100_000,
@@ -64,6 +66,10 @@ fn released_ca_has_all_its_members() {
             "agent/s1 agent/s2 agent/s3 agent/s8 broker/broker1 broker/broker2 broker/broker3 operator/ca \
              auth/broker1 auth/broker2 auth/broker3",
         ),
+        (
+            "d12844eb",
+            "agent/s1 agent/s9 broker/s1 operator/s1 auth/s1",
+        ),
     ] {
         let (here, clock, _) = released(version);
         let ca = here.path().join("data/ca");
@@ -89,6 +95,7 @@ fn released_tokens_admit_their_hosts() {
     let expected = ["agent/broker2", "agent/other", "broker/broker2"];
     assert_eq!(admitted_by_tokens("94f91527", "office"), expected);
     assert_eq!(admitted_by_tokens("5f1e0168", "chaos"), expected[..2]);
+    assert_eq!(admitted_by_tokens("d12844eb", "x2go"), expected[..2]);
 }
 
 fn admitted_by_tokens(version: &str, farm: &str) -> Vec<String> {
@@ -159,6 +166,11 @@ fn released_certificates_work_until_they_expire() {
         ("5f1e0168", "identity-auth", 14),
         ("5f1e0168", "identity-broker", 14),
         ("5f1e0168", "ca/issued/agent-s8", 90),
+        ("d12844eb", "identity-agent", 14),
+        ("d12844eb", "identity-auth", 14),
+        ("d12844eb", "identity-broker", 14),
+        ("d12844eb", "identity-operator", 90),
+        ("d12844eb", "ca/issued/agent-s9", 90),
     ] {
         let (here, clock, manual_clock) = released(version);
         let dir = here.path().join("data").join(member);
@@ -168,4 +180,25 @@ fn released_certificates_work_until_they_expire() {
         manual_clock.advance(DAY * 2);
         load_identity(&dir, &clock).unwrap_err();
     }
+}
+
+#[test]
+fn released_lists_of_hosts_are_read() {
+    let (here, ..) = released("d12844eb");
+    let folder = |name| here.path().join("data").join(name);
+    let broker = "10.88.0.101:7465".parse().unwrap();
+    for name in ["agent-state", "identity-operator"] {
+        assert_eq!(seen_brokers(&folder(name)), [broker]);
+    }
+    for name in ["identity-agent", "identity-auth", "identity-operator"] {
+        let listed = listed_brokers(&folder(name));
+        assert_eq!(
+            Vec::from_iter(listed.iter().map(|it| (it.seed(), it.address))),
+            [("s1:7465".to_owned(), broker.ip())]
+        );
+    }
+    assert_eq!(
+        Vec::from_iter(departed_servers(&folder("identity-broker"))),
+        ["s2"]
+    );
 }

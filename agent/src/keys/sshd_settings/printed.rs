@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn released_file_for_sshd_adds_the_requested_key_file() {
         let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/released");
-        for version in ["94f91527", "5f1e0168"] {
+        for version in ["94f91527", "5f1e0168", "d12844eb"] {
             let requested = requested_files(format!("{data}/{version}/agent-state").as_ref());
             assert_eq!(requested, [KeyFile::default()]);
             let own = format!("{data}/{version}/written-on-server/01-x2gobroker.conf");

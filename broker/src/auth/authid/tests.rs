@@ -44,6 +44,7 @@ fn verified(text: &str, signers: &Signers) -> Result<Facts, ReadError> {
 fn released_authids_are_valid() {
     assert_valid("94f91527", 1_798_266_000, "bob", "10.86.0.1");
     assert_valid("5f1e0168", 1_798_525_560, "u03", "10.87.0.1");
+    assert_valid("d12844eb", 1_798_688_700, "carol", "10.88.0.1");
 }
 
 fn assert_valid(version: &str, now: u64, user: &str, client: &str) {

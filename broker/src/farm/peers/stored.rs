@@ -108,3 +108,20 @@ impl SessionsFile {
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// Half a million sessions.
 const MAX_FILE_BYTES: usize = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use proto::Stored as _;
+
+    use super::StoredSessions;
+
+    #[test]
+    fn released_file_is_read_whole() {
+        let released =
+            include_bytes!("../../../../tests/data/released/d12844eb/broker-state/sessions");
+        assert_eq!(
+            StoredSessions::from_bytes(released).unwrap().to_bytes(),
+            released
+        );
+    }
+}
