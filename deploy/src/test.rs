@@ -19,6 +19,9 @@ pub(crate) struct Options {
     /// the packages libpam0g-dev, mmdebstrap, npm and python3-venv.
     #[arg(long)]
     farm: bool,
+    /// With --farm, add the tests in tests/farm/slow.txt, more seeds of the simulation, and more tests on Debian 13.
+    #[arg(long, requires = "farm", conflicts_with_all = ["names", "scripts"])]
+    all: bool,
     /// With --farm, fail if this machine lacks a package, instead of installing it.
     #[arg(long)]
     no_install: bool,
@@ -32,6 +35,14 @@ pub(crate) struct Options {
     passed: Option<Passed>,
 }
 
+/// Tests are marked as ignored if they need root or real software.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kinds {
+    Ordinary,
+    Ignored,
+    Both,
+}
+
 pub(crate) fn test(options: &Options) -> Result<()> {
     let started = Instant::now();
     if options.farm {
@@ -42,19 +53,32 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     }
     build_all(options)?;
     if !options.names.is_empty() {
-        return run_tests("tests", options, |tests| tests.args(&options.names));
+        let kinds = if options.farm {
+            Kinds::Both
+        } else {
+            Kinds::Ordinary
+        };
+        return run_tests("tests", options, kinds, |tests| tests.args(&options.names));
     }
 
     // Most tests wait most of the time, so the source code is checked meanwhile.
-    let check_all_sources = || {
-        check_source(machine::unbuildable()?)?;
+    let test_and_check_scripts = || {
+        run_tests("tests", options, Kinds::Ordinary, |tests| {
+            tests.envs(options.all.then_some(("X2GOBROKER_SEEDS", ALL_SEEDS)))
+        })?;
         page_tests(options)?;
         if options.farm {
             lint::check_scripts()?;
         }
         Ok(())
     };
-    together(|| all_tests(options), check_all_sources)?;
+    together(test_and_check_scripts, || {
+        check_source(machine::unbuildable()?)
+    })?;
+    // Alone, because X2Go has time limits that a desktop misses beside compilers and simulations.
+    if options.farm {
+        farm_tests(options)?;
+    }
     demo::check()?;
     let seconds = started.elapsed().as_secs();
     say(&format!("PASSED in {seconds} s. Left out:"));
@@ -75,6 +99,7 @@ pub(crate) fn before_release(repository: &Path, passed: Passed) -> Result<()> {
         .arg("compromised_server::");
     let options = Options {
         farm: true,
+        all: true,
         passed: Some(passed),
         ..Options::default()
     };
@@ -82,7 +107,7 @@ pub(crate) fn before_release(repository: &Path, passed: Passed) -> Result<()> {
     farm::prepare_machine(true)?;
     build_all(&options)?;
     // These come first, because CI has not run them.
-    run_tests("tests before a release", &options, |tests| {
+    run_tests("tests before a release", &options, Kinds::Both, |tests| {
         tests.env("X2GOBROKER_RELEASE", repository);
         tests.args(["--skip", LARGE_SIMULATION, ON_REQUEST])
     })?;
@@ -99,7 +124,7 @@ pub(crate) fn farm_benches(name: &str) -> Result<()> {
     };
     farm::prepare_machine(true)?;
     build_all(&options)?;
-    run_tests("benches", &options, |benches| {
+    run_tests("benches", &options, Kinds::Ignored, |benches| {
         benches.args(["--nocapture", &format!("{FARM_BENCHES}{name}")])
     })
 }
@@ -113,19 +138,31 @@ fn build_all(options: &Options) -> Result<()> {
     farm::check_c_library()
 }
 
-fn all_tests(options: &Options) -> Result<()> {
-    let mut skipped = vec!["--skip", ON_REQUEST, "--skip", FARM_BENCHES];
+fn farm_tests(options: &Options) -> Result<()> {
+    let mut skipped = vec![ON_REQUEST, FARM_BENCHES];
     if !farm::has_xpra_6()? {
-        skipped.extend(["--skip", "xpra_6::"]);
+        skipped.push("xpra_6::");
     }
-    run_tests("tests", options, |tests| tests.args(&skipped))?;
-    if options.farm {
-        run_tests("tests on Debian 13", options, |tests| {
-            tests.env("X2GOBROKER_FARM_SYSTEM", farm::DEBIAN_13);
-            tests.args(ON_DEBIAN_13)
-        })?;
+    if !options.all {
+        skipped.extend(SLOW.lines().filter(|line| line.contains("::")));
     }
-    Ok(())
+    let skipped = Vec::from_iter(skipped.into_iter().flat_map(|name| ["--skip", name]));
+    run_tests(
+        "tests with real software",
+        options,
+        Kinds::Ignored,
+        |tests| tests.args(&skipped),
+    )?;
+    run_tests("tests on Debian 13", options, Kinds::Ignored, |tests| {
+        tests.env("X2GOBROKER_FARM_SYSTEM", farm::DEBIAN_13);
+        tests.args(ON_DEBIAN_13).args(
+            options
+                .all
+                .then_some(SLOW_ON_DEBIAN_13)
+                .into_iter()
+                .flatten(),
+        )
+    })
 }
 
 /// Runs the tests that `select` names. It prefers `cargo nextest`, which runs each test in its own process and
@@ -133,6 +170,7 @@ fn all_tests(options: &Options) -> Result<()> {
 fn run_tests(
     name: &str,
     options: &Options,
+    kinds: Kinds,
     select: impl Fn(&mut Command) -> &mut Command,
 ) -> Result<()> {
     let run_with = |cargo_args: &[&str], test_args: &[&str]| {
@@ -147,13 +185,19 @@ fn run_tests(
         run(name, select(tests.arg("--").args(test_args)))
     };
     if has_nextest()? {
-        let ignored = options.farm.then_some("--include-ignored");
+        let ignored = match kinds {
+            Kinds::Ordinary => None,
+            Kinds::Ignored => Some("--ignored"),
+            Kinds::Both => Some("--include-ignored"),
+        };
         return run_with(&["nextest", "run"], ignored.as_slice());
     }
     say("cargo-nextest is not installed; using cargo test, one test at a time");
     let test = ["test", "--lib", "--bins", "--tests"];
-    run_with(&test, &["--test-threads=1"])?;
-    if options.farm {
+    if kinds != Kinds::Ignored {
+        run_with(&test, &["--test-threads=1"])?;
+    }
+    if kinds != Kinds::Ordinary {
         run_with(&test, &["--test-threads=1", "--ignored"])?;
     }
     Ok(())
@@ -212,6 +256,9 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
     } else if !farm::has_xpra_6()? {
         lines.push("tests with xpra 6: install micromamba".to_owned());
     }
+    if !options.all {
+        lines.push("slow tests: as root, cargo xtask test --farm --all".to_owned());
+    }
     lines.push("long tests for a release: as root, cargo xtask release".to_owned());
     lines.push("benches, which were only compiled: cargo xtask bench".to_owned());
     lines.push("fuzz targets, which were only compiled: see CONTRIBUTING.md".to_owned());
@@ -224,12 +271,18 @@ const ON_REQUEST: &str = "before_release::";
 const LARGE_SIMULATION: &str = "lecture_on_5000_servers";
 /// See `tests/farm/benches.rs`.
 const FARM_BENCHES: &str = "benches::";
+const SLOW: &str = include_str!("../../tests/farm/slow.txt");
+/// Enough to check the rate of successful logins.
+const ALL_SEEDS: &str = "100";
 /// Farm tests that run a second time, on hosts with Debian 13: sessions, browsers, temporary keys and systemd units.
-const ON_DEBIAN_13: [&str; 6] = [
-    "autologin::clients_start_and_take_over_sessions_without_a_password",
+const ON_DEBIAN_13: [&str; 4] = [
     "browser_desktop::keys::arrows_arrive_after_a_resume",
     "sshd_settings::sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory",
     "units::systemd_analyze_accepts_the_units_and_the_drop_in",
-    "units::daemon_can_run_the_setuid_agent_only_with_the_drop_in",
     "xpra_logins::logins_follow_pam_and_report_why_they_fail",
+];
+/// Those that `--all` adds.
+const SLOW_ON_DEBIAN_13: [&str; 2] = [
+    "autologin::clients_start_and_take_over_sessions_without_a_password",
+    "units::daemon_can_run_the_setuid_agent_only_with_the_drop_in",
 ];

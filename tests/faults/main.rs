@@ -102,7 +102,7 @@ fn with_people(seed: u64) -> Schedule {
 
 /// Checks the invariants, and that `permille` of the possible logins succeed. Each run has the `cost` of so many seeds.
 fn check_seeds(plan: fn(u64) -> Schedule, cost: u64, permille: usize) {
-    let n_seeds = setting("X2GOBROKER_SEEDS", 100).div_ceil(cost);
+    let n_seeds = setting("X2GOBROKER_SEEDS", DAILY_SEEDS).div_ceil(cost);
     let begun = now();
     let results = for_each_seed(n_seeds, |seed| {
         let schedule = plan(seed);
@@ -142,7 +142,7 @@ fn check_seeds(plan: fn(u64) -> Schedule, cost: u64, permille: usize) {
 #[test]
 fn limits_hold_with_slow_agents() {
     let first = setting("X2GOBROKER_SEED", 0);
-    for seed in first..first + setting("X2GOBROKER_SEEDS", 100) / 2 {
+    for seed in first..first + setting("X2GOBROKER_SEEDS", DAILY_SEEDS) / 2 {
         let schedule = Schedule {
             max_of_user: Some(1),
             max_of_server: 100,
@@ -185,7 +185,7 @@ fn sessions_are_not_forgotten_if_the_agent_is_back_only_for_a_moment() {
 #[test]
 fn seed_determines_the_whole_run() {
     let folder = env::var_os("X2GOBROKER_RECORD").map(PathBuf::from);
-    let n_seeds = setting("X2GOBROKER_SEEDS", 100) / if folder.is_some() { 1 } else { 10 };
+    let n_seeds = setting("X2GOBROKER_SEEDS", DAILY_SEEDS) / if folder.is_some() { 1 } else { 10 };
     let differences = for_each_seed(n_seeds, |seed| {
         let schedule = match seed % 6 {
             0 | 3 => Schedule::new(seed, SHAPE),
@@ -225,3 +225,6 @@ fn read_or_write(path: &Path, text: &str) -> String {
     }
     fs::read_to_string(path).unwrap()
 }
+
+/// `cargo xtask test --farm --all` runs 100.
+const DAILY_SEEDS: u64 = 30;

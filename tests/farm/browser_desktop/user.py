@@ -15,7 +15,7 @@ import traceback
 
 import devices
 
-LIMIT = 60
+LIMIT = 180
 
 
 class Chromium:
