@@ -148,7 +148,12 @@ fn check_package_scripts(first: &Booted<'_>, server: &Booted<'_>) {
     }
     let settings = || shell(server, "sshd -T | grep ^authorizedkeys");
     let before = settings();
-    shell(server, "dpkg --remove x2gobroker-agent");
+    let typo = "/etc/ssh/sshd_config.d/typo.conf";
+    let said = shell(
+        server,
+        &format!("echo nonsense >{typo}; dpkg --remove x2gobroker-agent 2>&1; rm {typo}"),
+    );
+    assert!(said.contains("sshd is not reloaded"), "{said}");
     assert_ne!(settings(), before);
     // The agent's account must not choose where sshd looks for keys.
     shell(
