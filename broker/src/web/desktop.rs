@@ -74,7 +74,9 @@ impl<G: DesktopGate> DesktopServices<G> {
         let desktop = &choice.desktop;
         let mut end = match opened {
             Ok(shown) => {
-                let (user, node, session) = (&desktop.account, &desktop.node, &shown.session);
+                let user = &desktop.account;
+                let node = &desktop.node;
+                let session = &shown.session;
                 info!(%user, %client, %node, %session, "a browser shows a desktop");
                 alongside(watching, shown.relay(browser, &self.feed, desktop, &logout)).await
             }

@@ -17,7 +17,8 @@ use rustix::io::Errno;
 /// Some file systems refuse or ignore changes of group and mode, so only the result counts.
 pub(super) fn copy(path: &Path, old: &Metadata, new: &File) -> Result<()> {
     let old_acl = |name| read_acl(|buffer| lgetxattr(path, name, buffer));
-    let (posix_acl, nfs_acl) = (old_acl(POSIX_ACL)?, old_acl(NFS_ACL)?);
+    let posix_acl = old_acl(POSIX_ACL)?;
+    let nfs_acl = old_acl(NFS_ACL)?;
     let [mut owner, group, others] = [6, 3, 0].map(|shift| (old.mode() >> shift) & 0o7);
 
     let _checked_below = fchown(new, None, Some(old.gid()));

@@ -180,7 +180,8 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
     }
 
     async fn wait_in_line(&mut self, part: Part) -> Result<Turn, Interruption> {
-        let (services, choice) = (self.services, &*self.choice);
+        let services = self.services;
+        let choice = &*self.choice;
         let desktop = &choice.desktop;
         let Desktop {
             account,
@@ -251,7 +252,8 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
         &mut self,
         keys: Box<LoginKeys>,
     ) -> Result<Result<SshLogin, ScreenError>, EndReason> {
-        let (gate, desktop) = (&self.services.gate, &self.choice.desktop);
+        let gate = &self.services.gate;
+        let desktop = &self.choice.desktop;
         let (routes, host_key) =
             find_sshd(&self.services.feed.view(), desktop).ok_or(NoDesktop::NoServer)?;
         let key = desktop.key.map(|kind| keys.private.take(kind));

@@ -59,7 +59,8 @@ impl Shown {
         if self.screen.has_reported(&Report::Replaced) {
             return Observation::Replaced;
         }
-        let (shown_for, failure) = (shown_at.elapsed(), self.screen.failure());
+        let shown_for = shown_at.elapsed();
+        let failure = self.screen.failure();
         let outcome_in =
             |view: &FarmView| SessionOutcome::from_view(view, desktop, &self.session, known);
         let mut outcome = None;

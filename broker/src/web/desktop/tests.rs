@@ -109,7 +109,8 @@ async fn choice_holds_until_the_farm_contradicts_it() {
             [Valid, Valid, Outdated, Valid],
         ),
     ] {
-        let (made_at, age) = (Instant::now(), Duration::from_secs(seconds));
+        let made_at = Instant::now();
+        let age = Duration::from_secs(seconds);
         let choice = Choice::new(desktop, &same, made_at);
         assert_eq!(
             waits.map(|wait| choice.validity(wait, now, made_at + age, age)),
