@@ -139,16 +139,17 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
     ] {
         assert!(!info.log_lines(&[line]).is_empty(), "{line}");
     }
-    // The second client of a session replaces the first.
+    // The second client of a session replaces the first. xpra does not always tell that one why.
     let mut both = start("both", &["attach"], "52");
-    moo.wait_for_log(&["new client"]).unwrap();
+    moo.wait_exit().unwrap();
     screen.wait_for_pixels(RED);
     let anybody = |path: &str| {
         let url = format!("tcp://anybody@s1:14500/{path}");
         screen.xpra("anybody", &["attach", &url])
     };
     let (mut several, mut second) = (anybody(""), anybody("52"));
-    both.wait_for_log(&["new client"]).unwrap();
+    both.wait_exit().unwrap();
+    assert_eq!(red.log_lines(&["new client"]).len(), 2);
     screen.wait_for_pixels(RED);
     let choose = ["please specify a session, you have :51, :52"];
     several.wait_for_log(&choose).unwrap();
