@@ -1,6 +1,6 @@
 //! A desktop in which a program draws moves between X2Go Client and a browser.
 
-use tests::lab::{Desktop, Login};
+use tests::lab::{CLIENT_HOST, Desktop, Login};
 use tests::wait::{Progress, wait_until};
 
 use super::tab::Tab;
@@ -40,6 +40,10 @@ pub(crate) fn take_over_in_turns(n_times: u32) {
         tab.wait_for("picture");
         let told = ["name=Office (continued elsewhere)"];
         wait_until(|| Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics()));
+        drop(client);
+        // The helper of a killed client can keep the tunnel's port. When its backlog is full, the next client takes the
+        // port for free, and fails to bind it.
+        site.script(CLIENT_HOST, "pkill -KILL -x x2goclient || true");
         println!("round {round} is done");
     }
     let n_drawn = drawing.log_lines(&["drawn"]).len();
