@@ -28,6 +28,7 @@ mod umask;
 mod vnc_server;
 mod window;
 mod workarounds;
+mod x11;
 
 use std::process::ExitCode;
 

@@ -11,14 +11,14 @@ use nix::unistd::Pid;
 use proto::screen::{Clipboard, Keyboard, ScreenRequest};
 use proto::{Secret, SessionId, SessionRecord};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, internal_command, run};
 use super::processes::{Process, own_processes};
-use super::vnc_server::{VncServer, last_log_line, set_layout, socket_of};
+use super::vnc_server::{VncServer, last_log_line, set_layout};
+use super::x11;
 use crate::workarounds::resume::{add_keyboard, allow_other_displays, forget_sshd};
 
 /// A session of the user on this server.
@@ -162,6 +162,7 @@ impl Session {
     /// Lets x2goagent listen again. A running session is suspended first.
     pub(super) async fn resume(&mut self, request: &ScreenRequest) -> Result<()> {
         allow_other_displays(&folder_of(&self.id));
+        self.restore_cookie().await;
         let mut resume = client_command("x2goresume-session", request);
         resume.args([self.id.to_string(), request.size.to_string()]);
         add_keyboard(resume.args(LINK));
@@ -178,6 +179,14 @@ impl Session {
         Ok(())
     }
 
+    /// x2goagent and the desktop's programs need the cookie in the authority file, which the user may have deleted.
+    async fn restore_cookie(&self) {
+        if x11::stored_cookie(self.display).is_none() {
+            let _or_resume_fails =
+                x11::store_cookie(command("xauth"), self.display, self.cookie.expose()).await;
+        }
+    }
+
     /// Records that the end of nxproxy has suspended the session. x2goserver would need up to two seconds to notice.
     ///
     /// x2gosuspend-session won't do: a broker may run it at the same time, and a second signal resumes the session.
@@ -190,10 +199,10 @@ impl Session {
     /// Greets the display, and returns only if it does not answer.
     pub(super) fn wait_until_hung(&self) -> impl Future<Output = Hangs> + use<> {
         let id = self.id.clone();
-        let socket = socket_of(self.display);
+        let number = self.display;
         async move {
             let mut greeting = std::pin::pin!(async {
-                let mut display = UnixStream::connect(socket).await?;
+                let mut display = x11::open_socket(number).await?;
                 // X11.0 without a cookie. A refusal is an answer, too.
                 display.write_all(b"l\0\x0b\0\0\0\0\0\0\0\0\0").await?;
                 display.read_u8().await
@@ -276,10 +285,9 @@ fn restrict_clipboard(profile: Clipboard, agent: &Process) -> Clipboard {
 
 /// Opens the display of a session.
 pub(super) fn connect_x(display: &str) -> Result<RustConnection> {
-    let connected = x11rb::connect(Some(display));
-    Ok(connected
-        .context("the session's display can't be opened")?
-        .0)
+    let number = display.trim_start_matches(':').parse()?;
+    x11::connect(number, x11::stored_cookie(number).unwrap_or_default())
+        .context("the session's display can't be opened")
 }
 
 /// Returns why nxproxy has ended.

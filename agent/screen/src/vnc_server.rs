@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use agent::host::browser_programs::vnc_server;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use proto::screen::{Keyboard, ScreenRequest};
@@ -17,9 +17,10 @@ use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
-use x11rb::rust_connection::{DefaultStream, RustConnection};
+use x11rb::rust_connection::RustConnection;
 
 use super::commands::{command, run};
+use super::x11;
 
 /// A running server. Dropping it ends the server, and removes its files.
 pub(super) struct VncServer {
@@ -44,20 +45,7 @@ struct TerminateOnDrop(Child);
 
 impl VncServer {
     pub(super) async fn start(request: &ScreenRequest, folder: TempDir) -> Result<Self> {
-        let display = Display::create(folder.path()).await?;
-        let log = folder.path().join("vnc.log");
-        let mut server = server_command(request, &display);
-        server.stderr(fs::File::create(&log)?);
-        let mut process = TerminateOnDrop(server.spawn().context("TigerVNC can't be started")?);
-        let mut ready = process.0.stdout.take().context("TigerVNC has no output")?;
-        // Up to the line break, which the server writes separately. It fails if the pipe is closed before.
-        let line = timeout(START_TIMEOUT, async {
-            while ready.read_u8().await? != b'\n' {}
-            std::io::Result::Ok(())
-        })
-        .await;
-        let is_ready = matches!(line, Ok(Ok(())));
-        ensure!(is_ready, "TigerVNC does not start: {}", last_log_line(&log));
+        let (display, process) = start_on_free_display(request, folder.path()).await?;
         let presence = display.connect_vnc()?;
         set_layout(|| display.command("setxkbmap"), &request.keyboard).await?;
         Ok(Self {
@@ -76,21 +64,20 @@ impl VncServer {
 
 impl Display {
     async fn create(folder: &Path) -> Result<Self> {
-        let mut numbers = std::iter::repeat_with(|| fastrand::u32(DISPLAYS)).take(100);
-        let is_free = |number: &u32| !Path::new(&format!("/tmp/.X{number}-lock")).exists();
         let mut display = Self {
-            number: numbers.find(is_free).context("no X display is free")?,
+            number: fastrand::u32(DISPLAYS),
             cookie: [0; 16],
             authority: folder.join("xauth"),
             vnc_socket: folder.join("vnc"),
         };
         fs::File::open("/dev/urandom")?.read_exact(&mut display.cookie)?;
         fs::write(&display.authority, "")?;
-        let cookie = u128::from_be_bytes(display.cookie);
-        let entry = format!("add {} . {cookie:032x}\n", display.name());
-        let mut xauth = display.command("xauth");
-        xauth.args(["source", "-"]);
-        run(xauth, entry.as_bytes()).await?;
+        x11::store_cookie(
+            display.command("xauth"),
+            display.number,
+            &runtime::hex(&display.cookie),
+        )
+        .await?;
         Ok(display)
     }
 
@@ -99,10 +86,7 @@ impl Display {
     }
 
     pub(super) fn connect_x(&self) -> Result<RustConnection> {
-        let socket = UnixStream::connect(socket_of(self.number))?;
-        let (stream, _address) = DefaultStream::from_unix_stream(socket)?;
-        let method = b"MIT-MAGIC-COOKIE-1".to_vec();
-        RustConnection::connect_to_stream_with_auth_info(stream, 0, method, self.cookie.to_vec())
+        x11::connect(self.number, self.cookie.to_vec())
             .context("the display of TigerVNC can't be opened")
     }
 
@@ -127,9 +111,30 @@ impl Drop for TerminateOnDrop {
     }
 }
 
-/// Returns the socket of an X display.
-pub(super) fn socket_of(display: u32) -> String {
-    format!("/tmp/.X11-unix/X{display}")
+/// Only a start shows whether a display is free: TigerVNC writes no lock file here, and any user can write one.
+async fn start_on_free_display(
+    request: &ScreenRequest,
+    folder: &Path,
+) -> Result<(Display, TerminateOnDrop)> {
+    let log = folder.join("vnc.log");
+    for _ in 0..MAX_STARTS {
+        let display = Display::create(folder).await?;
+        let mut server = server_command(request, &display);
+        server.stderr(fs::File::create(&log)?);
+        let mut process = TerminateOnDrop(server.spawn().context("TigerVNC can't be started")?);
+        let mut ready = process.0.stdout.take().context("TigerVNC has no output")?;
+        // Up to the line break, which the server writes separately. It fails if the pipe is closed before.
+        let line = timeout(START_TIMEOUT, async {
+            while ready.read_u8().await? != b'\n' {}
+            std::io::Result::Ok(())
+        });
+        match line.await {
+            Ok(Ok(())) => return Ok((display, process)),
+            Ok(Err(_has_ended)) => {}
+            Err(_elapsed) => break,
+        }
+    }
+    bail!("TigerVNC does not start: {}", last_log_line(&log))
 }
 
 /// Runs setxkbmap. The options of another client's keyboard are removed. A layout that this server lacks is replaced by
@@ -187,5 +192,7 @@ fn server_command(request: &ScreenRequest, display: &Display) -> Command {
 
 /// Far from the displays of local screens, of sshd and of X2Go, which count from 0, 10 and 50.
 const DISPLAYS: std::ops::Range<u32> = 20_000..50_000;
+/// With 300 desktops, one display in a hundred is taken.
+const MAX_STARTS: usize = 5;
 /// A start takes a fifth of a second on an idle server.
 const START_TIMEOUT: Duration = Duration::from_secs(20);

@@ -10,13 +10,12 @@ use anyhow::Result;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getppid, getuid};
 use proto::SessionId;
-use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
 use crate::commands::{internal_command, run};
 use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes};
 use crate::session::folder_of;
-use crate::vnc_server::socket_of;
+use crate::x11;
 
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.
@@ -92,7 +91,7 @@ pub(crate) async fn wake(session: &SessionId) -> Result<()> {
     };
     let until = Instant::now() + TIMEOUT;
     while Instant::now() < until {
-        let _is_starting = UnixStream::connect(socket_of(display)).await;
+        let _is_starting = x11::open_socket(display).await;
         // If the kernel does not tell, one connection has to do.
         if tcp_ports().map_or(true, |ports| ports.contains(&port)) {
             break;
