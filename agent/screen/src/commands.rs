@@ -1,5 +1,7 @@
 //! The programs that show a session, and how they are run.
 
+use std::fs;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -12,11 +14,28 @@ use tokio::process::Command;
     clippy::disallowed_methods,
     reason = "a session needs the environment of the login"
 )]
-pub(super) fn command(program: &str) -> Command {
+pub(super) fn user_command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.stdin(Stdio::null()).kill_on_drop(true);
     command.stdout(Stdio::null()).stderr(Stdio::null());
     command
+}
+
+/// Like [`user_command`], with the system's programs and libraries, whatever `~/.bashrc` has selected.
+pub(super) fn command(program: &str) -> Command {
+    let mut command = user_command(program);
+    command
+        .env("PATH", SYSTEM_PATH)
+        .env_remove("LD_LIBRARY_PATH");
+    command
+}
+
+/// Like [`command`], for a server. It gets SIGTERM when its `Child` is dropped or awaited, or this process is killed.
+pub(super) fn tethered(program: &str) -> Command {
+    let mut shell = command("/bin/sh");
+    shell.args(["-c", TETHER, "sh", program]);
+    shell.stdin(Stdio::piped()).kill_on_drop(false);
+    shell
 }
 
 /// Like [`command`], for one of the programs that x2goserver keeps outside the search path.
@@ -40,5 +59,20 @@ pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Returns the last line of a log that has any words.
+pub(super) fn last_log_line(log: &Path) -> String {
+    let text = fs::read_to_string(log).unwrap_or_default();
+    let mut lines = text
+        .lines()
+        .map(|line| line.trim_start_matches("(EE)").trim());
+    let last = lines.rfind(|line| !line.is_empty());
+    last.unwrap_or("no reason given").to_owned()
+}
+
+/// X2Go Client sets this for all commands except the desktop's.
+pub(super) const SYSTEM_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
+/// Signals the program when standard input ends.
+const TETHER: &str =
+    r#"exec 3<&0; { read -r _ <&3; kill $$; } >/dev/null 2>&1 & exec "$@" </dev/null 3<&-"#;
 /// x2gostartagent takes two seconds on an idle server.
-const RUN_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const RUN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::commands::command;
+use super::commands::user_command;
 use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::relay::Relay;
 use super::runtime_dir::RuntimeDir;
@@ -82,7 +82,7 @@ async fn find_owner(
         return Ok(OwnerLink::new(stream));
     }
     let (own_end, other_end) = UnixStream::pair()?;
-    let mut start = command("setsid");
+    let mut start = user_command("/usr/bin/setsid");
     start.arg("--fork").arg(PROGRAM).arg("--own");
     start
         .stdin(OwnedFd::from(other_end.into_std()?))

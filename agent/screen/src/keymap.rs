@@ -15,14 +15,13 @@ use x11rb::protocol::xtest::ConnectionExt as _;
 use x11rb::rust_connection::RustConnection;
 use x11rb::{CURRENT_TIME, NONE};
 
-use super::commands::{command, run};
-use super::session::connect_x;
-use super::vnc_server::Display;
+use super::commands::run;
+use super::x11::Display;
 
 /// The keymaps of both displays. The session's map is the original, since desktops change it.
 pub(super) struct Keymap {
     session: RustConnection,
-    session_display: String,
+    session_display: Display,
     screen: RustConnection,
     screen_display: Display,
     /// The map of both displays, as last seen.
@@ -39,11 +38,11 @@ struct Key {
 }
 
 impl Keymap {
-    pub(super) fn new(session_display: &str, screen: &Display) -> Result<Self> {
+    pub(super) fn new(session: &Display, screen: &Display) -> Result<Self> {
         Ok(Self {
-            session: connect_x(session_display)?,
-            session_display: session_display.to_owned(),
-            screen: screen.connect_x()?,
+            session: session.connect()?,
+            session_display: session.clone(),
+            screen: screen.connect()?,
             screen_display: screen.clone(),
             keys: Vec::new(),
             spare: VecDeque::new(),
@@ -114,8 +113,8 @@ impl Keymap {
     }
 
     async fn copy_map(&self) -> Result<()> {
-        let mut read = command("xkbcomp");
-        read.args(["-w", "0", &self.session_display, "-"]);
+        let mut read = self.session_display.command("xkbcomp");
+        read.args(["-w", "0", &self.session_display.name(), "-"]);
         let map = run(read, &[]).await?;
         let mut write = self.screen_display.command("xkbcomp");
         write.args(["-w", "0", "-", &self.screen_display.name()]);

@@ -9,7 +9,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-use super::vnc_server::Display;
+use super::vnc_server::Screen;
+use super::x11::Display;
 
 /// One end of the socket. Both processes belong to the same user.
 pub(super) struct OwnerLink {
@@ -46,11 +47,20 @@ pub(super) enum OwnerStatus {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Endpoints {
     pub(super) session: String,
-    /// The name of the session's X display.
+    /// The session's X display. Owners and connections of version 0.3.0 know only its name.
+    pub(super) display: Option<Display>,
     pub(super) session_display: String,
-    pub(super) screen: Display,
+    pub(super) screen: Screen,
     /// The socket of the sound server, if there is one.
     pub(super) sound: Option<PathBuf>,
+}
+
+impl Endpoints {
+    pub(super) fn display(&self) -> Result<Display> {
+        self.display
+            .clone()
+            .map_or_else(|| Display::of_user(&self.session_display), Ok)
+    }
 }
 
 impl OwnerLink {

@@ -13,6 +13,7 @@ mod frames;
 mod input;
 mod keymap;
 mod link;
+mod login;
 mod opus;
 mod owner;
 mod processes;

@@ -89,7 +89,7 @@ impl Desktop {
         }
         // First, so that no session is started or taken from its client without a screen to show it on.
         let vnc = VncServer::start(&request, runtime_dir.new_folder()?).await?;
-        let mut fit = window::keep_fitted(vnc.display.connect_x()?)?;
+        let mut fit = window::keep_fitted(vnc.screen.display.connect()?)?;
         let mut sound = Sound::new(vnc.folder());
         sound.provide(&request).await;
         let (session, proxy) = match &request.session {
@@ -108,13 +108,17 @@ impl Desktop {
                         bail!("the browser has left");
                     };
                 }
-                let mut session = Session::from_record(record);
+                let mut session = Session::from_record(record, vnc.folder())?;
                 let proxy = resume(&mut session, &request, &vnc, &mut fit).await?;
-                session.send_sound_to(&sound.socket());
+                sound.announce(&session.id);
                 (session, proxy)
             }
         };
-        session.set_layout(&request.keyboard).await?;
+        session
+            .display
+            .store_cookie(&session.display.authority)
+            .await?;
+        session.display.set_layout(&request.keyboard).await?;
         Ok(Self {
             request,
             session,
@@ -170,7 +174,7 @@ impl Desktop {
             return Some(OwnerStatus::Replaced);
         }
         let prepared = tokio::select! {
-            prepared = self.session.set_layout(&request.keyboard) => prepared,
+            prepared = self.session.display.set_layout(&request.keyboard) => prepared,
             hangs = self.session.wait_until_hung() => Err(hangs.into()),
         };
         if let Err(error) = prepared {
@@ -188,8 +192,9 @@ impl Desktop {
     fn endpoints(&self) -> Endpoints {
         Endpoints {
             session: self.session.id.to_string(),
-            session_display: self.session.display(),
-            screen: self.vnc.display.clone(),
+            display: Some(self.session.display.clone()),
+            session_display: self.session.display.name(),
+            screen: self.vnc.screen.clone(),
             sound: self.sound.runs().then(|| self.sound.socket()),
         }
     }
@@ -245,12 +250,12 @@ async fn start(
     sound: &Sound,
     fit: &mut watch::Receiver<Fit>,
 ) -> Result<(Session, Child)> {
-    let (session, proxy) = start_until_listed(request, program, async |session| {
+    let (session, proxy) = start_until_listed(request, program, vnc.folder(), async |session| {
         attach(session, vnc, fit).await
     })
     .await?;
-    session.send_sound_to(&sound.socket());
-    session.run_program(request, program).await?;
+    sound.announce(&session.id);
+    session.run_program(program, vnc.folder()).await?;
     Ok((session, proxy))
 }
 
@@ -262,7 +267,7 @@ async fn resume(
 ) -> Result<Child> {
     let hung = session.wait_until_hung();
     let resumed = async {
-        session.resume(request).await?;
+        session.resume(request, vnc.folder()).await?;
         attach(session, vnc, fit).await
     };
     tokio::select! {

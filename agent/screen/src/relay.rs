@@ -21,7 +21,7 @@ use super::input::{self, Action};
 use super::keymap::Keymap;
 use super::link::Endpoints;
 use super::recorder::{Codec, Recorder};
-use super::session::{allowed_clipboard, connect_x, set_layout_of};
+use super::session::allowed_clipboard;
 use super::umask::desktop_umask;
 use super::window::size_of;
 
@@ -71,11 +71,12 @@ impl Relay {
     pub(super) fn start(endpoints: Endpoints, mut request: ScreenRequest) -> Result<Self> {
         let session = SessionId::parse(&endpoints.session)?;
         request.clipboard = allowed_clipboard(&session, request.clipboard);
-        let mut keymap = Keymap::new(&endpoints.session_display, &endpoints.screen)?;
-        let clipboard = Clipboard::start(connect_x(&endpoints.session_display)?)?;
+        let display = endpoints.display()?;
+        let mut keymap = Keymap::new(&display, &endpoints.screen.display)?;
+        let clipboard = Clipboard::start(display.connect()?)?;
         let allows_paste = request.clipboard.allows_paste;
         // The screen may have been made for another browser.
-        let is_resized = size_of(&endpoints.screen.connect_x()?)? != request.size;
+        let is_resized = size_of(&endpoints.screen.display.connect()?)? != request.size;
         let new_size = is_resized.then_some(request.size);
         let to_vnc = endpoints.screen.connect_vnc()?;
         let from_vnc = to_vnc.try_clone()?;
@@ -176,7 +177,7 @@ impl Extras {
                 // With the old layout, all characters still arrive.
                 let _failed = self
                     .runtime
-                    .block_on(set_layout_of(&self.endpoints.session_display, &keyboard));
+                    .block_on(async { self.endpoints.display()?.set_layout(&keyboard).await });
             }
         }
     }

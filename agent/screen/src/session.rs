@@ -2,30 +2,31 @@
 
 use std::fs;
 use std::future::pending;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use proto::screen::{Clipboard, Keyboard, ScreenRequest};
-use proto::{Secret, SessionId, SessionRecord};
+use nix::unistd::{Pid, getuid};
+use proto::screen::{Clipboard, ScreenRequest};
+use proto::{SessionId, SessionRecord};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
-use x11rb::rust_connection::RustConnection;
 
-use super::commands::{command, internal_command, run};
+use super::commands::{SYSTEM_PATH, command, internal_command, last_log_line, run};
+use super::login::{self, quote};
 use super::processes::{Process, own_processes};
-use super::vnc_server::{VncServer, last_log_line, set_layout};
-use super::x11;
-use crate::workarounds::resume::{add_keyboard, allow_other_displays, forget_sshd};
+use super::vnc_server::VncServer;
+use super::x11::{self, Display};
+use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
 
 /// A session of the user on this server.
 pub(super) struct Session {
     pub(super) id: SessionId,
-    display: u32,
-    cookie: Secret,
+    /// With an authority file of its own, since login files can move the user's.
+    pub(super) display: Display,
     agent_pid: u32,
     graphics_port: u32,
     sound_port: u32,
@@ -45,68 +46,72 @@ pub(super) enum ClientState {
 pub(super) struct Hangs;
 
 impl Session {
-    pub(super) fn from_record(record: &SessionRecord) -> Self {
-        Self {
+    /// Only the user may have access to `folder`, here and below.
+    pub(super) fn from_record(record: &SessionRecord, folder: &Path) -> Result<Self> {
+        let display = display_in(folder, record.display, record.cookie.expose());
+        Ok(Self {
             id: record.id.clone(),
-            display: record.display,
-            cookie: record.cookie.clone(),
+            display: display.context("the session's record has no cookie")?,
             agent_pid: record.session_agent_pid,
             graphics_port: record.graphics_port,
             sound_port: record.sound_port,
-        }
+        })
     }
 
     /// Starts x2goagent, which then waits for nxproxy.
-    pub(super) async fn start(request: &ScreenRequest, program: &str) -> Result<Self> {
-        let mut start = client_command("x2gostartagent", request);
-        start.arg(request.size.to_string()).args(LINK);
-        start.arg("unix-kde-depth_24").args(KEYBOARD);
-        start.args(["D", name_of(program), request.clipboard.mode()]);
-        let output = run(start, &[]).await?;
-        if output.lines().any(|line| line.starts_with("LIMIT")) {
+    pub(super) async fn start(
+        request: &ScreenRequest,
+        program: &str,
+        folder: &Path,
+    ) -> Result<Self> {
+        // Otherwise, x2goserver would record the broker's address.
+        let line = format!(
+            "PATH={SYSTEM_PATH}; X2GO_CLIENT={} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
+            request.client,
+            request.size,
+            quote(&[name_of(program), request.clipboard.mode()]),
+        );
+        let output = login::run("x2gostartagent", &line, folder).await;
+        if output
+            .as_ref()
+            .is_err_and(|error| error.to_string().contains(": LIMIT"))
+        {
             bail!("you have as many sessions as this server allows");
         }
-        let session = Self::parse(&output).context("x2gostartagent has started no session")?;
+        let session =
+            Self::parse(&output?, folder).context("x2gostartagent has started no session")?;
         allow_other_displays(&folder_of(&session.id));
         forget_sshd(&folder_of(&session.id));
         Ok(session)
     }
 
-    /// Parses the output of x2gostartagent.
-    fn parse(output: &str) -> Option<Self> {
-        let lines: Vec<&str> = output.lines().collect();
-        let [.., display, cookie, pid, id, graphics, sound, _files] = lines.as_slice() else {
-            return None;
-        };
-        Some(Self {
-            id: SessionId::parse(id).ok()?,
-            display: display.parse().ok()?,
-            cookie: Secret::new((*cookie).to_owned()),
-            agent_pid: pid.parse().ok()?,
-            graphics_port: graphics.parse().ok()?,
-            sound_port: sound.parse().ok()?,
+    /// Parses the output of x2gostartagent. Hooks can print before it, and Telekinesis adds two ports.
+    fn parse(output: &str, folder: &Path) -> Option<Self> {
+        Vec::from_iter(output.lines()).windows(6).find_map(|lines| {
+            let [display, cookie, pid, id, graphics, sound] = lines else {
+                return None;
+            };
+            Some(Self {
+                id: SessionId::parse(id).ok()?,
+                display: display_in(folder, display.parse().ok()?, cookie)?,
+                agent_pid: pid.parse().ok()?,
+                graphics_port: graphics.parse().ok()?,
+                sound_port: sound.parse().ok()?,
+            })
         })
     }
 
-    /// Returns the name of the session's X display.
-    pub(super) fn display(&self) -> String {
-        format!(":{}", self.display)
-    }
-
     pub(super) fn start_proxy(&self, vnc: &VncServer) -> Result<Child> {
-        let Self {
-            display,
-            graphics_port: port,
-            ..
-        } = self;
+        let display = self.display.number;
+        let port = self.graphics_port;
         let folder = vnc.folder().display();
-        let cookie = self.cookie.expose();
+        let cookie = runtime::hex(&self.display.cookie);
         // In a file, because all users can read arguments.
         let options = format!(
             "nx/nx,root={folder},connect=localhost,port={port},cookie={cookie},retry=30:{display}"
         );
         fs::write(vnc.folder().join("options"), options)?;
-        let mut proxy = vnc.display.command("nxproxy");
+        let mut proxy = vnc.screen.display.command("nxproxy");
         proxy.args(["-S", &format!("nx/nx,options={folder}/options:{display}")]);
         proxy.stderr(fs::File::create(vnc.folder().join(PROXY_LOG))?);
         proxy.spawn().context("nxproxy can't be started")
@@ -133,43 +138,38 @@ impl Session {
     }
 
     /// Starts the programs of a new session, which need a connected x2goagent.
-    pub(super) async fn run_program(&self, request: &ScreenRequest, program: &str) -> Result<()> {
-        let mut start = client_command("setsid", request);
-        start.args(["--fork", "x2goruncommand"]);
-        start.args([self.display, self.agent_pid].map(|number| number.to_string()));
-        start.args([self.id.to_string(), self.sound_port.to_string()]);
-        start.args([&program.replace(' ', "X2GO_SPACE_CHAR"), "nosnd", "D"]);
+    pub(super) async fn run_program(&self, program: &str, folder: &Path) -> Result<()> {
+        let Self {
+            agent_pid,
+            sound_port,
+            ..
+        } = self;
+        let display = self.display.number;
+        let id = quote(&[self.id.as_str()]);
+        let program = quote(&[&program.replace(' ', "X2GO_SPACE_CHAR")]);
         // Also without sound here: X2Go Client can only rewrite the file that this variable names.
-        start.env("PULSE_CLIENTCONFIG", self.sound_settings());
-        let started = start.env("DISPLAY", self.display()).status().await;
-        started.map(drop).context("x2goruncommand can't be started")
-    }
-
-    pub(super) async fn set_layout(&self, keyboard: &Keyboard) -> Result<()> {
-        set_layout_of(&self.display(), keyboard).await
-    }
-
-    /// Names the sound server for the programs of the session. They read this whenever they connect to one.
-    pub(super) fn send_sound_to(&self, socket: &Path) {
-        let settings = format!("default-server=unix:{}\nautospawn=no\n", socket.display());
-        let _or_silent = fs::write(self.sound_settings(), settings);
-    }
-
-    fn sound_settings(&self) -> PathBuf {
-        folder_of(&self.id).join(".pulse-client.conf")
+        let line = format!(
+            "PULSE_CLIENTCONFIG=$HOME/.x2go/C-{id}/{SOUND_SETTINGS} DISPLAY=:{display} \
+             setsid --fork x2goruncommand {display} {agent_pid} {id} {sound_port} {program} nosnd D &>/dev/null"
+        );
+        login::run("x2goruncommand", &line, folder).await.map(drop)
     }
 
     /// Lets x2goagent listen again. A running session is suspended first.
-    pub(super) async fn resume(&mut self, request: &ScreenRequest) -> Result<()> {
+    pub(super) async fn resume(&mut self, request: &ScreenRequest, folder: &Path) -> Result<()> {
         allow_other_displays(&folder_of(&self.id));
         self.restore_cookie().await;
-        let mut resume = client_command("x2goresume-session", request);
-        resume.args([self.id.to_string(), request.size.to_string()]);
-        add_keyboard(resume.args(LINK));
-        resume.arg(request.clipboard.mode());
         // This command ignores X2GO_CLIENT.
-        resume.env("SSH_CLIENT", format!("{} 0 0", request.client));
-        let output = run(resume, &[]).await?;
+        let line = format!(
+            "PATH={SYSTEM_PATH}; {}; SSH_CLIENT='{} 0 0' x2goresume-session {} {} {LINK} {} {}",
+            resume::WITHOUT_SETXKBMAP,
+            request.client,
+            quote(&[self.id.as_str()]),
+            request.size,
+            resume::KEYBOARD,
+            request.clipboard.mode(),
+        );
+        let output = login::run("x2goresume-session", &line, folder).await?;
         forget_sshd(&folder_of(&self.id));
         let mut ports = output
             .lines()
@@ -181,9 +181,11 @@ impl Session {
 
     /// x2goagent and the desktop's programs need the cookie in the authority file, which the user may have deleted.
     async fn restore_cookie(&self) {
-        if x11::stored_cookie(self.display).is_none() {
-            let _or_resume_fails =
-                x11::store_cookie(command("xauth"), self.display, self.cookie.expose()).await;
+        if let Some(authority) = agent_of(&self.id)
+            .as_ref()
+            .and_then(|agent| agent.option("-auth"))
+        {
+            let _or_resume_fails = self.display.store_cookie(authority.as_ref()).await;
         }
     }
 
@@ -199,7 +201,7 @@ impl Session {
     /// Greets the display, and returns only if it does not answer.
     pub(super) fn wait_until_hung(&self) -> impl Future<Output = Hangs> + use<> {
         let id = self.id.clone();
-        let number = self.display;
+        let number = self.display.number;
         async move {
             let mut greeting = std::pin::pin!(async {
                 let mut display = x11::open_socket(number).await?;
@@ -237,14 +239,12 @@ impl ClientState {
     }
 }
 
-/// Sets the keyboard layout of a session's display.
-pub(super) async fn set_layout_of(display: &str, keyboard: &Keyboard) -> Result<()> {
-    let setxkbmap = || {
-        let mut setxkbmap = command("setxkbmap");
-        setxkbmap.env("DISPLAY", display);
-        setxkbmap
-    };
-    set_layout(setxkbmap, keyboard).await
+fn display_in(folder: &Path, number: u32, cookie: &str) -> Option<Display> {
+    Some(Display {
+        number,
+        cookie: u128::from_str_radix(cookie, 16).ok()?.to_be_bytes().into(),
+        authority: folder.join("session-xauth"),
+    })
 }
 
 fn read_state(id: &SessionId) -> String {
@@ -266,10 +266,14 @@ fn session_of(process: &Process) -> Option<SessionId> {
     SessionId::parse(rest.split('\0').next()?).ok()
 }
 
+/// Returns the x2goagent of a session.
+pub(super) fn agent_of(id: &SessionId) -> Option<Process> {
+    own_processes().find(|process| session_of(process).as_ref() == Some(id))
+}
+
 /// Returns the directions that both the profile and the server allow.
 pub(super) fn allowed_clipboard(id: &SessionId, profile: Clipboard) -> Clipboard {
-    let agent = own_processes().find(|process| session_of(process).as_ref() == Some(id));
-    agent.map_or_else(Clipboard::default, |agent| {
+    agent_of(id).map_or_else(Clipboard::default, |agent| {
         restrict_clipboard(profile, &agent)
     })
 }
@@ -283,28 +287,24 @@ fn restrict_clipboard(profile: Clipboard, agent: &Process) -> Clipboard {
     }
 }
 
-/// Opens the display of a session.
-pub(super) fn connect_x(display: &str) -> Result<RustConnection> {
-    let number = display.trim_start_matches(':').parse()?;
-    x11::connect(number, x11::stored_cookie(number).unwrap_or_default())
-        .context("the session's display can't be opened")
-}
-
 /// Returns why nxproxy has ended.
 pub(super) fn proxy_error(vnc: &VncServer) -> String {
     last_log_line(&vnc.folder().join(PROXY_LOG))
 }
 
+/// Returns x2goserver's folder for a session. The link to it is elsewhere if a login file changes `HOME`.
 pub(super) fn folder_of(id: &SessionId) -> PathBuf {
-    let home = std::env::home_dir().unwrap_or_default();
-    home.join(format!(".x2go/C-{id}"))
-}
-
-/// Creates a command for which x2goserver records the browser's address, not the broker's.
-fn client_command(program: &str, request: &ScreenRequest) -> Command {
-    let mut command = command(program);
-    command.env("X2GO_CLIENT", request.client.to_string());
-    command
+    let link = std::env::home_dir()
+        .unwrap_or_default()
+        .join(format!(".x2go/C-{id}"));
+    let user = std::env::var("USER").unwrap_or_default();
+    let target = PathBuf::from(format!("/tmp/.x2go-{user}/C-{id}"));
+    let is_own = fs::symlink_metadata(&target).is_ok_and(|it| it.uid() == getuid().as_raw());
+    if is_own && !link.exists() {
+        target
+    } else {
+        link
+    }
 }
 
 /// Returns the name of a command's program, which becomes part of the session ID.
@@ -313,10 +313,12 @@ fn name_of(command: &str) -> &str {
     program.rsplit('/').next().unwrap_or_default()
 }
 
+/// In the session's folder. Programs read it whenever they connect to a sound server.
+pub(super) const SOUND_SETTINGS: &str = ".pulse-client.conf";
 /// Both ends are on one host, so compression would only cost time.
-const LINK: [&str; 2] = ["lan", "nopack"];
+const LINK: &str = "lan nopack";
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
-const KEYBOARD: [&str; 3] = ["us", "auto", "0"];
+const KEYBOARD: &str = "us auto 0";
 const PROXY_LOG: &str = "nxproxy.log";
 const LEAVING_TIMEOUT: Duration = Duration::from_secs(3);
 const END_PAUSE: Duration = Duration::from_millis(100);
@@ -351,12 +353,16 @@ mod tests {
     }
 
     #[test]
-    fn answer_of_x2gostartagent_is_read_after_other_output() {
+    fn answer_of_x2gostartagent_is_read_between_other_output() {
         let answer = "50\n9b9c\n189\nann-50-1_stDMATE_dp24\n51214\n51215\n51216\n";
-        let session = Session::parse(&format!("a hook prints this\n{answer}")).unwrap();
+        let session = Session::parse(
+            &format!("a hook prints this\n{answer}51217\n51218\n"),
+            "/".as_ref(),
+        )
+        .unwrap();
         assert_eq!(session.id.as_str(), "ann-50-1_stDMATE_dp24");
-        assert_eq!((session.display, session.graphics_port), (50, 51214));
-        assert!(Session::parse("50\n9b9c\n").is_none());
+        assert_eq!((session.display.number, session.graphics_port), (50, 51214));
+        assert!(Session::parse("50\n9b9c\n", "/".as_ref()).is_none());
     }
 
     #[test]

@@ -37,6 +37,17 @@ impl Sound {
         self.folder.join("native")
     }
 
+    pub(super) fn announce(&self, id: &proto::SessionId) {
+        let settings = format!(
+            "default-server=unix:{}\nautospawn=no\n",
+            self.socket().display()
+        );
+        let _or_silent = fs::write(
+            crate::session::folder_of(id).join(crate::session::SOUND_SETTINGS),
+            settings,
+        );
+    }
+
     pub(super) fn runs(&self) -> bool {
         !self.processes.is_empty() && UnixStream::connect(self.socket()).is_ok()
     }

@@ -5,25 +5,97 @@
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixStream};
+use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use nix::unistd::gethostname;
+use proto::screen::Keyboard;
+use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use x11rb::reexports::x11rb_protocol::xauth::{Family, get_auth};
 use x11rb::rust_connection::{DefaultStream, RustConnection};
 
-use crate::commands::run;
+use crate::commands::{command, run};
 
-/// Blocks until the X server has answered.
-pub(crate) fn connect(display: u32, cookie: Vec<u8>) -> Result<RustConnection> {
-    let path = socket_of(display);
-    let socket = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&path)?)
-        .or_else(|_| UnixStream::connect(&path))?;
-    let (stream, _address) = DefaultStream::from_unix_stream(socket)?;
-    let method = b"MIT-MAGIC-COOKIE-1".to_vec();
-    Ok(RustConnection::connect_to_stream_with_auth_info(
-        stream, 0, method, cookie,
-    )?)
+/// A display, and the means to open it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Display {
+    pub(crate) number: u32,
+    pub(crate) cookie: Vec<u8>,
+    /// The file in which programs find the cookie.
+    pub(crate) authority: PathBuf,
+}
+
+impl Display {
+    /// Looks up a display in the user's authority file.
+    pub(crate) fn of_user(name: &str) -> Result<Self> {
+        let number = name.trim_start_matches(':').parse()?;
+        let entry = get_auth(Family::LOCAL, gethostname()?.as_encoded_bytes(), number);
+        let usual = || std::env::home_dir().unwrap_or_default().join(".Xauthority");
+        Ok(Self {
+            number: number.into(),
+            cookie: entry.unwrap_or_default().unwrap_or_default().1,
+            authority: std::env::var_os("XAUTHORITY").map_or_else(usual, PathBuf::from),
+        })
+    }
+
+    pub(crate) fn name(&self) -> String {
+        format!(":{}", self.number)
+    }
+
+    /// Blocks until the X server has answered.
+    pub(crate) fn connect(&self) -> Result<RustConnection> {
+        let connect = || {
+            let path = socket_of(self.number);
+            let socket = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&path)?)
+                .or_else(|_| UnixStream::connect(&path))?;
+            let (stream, _address) = DefaultStream::from_unix_stream(socket)?;
+            let method = b"MIT-MAGIC-COOKIE-1".to_vec();
+            anyhow::Ok(RustConnection::connect_to_stream_with_auth_info(
+                stream,
+                0,
+                method,
+                self.cookie.clone(),
+            )?)
+        };
+        connect().with_context(|| format!("the display {} can't be opened", self.name()))
+    }
+
+    /// Creates a command that runs on this display.
+    pub(crate) fn command(&self, program: &str) -> Command {
+        let mut command = command(program);
+        command.env("DISPLAY", self.name());
+        command.env("XAUTHORITY", &self.authority);
+        command
+    }
+
+    /// Adds the cookie to an authority file that lacks it. It is no argument, since all users can read those.
+    pub(crate) async fn store_cookie(&self, authority: &Path) -> Result<()> {
+        let cookie = runtime::hex(&self.cookie);
+        if runtime::hex(&std::fs::read(authority).unwrap_or_default()).contains(&cookie) {
+            return Ok(());
+        }
+        let mut xauth = command("xauth");
+        xauth.arg("-f").arg(authority).args(["source", "-"]);
+        let line = format!("add {} . {cookie}\n", self.name());
+        run(xauth, line.as_bytes()).await.map(drop)
+    }
+
+    /// Also removes the options of another client's keyboard. A layout that this server lacks is replaced by the
+    /// default, with which all characters arrive, too.
+    pub(crate) async fn set_layout(&self, keyboard: &Keyboard) -> Result<()> {
+        let set = async |layout: &Keyboard| {
+            let mut setxkbmap = self.command("setxkbmap");
+            setxkbmap.args(["-rules", "evdev", "-model", "pc105"]);
+            setxkbmap.args(["-layout", layout.as_str(), "-variant", "", "-option", ""]);
+            run(setxkbmap, &[]).await.map(drop)
+        };
+        if set(keyboard).await.is_ok() {
+            return Ok(());
+        }
+        let fallback = set(&Keyboard::default()).await;
+        fallback.context("no keyboard layout can be set")
+    }
 }
 
 /// Opens only the socket, for an X server that may not answer.
@@ -33,25 +105,6 @@ pub(crate) async fn open_socket(display: u32) -> io::Result<tokio::net::UnixStre
         Ok(socket) => Ok(socket),
         Err(_) => tokio::net::UnixStream::connect(path).await,
     }
-}
-
-/// Returns the cookie of a display in the user's authority file.
-pub(crate) fn stored_cookie(display: u32) -> Option<Vec<u8>> {
-    let host = gethostname().ok()?;
-    let entry = get_auth(
-        Family::LOCAL,
-        host.as_encoded_bytes(),
-        display.try_into().ok()?,
-    );
-    Some(entry.ok()??.1)
-}
-
-/// Adds a cookie in hexadecimal to the authority file of `xauth`. It is no argument, since all users can read those.
-pub(crate) async fn store_cookie(mut xauth: Command, display: u32, cookie: &str) -> Result<()> {
-    xauth.args(["source", "-"]);
-    run(xauth, format!("add :{display} . {cookie}\n").as_bytes())
-        .await
-        .map(drop)
 }
 
 fn socket_of(display: u32) -> String {

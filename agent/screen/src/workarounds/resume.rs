@@ -3,19 +3,15 @@
 use std::fs;
 use std::path::Path;
 
-use tokio::process::Command;
-
-/// Adds the keyboard arguments to x2goresume-session.
+/// The keyboard arguments of x2goresume-session.
 ///
 /// The script misspells the type "auto" for x2goagent, which then converts key codes. "clone" is x2goagent's own name for
 /// it. For that type, the script runs setxkbmap on a display that may be waiting for our nxproxy, so it gets an empty
 /// bash function of that name.
 ///
 /// Symptom: after a resume, arrows become other keys. Affects x2goserver 4.1.0.6.
-pub(crate) fn add_keyboard(resume: &mut Command) {
-    resume.args(["us", "clone", "1"]);
-    resume.env("BASH_FUNC_setxkbmap%%", "() { :; }");
-}
+pub(crate) const KEYBOARD: &str = "us clone 1";
+pub(crate) const WITHOUT_SETXKBMAP: &str = "setxkbmap() { :; }; export -f setxkbmap";
 
 /// By default, x2goagent refuses to resume on a display that lists other colour depths, as X servers of different
 /// kinds do. It reads this option at each resume, so it also holds when X2Go Client takes the session back.

@@ -1,5 +1,6 @@
 //! The workaround for starts that x2gocleansessions gives up.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -18,11 +19,12 @@ use crate::session::Session;
 pub(crate) async fn start_until_listed(
     request: &ScreenRequest,
     program: &str,
+    folder: &Path,
     mut attach: impl AsyncFnMut(&Session) -> Result<Child>,
 ) -> Result<(Session, Child)> {
     for _ in 0..MAX_STARTS {
         let begun = Instant::now();
-        let session = Session::start(request, program).await?;
+        let session = Session::start(request, program, folder).await?;
         let is_safe = begun.elapsed() < SAFE_START;
         let proxy = attach(&session).await?;
         if is_safe || session.is_listed().await {
