@@ -135,7 +135,8 @@ impl App {
             Some(keys.clone()),
             Handle::current(),
         );
-        let (found, browser_sshd) = tokio::sync::watch::channel(check::browsers::access(&steps));
+        let (found, browser_sshd) =
+            tokio::sync::watch::channel(check::browsers::access(&steps, false));
         rest.add(
             "support for browsers",
             check::browsers::publish(steps.clone(), found, mesh.round, rest.stop_token()),

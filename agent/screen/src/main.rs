@@ -41,7 +41,7 @@ use workarounds::hook;
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-screen", version = runtime::version())]
+#[command(name = NAME, version = runtime::version())]
 #[group(multiple = false)]
 struct Options {
     /// Run as the owner of a desktop. The program starts itself with this option.
@@ -56,6 +56,15 @@ struct Options {
     /// Stop x2gocleansessions from suspending a session that was just resumed. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     keep_resumed: Option<SessionId>,
+    /// Run the sound server of a session. The program starts itself with this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    serve_sound: Option<SessionId>,
+    /// Print where a session's programs find PipeWire. /etc/profile.d/x2gobroker.sh uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    pipewire_remote: Option<SessionId>,
+    /// Check that a sound server for browsers starts on this host, and print its log if it does not.
+    #[arg(long)]
+    check_sound: bool,
 }
 
 fn main() -> ExitCode {
@@ -72,8 +81,21 @@ fn main() -> ExitCode {
             keep_resumed: Some(session),
             ..
         } => runtime::process::block_on(hook::keep_resumed(&session)),
+        Options {
+            serve_sound: Some(session),
+            ..
+        } => runtime::process::block_on(sound::serve(&session)),
+        Options {
+            pipewire_remote: Some(session),
+            ..
+        } => return runtime::process::finish(NAME, sound::pipewire_remote(&session)),
+        Options {
+            check_sound: true, ..
+        } => runtime::process::block_on(sound::check()),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };
-    runtime::process::finish("x2gobroker-screen", ended.map(|()| String::new()))
+    runtime::process::finish(NAME, ended.map(|()| String::new()))
 }
+
+const NAME: &str = "x2gobroker-screen";

@@ -90,11 +90,10 @@ impl Desktop {
         // First, so that no session is started or taken from its client without a screen to show it on.
         let vnc = VncServer::start(&request, runtime_dir.new_folder()?).await?;
         let mut fit = window::keep_fitted(vnc.screen.display.connect()?)?;
-        let mut sound = Sound::new(vnc.folder());
-        sound.provide(&request).await;
         let (session, proxy) = match &request.session {
             ScreenSession::Start(program) => {
-                let (session, proxy) = start(program, &request, &vnc, &sound, &mut fit).await?;
+                let (session, proxy) =
+                    start(program, &request, &vnc, runtime_dir, &mut fit).await?;
                 request.clipboard = allowed_clipboard(&session.id, request.clipboard);
                 (session, proxy)
             }
@@ -110,7 +109,9 @@ impl Desktop {
                 }
                 let mut session = Session::from_record(record, vnc.folder())?;
                 let proxy = resume(&mut session, &request, &vnc, &mut fit).await?;
-                sound.announce(&session.id);
+                Sound::new(runtime_dir, &session.id)
+                    .provide(request.has_sound)
+                    .await;
                 (session, proxy)
             }
         };
@@ -120,11 +121,11 @@ impl Desktop {
             .await?;
         session.display.set_layout(&request.keyboard).await?;
         Ok(Self {
+            sound: Sound::new(runtime_dir, &session.id),
             request,
             session,
             proxy,
             fit,
-            sound,
             vnc,
         })
     }
@@ -181,7 +182,7 @@ impl Desktop {
             new.send(&status_of(&error)).await;
             return None;
         }
-        self.sound.provide(&request).await;
+        self.sound.provide(request.has_sound).await;
         viewer.send(&OwnerStatus::Replaced).await;
         new.send(&OwnerStatus::Ready(self.endpoints())).await;
         *viewer = Viewer::Attached(new);
@@ -195,7 +196,7 @@ impl Desktop {
             display: Some(self.session.display.clone()),
             session_display: self.session.display.name(),
             screen: self.vnc.screen.clone(),
-            sound: self.sound.runs().then(|| self.sound.socket()),
+            sound: self.sound.socket(),
         }
     }
 
@@ -247,14 +248,14 @@ async fn start(
     program: &str,
     request: &ScreenRequest,
     vnc: &VncServer,
-    sound: &Sound,
+    runtime_dir: &RuntimeDir,
     fit: &mut watch::Receiver<Fit>,
 ) -> Result<(Session, Child)> {
     let (session, proxy) = start_until_listed(request, program, vnc.folder(), async |session| {
-        attach(session, vnc, fit).await
+        let sound = Sound::new(runtime_dir, &session.id);
+        tokio::join!(attach(session, vnc, fit), sound.provide(request.has_sound)).0
     })
     .await?;
-    sound.announce(&session.id);
     session.run_program(program, vnc.folder()).await?;
     Ok((session, proxy))
 }

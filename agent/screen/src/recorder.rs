@@ -30,7 +30,8 @@ impl Recorder {
     /// Sends PCM if this server lacks libopus.
     pub(super) fn start(socket: &Path, codec: Codec, output: Output) -> Result<Self> {
         let encoder = (codec == Codec::Opus).then(Encoder::new).flatten();
-        let mut parec = command(RECORDER).into_std();
+        let mut parec = command("/bin/sh").into_std();
+        parec.args(["-c", AWAIT_SERVER]).arg(socket).arg(RECORDER);
         parec.arg(format!("--server=unix:{}", socket.display()));
         parec.args([
             "--device=browser.monitor",
@@ -78,6 +79,8 @@ fn for_each_audible<const N: usize>(
     }
 }
 
+/// The socket's folder is removed if the server does not start.
+const AWAIT_SERVER: &str = r#"for _ in $(seq 200); do [ -d "${0%/*}" ] && [ ! -S "$0" ] || break; sleep 0.1; done; exec "$@""#;
 const PCM_BYTES: usize = 960;
 
 #[cfg(test)]

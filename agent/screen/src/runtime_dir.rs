@@ -28,10 +28,10 @@ pub(super) struct OwnerListener {
 
 impl RuntimeDir {
     pub(super) fn open() -> Result<Self> {
-        // logind empties its folder after the last logout, also if this program was killed.
-        let of_login =
-            std::env::var_os("XDG_RUNTIME_DIR").map(|folder| Path::new(&folder).join(NAME));
-        let in_tmp = PathBuf::from(format!("/tmp/{NAME}.{}", getuid()));
+        // logind empties its folder after the last logout. Login files may have changed XDG_RUNTIME_DIR.
+        let of_login = std::env::var_os("XDG_SESSION_ID")
+            .map(|_| format!("/run/user/{}/{NAME}", getuid()).into());
+        let in_tmp = fs::canonicalize("/tmp")?.join(format!("{NAME}.{}", getuid()));
         if let Some(folder) = of_login
             .into_iter()
             .chain([in_tmp])
@@ -42,11 +42,15 @@ impl RuntimeDir {
                 _substitute: None,
             });
         }
-        let substitute = private_folder(Path::new("/tmp"))?;
+        let substitute = Self::temporary()?;
         Ok(Self {
             folder: substitute.path().to_owned(),
             _substitute: Some(substitute),
         })
+    }
+
+    pub(super) fn temporary() -> Result<TempDir> {
+        private_folder(&fs::canonicalize("/tmp")?)
     }
 
     /// Creates a folder for the files of one screen.
@@ -73,12 +77,14 @@ impl RuntimeDir {
 
     /// Returns a socket to the owner of a session, if it has one.
     pub(super) async fn connect(&self, session: &SessionId) -> Option<UnixStream> {
-        UnixStream::connect(self.socket_of(session)).await.ok()
+        UnixStream::connect(self.path_of("owner", session))
+            .await
+            .ok()
     }
 
     /// Only for the holder of the lock.
     pub(super) fn listen(&self, session: &SessionId) -> io::Result<OwnerListener> {
-        let path = self.socket_of(session);
+        let path = self.path_of("owner", session);
         let _of_killed_owner = fs::remove_file(&path);
         let listener = UnixListener::bind(&path)?;
         Ok(OwnerListener {
@@ -88,9 +94,9 @@ impl RuntimeDir {
     }
 
     /// A session ID can be longer than the path of a socket.
-    fn socket_of(&self, session: &SessionId) -> PathBuf {
+    pub(super) fn path_of(&self, kind: &str, session: &SessionId) -> PathBuf {
         let digest = u64::from_be_bytes(runtime::sha256(session.as_str().as_bytes()));
-        self.folder.join(format!("owner-{digest:016x}"))
+        self.folder.join(format!("{kind}-{digest:016x}"))
     }
 }
 

@@ -1,140 +1,127 @@
-//! The private sound server of a desktop. It takes the place of the server that X2Go Client brings along.
+//! The sound server of a session. It takes the place of the server that X2Go Client brings along.
+//!
+//! It runs for as long as the session's settings name it, also while the session is suspended. X2Go Client writes its own
+//! server into these settings. Ours then ends, so that programs connect anew.
+
+mod server;
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
-use agent::host::browser_programs::{PIPEWIRE, PULSEAUDIO, SoundSystem, WIREPLUMBER};
-use anyhow::{Result, ensure};
-use proto::screen::ScreenRequest;
-use tokio::process::Child;
+use agent::host::browser_programs::{SoundSystem, missing_program};
+use anyhow::{Context as _, Result, ensure};
+use proto::SessionId;
+use proto::screen::PROGRAM;
 use tokio::time::{Instant, sleep};
 
-use super::commands::command;
+use crate::commands::command;
+use crate::processes::folder_of_process;
+use crate::runtime_dir::RuntimeDir;
+use crate::session::{SOUND_SETTINGS, agent_of, folder_of};
+use server::{PIPEWIRE_SOCKET, PULSE_SOCKET, START_PAUSE, SoundServer, listens};
 
-/// The place of a sound server. Dropping it ends the server.
+/// The place of a session's sound server.
 pub(super) struct Sound {
+    session: SessionId,
+    /// Exists while the server starts or runs.
     folder: PathBuf,
-    /// None if this host has no sound server, or one that does not start.
-    system: Option<SoundSystem>,
-    processes: Vec<Child>,
 }
 
 impl Sound {
-    /// Only the user may have access to `parent`.
-    pub(super) fn new(parent: &Path) -> Self {
+    pub(super) fn new(runtime_dir: &RuntimeDir, session: &SessionId) -> Self {
         Self {
-            folder: parent.join("sound"),
-            system: SoundSystem::installed(),
-            processes: Vec::new(),
+            session: session.clone(),
+            folder: runtime_dir.path_of("sound", session),
         }
     }
 
-    pub(super) fn socket(&self) -> PathBuf {
-        self.folder.join("native")
+    /// Returns None if the desktop is silent.
+    pub(super) fn socket(&self) -> Option<PathBuf> {
+        (self.folder.exists() && is_named(&self.folder, &self.session))
+            .then(|| self.folder.join(PULSE_SOCKET))
     }
 
-    pub(super) fn announce(&self, id: &proto::SessionId) {
-        let settings = format!(
-            "default-server=unix:{}\nautospawn=no\n",
-            self.socket().display()
-        );
-        let _or_silent = fs::write(
-            crate::session::folder_of(id).join(crate::session::SOUND_SETTINGS),
-            settings,
-        );
-    }
-
-    pub(super) fn runs(&self) -> bool {
-        !self.processes.is_empty() && UnixStream::connect(self.socket()).is_ok()
-    }
-
-    /// Starts or ends the server, as the request says. If it does not start, the desktop is silent, and `sound.log` says why.
-    pub(super) async fn provide(&mut self, request: &ScreenRequest) {
-        if request.has_sound && self.runs() {
+    /// Starts or ends the server. A slow start goes on in the background.
+    pub(super) async fn provide(&self, is_wanted: bool) {
+        let is_wanted = is_wanted && SoundSystem::installed().next().is_some();
+        let folder = if is_wanted {
+            &self.folder
+        } else {
+            Path::new("/nonexistent")
+        };
+        if !is_named(folder, &self.session) {
+            let _or_silent = fs::write(
+                folder_of(&self.session).join(SOUND_SETTINGS),
+                settings_for(folder),
+            );
+        }
+        if !is_wanted || listens(folder) || fs::create_dir_all(folder).is_err() {
             return;
         }
-        self.processes.clear();
-        if let Some(system) = self.system.filter(|_| request.has_sound)
-            && let Err(error) = self.start(system).await
-        {
-            let _or_unlogged = self.log().and_then(|mut log| writeln!(log, "{error:#}"));
-            self.system = None;
-            self.processes.clear();
-        }
-    }
-
-    async fn start(&mut self, system: SoundSystem) -> Result<()> {
-        fs::create_dir_all(&self.folder)?;
-        match system {
-            SoundSystem::PulseAudio => self.spawn(PULSEAUDIO, &PULSEAUDIO_OPTIONS)?,
-            SoundSystem::PipeWire => {
-                for (name, text) in PIPEWIRE_FILES {
-                    let path = self.folder.join(name);
-                    fs::create_dir_all(path.parent().unwrap_or(&self.folder))?;
-                    fs::write(path, text)?;
-                }
-                let settings = self.folder.join("pipewire.conf");
-                self.spawn(PIPEWIRE, &["-c", &settings.to_string_lossy()])?;
-            }
-        }
-        let until = Instant::now() + START_TIMEOUT;
-        while !self.runs() {
-            ensure!(Instant::now() < until, "the sound server does not start");
+        let mut start = command("setsid");
+        start.args(["--fork", PROGRAM, "--serve-sound", self.session.as_str()]);
+        let _or_silent = start.current_dir(folder).status().await;
+        let until = Instant::now() + START_WAIT;
+        while folder.exists() && !listens(folder) && Instant::now() < until {
             sleep(START_PAUSE).await;
         }
-        if system == SoundSystem::PipeWire {
-            self.spawn(WIREPLUMBER, &[])?;
-        }
-        Ok(())
-    }
-
-    fn log(&self) -> io::Result<File> {
-        let path = self.folder.with_extension("log");
-        File::options().create(true).append(true).open(path)
-    }
-
-    /// Starts a program that knows nothing of the user's other sound servers, settings and displays.
-    fn spawn(&mut self, program: &str, options: &[&str]) -> Result<()> {
-        let mut tether = command("/bin/sh");
-        tether.args(["-c", TETHER, "sh", program]).args(options);
-        tether.stdin(Stdio::piped()).kill_on_drop(false).env_clear();
-        for variable in ["HOME", "XDG_RUNTIME_DIR", "PULSE_RUNTIME_PATH"] {
-            tether.env(variable, &self.folder);
-        }
-        tether.stderr(self.log()?);
-        tether.env("DBUS_SESSION_BUS_ADDRESS", "unix:path=/dev/null");
-        self.processes.push(tether.spawn()?);
-        Ok(())
     }
 }
 
-/// Runs a program until standard input ends, as it also does if the owner is killed.
-const TETHER: &str = r#""$@" & read -r _; kill $!"#;
-/// The last two keep WirePlumber 0.4 from looking for devices, for which it needs D-Bus and logind. Later versions do without.
-const PIPEWIRE_FILES: [(&str, &str); 3] = [
-    ("pipewire.conf", include_str!("pipewire.conf")),
-    (".config/wireplumber/bluetooth.lua.d/90-enable-all.lua", ""),
-    (
-        ".config/wireplumber/main.lua.d/90-enable-all.lua",
-        "load_module('metadata') device_defaults.enable()",
-    ),
-];
-const PULSEAUDIO_OPTIONS: [&str; 9] = [
-    "-n",
-    "--daemonize=no",
-    "--use-pid-file=no",
-    "--exit-idle-time=-1",
-    "--realtime=no",
-    "--high-priority=no",
-    // Otherwise, a desktop publishes this server on its display, which would override X2Go Client's server later.
-    "--disallow-module-loading=yes",
-    "--load=module-null-sink sink_name=browser sink_properties=device.description=Browser rate=48000 norewinds=1",
-    "--load=module-native-protocol-unix",
-];
-/// A start takes a tenth of a second on an idle server.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-const START_PAUSE: Duration = Duration::from_millis(20);
+/// Runs a session's server in the current folder, unless another process does so.
+pub(super) async fn serve(session: &SessionId) -> Result<()> {
+    let folder = std::env::current_dir()?;
+    // It is removed at the end.
+    ensure!(
+        is_named(&folder, session),
+        "this is not the session's folder for sound"
+    );
+    let lock = File::open(&folder)?;
+    lock.try_lock()?;
+    let serving = async {
+        let agent = folder_of_process(agent_of(session).context("the session has ended")?.pid);
+        let mut server = SoundServer::start(&folder).await?;
+        while server.runs() && agent.exists() && is_named(&folder, session) {
+            sleep(WATCH_PAUSE).await;
+        }
+        anyhow::Ok(())
+    };
+    let served = serving.await;
+    fs::remove_dir_all(folder)?;
+    served
+}
+
+/// Starts a server and ends it. The error contains its log.
+pub(super) async fn check() -> Result<()> {
+    let folder = RuntimeDir::temporary()?;
+    SoundServer::start(folder.path()).await.map(drop)
+}
+
+/// Returns the value of `PIPEWIRE_REMOTE` for a session; an empty one if no browser would get PipeWire.
+pub(super) fn pipewire_remote(session: &SessionId) -> Result<String> {
+    if missing_program().is_some() || SoundSystem::installed().next() != Some(SoundSystem::PipeWire)
+    {
+        return Ok(String::new());
+    }
+    let socket = Sound::new(&RuntimeDir::open()?, session)
+        .folder
+        .join(PIPEWIRE_SOCKET);
+    Ok(socket.display().to_string())
+}
+
+fn is_named(folder: &Path, session: &SessionId) -> bool {
+    fs::read_to_string(folder_of(session).join(SOUND_SETTINGS))
+        .is_ok_and(|settings| settings == settings_for(folder))
+}
+
+fn settings_for(folder: &Path) -> String {
+    format!(
+        "default-server=unix:{}/{PULSE_SOCKET}\nautospawn=no\n",
+        folder.display()
+    )
+}
+
+/// Enough to know on an idle host whether the server starts. nxproxy connects meanwhile.
+const START_WAIT: Duration = Duration::from_millis(500);
+const WATCH_PAUSE: Duration = Duration::from_secs(1);

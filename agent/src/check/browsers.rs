@@ -1,23 +1,26 @@
 //! Whether this server can show desktops in browsers.
 
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use proto::screen::{BrowserAccess, BrowserSshd};
+use proto::screen::{BrowserAccess, BrowserSshd, PROGRAM};
+use runtime::program::run;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::host;
 use crate::host::browser_programs::{SoundSystem, missing_program};
 use crate::steps::Steps;
 
 /// Returns how brokers log in for browsers, or the first thing that prevents it. Blocks briefly.
-pub(crate) fn access(steps: &Steps) -> BrowserAccess {
+pub(crate) fn access(steps: &Steps, sound_fails: bool) -> BrowserAccess {
     match missing_program() {
         Some(path) => Err(format!("{path} is missing; install x2gobroker-browser")),
         None => Ok(BrowserSshd {
-            lacks_sound: SoundSystem::installed().is_none(),
+            lacks_sound: sound_fails || SoundSystem::installed().next().is_none(),
             ..steps.sshd_for_browsers()?
         }),
     }
@@ -32,6 +35,7 @@ pub(crate) async fn publish(
     round: Duration,
     stop: CancellationToken,
 ) {
+    let sound_fails = AtomicBool::new(false);
     let repeating = async {
         let mut logins = steps.logins();
         loop {
@@ -39,7 +43,8 @@ pub(crate) async fn publish(
                 steps.prepare().await;
             }
             let own_steps = steps.clone();
-            if let Some(found) = host::look(move || access(&own_steps)).await
+            let sound_fails = sound_fails.load(Ordering::Relaxed);
+            if let Some(found) = host::look(move || access(&own_steps, sound_fails)).await
                 && *published.borrow() != found
             {
                 let obstacle = found.as_ref().err();
@@ -49,8 +54,30 @@ pub(crate) async fn publish(
             let _or_due = timeout(round * PAUSE, logins.changed()).await;
         }
     };
-    let _stopped: Option<()> = stop.run_until_cancelled(repeating).await;
+    let both = async { tokio::join!(repeating, watch_sound(&steps, &sound_fails)) };
+    let _stopped: Option<((), ())> = stop.run_until_cancelled(both).await;
+}
+
+/// Tries whether the sound server starts: after logins, and for as long as it fails.
+async fn watch_sound(steps: &Steps, fails: &AtomicBool) {
+    let mut logins = steps.logins();
+    while steps.are_needed() {
+        if missing_program().is_none() && SoundSystem::installed().next().is_some() {
+            let checked = run(PROGRAM, &["--check-sound"], Stdio::null(), SOUND_TIMEOUT).await;
+            let has_failed_before = fails.swap(checked.is_err(), Ordering::Relaxed);
+            if let Some(error) = checked.err().filter(|_| !has_failed_before) {
+                warn!(%error, "the sound server for browsers does not start");
+            }
+        }
+        sleep(SOUND_PAUSE).await;
+        if !fails.load(Ordering::Relaxed) {
+            let _steps_outlive_this = logins.changed().await;
+        }
+    }
 }
 
 /// In rounds of gossip.
 const PAUSE: u32 = 5;
+/// A check takes a tenth of a second of CPU time.
+const SOUND_PAUSE: Duration = Duration::from_secs(45);
+const SOUND_TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,17 +10,18 @@ pub enum SoundSystem {
 }
 
 impl SoundSystem {
-    pub fn installed() -> Option<Self> {
+    /// PipeWire comes first, since it serves the programs for both.
+    pub fn installed() -> impl Iterator<Item = Self> {
         let has = |programs: &[&str]| programs.iter().all(|path| Path::new(path).exists());
-        if has(&[RECORDER, PULSEAUDIO]) {
-            return Some(Self::PulseAudio);
-        }
-        has(&[RECORDER, PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire)
+        let pipewire = has(&[RECORDER, PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire);
+        pipewire
+            .into_iter()
+            .chain(has(&[RECORDER, PULSEAUDIO]).then_some(Self::PulseAudio))
     }
 }
 
 /// Returns the first program that browsers need, and that this server lacks.
-pub(crate) fn missing_program() -> Option<&'static str> {
+pub fn missing_program() -> Option<&'static str> {
     let mut needed = OTHERS.into_iter().chain([vnc_server()]);
     needed.find(|path| !Path::new(path).exists())
 }

@@ -93,6 +93,10 @@ pub fn install_shim(lab: &Lab, server: HostName) {
             "000_x2gobroker-wake",
             include_str!("../../../deploy/x2goserver/000_x2gobroker-wake"),
         ),
+        (
+            "x2gobroker.sh",
+            include_str!("../../../deploy/x2goserver/x2gobroker.sh"),
+        ),
     ] {
         lab.write(server, "root", &format!("/run/{name}"), script)
             .unwrap();
@@ -112,6 +116,7 @@ pub const OPERATOR: &str = "/etc/x2go/broker/operator";
 const INSTALL: &str = r#"
     install -D -o root -g "$2" -m 4750 "$1/x2gobroker-agent" /usr/lib/x2go/x2gobroker-agent
     install -D -m 755 -t /usr/lib/x2gobroker /run/show-message /run/suspend-session
+    install -m 644 -t /etc/profile.d /run/x2gobroker.sh
     ln -sf "$1/x2gobroker-screen" /usr/lib/x2gobroker
     for event in post-start pre-resume post-resume pre-suspend; do
         install -D -m 755 -t /usr/lib/x2go/extensions/$event.d /run/000_x2gobroker-wake

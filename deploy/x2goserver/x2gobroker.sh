@@ -1,0 +1,12 @@
+# shellcheck shell=sh
+# Defaults for X2Go desktops, whichever client starts them. /etc/x2go/Xsession reads this file through /etc/profile.
+if [ -n "${X2GO_SESSION-}" ] && [ -x /usr/lib/x2gobroker/x2gobroker-screen ]; then
+    # Programs for PipeWire and ALSA must find the sound server that browsers hear.
+    if [ -n "${PULSE_CLIENTCONFIG-}" ] && [ -z "${PIPEWIRE_REMOTE-}" ] && [ -x /usr/bin/pipewire ]; then
+        PIPEWIRE_REMOTE=$(/usr/lib/x2gobroker/x2gobroker-screen --pipewire-remote "$X2GO_SESSION")
+        if [ -n "$PIPEWIRE_REMOTE" ]; then
+            export PIPEWIRE_REMOTE
+            dbus-update-activation-environment PIPEWIRE_REMOTE 2>/dev/null || :
+        fi
+    fi
+fi
