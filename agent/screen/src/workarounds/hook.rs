@@ -70,11 +70,23 @@ pub(crate) async fn keep_resumed(session: &SessionId) -> Result<()> {
 fn callers_below_cleaner() -> Option<Vec<Pid>> {
     let mut callers = Vec::new();
     let mut process = getppid();
-    while fs::metadata(folder_of_process(process)).ok()?.uid() == getuid().as_raw() {
+    while fs::metadata(folder_of_process(process)).is_ok_and(|it| it.uid() == getuid().as_raw()) {
         callers.push(process);
         process = parent_of(process)?;
     }
-    is_cleaner(&folder_of_process(parent_of(process)?)).then_some(callers)
+    let above_su = parent_of(process).map(folder_of_process);
+    above_su
+        .map_or_else(is_in_unit_of_cleaner, |it| is_cleaner(&it))
+        .then_some(callers)
+}
+
+/// With `hidepid`, root's processes are hidden. But su passes on the ID that systemd has given to the cleaner's run.
+fn is_in_unit_of_cleaner() -> bool {
+    let own = std::env::var_os("INVOCATION_ID");
+    ["x2goserver", "x2gocleansessions"].iter().any(|unit| {
+        let of_unit = fs::read_link(format!("/run/systemd/units/invocation:{unit}.service"));
+        of_unit.is_ok_and(|id| Some(id.into_os_string()) == own)
+    })
 }
 
 /// Connects to the session's display until x2goagent listens for a client. If it never does, the client reports that.
