@@ -222,6 +222,11 @@ fi
 %dir /usr/share/doc/x2gobroker-agent/examples
 %dir /usr/share/selinux
 %dir /usr/share/selinux/packages
+%dir /usr/share/x2gobroker
+%dir /usr/share/x2gobroker/xdg
+%dir /usr/share/x2gobroker/xdg/xfce4
+%dir /usr/share/x2gobroker/xdg/xfce4/xfconf
+%dir /usr/share/x2gobroker/xdg/xfce4/xfconf/xfce-perchannel-xml
 /usr/lib/x2gobroker/000_x2gobroker-wake
 /usr/lib/x2gobroker/connect-agent
 /usr/share/selinux/packages/x2gobroker-keys-command.cil

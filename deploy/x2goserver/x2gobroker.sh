@@ -9,4 +9,14 @@ if [ -n "${X2GO_SESSION-}" ] && [ -x /usr/lib/x2gobroker/x2gobroker-screen ]; th
             dbus-update-activation-environment PIPEWIRE_REMOTE 2>/dev/null || :
         fi
     fi
+    # This folder turns off XFCE's compositor. It comes last, so the settings of the site and the user take precedence.
+    case ${XDG_CONFIG_DIRS-} in
+    */usr/share/x2gobroker/xdg*) ;;
+    *)
+        if [ -x /usr/bin/xfwm4 ]; then
+            export XDG_CONFIG_DIRS="${XDG_CONFIG_DIRS:-/etc/xdg}:/usr/share/x2gobroker/xdg"
+            dbus-update-activation-environment XDG_CONFIG_DIRS 2>/dev/null || :
+        fi
+        ;;
+    esac
 fi

@@ -21,7 +21,7 @@ fn messages_appear_in_xfce_and_mate() {
     );
     shell(&broker, ADD_PROFILES);
 
-    shell(&server, WITHOUT_COMPOSITOR);
+    shell(&server, WITH_COMPOSITOR);
 
     let xfce = "xfce4-notifyd";
     let mate = "mate-notification-daemon";
@@ -52,8 +52,9 @@ const ADD_PROFILES: &str = r#"
     done >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf
     systemctl restart x2gobroker-daemon"#;
 
-const WITHOUT_COMPOSITOR: &str = r#"
-    runuser -u carol -- dbus-run-session xfconf-query -c xfwm4 -p /general/use_compositing -n -t bool -s false"#;
+/// alice keeps this choice, and carol gets our default.
+const WITH_COMPOSITOR: &str = r#"
+    runuser -u alice -- dbus-run-session xfconf-query -c xfwm4 -p /general/use_compositing -n -t bool -s true"#;
 
 const WITH_DESKTOPS: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
