@@ -1,6 +1,7 @@
 //! What this server lacks. The running agent checks it again and again, and `x2gobroker-agentd --check` once.
 
 pub(crate) mod browsers;
+mod logind;
 mod selinux;
 mod x2goserver;
 
@@ -71,7 +72,7 @@ impl Server {
 type Check = fn(&Server) -> Vec<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 8] = [
+const CHECKS: [(&str, Check); 9] = [
     ("session database", session_database),
     ("certificate", certificate),
     ("setuid program", setuid_program),
@@ -80,6 +81,7 @@ const CHECKS: [(&str, Check); 8] = [
     ("xpra", xpra),
     ("units", |_| hidden_units()),
     ("disk", disk),
+    ("logind", logind),
 ];
 
 /// Returns the checks of the running agent, with its rights and its network.
@@ -149,6 +151,14 @@ pub(crate) async fn report_sessions(inventory: Inventory, board: Board, stop: Ca
             return;
         }
     }
+}
+
+fn logind(server: &Server) -> Vec<Problem> {
+    // Demos have no logins.
+    if !server.config.file.check_session_owners {
+        return Vec::new();
+    }
+    Vec::from_iter(server.runtime.block_on(logind::kills_desktops()))
 }
 
 fn disk(server: &Server) -> Vec<Problem> {

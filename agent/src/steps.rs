@@ -14,6 +14,7 @@ mod folders;
 mod limit;
 mod needs;
 mod sshd;
+mod user_files;
 mod users;
 mod watch;
 
@@ -170,7 +171,10 @@ impl Steps {
         }
         results.push(locked(reports).name());
         results.extend(of_target);
-        results.extend([keys, folders.last_room(), cleaner]);
+        if !results.iter().any(|result| result.is_of(Step::Keys)) {
+            results.push(keys);
+        }
+        results.extend([folders.last_room(), cleaner]);
         results.extend(sshd.factors(&locked(reports).needs()));
         results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
         self.unless_skipped(results)
@@ -265,16 +269,25 @@ impl Steps {
             folders::probe(shim.account_ages(user)),
             folders::probe(shim.home(user))
         );
-        let missing_role = match home.answer() {
-            Some(FolderState::Usable) => self.0.folders.missing_role(user).await,
-            _ => None,
-        };
-        results.push(
-            missing_role.unwrap_or_else(|| folders::of_home(&account.dir, &home, !ages.hangs())),
-        );
-        if let Some(expired) = ages.answer().and_then(|ages| account::expiry(ages)) {
+        let mut failure = None;
+        if home.answer() == Some(&FolderState::Usable) {
+            let findings = folders::probe(shim.user_files(user)).await;
+            let findings = findings.answer().map_or("", String::as_str);
+            results.extend(self.0.sshd.keys_in_home(findings));
+            failure = user_files::failure(findings, &account.name).or(self
+                .0
+                .folders
+                .missing_role(user)
+                .await);
+        }
+        results
+            .push(failure.unwrap_or_else(|| folders::of_home(&account.dir, &home, !ages.hangs())));
+        let expired = ages.answer().and_then(|ages| account::expiry(ages));
+        let unsupported =
+            || account::unsupported(&account.name, &account.dir, self.0.folders.uses_sqlite());
+        if let Some(failure) = expired.or_else(unsupported) {
             results.retain(|result| !result.is_of(Step::Account));
-            results.insert(0, expired);
+            results.insert(0, failure);
         }
         results
     }

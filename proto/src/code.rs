@@ -83,6 +83,9 @@ codes! {
     AccountStepRefuses = "account-step-refuses", Error, stops_logins: false,
         Always("if sshd admits such users, allow the PAM service x2gobroker, too; with SSSD and Active Directory, \
                 add ad_gpo_map_remote_interactive = +x2gobroker to the domain in sssd.conf, and restart sssd");
+    /// x2goserver cannot handle the name or the home directory of an account.
+    AccountUnsupported = "account-unsupported", Warning, stops_logins: false,
+        Always("rename the account or its home directory");
     /// The ACL of a session profile denies the user. Only in `check-login`.
     AclDenies = "acl-denies", Error, stops_logins: false,
         General("change the ACL of the profile if the user needs it");
@@ -219,6 +222,9 @@ codes! {
     /// `01-x2gobroker.conf` overrides the site's own sshd settings for keys.
     KeysHidden = "keys-hidden", Error, stops_logins: false,
         Always("run: x2gobroker-agentd --set-up-sshd");
+    /// Temporary keys do not work in a user's home directory. Only in `check-login`.
+    KeysInHome = "keys-in-home", Warning, stops_logins: false,
+        Always("keep temporary keys outside the homes with keys = \"command\", see docs/directories.md");
     /// sshd asks for more than a key, and a profile does not let browsers answer.
     KeysInsufficient = "keys-insufficient", Warning, stops_logins: false,
         Always("set broker-browser-login = key-and-prompts in the profiles, or exempt the brokers; see docs/second-factors.md");
@@ -255,6 +261,9 @@ codes! {
     /// The login rules give the user no account. Only in `check-login`.
     LoginRefused = "login-refused", Error, stops_logins: false,
         General("check the user name and the login rules in x2gobroker.conf");
+    /// logind kills a desktop when the connection that has started it ends.
+    LogoutKills = "logout-kills", Warning, stops_logins: false,
+        Always("change this setting in logind.conf, and restart systemd-logind");
     /// A broker can resolve none of the server names that clients get.
     NameDoubtful = "name-doubtful", Warning, stops_logins: false,
         Always("add them to DNS; if only clients can resolve them, add them to /etc/hosts of the brokers");
@@ -394,6 +403,9 @@ codes! {
     /// A copy in `/etc/systemd/system` overrides a packaged unit.
     UnitHidden = "unit-hidden", Warning, stops_logins: false,
         General("move your changes into a drop-in (systemctl edit), and remove the copy");
+    /// A file that a user's login needs has another owner, or a login file ends the shell.
+    UserFileWrong = "user-file-wrong", Warning, stops_logins: false,
+        Always("give the file to the user, or let only interactive shells run that command");
     /// An agent's login rules name an account that does not exist on its server.
     UserMissing = "user-missing", Warning, stops_logins: false,
         Always("check the spelling, and write commas between names");

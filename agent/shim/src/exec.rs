@@ -40,6 +40,8 @@ pub(crate) enum Program {
     TerminateSession,
     /// Shows a text in a session. It is installed with this program.
     ShowMessage,
+    /// Looks at the user's files. It is installed with this program.
+    CheckFiles,
     /// chage(1)
     ShowAge,
     /// xpra(1)
@@ -56,6 +58,7 @@ impl Program {
             Self::SuspendAnySession => "/usr/lib/x2gobroker/suspend-session",
             Self::TerminateSession => "/usr/bin/x2goterminate-session",
             Self::ShowMessage => "/usr/lib/x2gobroker/show-message",
+            Self::CheckFiles => "/usr/lib/x2gobroker/check-files",
             Self::ShowAge => "/usr/bin/chage",
             Self::Xpra => shim::xpra::PROGRAM,
         }

@@ -69,6 +69,8 @@ pub enum Task {
     CheckAccount,
     /// Prints the state of the user's home. x2gobroker does not have this task.
     CheckHome,
+    /// Prints which of the user's files would stop a login.
+    CheckFiles,
     /// Prints whether the user has a password for x2goserver's PostgreSQL database.
     CheckPgsqlpass,
     /// Opens and closes a PAM session of sshd, which may create the home, and prints the state of that. x2gobroker does
@@ -164,6 +166,7 @@ impl Task {
             b"startxpra" => new_session(Self::StartXpra, rest),
             b"startxpralogin" => new_session(Self::StartXpraLogin, rest),
             b"checkaccount" => without_operands(Self::CheckAccount, rest),
+            b"checkfiles" => without_operands(Self::CheckFiles, rest),
             b"checkhome" => without_operands(Self::CheckHome, rest),
             b"checkpgsqlpass" => without_operands(Self::CheckPgsqlpass, rest),
             b"createhome" => without_operands(Self::CreateHome, rest),

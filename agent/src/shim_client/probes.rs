@@ -31,6 +31,11 @@ impl ShimClient {
         FolderState::parse(&answer).ok_or(ShimError::InvalidAnswer)
     }
 
+    /// Returns what `deploy/x2goserver/check-files` prints.
+    pub(crate) async fn user_files(&self, user: &Username) -> Result<String, ShimError> {
+        self.probe(&[user.as_str(), "checkfiles"]).await
+    }
+
     /// Returns what `chage --list` prints.
     pub(crate) async fn account_ages(&self, user: &Username) -> Result<String, ShimError> {
         self.probe(&[user.as_str(), "checkaccount"]).await

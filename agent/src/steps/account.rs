@@ -1,5 +1,7 @@
 //! The step [`Step::Account`].
 
+use std::path::Path;
+
 use nix::unistd::User;
 use proto::{Code, Step, StepResult, Username};
 use runtime::{Clock, Outage};
@@ -31,6 +33,20 @@ pub(super) async fn look_up(user: &Username) -> (Option<User>, StepResult) {
     });
     let failed = || (None, Step::Account.unknown("the name service fails"));
     found.await.unwrap_or_else(failed)
+}
+
+/// Returns a failure if x2goserver starts no session for such an account.
+pub(super) fn unsupported(name: &str, home: &Path, uses_sqlite: bool) -> Option<StepResult> {
+    // It drops other characters from the session's ID, and then finds that the ID is not the user's.
+    let is_kept = |letter: char| letter.is_ascii_alphanumeric() || "._-@".contains(letter);
+    let text = if uses_sqlite && !name.replacen('\\', "", 1).chars().all(is_kept) {
+        "x2goserver accepts only names with ASCII letters, digits and ._-@"
+    } else if !home.as_os_str().is_ascii() {
+        "x2goserver accepts only ASCII characters in the path of the home"
+    } else {
+        return None;
+    };
+    Some(Step::Account.failed(Code::AccountUnsupported, text))
 }
 
 pub(super) fn of_outage(outage: &Outage) -> StepResult {

@@ -65,12 +65,16 @@ impl Folders {
         locked(&self.last_room).clone()
     }
 
+    pub(super) fn uses_sqlite(&self) -> bool {
+        matches!(Backend::read(&self.x2gosql), Ok(Backend::Sqlite))
+    }
+
     /// Returns the results for the homes and for the room.
     pub(super) async fn steps(&self) -> [StepResult; 2] {
         let mut folders = folders_of(&locked(&self.homes));
         let n_of_homes = folders.len();
         folders.push("/tmp".to_owned());
-        if matches!(Backend::read(&self.x2gosql), Ok(Backend::Sqlite)) {
+        if self.uses_sqlite() {
             folders.extend(self.of_database.clone());
         }
         let states = self.states(&folders).await;

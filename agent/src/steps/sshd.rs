@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use super::limit::STEP_TIMEOUT;
 use super::needs::Needs;
+use super::user_files;
 use crate::config::Config;
 use crate::host;
 use crate::keys::requested::requested_files;
@@ -209,6 +210,17 @@ impl Sshd {
                 None => Step::Keys.passed("sshd finds temporary keys"),
             }
         })
+    }
+
+    /// Returns a warning if temporary keys go into homes, and don't work in the one with these findings.
+    pub(super) fn keys_in_home(&self, findings: &str) -> Option<StepResult> {
+        if self.keys != KeysMode::Files || !self.key_files().contains(&KeyFile::default()) {
+            return None;
+        }
+        let rules = self.known().and_then(|known| known.general.clone());
+        let is_strict =
+            rules.is_none_or(|rules| rules.values("strictmodes").all(|value| value == "yes"));
+        user_files::key_warning(findings, is_strict)
     }
 
     /// Returns the files in which brokers have asked for keys.

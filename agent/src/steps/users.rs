@@ -91,7 +91,7 @@ impl StoppedUsers {
 fn is_slow(failure: &StepResult) -> bool {
     matches!(
         failure.outcome.code(),
-        Some(Code::AccountExpired | Code::HomeUnusable)
+        Some(Code::AccountExpired | Code::HomeUnusable | Code::UserFileWrong)
     )
 }
 

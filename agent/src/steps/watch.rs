@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use proto::{Problem, StepResult, Username};
+use proto::{Code, Problem, StepResult, Username};
 use runtime::{Board, locked};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -111,7 +111,10 @@ impl Watch {
             return;
         };
         let results = steps.unless_skipped(results);
-        if results.iter().any(StepResult::has_failed) {
+        if results
+            .iter()
+            .any(|result| result.has_failed() || result.has_code(&Code::KeysInHome))
+        {
             self.inventory.excuse(user);
         }
         locked(&steps.0.stopped).examined(user, &results);

@@ -140,6 +140,7 @@ fn check_request(request: &Request, content: &[u8]) {
         // These have no operands.
         Task::ListSessions
         | Task::CheckAccount
+        | Task::CheckFiles
         | Task::CheckHome
         | Task::CheckPgsqlpass
         | Task::CreateHome

@@ -313,10 +313,10 @@ impl ServerFailure {
 impl Symptom {
     fn possible_causes(&self) -> &'static [Step] {
         match self {
-            Self::NoKey => &[Step::Home],
+            Self::NoKey => &[Step::Home, Step::Keys],
             Self::Screen(ScreenError::Refused) => &[Step::Account, Step::Sshd, Step::Keys],
             Self::Screen(ScreenError::Program(_)) | Self::EndedAtOnce => {
-                &[Step::Home, Step::Room, Step::Desktop]
+                &[Step::Account, Step::Home, Step::Room, Step::Desktop]
             }
             Self::NoTurn | Self::NotTried | Self::Screen(_) | Self::Interrupted(_) => &[],
         }
