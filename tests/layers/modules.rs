@@ -122,6 +122,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "host/load",
             "keys",
             "keys/sshd_settings",
+            "keys/new_server",
             "config",
             "access",
             "access/listed_names",

@@ -15,6 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::app::App;
 use crate::check::{self, Server};
 use crate::config::{Config, ConfigError, HostDefaults, RawConfig, with_port};
+use crate::keys::new_server::keep_keys_outside_homes;
 use crate::keys::sshd_settings::SshdSetup;
 use crate::leave::leave;
 use crate::shim_client::{self, ShimClient};
@@ -61,7 +62,11 @@ pub struct Cli {
     /// keep the file, until you delete 01-x2gobroker.conf.
     #[arg(long, value_name = "FILE", requires = "set_up_sshd", value_parser = key_file)]
     key_file: Vec<KeyFile>,
-    /// Adapt those files to the current sshd settings and brokers, save the settings for the agent, and
+    /// Set keys = "command" and configure sshd for it, unless the configuration has this key, sshd has
+    /// another key command, or SELinux is enforcing. Used by x2gobroker-join at a server's first join.
+    #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
+    prefer_key_command: bool,
+    /// Adapt the sshd drop-ins to the current sshd settings and brokers, save the settings for the agent, and
     /// exit. Used by x2gobroker-sshd-settings.service after each change.
     #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
     follow_sshd: bool,
@@ -105,6 +110,12 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
     }
     if cli.set_up_sshd {
         return process::block_on(sshd_setup(&cli.config)?.set_up(&cli.key_file));
+    }
+    if cli.prefer_key_command {
+        return process::block_on(keep_keys_outside_homes(
+            &cli.config,
+            sshd_setup(&cli.config)?,
+        ));
     }
     if cli.follow_sshd {
         return process::block_on(sshd_setup(&cli.config)?.follow());

@@ -14,12 +14,14 @@ mod transaction;
 mod written;
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
 use nix::unistd::{User, geteuid};
 use proto::{Code, KeyFile, Problem};
 use runtime::AgentAccount;
+use runtime::distribution::selinux_enforces;
 use runtime::files::{FileState, directory_of, file_state, read_optional};
 use runtime::pam_stack::{further_factors, reached_factors};
 
@@ -50,8 +52,8 @@ impl SshdSetup {
     /// `key_files` come from root. sshd reads them for every account, so neither the agent nor a broker may choose one.
     pub(crate) async fn set_up(&self, key_files: &[KeyFile]) -> anyhow::Result<String> {
         ensure!(
-            key_files.is_empty() || self.mode == KeysMode::Files,
-            "--key-file needs keys = \"files\" in the agent's configuration"
+            key_files.is_empty() || self.mode != KeysMode::Off,
+            "--key-file has no effect with keys = \"off\" in the agent's configuration"
         );
         let lock = SetupLock::acquire().await?;
         let transaction = Transaction::begin(&lock)?;
@@ -148,11 +150,28 @@ impl SshdSetup {
     }
 }
 
+/// Returns whether sshd has no key command yet, and would run ours.
+pub(crate) async fn can_ask_agent() -> bool {
+    let is_roots_alone = |path: &Path| {
+        path.metadata()
+            .is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0)
+    };
+    let written = Written::read(Path::new(OWN_FILE));
+    !selinux_enforces()
+        && directory_of(Path::new(OWN_FILE)).is_dir()
+        && Path::new(HELPER).ancestors().all(is_roots_alone)
+        && written.block_without_keys(KeysMode::Command, &[]).is_none()
+        && Settings::read()
+            .await
+            .is_ok_and(|settings| settings.command.is_empty())
+}
+
 /// Keeps the key files that earlier runs have added.
 async fn update_own_file(mode: KeysMode, key_files: &[KeyFile]) -> anyhow::Result<String> {
     let before = read_optional(Path::new(OWN_FILE))?;
     let mut files: Vec<KeyFile> = added_files(&before).flat_map(KeyFile::parse).collect();
-    for file in key_files.iter().cloned().chain([KeyFile::default()]) {
+    let usual = (mode == KeysMode::Files).then(KeyFile::default);
+    for file in key_files.iter().cloned().chain(usual) {
         if !files.contains(&file) {
             files.push(file);
         }

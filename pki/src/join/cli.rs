@@ -71,6 +71,7 @@ async fn join(cli: &Cli, token: &JoinToken, clock: &Clock) -> anyhow::Result<Str
     for needed_role in roles_of_host(role) {
         directories.push(MemberDir::create(&cli.root, *needed_role)?);
     }
+    let is_new_server = role == Role::Agent && !directories.iter().any(MemberDir::has_certificate);
     let mut is_member = true;
     for dir in &directories {
         let has_certificate = match dir.identity(token, &node, clock) {
@@ -95,6 +96,12 @@ async fn join(cli: &Cli, token: &JoinToken, clock: &Clock) -> anyhow::Result<Str
         create_agent_config(&cli.root)?;
     }
     if cli.root == Path::new("/") && services::has_systemd() {
+        if is_new_server {
+            let chosen = services::prepare_server("--prefer-key-command").await;
+            report += &chosen.unwrap_or_else(|error| {
+                format!("Temporary keys go into the homes of users: {error}\n")
+            });
+        }
         let has_new_files = !is_member;
         report += &start_services(role, has_new_files).await?;
     }
@@ -112,9 +119,11 @@ async fn start_services(role: Role, has_new_files: bool) -> anyhow::Result<Strin
         report += &format!("Started {unit}\n");
     }
     if role == Role::Agent {
-        report += &services::set_up_sshd().await.unwrap_or_else(|error| {
-            format!("Users can't log in with temporary keys yet: {error}\n")
-        });
+        report += &services::prepare_server("--set-up-sshd")
+            .await
+            .unwrap_or_else(|error| {
+                format!("Users can't log in with temporary keys yet: {error}\n")
+            });
     }
     Ok(report)
 }

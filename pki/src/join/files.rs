@@ -17,7 +17,7 @@ use crate::identity::{Identity, load_identity_as_root};
 use crate::join_token::{JoinToken, parse_address, root_hash};
 use crate::name::{NodeName, Role};
 use crate::roster::store_listed;
-use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR};
+use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR, LEAF_CERTIFICATE};
 
 /// The directory with the certificate of a role on this host.
 #[derive(Debug)]
@@ -76,6 +76,11 @@ impl MemberDir {
         } else {
             None
         }
+    }
+
+    /// Also counts one that has expired, or is of another farm.
+    pub(super) fn has_certificate(&self) -> bool {
+        self.path.join(LEAF_CERTIFICATE).exists()
     }
 
     /// Returns the key for the request with this title.

@@ -52,10 +52,9 @@ pub(super) async fn start(units: &[&str], has_new_files: bool) -> anyhow::Result
     Ok(())
 }
 
-/// Lets sshd of an X2Go server find the temporary keys of its users. Returns what was done.
-pub(super) async fn set_up_sshd() -> io::Result<String> {
-    let arguments = ["--set-up-sshd"];
-    run(AGENT, &arguments, Stdio::null(), START_TIMEOUT).await
+/// Has the agent's program prepare a part of an X2Go server. Returns what was done.
+pub(super) async fn prepare_server(option: &str) -> io::Result<String> {
+    run(AGENT, &[option], Stdio::null(), START_TIMEOUT).await
 }
 
 const AGENT: &str = "/usr/sbin/x2gobroker-agentd";

@@ -56,7 +56,7 @@ const NEW_SERVER: &[Step] = &[
     (Server, "alice ping", PLAIN),
     (Server, "join TOKEN", "sed -i \"s|TOKEN|$(cat join-token)|\" example; example"),
     (Server, "join - <", PLAIN),
-    (Server, "--set-up-sshd", "printf 'keys = \"command\"\\nlabels = { rack = \"b\" }\\n' >>$AGENT; example"),
+    (Server, "--set-up-sshd", "sed -i /^keys/d $AGENT; printf 'keys = \"command\"\\nlabels = { rack = \"b\" }\\n' >>$AGENT; example"),
     (Server, "restart x2gobroker-agentd", PLAIN),
     (Server, "--config s2.toml", "cp $AGENT s2.toml; example"),
     (Server, "AuthorizedKeysCommandUser", "tail -n 2 example | grep -cFf - /etc/ssh/sshd_config.d/01-x2gobroker.conf | grep -x 2"),

@@ -129,6 +129,10 @@ impl Settings {
     pub(super) fn additions(&self, mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<String> {
         match mode {
             KeysMode::Files => self.line_for_files(wanted),
+            // Legacy brokers write key files without asking the agent.
+            KeysMode::Command if self.reads_homes() => {
+                Ok(self.line_for_files(wanted)? + &self.lines_for_command()?)
+            }
             KeysMode::Command => self.lines_for_command(),
             KeysMode::Off => Ok(String::new()),
         }
@@ -268,7 +272,8 @@ mod tests {
             ),
             (debian, KeysMode::Off, String::new()),
         ] {
-            let added = Settings::parse(printed).additions(mode, &wanted).unwrap();
+            let files = &wanted[..usize::from(mode == KeysMode::Files)];
+            let added = Settings::parse(printed).additions(mode, files).unwrap();
             assert_eq!(
                 added.replace(&format!("{ADDED} {}\n", wanted[0]), ""),
                 expected
@@ -277,7 +282,7 @@ mod tests {
             let words = added.replace("AuthorizedKeys", "authorizedkeys");
             let words = words.replace("File", "file").replace("Command", "command");
             let again = Settings::parse(&words.replace("commandUser", "commanduser"));
-            assert_eq!(again.additions(mode, &wanted).unwrap(), "");
+            assert_eq!(again.additions(mode, files).unwrap(), "");
         }
         for (other, mode) in [
             (

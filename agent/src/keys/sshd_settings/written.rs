@@ -62,8 +62,15 @@ impl Written {
         let copied = KEYWORDS
             .into_iter()
             .filter(|keyword| own_lines.lines().any(|it| value_of(it, keyword).is_some()));
-        let paths = copied.filter_map(|keyword| Some(self.of_operator(keyword)?.0.display()));
-        String::from_iter(paths.map(|path| format!("{COPIED} {path}\n")))
+        let comment = |keyword| {
+            let (path, _) = self.of_operator(keyword)?;
+            Some(format!(
+                "{} {}\n",
+                marker(keyword, own_lines),
+                path.display()
+            ))
+        };
+        copied.filter_map(comment).collect()
     }
 
     /// Describes a change of the operator that has no effect because of our file.
@@ -81,7 +88,11 @@ impl Written {
                 let text = format!("hides this line of {}: {}", path.display(), line.trim());
                 return (!is_kept(&Settings::parse(line))).then_some(text);
             }
-            let source = Path::new(own_text.lines().find_map(|line| value_of(line, COPIED))?);
+            let source = Path::new(
+                own_text
+                    .lines()
+                    .find_map(|line| value_of(line, marker(keyword, own_text)))?,
+            );
             // Only root can read some files.
             let is_gone = !source.exists() || self.files.iter().any(|(path, _)| path == source);
             is_gone.then(|| {
@@ -166,6 +177,18 @@ impl Written {
     }
 }
 
+/// Returns the start of the comment that names the file on which a setting of ours is based.
+fn marker(keyword: &str, own_text: &str) -> &'static str {
+    let [files, command] = KEYWORDS;
+    let is_second =
+        keyword == command && own_text.lines().any(|line| value_of(line, files).is_some());
+    if is_second {
+        "#CommandCopied"
+    } else {
+        "#Copied"
+    }
+}
+
 /// Returns false for a block that is only about root or system accounts, such as `git`.
 fn can_match_desktop_users(criteria: &str) -> bool {
     let names = value_of(criteria, "user").and_then(|rest| rest.split_whitespace().next());
@@ -174,9 +197,6 @@ fn can_match_desktop_users(criteria: &str) -> bool {
 }
 
 const KEYWORDS: [&str; 2] = ["AuthorizedKeysFile", "AuthorizedKeysCommand"];
-
-/// Begins the comment with the file that our setting is based on.
-const COPIED: &str = "#Copied";
 
 #[cfg(test)]
 mod tests {
@@ -249,6 +269,8 @@ mod tests {
         for (mode, before, after) in [
             (KeysMode::Files, files, ""),
             (KeysMode::Command, IPA, ""),
+            (KeysMode::Command, files, ""),
+            (KeysMode::Command, &format!("{files}{IPA}"), files),
             (KeysMode::Command, IPA, "AuthorizedKeysCommand none\n"),
         ] {
             let mut found = written(mode, before, "sshd_config", before);
