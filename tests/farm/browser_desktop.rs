@@ -75,7 +75,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     );
     assert_eq!(modes, "fullscreen [0]\n");
 
-    let mut client = Desktop::log_in(&site.lab, Login::new("alice", "Office")).unwrap();
+    let mut client = Desktop::log_in_with_texts(&site.lab, Login::new("alice", "Office")).unwrap();
     client.wait_until_seen("X2GoAgent").unwrap();
     wait_until(|| {
         let line = client.select_first_line("X2GoAgent");
@@ -93,8 +93,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     user.does("click_desktop(50, 50), press('ssharp', 'Return')");
     wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\nß\n");
     assert_eq!(only_session(&site, "R"), session);
-    let told = ["name=Office (continued elsewhere)"];
-    wait_until(|| Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics()));
+    client.wait_for_text("(continued elsewhere)").unwrap();
 }
 
 #[test]
@@ -298,7 +297,7 @@ fn assert_screen_is_private(site: &LabSite) {
 }
 
 fn wait_until_nothing_is_left(site: &LabSite) {
-    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre|pulseaudio|parec)'; ls -d /tmp/x2gobroker-screen.*/[os]* /tmp/.X?????-lock 2>&-";
+    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre|pulseaudio|pipewire|wireplumber|parec)'; ls -d /tmp/x2gobroker-screen.*/[os]* /tmp/.X?????-lock 2>&-";
     wait_until(|| {
         let left = site.script(SERVER, &format!("set +e; {find}; true"));
         Progress::when(left.is_empty(), || left)
@@ -309,7 +308,7 @@ fn wait_until_nothing_is_left(site: &LabSite) {
 pub(crate) const DESK: &str = r#"#!/bin/sh
 [ ! -e ~/broken ] || exit
 echo $DISPLAY >~/display
-echo $PULSE_CLIENTCONFIG >~/sound-settings
+export -p | grep -E 'PULSE_CLIENTCONFIG|PIPEWIRE_REMOTE' >~/sound-settings
 [ ! -e ~/desk ] || exec sh ~/desk
 LANG=C.UTF-8 exec xterm -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'
 "#;

@@ -9,14 +9,14 @@ debian-12)
     list="$list $(cat "$(dirname "$0")/tools.txt")"
     ;;
 debian-13)
-    # Debian 13 has no xpra. Its x2goserver needs the last package to resume sessions, but does not depend on it.
+    # Debian 13 has no xpra.
     release=trixie
-    list="$(echo "$list" | grep -vx xpra) libencode-locale-perl"
+    list="$(echo "$list" | grep -vx xpra) pipewire-audio pulseaudio-utils"
     ;;
 demo-system)
     # For `cargo xtask demo --desktop`: MATE, and no clients. Programs that were built on Debian 12 or 13 run here.
     release=trixie
-    list="$(echo "$list" | grep -vE 'chromium|krb5|nginx|novnc|postgresql|pyhoca|python|remote-logon|xpra') libencode-locale-perl
+    list="$(echo "$list" | grep -vE 'chromium|fish|krb5|nginx|novnc|postgresql|pyhoca|python|remote-logon|xpra')
         mate-desktop-environment-core dbus-x11 fonts-dejavu-core librsvg2-common pluma pulseaudio pulseaudio-utils xdg-user-dirs"
     ;;
 *)
@@ -31,11 +31,11 @@ exec 9>"$1.lock"
 flock 9
 if [ "$packages" = "$(cat "$1/packages" 2>&1)" ]; then exit; fi
 rm -rf --one-file-system "$1" "$1.new"
-# In namespaces of its own, so that an interrupted run leaves no mounts behind. pam_krb5 is only for tests with a KDC.
+# In namespaces of its own, so that an interrupted run leaves no mounts behind. Tests turn on pam_krb5 and pam_tmpdir.
 unshare --mount mmdebstrap --quiet --variant=apt --include="$packages" --skip=cleanup/apt/lists \
     --aptopt='APT::Install-Recommends "false"' --dpkgopt=force-unsafe-io \
     --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' \
-    --dpkgopt='path-exclude=/usr/share/pam-configs/krb5' \
+    --dpkgopt='path-exclude=/usr/share/pam-configs/krb5' --dpkgopt='path-exclude=/usr/share/pam-configs/tmpdir' \
     "$release" "$1.new"
 echo "$packages" >"$1.new/packages"
 mv "$1.new" "$1"

@@ -74,6 +74,7 @@ mod renamed_server;
 mod replicas_restarted;
 mod repository;
 mod requests;
+mod same_desktop;
 mod second_broker;
 mod second_factor;
 mod separate_accounts;

@@ -146,6 +146,16 @@ impl Lab {
     /// The path of [`Self::shared`] inside the hosts.
     pub const SHARED: &str = "/lab";
 
+    /// Returns where hosts find an unchanged copy of their system, for [`Self::boot_system`].
+    pub fn system_folder(&self) -> String {
+        let name = self
+            .root
+            .system()
+            .file_name()
+            .unwrap_or("debian-12".as_ref());
+        format!("{}/{}", Self::TOOLS, name.display())
+    }
+
     /// Returns how long the lab took to start.
     pub fn took(&self) -> Duration {
         self.took

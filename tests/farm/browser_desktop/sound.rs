@@ -6,8 +6,12 @@ use tests::lab::{CLIENT_HOST, Desktop, Lab, Login};
 use tests::process::{Process, field};
 use tests::wait::{Progress, wait_until};
 
+use super::tab::Tab;
 use super::user::User;
-use super::{PROFILES, SERVER, open_office, up, wait_until_nothing_is_left, wait_until_typed};
+use super::{
+    PROFILES, SERVER, in_session, only_session, open_office, up, up_with,
+    wait_until_nothing_is_left, wait_until_typed,
+};
 use crate::site::{BROKER, LabSite};
 
 #[test]
@@ -36,23 +40,84 @@ fn sound_follows_the_desktop_between_a_browser_and_x2go_client() {
     assert!(recorder(&site).contains("--rate=24000"));
     drop(player);
 
-    let by_id = ["--no-menu", "--sessionid=office"];
-    let mut client = Desktop::log_in_with(&site.lab, Login::new("alice", ""), &by_id).unwrap();
-    client.wait_until_seen("X2GoAgent").unwrap();
-    wait_until_nothing_is_left(&site);
-    let player = play(&site, "880:600");
-    speaker.heard(880);
-    drop(player);
-    user.does("click('Open it here'), desktop()");
-    let _player = play(&site, "1100:600");
-    speaker.heard(1100);
+    for pitch in [880, 1320] {
+        let by_id = ["--no-menu", "--sessionid=office"];
+        let mut client = Desktop::log_in_with(&site.lab, Login::new("alice", ""), &by_id).unwrap();
+        client.wait_until_seen("X2GoAgent").unwrap();
+        wait_until_nothing_is_left(&site);
+        let player = play(&site, &format!("{pitch}:600"));
+        speaker.heard(pitch);
+        drop(player);
+        user.does("click('Open it here'), desktop()");
+        let _player = play(&site, &format!("{}:600", pitch + 220));
+        speaker.heard(pitch + 220);
+        drop(client);
+        site.script(CLIENT_HOST, "pkill -KILL -x x2goclient || true");
+    }
+}
 
-    site.script(SERVER, "rm /usr/bin/pulseaudio");
-    site.wait_until_logged(BROKER, &["browsers get no sound on s1"]);
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn all_programs_are_heard_and_outlast_a_suspension() {
+    let site = up(1, &with_sound());
+    let mut speaker = Speaker::start(&site.lab);
+    let user = User::with_chromium(&site.lab);
+    open_office(&user);
+    wait_until_typed(&site, "");
+    user.does("click_desktop(50, 50)");
+    let with_sound = |script: &str| in_session(&site, &format!(". ~/sound-settings; {script}"));
+    wait_for_server(&site);
+    let programs = site.script(
+        SERVER,
+        "which paplay aplay; which pw-play || test -x /usr/bin/pulseaudio",
+    );
+    for (program, pitch) in programs.lines().zip([440, 660, 880]) {
+        let script = format!(
+            ". ~/sound-settings; python3 {} save {pitch} tone.wav; while {program} tone.wav; do :; done",
+            tones()
+        );
+        let player = site
+            .lab
+            .start(SERVER, "alice", "player", &["sh", "-c", &script])
+            .unwrap();
+        speaker.heard(pitch);
+        drop(player);
+    }
+
+    let player = play(&site, "1100:600");
+    speaker.heard(1100);
+    with_sound("pactl set-sink-volume browser 80%");
     user.does("click('‹ Sessions'), devices.see_in_list('Suspended for')");
+    wait_until(|| {
+        Progress::retry(
+            site.lab
+                .exec(SERVER, "root", &["sh", "-c", "! pgrep Xtigervnc"]),
+        )
+    });
+    let n_heard = || speaker.listener.log_lines(&["heard 1100 Hz"]).len();
+    let before = n_heard();
+    user.does("click('Resume'), desktop(), click_desktop(50, 50)");
+    wait_until(|| Progress::when(n_heard() > before, || player.diagnostics()));
+    let volume = with_sound("pactl get-sink-volume browser");
+    assert!(volume.contains(" 80%"), "{volume}");
+
+    in_session(
+        &site,
+        &format!("x2goterminate-session {}", only_session(&site, "R")),
+    );
     wait_until_nothing_is_left(&site);
-    user.does("click('Resume'), desktop()");
-    assert!(!user.does("text()").contains("Mute"));
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn sound_server_that_hangs_is_reported_and_holds_up_no_desktop() {
+    let site = up_with(1, &with_sound(), |lab| {
+        lab.exec(SERVER, "root", &["sh", "-ec", HANGING_SERVER])
+            .unwrap();
+    });
+    let tab = Tab::open(&site.lab, BROKER, "alice", "profile=office");
+    tab.wait_for("picture");
+    site.wait_until_logged(BROKER, &["browsers get no sound on s1"]);
 }
 
 pub(crate) fn with_sound() -> String {
@@ -71,7 +136,12 @@ impl Speaker {
         lab.exec(CLIENT_HOST, "root", &["sh", "-c", USE_SPEAKER])
             .unwrap();
         let server = lab
-            .start(CLIENT_HOST, "alice", "speaker", &SPEAKER)
+            .start(
+                CLIENT_HOST,
+                "root",
+                "speaker",
+                &["unshare", "--mount", "sh", "-ec", SPEAKER, Lab::TOOLS],
+            )
             .unwrap();
         wait_until(|| Progress::retry(lab.exec(CLIENT_HOST, "alice", &["pactl", "info"])));
         let argv = ["/usr/bin/python3", &tones(), "listen"];
@@ -91,17 +161,27 @@ impl Speaker {
 
 fn player(tones_to_play: &str) -> String {
     format!(
-        "PULSE_CLIENTCONFIG=$(cat ~/sound-settings) exec /usr/bin/python3 {} play {tones_to_play}",
+        ". ~/sound-settings; exec /usr/bin/python3 {} play {tones_to_play}",
         tones()
     )
 }
 
 /// Plays tones in alice's session, see `tones.py`.
 pub(crate) fn play(site: &LabSite, tones: &str) -> Process {
+    wait_for_server(site);
     let name = format!("player-{tones}");
     site.lab
         .start(SERVER, "alice", &name, &["sh", "-c", &player(tones)])
         .unwrap()
+}
+
+fn wait_for_server(site: &LabSite) {
+    let ask = [
+        "sh",
+        "-c",
+        ". ~/sound-settings; pactl get-sink-volume @DEFAULT_SINK@",
+    ];
+    wait_until(|| Progress::retry(site.lab.exec(SERVER, "alice", &ask)));
 }
 
 fn recorder(site: &LabSite) -> String {
@@ -114,10 +194,12 @@ fn tones() -> String {
 
 /// Over TCP, for all users and systems of the host.
 pub(crate) const USE_SPEAKER: &str = "echo default-server=127.0.0.1 >/etc/pulse/client.conf";
-const SPEAKER: [&str; 5] = [
-    "pulseaudio",
-    "-n",
-    "--exit-idle-time=-1",
-    "--load=module-null-sink sink_name=speaker rate=48000 norewinds=1",
-    "--load=module-native-protocol-tcp auth-anonymous=1 listen=127.0.0.1",
-];
+/// That of Debian 12, since our Debian 13 has PipeWire instead.
+const SPEAKER: &str = "
+    cd $0/debian-12
+    mount --rbind /dev dev; mount -t proc proc proc; mount -t tmpfs home root; mount -t tmpfs tmp tmp
+    exec chroot . pulseaudio -n --exit-idle-time=-1 '--load=module-null-sink sink_name=speaker rate=48000 norewinds=1' \\
+        '--load=module-native-protocol-tcp auth-anonymous=1 listen=127.0.0.1'";
+/// For alice, it also stops the process that would give up on it.
+const HANGING_SERVER: &str = r#"
+    printf '#!/bin/sh\n[ $(id -un) != alice ] || kill -STOP $PPID\nexec sleep infinity\n' >$(which pulseaudio pipewire)"#;

@@ -2,7 +2,7 @@
 
 Arguments: the broker, the user, and the query of the desktop, or "logout". Prints each text message of the broker, "picture"
 with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login. The
-field "answer" of the query answers the prompts of sshd."""
+field "answer" of the query answers the prompts of sshd. A last field "paste" is pasted into the desktop."""
 
 import http.client
 import json
@@ -94,9 +94,15 @@ class Tab:
         self.send(struct.pack(">BxHiii", 2, 3, raw, cursor, new_size))
         self.is_connected = True
         self.ask_for(60, incremental=0)
+        if text := query.partition("&paste=")[2].encode():
+            self.send(struct.pack(">B3xI", 6, len(text)) + text)
         reported = None
         while True:
-            assert self.receive(2)[0] == 0, "only updates are expected"
+            kind = self.receive(2)[0]
+            if kind == 3:
+                self.receive(*struct.unpack(">2xI", self.receive(6)))
+                continue
+            assert kind == 0, "only updates and copied text are expected"
             for _ in range(int.from_bytes(self.receive(2), "big")):
                 width, height, encoding = struct.unpack(">4xHHi", self.receive(12))
                 if encoding == new_size:

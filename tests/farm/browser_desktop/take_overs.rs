@@ -1,7 +1,6 @@
 //! A desktop in which a program draws moves between X2Go Client and a browser.
 
-use tests::lab::{CLIENT_HOST, Desktop, Login};
-use tests::wait::{Progress, wait_until};
+use tests::lab::{CLIENT_HOST, Desktop, Login, password};
 
 use super::tab::Tab;
 use super::{PROFILES, SERVER, only_session, up, wait_until_typed};
@@ -32,14 +31,14 @@ pub(crate) fn take_over_in_turns(n_times: u32) {
 
     for round in 1..=n_times {
         let by_id = ["--no-menu", "--sessionid=office"];
-        let mut client = Desktop::log_in_with(&site.lab, Login::new("alice", ""), &by_id).unwrap();
+        let mut client = Desktop::open(&site.lab, Login::new("alice", ""), &by_id).unwrap();
+        client.type_password(&password("alice")).unwrap();
         client.wait_until_seen("X2GoAgent").unwrap();
         tab.wait_for("You have opened this desktop in another browser window or in X2Go Client.");
         assert_eq!(client.wait_until_running("alice").unwrap().id, session);
         tab = open();
         tab.wait_for("picture");
-        let told = ["name=Office (continued elsewhere)"];
-        wait_until(|| Progress::when(!client.log_lines(&told).is_empty(), || client.diagnostics()));
+        client.wait_for_text("(continued elsewhere)").unwrap();
         drop(client);
         // The helper of a killed client can keep the tunnel's port. When its backlog is full, the next client takes the
         // port for free, and fails to bind it.

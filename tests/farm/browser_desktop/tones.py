@@ -1,6 +1,7 @@
 """Plays tones, or listens for them. Their pitches are multiples of 220 Hz.
 
 "play HZ:SECONDS..." prints each pitch with the time at which the program hands it to the sound server.
+"save HZ FILE" writes two seconds of a tone.
 "listen" prints each pitch that lasts, with the time of its beginning."""
 
 import array
@@ -10,6 +11,7 @@ import math
 import subprocess
 import sys
 import time
+import wave
 
 RATE = 48_000
 # 20 ms.
@@ -33,6 +35,12 @@ def play(tones: list[str]) -> None:
                 player.stdin.write(second)
 
 
+def save(pitch: int, path: str) -> None:
+    with wave.open(path, "wb") as file:
+        file.setparams((1, 2, RATE, 0, "NONE", ""))
+        file.writeframes(second_of(pitch) * 2)
+
+
 def listen() -> None:
     recorder = subprocess.Popen(["parec", "--device=speaker.monitor", *FORMAT], stdout=subprocess.PIPE)
     last, n_pieces, since = None, 0, 0.0
@@ -49,5 +57,7 @@ def listen() -> None:
 
 if sys.argv[1] == "play":
     play(sys.argv[2:])
+elif sys.argv[1] == "save":
+    save(int(sys.argv[2]), sys.argv[3])
 else:
     listen()

@@ -150,6 +150,15 @@ impl<'a> Desktop<'a> {
         seen.with_context(|| self.diagnostics())
     }
 
+    /// Waits until the client shows a message, or its nxproxy has ended.
+    pub fn wait_until_failed(&mut self) -> anyhow::Result<()> {
+        let failed = wait_for(SEEN_TIMEOUT, || {
+            let has_ended = !self.log_lines(&["Session: Session terminated"]).is_empty();
+            Progress::when(has_ended || self.refuse_messages().is_err(), String::new)
+        });
+        failed.with_context(|| self.diagnostics())
+    }
+
     /// Returns whether the session has refused the client's connection.
     pub fn was_not_connected(&self) -> bool {
         !self.client.log_lines(&[NOT_CONNECTED]).is_empty()

@@ -120,6 +120,12 @@ impl Desktop<'_> {
         self.xdotool(&["key", "Return"])
     }
 
+    /// Puts a text into the clipboard of the client's screen.
+    pub fn copy(&self, text: &str) -> anyhow::Result<()> {
+        let copy = r#"printf %s "$0" | xclip -selection clipboard >/dev/null 2>&1"#;
+        self.screen.run(&["sh", "-c", copy, text]).map(drop)
+    }
+
     /// Clicks three times into the first line of the window of this X11 class, and returns the text in the clipboard.
     pub fn select_first_line(&self, class: &str) -> anyhow::Result<String> {
         let point = [

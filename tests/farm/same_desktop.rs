@@ -1,0 +1,101 @@
+//! X2Go Client is the oracle: on hosts as sites have them, a browser must get the desktop that X2Go Client gets.
+//!
+//! Each host runs our packages with their defaults, as broker and server. `table.rs` has the rows.
+
+mod host;
+mod table;
+
+use tests::lab::{Desktop, Login};
+use tests::wait::{Progress, wait_until};
+
+use crate::packaged_hosts::up;
+use host::Host;
+use table::{CLUSTER, CLUSTER_HOME, HARDENED, HOMES, PRIVATE_TMP, REFUSED, SHARED_HOME};
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn hardened_host() {
+    let lab = up(1, 0);
+    Host::set_up(&lab, HARDENED).compare(&SHARED_HOME);
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn login_node_of_a_cluster() {
+    let lab = up(1, 0);
+    Host::set_up(&lab, CLUSTER).compare(&CLUSTER_HOME);
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn unusual_accounts() {
+    let lab = up(1, 0);
+    let host = Host::set_up(&lab, &[]);
+    for home in HOMES {
+        host.compare(home);
+    }
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn host_with_a_tmp_for_each_user() {
+    let lab = up(1, 0);
+    Host::set_up(&lab, PRIVATE_TMP).compare(&table::NEW_HOME);
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn causes_are_named_where_there_is_no_desktop() {
+    let lab = up(1, 0);
+    let host = Host::set_up(&lab, &[]);
+    let assert_named = |user: &str, cause: &str| {
+        let told = host.open(user, "").wait_for(r#""is":"end""#);
+        println!("{user}: {told}");
+        host.wait_for(&format!("x2gobrokerctl check-login '{user}'"), cause);
+    };
+    for (user, row) in REFUSED {
+        host.add_user(user, &[*row]);
+        let mut client = Desktop::log_in(&lab, Login::new(user, "Desktop")).unwrap();
+        client.wait_until_failed().unwrap();
+        drop(client);
+        host.shell("pkill -KILL -x x2goagent || :");
+        wait_until(|| {
+            let left = host.shell("x2golistsessions_root");
+            Progress::when(left.trim().is_empty(), || left)
+        });
+        assert_named(user, row.shows);
+    }
+
+    host.assert_not_blamed();
+
+    // A server that has joined with an earlier version.
+    host.shell(
+        "sed -i /^keys/d /etc/x2go/x2gobroker-agentd.toml; systemctl restart x2gobroker-agentd",
+    );
+    host.wait_for(
+        "x2gobrokerctl --node broker1 status",
+        "temporary keys: enabled",
+    );
+    host.wait_until_ready();
+    for (user, row, cause) in [
+        ("shared1", table::GROUP_HOME, "others can write to the home"),
+        ("shared2", table::GROUP_HOME, "others can write to the home"),
+        ("linked", table::LINKED_X2GO, "is a symbolic link"),
+    ] {
+        host.add_user(user, &[row]);
+        assert_named(user, cause);
+        assert_named(user, cause);
+    }
+
+    host.shell(
+        "echo KillUserProcesses=yes >>/etc/systemd/logind.conf; systemctl restart systemd-logind",
+    );
+    host.wait_for("x2gobrokerctl doctor", "KillUserProcesses=yes");
+    host.assert_not_blamed();
+
+    // X2Go Client gets no desktop here.
+    host.add_user("zoe", &[]);
+    host.shell("echo 'exec fish' >~zoe/.bash_profile");
+    host.open("zoe", "").wait_for("picture");
+    host.wait_for("x2gobrokerctl check-login zoe", "~/.bash_profile runs exec");
+}
