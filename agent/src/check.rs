@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::listed_names;
 use crate::config::Config;
-use crate::host::sockets;
+use crate::host::{agent_options, sockets};
 use crate::inventory::{Backend, Inventory, PostgresDatabase, PostgresError};
 use crate::keys::Keys;
 use crate::keys::sshd_settings;
@@ -133,6 +133,9 @@ pub(crate) fn notes(config: &Config) -> Vec<String> {
     let accounts = listed_names::missing_accounts(config);
     let mut notes = Vec::from_iter(accounts.iter().map(Problem::to_string));
     notes.extend(sshd_settings::unreadable());
+    if config.file.check_session_owners {
+        notes.extend(agent_options::notes());
+    }
     if selinux_enforces() {
         let starts_xpra = !config.file.xpra_starters.is_empty();
         notes.extend(selinux::notes(config.file.keys, starts_xpra));

@@ -15,6 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::app::App;
 use crate::check::{self, Server};
 use crate::config::{Config, ConfigError, HostDefaults, RawConfig, with_port};
+use crate::host::agent_options;
 use crate::keys::new_server::keep_keys_outside_homes;
 use crate::keys::sshd_settings::SshdSetup;
 use crate::leave::leave;
@@ -70,6 +71,10 @@ pub struct Cli {
     /// exit. Used by x2gobroker-sshd-settings.service after each change.
     #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
     follow_sshd: bool,
+    /// Add a line to /etc/x2go/x2goagent.options with which sessions get random displays and ports, so
+    /// that simultaneous starts do not collide, and exit. --leave removes the line.
+    #[arg(long, exclusive = true)]
+    randomize_ports: bool,
     /// Take this server out of the farm, and exit: drain it, wait until it has no running or
     /// suspended session, have its certificate revoked, and disable the agent. Brokers then forget the
     /// server. Join tokens stay valid. If the command is interrupted, the server stays drained.
@@ -119,6 +124,9 @@ fn run(cli: &Cli) -> anyhow::Result<String> {
     }
     if cli.follow_sshd {
         return process::block_on(sshd_setup(&cli.config)?.follow());
+    }
+    if cli.randomize_ports {
+        return agent_options::randomize_ports(agent_options::FILE.as_ref());
     }
     if cli.leave {
         let (config, _warnings) = read_config(cli)?;

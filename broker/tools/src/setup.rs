@@ -86,6 +86,10 @@ pub(crate) struct Setup {
     #[arg(long)]
     browser_desktops: bool,
 
+    /// On a new X2Go server, do not add the line for random displays and ports to /etc/x2go/x2goagent.options.
+    #[arg(long)]
+    no_random_ports: bool,
+
     /// Name or address that other farm hosts use to reach the CA on this host. Later runs remember it
     /// [default: this host's address on the default route, or its only address].
     #[arg(long, value_name = "HOST", value_parser = pki::cli::host_and_port)]
@@ -140,6 +144,7 @@ struct Host {
     config: Config,
     state: SetupState,
     missing_roles: Vec<Role>,
+    join_arguments: &'static [&'static str],
 }
 
 pub fn setup() -> ExitCode {
@@ -160,7 +165,7 @@ impl Setup {
         if self.export {
             return export(self.with_tokens).await;
         }
-        let host = Host::read()?;
+        let host = Host::read(self.no_random_ports)?;
         if self.separate_accounts {
             return accounts::separate(&host.state).await;
         }
@@ -399,7 +404,7 @@ impl Setup {
 }
 
 impl Host {
-    fn read() -> Result<Self> {
+    fn read(no_random_ports: bool) -> Result<Self> {
         ensure!(
             Path::new("/run/systemd/system").is_dir(),
             "this needs systemd; without it, use x2gobroker-ca and x2gobroker-join"
@@ -410,6 +415,11 @@ impl Host {
             node: NodeName::parse(&host_name()?).context("the name of this host is not usable")?,
             config: configuration(&SourceOptions::default())?,
             missing_roles: services::missing_roles(&state)?,
+            join_arguments: if no_random_ports {
+                &["--no-random-ports", "-"]
+            } else {
+                &["-"]
+            },
             state,
         })
     }
@@ -422,7 +432,7 @@ impl Host {
                 Err(error) => warn(format!("{error:#}")),
             }
         }
-        services::join(role, token, &self.state).await
+        services::join(role, token, self.join_arguments, &self.state).await
     }
 
     fn is_in_farm(&self) -> bool {

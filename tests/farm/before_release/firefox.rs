@@ -37,7 +37,7 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     wait_until(|| {
         let found = shell(
             &server,
-            "runuser -l alice -c 'xdpyinfo -display :50' | grep dimensions",
+            "runuser -l alice -c 'xdpyinfo -display $(pgrep -ax x2goagent | grep -o :[0-9]*$)' | grep dimensions",
         );
         Progress::when(found.contains(&size), || found)
     });

@@ -34,13 +34,18 @@ pub(super) fn missing_roles(state: &SetupState) -> Result<Vec<Role>> {
 }
 
 /// Joins with a token, and starts the services of its role.
-pub(super) async fn join(role: Role, token: &str, state: &SetupState) -> Result<()> {
+pub(super) async fn join(
+    role: Role,
+    token: &str,
+    arguments: &[&str],
+    state: &SetupState,
+) -> Result<()> {
     state.begin(role.as_str())?;
     // Not as an argument, which all users can see. It is far smaller than the buffer of a pipe.
     let (input, mut writer) = io::pipe()?;
     writer.write_all(token.as_bytes())?;
     drop(writer);
-    let report = program::run(JOIN, &["-"], input.into(), RUN_TIMEOUT).await;
+    let report = program::run(JOIN, arguments, input.into(), RUN_TIMEOUT).await;
     print(&report.with_context(|| format!("this host can't join with the role {role}"))?)?;
     Ok(state.finish(role.as_str())?)
 }

@@ -122,6 +122,8 @@ fn concurrent_logins_are_limited_unless_forced() {
         (4, 4, load(4, 2400), true),
         (0, 8, load(4, 2400), true),
         (8, 0, load(4, 2400), true),
+        (33, 30, load(32, 2400), false),
+        (34, 30, load(32, 2400), true),
     ];
     for (n_reserved, n_started, load, is_refused) in rows {
         let mut fixture = Fixture::ready();
