@@ -56,6 +56,9 @@ struct Options {
     /// Stop x2gocleansessions from suspending a session that was just resumed. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     keep_resumed: Option<SessionId>,
+    /// Keep a resume from waiting for its keyboard layout. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    defer_keymap: Option<SessionId>,
     /// Run the sound server of a session. The program starts itself with this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     serve_sound: Option<SessionId>,
@@ -92,6 +95,10 @@ fn main() -> ExitCode {
         Options {
             check_sound: true, ..
         } => runtime::process::block_on(sound::check()),
+        Options {
+            defer_keymap: Some(session),
+            ..
+        } => runtime::process::block_on(hook::defer_keymap(&session)),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };

@@ -9,7 +9,6 @@ use nix::unistd::{Pid, getuid};
 
 pub(super) struct Process {
     pub(super) pid: Pid,
-    pub(super) uid: u32,
     /// Truncated, and with a NUL after each argument.
     pub(super) command_line: String,
 }
@@ -26,15 +25,15 @@ impl Process {
     }
 }
 
-pub(super) fn processes() -> impl Iterator<Item = Process> {
-    let read = |entry: fs::DirEntry| {
+pub(super) fn processes_of(is_wanted: impl Fn(u32) -> bool) -> impl Iterator<Item = Process> {
+    let read = move |entry: fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
+        is_wanted(entry.metadata().ok()?.uid()).then_some(())?;
         let mut bytes = Vec::new();
         let file = fs::File::open(entry.path().join("cmdline")).ok()?;
         file.take(MAX_COMMAND_BYTES).read_to_end(&mut bytes).ok()?;
         Some(Process {
             pid,
-            uid: entry.metadata().ok()?.uid(),
             command_line: String::from_utf8_lossy(&bytes).into_owned(),
         })
     };
@@ -43,7 +42,7 @@ pub(super) fn processes() -> impl Iterator<Item = Process> {
 }
 
 pub(super) fn own_processes() -> impl Iterator<Item = Process> {
-    processes().filter(|process| process.uid == getuid().as_raw())
+    processes_of(|uid| uid == getuid().as_raw())
 }
 
 pub(super) fn parent_of(process: Pid) -> Option<Pid> {

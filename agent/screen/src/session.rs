@@ -344,7 +344,6 @@ mod tests {
         ] {
             let agent = Process {
                 pid: Pid::this(),
-                uid: 0,
                 command_line: format!("x2goagent {options} :50 ").replace(' ', "\0"),
             };
             let allowed = restrict_clipboard(Clipboard::parse(profile).unwrap(), &agent);

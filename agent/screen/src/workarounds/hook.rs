@@ -12,8 +12,8 @@ use nix::unistd::{Pid, getppid, getuid};
 use proto::SessionId;
 use tokio::time::{Instant, sleep};
 
-use crate::commands::{internal_command, run};
-use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes};
+use crate::commands::{RUN_TIMEOUT, command, internal_command, run};
+use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes_of};
 use crate::session::folder_of;
 use crate::x11;
 
@@ -23,8 +23,7 @@ use crate::x11;
 /// Symptom: a client loses its connection or its shared folders right after a resume. Affects at least x2goserver 4.1.0.3.
 pub(crate) async fn await_cleaner(session: &SessionId) -> Result<()> {
     let is_cleaning = |process: Process| {
-        [0, getuid().as_raw()].contains(&process.uid)
-            && process.command_line.contains(session.as_str())
+        process.command_line.contains(session.as_str())
             && CLEANING
                 .iter()
                 .any(|command| process.command_line.contains(command))
@@ -34,11 +33,12 @@ pub(crate) async fn await_cleaner(session: &SessionId) -> Result<()> {
     let mut n_quiet_looks = 0;
     while n_quiet_looks < 2 && Instant::now() < until {
         sleep(PAUSE).await;
-        n_quiet_looks = if processes().any(is_cleaning) {
-            0
-        } else {
-            n_quiet_looks + 1
-        };
+        n_quiet_looks =
+            if processes_of(|uid| [0, getuid().as_raw()].contains(&uid)).any(is_cleaning) {
+                0
+            } else {
+                n_quiet_looks + 1
+            };
     }
     Ok(())
 }
@@ -107,6 +107,53 @@ pub(crate) async fn wake(session: &SessionId) -> Result<()> {
         // If the kernel does not tell, one connection has to do.
         if tcp_ports().map_or(true, |ports| ports.contains(&port)) {
             break;
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Takes over the setxkbmap of x2goresume-session. The script waits for it, setxkbmap for x2goagent, x2goagent for the
+/// client, and the client for the script.
+///
+/// Symptom: with a fixed keyboard type, X2Go Client shows an empty window at a resume. Affects x2goserver 4.1.0.6.
+pub(crate) async fn defer_keymap(session: &SessionId) -> Result<()> {
+    let resume = format!("x2goresume-session\0{session}\0");
+    // Fixed types have the form MODEL/LAYOUT.
+    let has_fixed_type = |process: &Process| {
+        process
+            .command_line
+            .split_once(&resume)
+            .is_some_and(|(_, rest)| rest.contains('/'))
+    };
+    let until = Instant::now() + RUN_TIMEOUT;
+    while Instant::now() < until {
+        let (scripts, others): (Vec<_>, Vec<_>) = own_processes().partition(has_fixed_type);
+        if scripts.is_empty() {
+            break;
+        }
+        let is_awaited = |process: &&Process| {
+            process.arguments().next() == Some("setxkbmap")
+                && scripts
+                    .iter()
+                    .any(|script| Some(script.pid) == parent_of(process.pid))
+        };
+        if let Some(awaited) = others.iter().find(is_awaited) {
+            let options = fs::read_to_string(folder_of(session).join("options"))?;
+            // KDrive has other options, and answers without a client.
+            let Some((display, _port)) = display_and_port(&options) else {
+                break;
+            };
+            kill(awaited.pid, Signal::SIGTERM)?;
+            let mut again = command("setxkbmap");
+            again.args(
+                awaited
+                    .arguments()
+                    .skip(1)
+                    .filter(|argument| !argument.is_empty()),
+            );
+            again.env("DISPLAY", format!(":{display}"));
+            return run(again, &[]).await.map(drop);
         }
         sleep(PAUSE).await;
     }
