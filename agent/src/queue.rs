@@ -9,12 +9,15 @@ use proto::{SessionProfileId, Username, v1};
 
 use crate::inventory::LoginStage;
 
-/// The logins that wait or have their turn, in the order of their arrival.
+/// The logins that wait or have their turn, in the order of their arrival. Further tabs of a user come last.
 #[derive(Debug)]
 pub struct Queue {
     tickets: Vec<Ticket>,
     max_starts: usize,
     max_logins: usize,
+    /// How many scripts of x2goserver start or resume a session.
+    n_scripts: usize,
+    counted_at: Option<Instant>,
 }
 
 /// What a login has yet to use.
@@ -37,6 +40,8 @@ struct Ticket {
     number: u64,
     user: Username,
     needs: Needs,
+    /// Whether the user already had a ticket for x2goserver.
+    is_further: bool,
     last_call: Instant,
     /// None while it waits.
     turn_since: Option<Instant>,
@@ -49,12 +54,33 @@ impl Queue {
             tickets: Vec::new(),
             max_starts: (n_cores / 2).max(1),
             max_logins: DEFAULT_MAX_STARTUPS / 2,
+            n_scripts: 0,
+            counted_at: None,
         }
     }
 
     /// Takes half of the connections that sshd lets wait. The other half is left to X2Go Client and to administrators.
     pub fn set_max_startups(&mut self, max_startups: Option<usize>) {
         self.max_logins = (max_startups.unwrap_or(DEFAULT_MAX_STARTUPS) / 2).max(1);
+    }
+
+    /// Returns whether the caller is to count the scripts, for [`Self::set_scripts`].
+    pub fn begin_count(&mut self, now: Instant) -> bool {
+        let is_due = self
+            .tickets
+            .iter()
+            .any(|ticket| ticket.turn_since.is_none())
+            && self
+                .counted_at
+                .is_none_or(|at| now.saturating_duration_since(at) >= COUNT_PAUSE);
+        if is_due {
+            self.counted_at = Some(now);
+        }
+        is_due
+    }
+
+    pub fn set_scripts(&mut self, n_scripts: usize) {
+        self.n_scripts = n_scripts;
     }
 
     pub fn contains(&self, user: &Username, number: u64) -> bool {
@@ -97,6 +123,10 @@ impl Queue {
             return Ok(0);
         }
         let x2goserver = needs.x2goserver;
+        let is_further = self
+            .tickets
+            .iter()
+            .any(|ticket| ticket.user == *user && ticket.needs.x2goserver);
         let is_full = self.tickets.len() >= MAX_TICKETS;
         match self.tickets.iter_mut().find(|ticket| is_caller(ticket)) {
             Some(ticket) => {
@@ -108,10 +138,12 @@ impl Queue {
                 number,
                 user: user.clone(),
                 needs,
+                is_further,
                 last_call: now,
                 turn_since: None,
             }),
         }
+        self.tickets.sort_by_key(|ticket| ticket.is_further);
         self.give_turns(now);
         let mut waiting = self
             .tickets
@@ -122,7 +154,9 @@ impl Queue {
     }
 
     /// A login that only needs sshd passes those that wait for x2goserver, so a reload does not wait for a class. Each
-    /// user has one turn at a time, and the user's other tickets then go to the end.
+    /// user has one turn at a time.
+    ///
+    /// After [`LOGIN_GRACE`], turns count for x2goserver only as far as it is at work. The others are in login files.
     fn give_turns(&mut self, now: Instant) {
         let mut n_logins = 0;
         let mut n_people = 0;
@@ -132,7 +166,7 @@ impl Queue {
             .tickets
             .iter_mut()
             .partition(|ticket| ticket.turn_since.is_some());
-        let n_running = running.len();
+        let mut n_scripts = self.n_scripts;
         for ticket in running.into_iter().chain(waiting) {
             let Needs {
                 sshd,
@@ -152,14 +186,14 @@ impl Queue {
             // sshd counts a connection for as long as it lasts. The broker limits that time.
             n_logins += usize::from(sshd);
             n_people += usize::from(person);
-            n_starts +=
-                usize::from(x2goserver && now.saturating_duration_since(since) < START_TIMEOUT);
+            let age = now.saturating_duration_since(since);
+            if x2goserver && age < LOGIN_GRACE {
+                n_starts += 1;
+            } else if x2goserver && age < START_TIMEOUT && n_scripts > 0 {
+                n_scripts -= 1;
+                n_starts += 1;
+            }
             served.push(ticket.user.clone());
-        }
-        let newly_served = served.split_off(n_running);
-        if !newly_served.is_empty() {
-            self.tickets
-                .sort_by_key(|ticket| newly_served.contains(&ticket.user));
         }
     }
 }
@@ -182,7 +216,10 @@ impl Ticket {
 }
 
 const DEFAULT_MAX_STARTUPS: usize = 10;
-/// A start that takes longer waits for something else than a processor, such as a command in the user's `.bashrc`.
+/// A usual login has reached x2goserver by then, and the scripts have been counted since.
+const LOGIN_GRACE: Duration = Duration::from_secs(3);
+const COUNT_PAUSE: Duration = Duration::from_millis(500);
+/// A start that takes longer waits for something else than a processor, such as a hook.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Brokers call each second. One that is silent for this long has died.
 const TICKET_LIFE: Duration = Duration::from_secs(10);
@@ -196,7 +233,8 @@ mod tests {
     use proto::Username;
 
     use super::{
-        DEFAULT_MAX_STARTUPS, MAX_TICKETS, Needs, Queue, QueueFull, START_TIMEOUT, TICKET_LIFE,
+        DEFAULT_MAX_STARTUPS, LOGIN_GRACE, MAX_TICKETS, Needs, Queue, QueueFull, START_TIMEOUT,
+        TICKET_LIFE,
     };
 
     const MAX_LOGINS: usize = DEFAULT_MAX_STARTUPS / 2;
@@ -258,6 +296,23 @@ mod tests {
     }
 
     #[test]
+    fn server_with_32_cores_runs_16_starts_and_fills_the_places_of_slow_logins() {
+        let (mut queue, now) = (Queue::new(32), now());
+        let n_turns = |queue: &mut Queue, now| {
+            (0..30)
+                .filter(|number| queue.call(&user(*number), 1, LOGGED_IN, now) == Ok(0))
+                .count()
+        };
+        assert_eq!(n_turns(&mut queue, now), 16);
+        assert_eq!(
+            [queue.begin_count(now), queue.begin_count(now)],
+            [true, false]
+        );
+        queue.set_scripts(13);
+        assert_eq!(n_turns(&mut queue, now + LOGIN_GRACE), 19);
+    }
+
+    #[test]
     fn people_at_prompts_count_for_sshd_and_leave_room_for_keys() {
         let prompts = Needs {
             person: true,
@@ -292,18 +347,21 @@ mod tests {
         let (mut queue, now) = (Queue::new(1), now());
         let mut call = |number, tab, needs| queue.call(&user(number), tab, needs, now).unwrap();
         assert_eq!([1, 2, 3].map(|tab| call(1, tab, START)), [0, 1, 2]);
-        assert_eq!(call(2, 1, START), 3);
+        assert_eq!(call(2, 1, START), 1);
         call(1, 1, DONE);
-        assert_eq!(call(1, 2, START), 0);
-        call(1, 2, DONE);
-        assert_eq!([call(1, 3, START), call(2, 1, START)], [1, 0]);
+        assert_eq!([call(1, 2, START), call(2, 1, START)], [1, 0]);
     }
 
     #[test]
     fn dead_broker_and_slow_start_hold_up_others_for_a_limited_time() {
         let second = Duration::from_secs(1);
-        for (is_broker_alive, limit) in [(false, TICKET_LIFE), (true, START_TIMEOUT)] {
+        for (is_broker_alive, n_scripts, limit) in [
+            (false, 1, TICKET_LIFE),
+            (true, 1, START_TIMEOUT),
+            (true, 0, LOGIN_GRACE),
+        ] {
             let (mut queue, begun) = (Queue::new(1), now());
+            queue.set_scripts(n_scripts);
             queue.call(&user(1), 1, LOGGED_IN, begun).unwrap();
             let gets_turn = |waited: &Duration| {
                 if is_broker_alive {

@@ -1,13 +1,19 @@
 //! Handler of the RPC with which the logins of browsers take turns.
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::time::Duration;
+
 use proto::v1;
 use runtime::locked;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::Request;
 
 use super::AgentService;
 use super::status::ServiceError;
 use crate::access::authorise::{Rpc, authorise};
+use crate::host;
 use crate::queue::Needs;
 
 impl AgentService {
@@ -38,6 +44,11 @@ impl AgentService {
             // A new session takes its profile from the reservation, before the user's next turn changes that.
             self.inventory.refresh_user(&user).await;
         }
+        if locked(&self.queue).begin_count(Instant::now().into_std())
+            && let Ok(Some(n_scripts)) = timeout(COUNT_TIMEOUT, host::look(count_scripts)).await
+        {
+            locked(&self.queue).set_scripts(n_scripts);
+        }
         let now = Instant::now().into_std();
         let mut queue = locked(&self.queue);
         queue.set_max_startups(self.steps.max_startups());
@@ -50,3 +61,16 @@ impl AgentService {
         })
     }
 }
+
+/// Counts the users for whom x2goserver starts or resumes a session. Blocks.
+fn count_scripts() -> usize {
+    // The kernel keeps 15 bytes of a name.
+    let is_script = |name: Vec<u8>| name == b"x2gostartagent\n" || name == b"x2goresume-sess\n";
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let scripts =
+        processes.filter(|process| fs::read(process.path().join("comm")).is_ok_and(is_script));
+    BTreeSet::from_iter(scripts.filter_map(|process| Some(process.metadata().ok()?.uid()))).len()
+}
+
+/// Brokers wait five seconds for the answer.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
