@@ -4,7 +4,7 @@
 //! agent; this process simulates the other servers and the clients, and needs about as much CPU time as
 //! a replica. Prints how long a replica needs to know all servers, CPU time and memory of a replica and
 //! the agent at rest, and latencies and CPU time of 1,000 logins in 10 s. With 1,000 servers, it also restarts all
-//! agents within a minute while users log in.
+//! agents within a minute while users log in. With 500, half of them fall silent at once.
 
 use std::collections::HashMap;
 use std::process::ExitCode;
@@ -142,6 +142,11 @@ fn measure(
         targets.at_most("p99 of the logins", p99, Duration::from_millis(50));
         let what = "sessions of the fullest server, in percent of the average";
         targets.at_most_n(what, percent, 110);
+
+        headline("half of the servers fall silent at once");
+        simulated.silence_half();
+        let logins = clients.log_in(N_LOGINS..N_LOGINS + 400, Duration::from_millis(10))?;
+        targets.at_most_n("errors", logins.n_refused, 0);
     }
     if n_servers == 1000 {
         headline("all agents restart within a minute");

@@ -13,6 +13,7 @@ mod servers;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -83,6 +84,14 @@ impl SimulatedAgents {
     pub fn restart_all(&self, within: Duration) {
         let n_agents = u32::try_from(self.agents.len()).unwrap_or(u32::MAX);
         self.restarts.send_replace(within / n_agents.max(1));
+    }
+
+    /// Lets the first half of the agents stop answering and reporting. Their connections and their gossip go on, so
+    /// replicas know no more than in the first seconds after a lost link.
+    pub fn silence_half(&self) {
+        for agent in self.agents.iter().take(self.agents.len() / 2) {
+            agent.is_silent.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Starts to gossip with the broker at `peer`. It then receives all simulated agents.

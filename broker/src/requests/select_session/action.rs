@@ -44,6 +44,8 @@ pub(super) enum Call<'a> {
     ListSessions(Vec<MeshServer<'a>>),
     /// Find out which of these hosts are alive, although their agents are silent.
     ProbeHosts(Vec<Probe<'a>>),
+    /// Find out which of these agents answer.
+    Ping(Vec<MeshServer<'a>>),
     /// Announce the login to all brokers. Without the usage of the profile, a limit counts as near.
     Compete(Option<Usage>),
     /// Wait for the first of the legacy agents that were too slow.
@@ -64,6 +66,8 @@ pub(super) enum Answer<'a> {
     ListSessions(Vec<(MeshServer<'a>, Result<Vec<SessionRecord>, AskError>)>),
     /// The servers whose hosts are alive.
     ProbeHosts(Vec<&'a NodeId>),
+    /// The servers that have answered first.
+    Ping(Vec<&'a NodeId>),
     /// The logins that go first.
     Compete(Competitors),
     AwaitLegacy(Option<(&'a LegacyServer<'a>, Vec<SessionRecord>)>),

@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::action::{Action, AdmitTimeout, Answer, Call, Effect, NoServer, Now};
 use super::facts::{Applicant, Facts, MeshServer};
-use super::probes::{accepts_ssh, first_passing, host_answers, is_host_alive};
+use super::probes::{accepts_ssh, first_passing, first_to_answer, host_answers, is_host_alive};
 use super::selection::Selection;
 use crate::farm::agents::{Admission, AdmitCall, AskError, Attempt, LONGEST_TIMEOUT};
 use crate::farm::peers::claims::Claim;
@@ -118,6 +118,7 @@ impl<'a> Performer<'_, 'a> {
                 let listed = self.list_sessions(&servers).await;
                 Answer::ListSessions(servers.into_iter().zip(listed).collect())
             }
+            Call::Ping(servers) => Answer::Ping(first_to_answer(servers).await),
             Call::ProbeHosts(probes) => {
                 let are_alive =
                     join_all(probes.iter().map(|probe| is_host_alive(network, probe))).await;

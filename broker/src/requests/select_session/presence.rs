@@ -103,6 +103,13 @@ impl<'a> UserPresence<'a> {
         self.replies.push((node, reply));
     }
 
+    pub(super) fn n_timeouts(&self) -> usize {
+        self.replies
+            .iter()
+            .filter(|(_, reply)| *reply == Reply::TimedOut)
+            .count()
+    }
+
     pub(super) fn on(&self, node: &NodeId) -> Presence {
         let Some(known) = self.find(node) else {
             return Presence::Nothing;

@@ -1,13 +1,15 @@
-//! Finds out whether hosts are up, without their agents.
+//! Finds out whether hosts are up.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
-use tokio::time::{sleep, timeout};
+use proto::NodeId;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::action::Probe;
+use super::facts::MeshServer;
 use super::progress::ASKING_TIMEOUT;
 use crate::farm::network::Network;
 use crate::farm::routes::{Route, Routes};
@@ -49,6 +51,28 @@ pub(super) async fn host_answers(
         Ok(Some(Err(error))) => error.kind() == ErrorKind::ConnectionRefused,
         Ok(None) | Err(_) => false,
     }
+}
+
+/// Pings agents at the same time. Returns the first few that answer, which leaves placement a choice.
+pub(super) async fn first_to_answer(servers: Vec<MeshServer<'_>>) -> Vec<&NodeId> {
+    let mut pings = FuturesUnordered::new();
+    for server in servers {
+        pings.push(async move {
+            server
+                .link
+                .measure_round_trip()
+                .await
+                .map(|_| &server.view.node)
+        });
+    }
+    let until = Instant::now() + PING_TIMEOUT;
+    let mut answering = Vec::new();
+    while answering.len() < ENOUGH_ANSWERS
+        && let Ok(Some(answer)) = timeout_at(until, pings.next()).await
+    {
+        answering.extend(answer);
+    }
+    answering
 }
 
 /// Returns whether one of the routes leads to an open port.
@@ -103,3 +127,6 @@ const MAX_CHECKS: usize = 32;
 
 /// Time to look up the name of a host, and to connect to its SSH port.
 const SSH_TIMEOUT: Duration = Duration::from_millis(500);
+
+const PING_TIMEOUT: Duration = Duration::from_millis(500);
+const ENOUGH_ANSWERS: usize = 4;

@@ -3,10 +3,11 @@
 use std::ops::ControlFlow::Continue;
 use std::vec;
 
+use proto::NodeId;
 use tracing::debug;
 
-use super::action::{Flow, NoServer};
-use super::facts::{Facts, Server};
+use super::action::{Answer, Call, Flow, NoServer, call};
+use super::facts::{Facts, MeshServer, Server};
 use super::inquiry::{Inquiry, Outcome, Question};
 use super::presence::Reply;
 use super::progress::Progress;
@@ -70,15 +71,17 @@ impl<'a> PriorSearch<'a> {
 /// The search for a slot among all servers of the profile.
 #[derive(Debug)]
 pub(super) struct SlotSearch<'a> {
-    pass: Pass,
+    pass: Pass<'a>,
     placement: Placement<'a>,
     current: Option<Inquiry<'a>>,
 }
 
-/// Each pass asks servers that the one before has left out.
+/// The servers that are asked. A search goes through the passes in this order, and skips those that it does not need.
 #[derive(Debug)]
-enum Pass {
+enum Pass<'a> {
     Healthy,
+    /// Only those that have just answered a ping. If a whole rack is lost, there is no time to ask one after the other.
+    Answering(Vec<&'a NodeId>),
     /// Also those that have failed other logins lately.
     Suspect,
     /// Also those that have timed out in this login, with more time: a slow login is better than none. Has the failure of
@@ -91,7 +94,7 @@ impl<'a> SlotSearch<'a> {
         Self::begin(Pass::Healthy, facts, progress)
     }
 
-    fn begin(pass: Pass, facts: &Facts<'a>, progress: &Progress<'a>) -> Self {
+    fn begin(pass: Pass<'a>, facts: &Facts<'a>, progress: &Progress<'a>) -> Self {
         let presence = &progress.presence;
         let server_at = |idx| {
             let server = facts.server_at(idx)?;
@@ -103,8 +106,9 @@ impl<'a> SlotSearch<'a> {
                     Server::Mesh(server) => Some(server.view.placed),
                     Server::Legacy(_) => None,
                 },
-                suspect: match pass {
+                suspect: match &pass {
                     Pass::Healthy => presence.is_silent(node) || is_suspect(server),
+                    Pass::Answering(nodes) => !nodes.contains(&node),
                     Pass::Suspect => presence.is_silent(node),
                     Pass::Slow(_) => {
                         presence.is_silent(node) && !presence.has_replied(node, Reply::TimedOut)
@@ -131,6 +135,13 @@ impl<'a> SlotSearch<'a> {
         facts: &Facts<'a>,
         progress: &mut Progress<'a>,
     ) -> Flow<'a, Result<Selected, NoServer>> {
+        if let Some(Answer::Ping(nodes)) = progress
+            .answer
+            .take_if(|answer| matches!(answer, Answer::Ping(_)))
+        {
+            progress.renew_deadline();
+            *self = Self::begin(Pass::Answering(nodes), facts, progress);
+        }
         loop {
             let none = match self.finish_pass(facts, progress)? {
                 Ok(selected) => return Continue(Ok(selected)),
@@ -140,6 +151,7 @@ impl<'a> SlotSearch<'a> {
             let is_left_out =
                 |server: Server<'_>| is_suspect(server) && !presence.is_silent(server.node());
             let pass = match &self.pass {
+                Pass::Answering(_) => Pass::Suspect,
                 Pass::Healthy if facts.servers().any(is_left_out) => Pass::Suspect,
                 Pass::Healthy | Pass::Suspect if presence.has_any(Reply::TimedOut) => {
                     Pass::Slow(none)
@@ -180,6 +192,13 @@ impl<'a> SlotSearch<'a> {
                     Outcome::Failed(why) => placement.failed(why),
                 }
             }
+            if matches!(self.pass, Pass::Healthy) && progress.presence.n_timeouts() >= MAX_TIMEOUTS
+            {
+                let sample = sample(facts, progress);
+                if sample.len() > MAX_TIMEOUTS {
+                    return call(Call::Ping(sample));
+                }
+            }
             let next = placement.step().and_then(|Ask { server_idx, forced }| {
                 Some((facts.server_at(server_idx)?, forced))
             });
@@ -201,9 +220,35 @@ impl<'a> SlotSearch<'a> {
     }
 }
 
+/// Returns servers from all parts of the profile that seem to take sessions. Each user gets others.
+fn sample<'a>(facts: &Facts<'a>, progress: &Progress<'a>) -> Vec<MeshServer<'a>> {
+    let is_promising =
+        |server: &Server<'_>| !is_suspect(*server) && !progress.presence.is_silent(server.node());
+    let mut servers =
+        Vec::from_iter(
+            facts
+                .servers()
+                .filter(is_promising)
+                .filter_map(|server| match server {
+                    Server::Mesh(server) => {
+                        server.view.state.readiness.is_ready().then_some(server)
+                    }
+                    Server::Legacy(_) => None,
+                }),
+        );
+    let seed = u64::from_be_bytes(runtime::sha256(facts.applicant.user.as_str().as_bytes()));
+    fastrand::Rng::with_seed(seed).shuffle(&mut servers);
+    servers.truncate(MAX_PINGS);
+    servers
+}
+
 fn is_suspect(server: Server<'_>) -> bool {
     matches!(server, Server::Mesh(server) if server.view.reachability.is_suspect())
 }
 
 /// Servers with a desktop of the user that are asked although the one before has used up the time. Few users have more.
 const MAX_AWAITED: usize = 3;
+/// More than one failed server would explain.
+const MAX_TIMEOUTS: usize = 3;
+/// If half of the servers are lost, all of these are in one login of four billion.
+const MAX_PINGS: usize = 32;

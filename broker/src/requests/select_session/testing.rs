@@ -122,6 +122,7 @@ fn describe(call: &Call<'_>) -> String {
         Call::ProbeHosts(probes) => {
             format!("probe {}", join(probes.iter().map(|probe| probe.node)))
         }
+        Call::Ping(servers) => format!("ping {}", servers.len()),
         Call::Compete(_) => "compete".to_owned(),
         Call::AwaitLegacy => "await".to_owned(),
         Call::FindOpenHost(hosts) => format!("find {}", join(hosts.iter().map(|host| &host.name))),
@@ -177,6 +178,13 @@ fn answer_with<'a>(call: Call<'a>, word: &str, legacy: &'a [LegacyServer<'a>]) -
             });
             Answer::ListSessions(answers.collect())
         }
+        Call::Ping(servers) => Answer::Ping(
+            servers
+                .iter()
+                .map(|server| &server.view.node)
+                .filter(|node| node.as_str() == word)
+                .collect(),
+        ),
         Call::ProbeHosts(probes) => Answer::ProbeHosts(
             probes
                 .iter()

@@ -42,6 +42,25 @@ fn user_gets_the_existing_desktop_or_reservation_first() {
 }
 
 #[test]
+fn login_pings_many_servers_after_three_have_timed_out() {
+    let farm = "s1; s2; s3; s4; s5; s6; s7";
+    let lost = "admit s3: timeout, admit s6: timeout, admit s4: timeout";
+    check(
+        "",
+        &[
+            (
+                farm,
+                &format!("{lost}, ping 4: s7, admit s7: slot => new on s7"),
+            ),
+            (
+                farm,
+                &format!("{lost}, ping 4: none, admit s5: slot => new on s5"),
+            ),
+        ],
+    );
+}
+
+#[test]
 fn running_session_is_taken_over_and_offered_even_if_that_fails() {
     let first = "admit s1 existing patiently: running";
     let again = "admit s1 existing patiently";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ pub(super) struct SimulatedAgent {
     generation: u64,
     /// Whether this generation ends.
     is_leaving: Arc<watch::Sender<bool>>,
+    pub(super) is_silent: Arc<AtomicBool>,
     /// The tasks of the `Watch` streams.
     reports: Arc<Mutex<JoinSet<()>>>,
 }
@@ -51,6 +53,7 @@ impl SimulatedAgent {
             gossip_state,
             admitted: Arc::default(),
             is_leaving: Arc::default(),
+            is_silent: Arc::default(),
             reports: Arc::default(),
         }
     }
@@ -110,6 +113,12 @@ impl SimulatedAgent {
         Settings::lan().cell_of(&self.server.node)
     }
 
+    async fn hang_if_silent(&self) {
+        if self.is_silent.load(Ordering::Relaxed) {
+            std::future::pending::<()>().await;
+        }
+    }
+
     fn state(&self) -> NodeState {
         let mut state = self.server.state(self.gossip_state.tick());
         state.generation = Generation(self.generation);
@@ -141,6 +150,7 @@ impl SimulatedAgent {
                 _ = admitted.changed() => self.event(What::Changes(v1::Changes::default())),
                 _ = is_leaving.changed() => self.event(What::Changes(v1::Changes::default())),
             };
+            self.hang_if_silent().await;
         }
     }
 
@@ -223,6 +233,7 @@ impl Agent for SimulatedAgent {
         &self,
         request: Request<v1::AdmitRequest>,
     ) -> Result<Response<v1::AdmitResponse>, Status> {
+        self.hang_if_silent().await;
         let user = request.into_inner().user;
         let sessions = self.records_of(&user);
         let verdict = if *self.is_leaving.borrow() {
@@ -339,6 +350,7 @@ impl Agent for SimulatedAgent {
         &self,
         _request: Request<v1::PingRequest>,
     ) -> Result<Response<v1::PingResponse>, Status> {
+        self.hang_if_silent().await;
         Ok(Response::new(v1::PingResponse {}))
     }
 
