@@ -236,7 +236,7 @@ pub(crate) fn kill_replica_of_desktop(site: &LabSite, user: &User<'_>) {
 }
 
 /// Waits until alice has one session, in this state. Returns its ID.
-fn only_session(site: &LabSite, state: &str) -> String {
+pub(crate) fn only_session(site: &LabSite, state: &str) -> String {
     wait_until(
         || match site.lab.sessions(SERVER, "alice").unwrap().as_slice() {
             [only] if only.state == state => Progress::Ready(only.id.clone()),

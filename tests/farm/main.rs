@@ -84,6 +84,7 @@ mod shared_database;
 mod ssh_broker;
 mod sshd_penalties;
 mod sshd_settings;
+mod starts;
 mod units;
 mod user_page;
 mod values;

@@ -20,6 +20,7 @@ use super::login::{self, quote};
 use super::processes::{Process, own_processes};
 use super::vnc_server::VncServer;
 use super::x11::{self, Display};
+use crate::workarounds::WITH_SHORTCUTS;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
 
 /// A session of the user on this server.
@@ -66,7 +67,7 @@ impl Session {
     ) -> Result<Self> {
         // Otherwise, x2goserver would record the broker's address.
         let line = format!(
-            "PATH={SYSTEM_PATH}; X2GO_CLIENT={} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
+            "PATH={SYSTEM_PATH}; X2GO_CLIENT={} {WITH_SHORTCUTS} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
             request.client,
             request.size,
             quote(&[name_of(program), request.clipboard.mode()]),
@@ -150,7 +151,7 @@ impl Session {
         // Also without sound here: X2Go Client can only rewrite the file that this variable names.
         let line = format!(
             "PULSE_CLIENTCONFIG=$HOME/.x2go/C-{id}/{SOUND_SETTINGS} DISPLAY=:{display} \
-             setsid --fork x2goruncommand {display} {agent_pid} {id} {sound_port} {program} nosnd D &>/dev/null"
+             setsid --fork {WITH_SHORTCUTS} x2goruncommand {display} {agent_pid} {id} {sound_port} {program} nosnd D &>/dev/null"
         );
         login::run("x2goruncommand", &line, folder).await.map(drop)
     }
@@ -161,7 +162,7 @@ impl Session {
         self.restore_cookie().await;
         // This command ignores X2GO_CLIENT.
         let line = format!(
-            "PATH={SYSTEM_PATH}; {}; SSH_CLIENT='{} 0 0' x2goresume-session {} {} {LINK} {} {}",
+            "PATH={SYSTEM_PATH}; {}; SSH_CLIENT='{} 0 0' {WITH_SHORTCUTS} x2goresume-session {} {} {LINK} {} {}",
             resume::WITHOUT_SETXKBMAP,
             request.client,
             quote(&[self.id.as_str()]),

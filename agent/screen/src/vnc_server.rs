@@ -109,6 +109,8 @@ fn server_command(request: &ScreenRequest, screen: &Screen) -> Command {
         .arg(&display.authority);
     // Without -nopn, the server would also start if another user holds one of the display's sockets.
     server.args(["-nolisten", "tcp", "-nopn", "-noreset", "-displayfd", "1"]);
+    // x2goagent has its own OpenGL. Loading a renderer here would only cost time and memory.
+    server.args(["-extension", "GLX"]);
     server.args(["-geometry", &request.size.to_string(), "-depth", "24"]);
     server.args(["-rfbport", "-1", "-SecurityTypes", "None"]);
     server

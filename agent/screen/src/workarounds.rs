@@ -8,3 +8,6 @@ pub(crate) mod hook;
 pub(crate) mod resize;
 pub(crate) mod resume;
 pub(crate) mod start;
+
+/// Runs a script of x2goserver with fewer processes.
+pub(crate) const WITH_SHORTCUTS: &str = "/usr/lib/x2gobroker/with-shortcuts";
