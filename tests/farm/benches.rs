@@ -2,3 +2,4 @@
 
 mod browser_figures;
 mod slow_line;
+mod starts;

@@ -78,7 +78,7 @@ const RELEASED: &str = "d12844eb";
 
 const UNPACK: &str = r#"
     for package in "$2"/apt/*_amd64.deb; do dpkg-deb --extract "$package" unpacked; done
-    cp unpacked/usr/sbin/"$1" ."#;
+    cp "$(find unpacked/usr/sbin unpacked/usr/lib -type f -name "$1")" ."#;
 
 /// The sources get the current time, so that cargo never takes programs of this version for theirs.
 const BUILD: &str = r#"

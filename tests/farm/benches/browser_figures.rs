@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tests::lab::{Desktop, Login, SERVICE};
-use tests::wait::{Progress, now, wait_until};
+use tests::lab::SERVICE;
+use tests::wait::now;
 
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, kill_replica_of_desktop, up_with};
@@ -11,33 +11,6 @@ use crate::mesh::{STATE, program};
 use crate::requests::give_passwords;
 use crate::site::{BROKER, LabSite};
 use crate::versions::share_optimised;
-
-#[test]
-#[ignore = "builds the daemon for a release, and measures time"]
-fn first_picture_comes_about_as_fast_as_in_x2go_client() {
-    let site = up(1);
-    let user = User::with_chromium(&site.lab);
-    user.does(&format!(
-        "resize(1024, 768), log_in('{FRONT_DOOR}', 'alice')"
-    ));
-    let (mut browser, mut client) = (Vec::new(), Vec::new());
-    for _ in 0..5 {
-        let begun = now();
-        user.does("click('Office'), desktop()");
-        browser.push(begun.elapsed());
-        end_sessions(&site);
-        user.does("click('All sessions'), see('You have no sessions')");
-
-        // The client chooses the profile as soon as it has the list.
-        let desktop = Desktop::log_in(&site.lab, Login::new("alice", "Office")).unwrap();
-        let begun = now();
-        desktop.wait_until_drawn().unwrap();
-        client.push(begun.elapsed());
-        end_sessions(&site);
-    }
-    println!("FIGURE first picture: browser {browser:.1?}, X2Go Client {client:.1?}");
-    assert!(median(browser) <= median(client).mul_f64(1.2));
-}
 
 #[test]
 #[ignore = "builds the daemon for a release, and measures time"]
@@ -123,15 +96,7 @@ fn up(brokers: u8) -> LabSite {
     })
 }
 
-fn end_sessions(site: &LabSite) {
-    site.script(SERVER, "pkill xterm; rm /home/alice/typed");
-    wait_until(|| {
-        let left = site.script(SERVER, "pgrep -a -u alice 'x2go|perl|Xtigervnc' || true");
-        Progress::when(left.is_empty(), || left)
-    });
-}
-
-fn median(mut times: Vec<Duration>) -> Duration {
+pub(super) fn median(mut times: Vec<Duration>) -> Duration {
     times.sort();
     times[times.len() / 2]
 }

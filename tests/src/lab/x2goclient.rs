@@ -98,6 +98,11 @@ impl<'a> Desktop<'a> {
         })
     }
 
+    /// Runs a program on the client's screen.
+    pub fn run(&self, argv: &[&str]) -> anyhow::Result<String> {
+        self.screen.run(argv)
+    }
+
     /// Returns all texts on the client's screen, in no particular order.
     pub fn texts(&self) -> anyhow::Result<Vec<String>> {
         let bus = self
@@ -285,7 +290,7 @@ impl<'a> Desktop<'a> {
     }
 
     /// Presses "Resume" if the client has found a suspended session.
-    fn press_resume_when_asked(&mut self) -> anyhow::Result<()> {
+    pub fn press_resume_when_asked(&mut self) -> anyhow::Result<()> {
         self.refuse_messages()?;
         let asked = !self.client.log_lines(&[FOUND]).is_empty();
         let resuming = !self.client.log_lines(&[RESUMING]).is_empty();

@@ -54,14 +54,6 @@ impl Desktop<'_> {
         Ok(())
     }
 
-    /// Waits until the upper left corner of the screen, where the window of a session opens, is no longer black.
-    pub fn wait_until_drawn(&self) -> anyhow::Result<()> {
-        let limit = TIMEOUT.as_secs().to_string();
-        let watch = ["timeout", &limit, "python3", "-c", WATCH_CORNER];
-        let drawn = self.screen.run(&watch).map(drop);
-        drawn.with_context(|| self.diagnostics())
-    }
-
     /// Waits until a text that contains `part` is on the screen, and returns all texts. The screen
     /// must support [`Desktop::texts`]. The error contains the texts found.
     pub fn wait_for_text(&self, part: &str) -> anyhow::Result<Vec<String>> {
@@ -208,11 +200,3 @@ pub(super) fn main_window(windows: &[(String, String)]) -> Option<String> {
 
 /// Longer than the animations of desktops.
 const STILL: Duration = Duration::from_secs(2);
-
-/// One process, so that it can look as often as the tests of browsers do.
-const WATCH_CORNER: &str = "
-import time
-from PIL import ImageGrab
-while not ImageGrab.grab((0, 0, 20, 20)).getbbox():
-    time.sleep(0.1)
-";
