@@ -145,6 +145,7 @@ fn farm_tests(options: &Options) -> Result<()> {
     }
     if !options.all {
         skipped.extend(SLOW.lines().filter(|line| line.contains("::")));
+        skipped.extend(MOVED_TO_DEBIAN_13);
     }
     let skipped = Vec::from_iter(skipped.into_iter().flat_map(|name| ["--skip", name]));
     run_tests(
@@ -155,7 +156,7 @@ fn farm_tests(options: &Options) -> Result<()> {
     )?;
     run_tests("tests on Debian 13", options, Kinds::Ignored, |tests| {
         tests.env("X2GOBROKER_FARM_SYSTEM", farm::DEBIAN_13);
-        tests.args(ON_DEBIAN_13).args(
+        tests.args(ON_DEBIAN_13).args(MOVED_TO_DEBIAN_13).args(
             options
                 .all
                 .then_some(SLOW_ON_DEBIAN_13)
@@ -281,8 +282,18 @@ const ON_DEBIAN_13: [&str; 4] = [
     "units::systemd_analyze_accepts_the_units_and_the_drop_in",
     "xpra_logins::logins_follow_pam_and_report_why_they_fail",
 ];
+/// Browser tests that run on Debian 13 with PipeWire, and only with `--all` on Debian 12 with PulseAudio, too.
+const MOVED_TO_DEBIAN_13: [&str; 4] = [
+    "browser_desktop::desktop_moves_between_a_browser_and_x2go_client",
+    "browser_desktop::reloads::reloads_and_further_tabs_lead_to_the_same_desktop",
+    "browser_desktop::sound::all_programs_are_heard_and_outlast_a_suspension",
+    "same_desktop::login_node_of_a_cluster",
+];
 /// Those that `--all` adds.
-const SLOW_ON_DEBIAN_13: [&str; 2] = [
+const SLOW_ON_DEBIAN_13: [&str; 5] = [
+    "browser_desktop::sound::",
+    "same_desktop::",
+    "x2goserver_starts::",
     "autologin::clients_start_and_take_over_sessions_without_a_password",
     "units::daemon_can_run_the_setuid_agent_only_with_the_drop_in",
 ];

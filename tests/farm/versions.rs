@@ -21,8 +21,12 @@ pub(crate) fn share_new(lab: &Lab) -> String {
     let programs = folder().unwrap();
     let packages = programs.with_file_name("package");
     let _building = lock(&packages);
-    let mut build = command(binary("xtask").unwrap());
-    run(build.args(["package", "--programs"]).arg(&programs)).unwrap();
+    let mut build = command("sh");
+    build
+        .args(["-ec", PACKAGE])
+        .arg(binary("xtask").unwrap())
+        .args([&programs, &packages]);
+    run(build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))).unwrap();
     share(lab, "new", &packages_in(&packages))
 }
 
@@ -75,6 +79,13 @@ fn packages_in(folder: &Path) -> Vec<PathBuf> {
 
 /// The commit of the last released version.
 const RELEASED: &str = "d12844eb";
+
+/// Tests share the packages for as long as their sources stay the same.
+const PACKAGE: &str = r#"
+    state() { find deploy "$1"/x2go* "$2"/*.deb -type f -printf '%p %T@\n' 2>&1 | cksum; }
+    [ "$(state "$@")" != "$(cat "$2.state" 2>&1)" ] || exit 0
+    "$0" package --programs "$1"
+    state "$@" >"$2.state""#;
 
 const UNPACK: &str = r#"
     for package in "$2"/apt/*_amd64.deb; do dpkg-deb --extract "$package" unpacked; done

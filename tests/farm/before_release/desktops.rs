@@ -1,7 +1,8 @@
-//! Messages in real XFCE and MATE sessions, on a host where all logins of a user share a D-Bus.
+//! Messages in real XFCE and MATE sessions, on a host where all logins of a user share a D-Bus. Each then moves to a browser.
 
 use tests::lab::{Desktop, HostName, Login};
 
+use crate::browser_desktop::tab::Tab;
 use crate::notices::{OWN_WINDOW, assert_notified, save_screen};
 use crate::packaged_hosts::{boot, debian, join_command, set_up, shell, up};
 use crate::versions::share_new;
@@ -42,6 +43,8 @@ fn messages_appear_in_xfce_and_mate() {
         shell(&server, &format!("test -S /run/user/$(id -u {user})/bus"));
         assert_notified(&broker, &server, user, class);
         save_screen(&desktop, picture);
+        let query = format!("profile={profile}");
+        Tab::open(&lab, HostName::broker(1), user, &query).wait_for("picture");
     }
 }
 
@@ -50,6 +53,7 @@ const ADD_PROFILES: &str = r#"
     for desktop in XFCE MATE; do
         printf '[%s]\nname=%s\ncommand=%s\nhost=@all\nusebrokerpass=true\nwidth=1000\nheight=700\n' $desktop $desktop $desktop
     done >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf
+    printf '[http]\nbrowser-desktops = yes\n' >>/etc/x2go/x2gobroker.conf
     systemctl restart x2gobroker-daemon"#;
 
 /// alice keeps this choice, and carol gets our default.
@@ -59,6 +63,6 @@ const WITH_COMPOSITOR: &str = r#"
 const WITH_DESKTOPS: &str = r#"
     packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
     packages=$packages,x2goserver-extensions,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
-    packages=$packages,xfce4,xfce4-notifyd,mate-desktop-environment-core,mate-notification-daemon
+    packages=$packages,xfce4,xfce4-notifyd,mate-desktop-environment-core,mate-notification-daemon,tigervnc-standalone-server,nxproxy
     mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
         --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

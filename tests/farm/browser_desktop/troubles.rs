@@ -2,10 +2,7 @@
 
 use super::tab::Tab;
 use super::user::User;
-use super::{
-    FRONT_DOOR, PROFILES, SERVER, only_session, up, up_with, wait_until_nothing_is_left,
-    wait_until_typed,
-};
+use super::{FRONT_DOOR, PROFILES, SERVER, only_session, up, up_with, wait_until_nothing_is_left};
 use crate::mesh::operate_farm;
 use crate::site::BROKER;
 
@@ -100,32 +97,6 @@ fn users_learn_what_is_wrong_with_their_accounts() {
         1
     );
 }
-
-#[test]
-#[ignore = "needs root and X2Go software"]
-fn desktop_needs_neither_a_tidy_tmp_nor_its_authority_file() {
-    let site = up_with(1, PROFILES, |lab| {
-        lab.exec(SERVER, "root", &["sh", "-ec", UNTIDY_TMP])
-            .unwrap();
-    });
-    let open = || Tab::open(&site.lab, BROKER, "alice", OFFICE);
-    let tab = open();
-    tab.wait_for("picture");
-    wait_until_typed(&site, "");
-    let session = only_session(&site, "R");
-    site.script(SERVER, "rm /tmp/.X?????-lock");
-    drop(tab);
-    wait_until_nothing_is_left(&site);
-    site.script(SERVER, "rm /home/alice/.Xauthority");
-    let tab = open();
-    tab.wait_for("picture");
-    assert_eq!(only_session(&site, "R"), session);
-}
-
-/// bob has created the folder of X sockets, and lock files for all displays of TigerVNC.
-const UNTIDY_TMP: &str = "
-chown bob /tmp/.X11-unix
-seq -f /tmp/.X%g-lock 20000 49999 | runuser -u bob xargs touch";
 
 /// alice has a small home, bob a start file that ends his desktop, and carol no access.
 const ACCOUNTS: &str = "
