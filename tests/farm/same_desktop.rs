@@ -93,9 +93,9 @@ fn causes_are_named_where_there_is_no_desktop() {
     host.wait_for("x2gobrokerctl doctor", "KillUserProcesses=yes");
     host.assert_not_blamed();
 
-    // X2Go Client gets no desktop here.
+    // X2Go Client gets no desktop with either of these.
     host.add_user("zoe", &[]);
-    host.shell("echo 'exec fish' >~zoe/.bash_profile");
+    host.shell("echo 'exec fish' >~zoe/.bash_profile; echo LANG=xx_XX.UTF-8 >/etc/default/locale");
     host.open("zoe", "").wait_for("picture");
     host.wait_for("x2gobrokerctl check-login zoe", "~/.bash_profile runs exec");
 }

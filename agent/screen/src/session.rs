@@ -20,8 +20,8 @@ use super::login::{self, quote};
 use super::processes::{Process, own_processes};
 use super::vnc_server::VncServer;
 use super::x11::{self, Display};
-use crate::workarounds::WITH_SHORTCUTS;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
+use crate::workarounds::{QUIET_PERL, WITH_SHORTCUTS};
 
 /// A session of the user on this server.
 pub(super) struct Session {
@@ -67,7 +67,7 @@ impl Session {
     ) -> Result<Self> {
         // Otherwise, x2goserver would record the broker's address.
         let line = format!(
-            "PATH={SYSTEM_PATH}; X2GO_CLIENT={} {WITH_SHORTCUTS} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
+            "PATH={SYSTEM_PATH}; {QUIET_PERL} X2GO_CLIENT={} {WITH_SHORTCUTS} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
             request.client,
             request.size,
             quote(&[name_of(program), request.clipboard.mode()]),
@@ -162,7 +162,7 @@ impl Session {
         self.restore_cookie().await;
         // This command ignores X2GO_CLIENT.
         let line = format!(
-            "PATH={SYSTEM_PATH}; {}; SSH_CLIENT='{} 0 0' {WITH_SHORTCUTS} x2goresume-session {} {} {LINK} {} {}",
+            "PATH={SYSTEM_PATH}; {}; {QUIET_PERL} SSH_CLIENT='{} 0 0' {WITH_SHORTCUTS} x2goresume-session {} {} {LINK} {} {}",
             resume::WITHOUT_SETXKBMAP,
             request.client,
             quote(&[self.id.as_str()]),

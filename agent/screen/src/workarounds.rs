@@ -11,3 +11,8 @@ pub(crate) mod start;
 
 /// Runs a script of x2goserver with fewer processes.
 pub(crate) const WITH_SHORTCUTS: &str = "/usr/lib/x2gobroker/with-shortcuts";
+
+/// x2goserver takes Perl's warning about a missing locale for an error of its database.
+///
+/// Symptom: every start fails with "Unable to find free display port". Affects x2goserver 4.1.0.3 and 4.1.0.6.
+pub(crate) const QUIET_PERL: &str = "PERL_BADLANG=0";
