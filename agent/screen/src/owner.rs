@@ -19,6 +19,7 @@ use super::session::{self, ClientState, Hangs, Session, allowed_clipboard};
 use super::sound::Sound;
 use super::vnc_server::VncServer;
 use super::window::{self, Fit};
+use crate::workarounds::selections::hold_orphans;
 use crate::workarounds::start::start_until_listed;
 
 /// A session on a screen.
@@ -73,6 +74,19 @@ pub(super) async fn run(stop: CancellationToken) -> Result<()> {
     viewer.send(&last).await;
     // If this fails, x2goserver notices the suspension by itself. Until the end, new connections wait at the listener.
     let _failed = desktop.leave().await;
+    let display = desktop
+        .request
+        .clipboard
+        .allows_paste
+        .then(|| desktop.session.display.clone());
+    drop(desktop);
+    drop(listener);
+    if let Some(display) = display {
+        if let Viewer::Attached(link) = &mut viewer {
+            let _has_ended = timeout(REQUEST_TIMEOUT, link.receive::<OwnerCommand>()).await;
+        }
+        stop.run_until_cancelled(hold_orphans(display)).await;
+    }
     Ok(())
 }
 

@@ -7,6 +7,7 @@
 pub(crate) mod hook;
 pub(crate) mod resize;
 pub(crate) mod resume;
+pub(crate) mod selections;
 pub(crate) mod start;
 
 /// Runs a script of x2goserver with fewer processes.
