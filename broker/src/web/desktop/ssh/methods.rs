@@ -45,9 +45,12 @@ impl<H: Handler> AuthMethods<'_, H> {
             n_answers: 0,
         };
         match timeout(PERSON_TIMEOUT, self.try_all(&mut prompter)).await {
-            // sshd ends the connection after LoginGraceTime.
             Ok(Err(ScreenError::Connection(_))) if prompter.n_prompts > 0 => {
-                Err(ScreenError::Unanswered)
+                // After MaxAuthTries, sshd sends a disconnect message. After LoginGraceTime, it only closes the socket.
+                match timeout(CLOSE_TIMEOUT, &mut *self.connection).await {
+                    Ok(Ok(())) if prompter.n_answers > 0 => Err(ScreenError::WrongAnswers),
+                    _ => Err(ScreenError::Unanswered),
+                }
             }
             Ok(result) => result,
             Err(_elapsed) => Err(ScreenError::Unanswered),
@@ -178,6 +181,8 @@ impl Prompter<'_> {
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough for a menu, and a push that takes a minute.
 const PERSON_TIMEOUT: Duration = Duration::from_secs(180);
+/// For the result of a connection that has already failed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// As in OpenSSH's client.
 const MAX_WRONG: usize = 3;
 /// A key, a password and a code, with their repetitions.
