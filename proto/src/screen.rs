@@ -198,6 +198,8 @@ pub enum Report {
     Taken,
     /// A newer connection has the desktop. On standard error, since it follows VNC.
     Replaced,
+    /// The desktop has shown a window, so its start has succeeded. On standard error, when the connection ends.
+    Started,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -301,6 +303,7 @@ impl Report {
             "frames" => Some(Self::Frames(id(rest)?)),
             "taken" => Some(Self::Taken),
             "replaced" => Some(Self::Replaced),
+            "started" => Some(Self::Started),
             _ => None,
         }
     }
@@ -320,6 +323,7 @@ impl fmt::Display for Report {
             Self::Frames(id) => write!(f, "frames {id}"),
             Self::Taken => f.write_str("taken"),
             Self::Replaced => f.write_str("replaced"),
+            Self::Started => f.write_str("started"),
         }
     }
 }
@@ -436,6 +440,7 @@ mod tests {
             Report::InUse,
             Report::Hangs,
             Report::Replaced,
+            Report::Started,
             Report::Taken,
         ];
         for report in simple.into_iter().chain([shows, found, Report::Frames(id)]) {

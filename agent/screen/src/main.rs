@@ -25,6 +25,7 @@ mod runtime_dir;
 mod samples;
 mod session;
 mod sound;
+mod startup;
 mod umask;
 mod vnc_server;
 mod window;

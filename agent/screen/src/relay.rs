@@ -22,6 +22,7 @@ use super::keymap::Keymap;
 use super::link::Endpoints;
 use super::recorder::{Codec, Recorder};
 use super::session::allowed_clipboard;
+use super::startup::StartupWatch;
 use super::umask::desktop_umask;
 use super::window::size_of;
 
@@ -30,6 +31,7 @@ pub(super) struct Relay {
     /// Changes with each message of the browser, and closes with the connection.
     pub(super) heard: watch::Receiver<()>,
     _leftover: Leftover,
+    _startup: StartupWatch,
 }
 
 /// The channels beside VNC.
@@ -74,6 +76,7 @@ impl Relay {
         let display = endpoints.display()?;
         let mut keymap = Keymap::new(&display, &endpoints.screen.display)?;
         let clipboard = Clipboard::start(display.connect()?)?;
+        let startup = StartupWatch::start(display.connect()?);
         let allows_paste = request.clipboard.allows_paste;
         // The screen may have been made for another browser.
         let is_resized = size_of(&endpoints.screen.display.connect()?)? != request.size;
@@ -111,6 +114,7 @@ impl Relay {
         Ok(Self {
             heard,
             _leftover: leftover,
+            _startup: startup,
         })
     }
 }

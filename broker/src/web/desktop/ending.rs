@@ -73,6 +73,8 @@ pub(super) enum Observation {
     Replaced,
     ScreenEnded {
         shown_for: Duration,
+        /// The server has seen a window of the desktop. Servers of version 0.3.0 never report that.
+        has_started: bool,
         failure: Option<ScreenError>,
         /// None if the session still runs, or its agent is silent.
         outcome: Option<SessionOutcome>,
@@ -139,15 +141,16 @@ impl EndReason {
 
     /// Returns why a desktop that was shown has ended.
     pub(super) fn from_observation(desktop: &Desktop, observation: Observation) -> Self {
-        let (shown_for, failure, outcome) = match observation {
+        let (was_starting, failure, outcome) = match observation {
             Observation::LoggedOut => return NoDesktop::LoggedOut.into(),
             Observation::BrowserGone => return Self::BrowserGone,
             Observation::Replaced => return Self::TakenOver,
             Observation::ScreenEnded {
                 shown_for,
+                has_started,
                 failure,
                 outcome,
-            } => (shown_for, failure, outcome),
+            } => (!has_started && shown_for < SETTLED, failure, outcome),
         };
         match (outcome, failure) {
             (Some(SessionOutcome::Notice { kind, cause, text }), _) => match (kind, cause) {
@@ -155,7 +158,7 @@ impl EndReason {
                 (Kind::Suspended, _) => Self::Suspended(text),
                 _ => Self::Finished(text),
             },
-            (Some(SessionOutcome::Ended), _) if desktop.resume.is_none() && shown_for < SETTLED => {
+            (Some(SessionOutcome::Ended), _) if desktop.resume.is_none() && was_starting => {
                 Self::on_server(desktop, Symptom::EndedAtOnce, None)
             }
             (Some(SessionOutcome::Ended), _) => {

@@ -84,6 +84,7 @@ impl Shown {
         }
         Observation::ScreenEnded {
             shown_for,
+            has_started: self.screen.has_reported(&Report::Started),
             failure,
             outcome,
         }

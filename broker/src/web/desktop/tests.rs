@@ -125,6 +125,7 @@ fn observation_gives_the_reason_and_the_button() {
     use SessionOutcome::{Ended, Suspended};
     let after = |seconds, failure, outcome| Observation::ScreenEnded {
         shown_for: Duration::from_secs(seconds),
+        has_started: false,
         failure,
         outcome,
     };
@@ -178,6 +179,18 @@ fn observation_gives_the_reason_and_the_button() {
             after(44, None, Some(Ended)),
             "right after its start",
             "retry",
+            false,
+        ),
+        (
+            start(),
+            Observation::ScreenEnded {
+                shown_for: Duration::from_secs(5),
+                has_started: true,
+                failure: None,
+                outcome: Some(Ended),
+            },
+            "session has ended",
+            "start",
             false,
         ),
         (

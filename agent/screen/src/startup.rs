@@ -1,0 +1,57 @@
+//! Notices the first window of a desktop, so that the broker can tell a quick logout from a broken start.
+
+use std::io::{self, Write as _};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread;
+
+use anyhow::{Context as _, Result};
+use proto::screen::Report;
+use x11rb::connection::Connection as _;
+use x11rb::protocol::xproto::{
+    ChangeWindowAttributesAux, ConnectionExt as _, EventMask, MapState, Window, WindowClass,
+};
+use x11rb::rust_connection::RustConnection;
+
+/// Dropping it writes [`Report::Started`] if the desktop has shown a window.
+pub(super) struct StartupWatch(Receiver<Result<()>>);
+
+impl StartupWatch {
+    pub(super) fn start(session: RustConnection) -> Self {
+        let (sender, result) = sync_channel(1);
+        thread::spawn(move || sender.send(wait_for_window(&session)));
+        Self(result)
+    }
+}
+
+impl Drop for StartupWatch {
+    fn drop(&mut self) {
+        if matches!(self.0.try_recv(), Ok(Ok(()))) {
+            let _broker_is_gone = writeln!(io::stderr(), "{}", Report::Started);
+        }
+    }
+}
+
+fn wait_for_window(x: &RustConnection) -> Result<()> {
+    let root = x.setup().roots.first().context("no screen")?.root;
+    let events = ChangeWindowAttributesAux::new().event_mask(EventMask::SUBSTRUCTURE_NOTIFY);
+    x.change_window_attributes(root, &events)?;
+    loop {
+        let mut windows = x.query_tree(root)?.reply()?.children.into_iter();
+        // A window may be gone by now.
+        if windows.any(|window| is_visible(x, window).unwrap_or(false)) {
+            return Ok(());
+        }
+        x.wait_for_event()?;
+        while x.poll_for_event()?.is_some() {}
+    }
+}
+
+fn is_visible(x: &RustConnection, window: Window) -> Result<bool> {
+    let attributes = x.get_window_attributes(window)?.reply()?;
+    Ok(attributes.map_state == MapState::VIEWABLE
+        && attributes.class == WindowClass::INPUT_OUTPUT
+        && x.get_geometry(window)?.reply()?.width > MAX_HELPER_WIDTH)
+}
+
+/// Toolkits and window managers keep tiny windows for their own use.
+const MAX_HELPER_WIDTH: u16 = 10;
