@@ -2,27 +2,29 @@
 //!
 //! Each order and each piece of an upload gets one answer, in their order. The page decides how many are on their way.
 
+mod archive;
+mod download;
 mod folders;
 mod permissions;
+mod snapshot;
 mod upload;
 
-use std::fs::{File, Metadata};
-use std::io::Read as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::File;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use flate2::Crc;
-use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
 use proto::screen::Files;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::frames::{Channel, Output};
+use download::Download;
 use folders::{Listing, RawPath};
 pub(super) use upload::Leftover;
-use upload::{Slot, Upload};
+use upload::{Fingerprint, Slot, Upload};
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(Serialize))]
@@ -33,12 +35,16 @@ enum FileCommand {
         folder: Option<RawPath>,
         filter: String,
     },
-    /// Begins an upload. The default is the folder of the desktop.
+    /// Begins an upload.
     Create {
-        folder: Option<RawPath>,
+        #[serde(flatten)]
+        destination: Destination,
         name: String,
         replaces: bool,
+        /// What a lost connection may have delivered. If the file has these contents, the answer is `Stored`.
+        sent: Option<Fingerprint>,
     },
+    Mkdir(Destination),
     /// Gives a complete upload its name.
     Finish {
         size: u64,
@@ -49,11 +55,25 @@ enum FileCommand {
     Open {
         path: RawPath,
     },
+    /// Begins the download of a folder. Its size is an estimate, and a short piece marks its end.
+    Archive {
+        path: RawPath,
+    },
     Read {
         length: usize,
     },
     /// Ends a download, or discards an upload.
     Close,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(Serialize))]
+struct Destination {
+    /// The default is the folder of the desktop.
+    folder: Option<RawPath>,
+    /// The path below `folder`, which is created as needed.
+    #[serde(default)]
+    subfolders: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -64,6 +84,9 @@ enum FileReply {
         folder: RawPath,
     },
     Exists,
+    Stored {
+        folder: RawPath,
+    },
     Opened {
         size: u64,
     },
@@ -74,6 +97,8 @@ enum FileReply {
     /// The end of a download, with the checksum of the bytes that were sent.
     Closed {
         crc32: u32,
+        /// What the download lacks, for the user.
+        warning: Option<String>,
     },
     /// With the reason, for the user. The transfer has ended.
     Failed {
@@ -84,16 +109,16 @@ enum FileReply {
 enum Transfer {
     None,
     Upload(Upload),
-    /// With the state of the file at the beginning.
-    Download(File, Metadata, Crc),
+    Download(Download),
 }
 
 struct FileServer {
     allowed: Files,
     transfer: Transfer,
     slot: Slot,
-    /// Called for each upload, since the desktop may start after the connection.
+    /// Called again and again, since the desktop may start after the connection.
     desktop_umask: Box<dyn Fn() -> Mode + Send>,
+    last_umask: Option<(Instant, Mode)>,
 }
 
 /// Starts the thread that answers the frames about files.
@@ -127,6 +152,7 @@ impl FileServer {
             transfer: Transfer::None,
             slot: leftover.slot(),
             desktop_umask: Box::new(desktop_umask),
+            last_umask: None,
         }
     }
 
@@ -161,55 +187,45 @@ impl FileServer {
         ) {
             (
                 FileCommand::Create {
-                    folder,
+                    destination,
                     name,
                     replaces,
+                    sent,
                 },
                 previous,
             ) => {
                 drop(previous);
-                ensure!(self.allowed.allows_upload, FORBIDDEN);
-                let folder = folder.map_or_else(folders::desktop, |folder| Ok(folder.0))?;
-                let (umask, slot) = ((self.desktop_umask)(), self.slot.clone());
-                let Some(upload) = Upload::begin(&folder, &name, replaces, umask, slot)? else {
+                let (folder, parent) = self.open_destination(destination)?;
+                if sent.is_some_and(|sent| sent.is_stored(&parent, &name)) {
+                    return Ok(FileReply::Stored { folder });
+                }
+                let slot = self.slot.clone();
+                let Some(upload) = Upload::begin(parent, &name, replaces, self.umask(), slot)?
+                else {
                     return Ok(FileReply::Exists);
                 };
                 self.transfer = Transfer::Upload(upload);
-                Ok(FileReply::Created {
-                    folder: RawPath(folder),
-                })
+                Ok(FileReply::Created { folder })
+            }
+            (FileCommand::Mkdir(destination), _) => {
+                let (folder, _created) = self.open_destination(destination)?;
+                Ok(FileReply::Created { folder })
             }
             (FileCommand::Finish { size, crc32 }, Transfer::Upload(upload)) => {
                 upload.finish(size, crc32).map(|()| FileReply::Done)
             }
-            (FileCommand::Open { path }, _) => {
-                ensure!(self.allowed.allows_download, FORBIDDEN);
-                // Without the flag, a named pipe would block.
-                let file = File::options()
-                    .read(true)
-                    .custom_flags(OFlag::O_NONBLOCK.bits())
-                    .open(path.0)?;
-                let found = file.metadata()?;
-                ensure!(found.is_file(), "This is not an ordinary file");
-                let size = found.len();
-                self.transfer = Transfer::Download(file, found, Crc::new());
-                Ok(FileReply::Opened { size })
-            }
-            (FileCommand::Read { length }, Transfer::Download(mut file, before, mut sent))
+            (FileCommand::Open { path }, _) => self.begin_download(|| Download::file(&path.0)),
+            (FileCommand::Archive { path }, _) => self.begin_download(|| Download::folder(&path.0)),
+            (FileCommand::Read { length }, Transfer::Download(mut download))
                 if length <= MAX_READ_BYTES =>
             {
-                let mut bytes = vec![0; length];
-                let read = file.read_exact(&mut bytes);
-                let now = file.metadata()?;
-                let is_same = now.len() == before.len() && now.modified()? == before.modified()?;
-                ensure!(is_same, "The file has changed during the download");
-                read?;
-                sent.update(&bytes);
-                self.transfer = Transfer::Download(file, before, sent);
+                let bytes = download.read(length)?;
+                self.transfer = Transfer::Download(download);
                 Ok(FileReply::Data(bytes))
             }
-            (FileCommand::Close, Transfer::Download(_, _, sent)) => {
-                Ok(FileReply::Closed { crc32: sent.sum() })
+            (FileCommand::Close, Transfer::Download(download)) => {
+                let (crc32, warning) = download.close()?;
+                Ok(FileReply::Closed { crc32, warning })
             }
             (FileCommand::Close, _) => Ok(FileReply::Done),
             (
@@ -219,6 +235,32 @@ impl FileServer {
                 bail!(NO_TRANSFER)
             }
         }
+    }
+
+    fn begin_download(&mut self, open: impl FnOnce() -> Result<Download>) -> Result<FileReply> {
+        ensure!(self.allowed.allows_download, FORBIDDEN);
+        let download = open()?;
+        let size = download.size();
+        self.transfer = Transfer::Download(download);
+        Ok(FileReply::Opened { size })
+    }
+
+    /// Returns the path of the folder, and the last of its subfolders.
+    fn open_destination(
+        &mut self,
+        Destination { folder, subfolders }: Destination,
+    ) -> Result<(RawPath, File)> {
+        ensure!(self.allowed.allows_upload, FORBIDDEN);
+        let folder = folder.map_or_else(folders::desktop, |folder| Ok(folder.0))?;
+        let last = upload::create_folders(&folder, &subfolders, self.umask())?;
+        Ok((RawPath(folder), last))
+    }
+
+    fn umask(&mut self) -> Mode {
+        self.last_umask
+            .take_if(|(read_at, _)| read_at.elapsed() > UMASK_LIFETIME);
+        let read = || (Instant::now(), (self.desktop_umask)());
+        self.last_umask.get_or_insert_with(read).1
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<FileReply> {
@@ -238,6 +280,8 @@ const NO_TRANSFER: &str = "The transfer has ended";
 /// More than the page sends before it waits for an answer, so that keys never wait for the disk.
 const MAX_WAITING: usize = 64;
 const MAX_READ_BYTES: usize = 256 * 1024;
+/// Finding the umask takes a scan of all processes, which costs more than a small file.
+const UMASK_LIFETIME: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

@@ -50,6 +50,8 @@ struct Capabilities {
     sound: bool,
     upload: bool,
     download: bool,
+    /// Whether transfers can include folders.
+    folders: bool,
     paste: bool,
     copy: bool,
 }
@@ -131,6 +133,7 @@ impl Extras {
             sound: endpoints.sound.is_some(),
             upload: request.files.allows_upload,
             download: request.files.allows_download,
+            folders: true,
             paste: request.clipboard.allows_paste,
             copy: request.clipboard.allows_copy,
         };
@@ -212,6 +215,7 @@ mod tests {
             sound: true,
             upload: true,
             download: false,
+            folders: true,
             paste: true,
             copy: false,
         };

@@ -31,34 +31,41 @@ struct Entry {
 
 impl Listing {
     /// Lists the files and folders whose names contain `filter`, in any case. Hidden ones need a filter that starts with
-    /// a dot.
+    /// a dot. Folders come first, so a list that is cut loses files.
     pub(super) fn read(folder: &Path, filter: &str) -> Result<Self> {
         let filter = filter.to_lowercase();
         let mut names = BTreeSet::new();
         let mut n_omitted = 0;
+        let mut n_files = 0;
+        let mut n_bytes = 0;
         for entry in fs::read_dir(folder)? {
-            let name = entry?.file_name();
+            let entry = entry?;
+            let name = entry.file_name();
             let lower = name.to_string_lossy().to_lowercase();
             if lower.contains(&filter) && (filter.starts_with('.') || !lower.starts_with('.')) {
-                names.insert((lower, name));
+                let is_file = !is_folder(&entry);
+                n_files += usize::from(is_file);
+                n_bytes += name.len();
+                names.insert((is_file, lower, name));
             }
-            if names.len() > MAX_ENTRIES {
-                names.pop_last();
+            while (n_files > MAX_FILES || names.len() > MAX_ENTRIES || n_bytes > MAX_NAME_BYTES)
+                && let Some((is_file, _, name)) = names.pop_last()
+            {
+                n_files -= usize::from(is_file);
+                n_bytes -= name.len();
                 n_omitted += 1;
             }
         }
-        let entry = |(_, name): (String, OsString)| {
+        let entry = |(_, _, name): (bool, String, OsString)| {
             let found = fs::metadata(folder.join(&name)).ok()?;
             (found.is_file() || found.is_dir()).then(|| Entry {
                 name: RawPath(name.into()),
                 size: found.is_file().then_some(found.len()),
             })
         };
-        let mut entries = Vec::from_iter(names.into_iter().filter_map(entry));
-        entries.sort_by_key(|entry| entry.size.is_some());
         Ok(Self {
             folder: RawPath(folder.to_owned()),
-            entries,
+            entries: names.into_iter().filter_map(entry).collect(),
             n_omitted,
         })
     }
@@ -83,6 +90,12 @@ impl TryFrom<String> for RawPath {
         let bytes = text.chars().map(u8::try_from).collect::<Result<_, _>>()?;
         Ok(Self(OsString::from_vec(bytes).into()))
     }
+}
+
+/// Calls stat(2) only for links, since a file server takes long for thousands of calls.
+fn is_folder(entry: &fs::DirEntry) -> bool {
+    let kind = entry.file_type();
+    kind.is_ok_and(|kind| kind.is_dir() || (kind.is_symlink() && entry.path().is_dir()))
 }
 
 pub(super) fn home() -> Result<PathBuf> {
@@ -111,4 +124,7 @@ pub(super) fn desktop_in(settings: &str) -> &str {
 }
 
 /// Nobody reads more; the filter finds the others.
-const MAX_ENTRIES: usize = 1000;
+const MAX_FILES: usize = 1000;
+const MAX_ENTRIES: usize = 10_000;
+/// A byte takes up to six in JSON, and the page accepts frames of 4 MiB.
+const MAX_NAME_BYTES: usize = 600_000;

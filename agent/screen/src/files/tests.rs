@@ -1,4 +1,5 @@
 mod access;
+mod trees;
 
 use std::ffi::OsStr;
 use std::fs::{self, Permissions};
@@ -13,7 +14,7 @@ use tempfile::TempDir;
 
 use super::folders::{Listing, RawPath, desktop_in};
 use super::upload::create_named;
-use super::{Channel, FileCommand, FileReply, FileServer, Leftover};
+use super::{Channel, Destination, FileCommand, FileReply, FileServer, Fingerprint, Leftover};
 use crate::samples;
 
 /// A server, and a folder for its files.
@@ -57,6 +58,10 @@ impl Site {
 
     fn open(&mut self, name: &str) -> FileReply {
         self.command(&json!({"do": "open", "path": self.path(name)}))
+    }
+
+    fn read(&mut self, length: usize) -> FileReply {
+        self.command(&json!({"do": "read", "length": length}))
     }
 
     fn list(&mut self, filter: &str) -> Value {
@@ -126,10 +131,51 @@ fn checksums_cover_both_directions() {
     }
     site.open("notes");
     for length in [4, 5] {
-        site.command(&json!({"do": "read", "length": length}));
+        site.read(length);
     }
     let closed = site.command(&json!({"do": "close"}));
-    assert_eq!(json!(closed), json!({"is": "closed", "crc32": crc32}));
+    assert_eq!(json!(closed)["crc32"], crc32);
+}
+
+#[test]
+fn repeated_upload_recognises_only_its_own_contents() {
+    let mut site = Site::new("upload");
+    let sent = json!({"size": 9, "crc32": 0xcbf4_3926_u32});
+    let create = json!({"do": "create", "folder": site.path(""), "name": "a", "replaces": false, "sent": sent});
+    assert_eq!(json!(site.command(&create))["is"], "created");
+    for (text, expected) in [
+        ("123456789", "stored"),
+        ("123456780", "exists"),
+        ("1234567890", "exists"),
+    ] {
+        fs::write(site.path("a"), text).unwrap();
+        assert_eq!(json!(site.command(&create))["is"], expected, "{text}");
+    }
+}
+
+#[test]
+fn file_may_grow_during_its_download_but_not_change() {
+    let mut site = Site::new("download");
+    let changed = || failed("The file has changed during the download");
+    for (later, expected) in [
+        ("next", changed()),
+        ("tex", changed()),
+        ("next line", changed()),
+        ("text and more", FileReply::Data(b"xt".to_vec())),
+    ] {
+        fs::write(site.path("log"), "text").unwrap();
+        let log = fs::File::open(site.path("log")).unwrap();
+        log.set_modified(std::time::UNIX_EPOCH).unwrap();
+        site.open("log");
+        site.read(2);
+        fs::write(site.path("log"), later).unwrap();
+        assert_eq!(site.read(100), expected, "{later}");
+    }
+    let closed = json!(site.command(&json!({"do": "close"})));
+    assert_eq!(
+        closed["warning"],
+        "The file has grown since the download began"
+    );
 }
 
 #[test]
@@ -234,6 +280,8 @@ fn each_direction_needs_its_permission() {
         let mut site = Site::new(mode);
         let allowed = site.server.allowed;
         fs::write(site.path("a"), "").unwrap();
+        assert_eq!(site.mkdir(&["c"]) != forbidden, allowed.allows_upload);
+        assert_eq!(site.archive("") != forbidden, allowed.allows_download);
         assert_eq!(
             site.create("b", false) != forbidden,
             allowed.allows_upload,
@@ -269,17 +317,7 @@ fn name_that_is_not_utf_8_is_listed_and_read() {
         json!([{"name": ".hidden", "size": 0}])
     );
     assert_eq!(site.open("caf\u{e9}"), FileReply::Opened { size: 4 });
-    let read = json!({"do": "read", "length": 3});
-    assert_eq!(site.command(&read), FileReply::Data(b"tex".to_vec()));
-    fs::write(
-        site.folder.path().join(OsStr::from_bytes(b"caf\xe9")),
-        "longer",
-    )
-    .unwrap();
-    assert_eq!(
-        site.command(&read),
-        failed("The file has changed during the download")
-    );
+    assert_eq!(site.read(4), FileReply::Data(b"text".to_vec()));
 }
 
 #[test]
@@ -297,7 +335,7 @@ fn only_ordinary_files_are_read() {
 }
 
 #[test]
-fn long_list_says_how_much_it_leaves_out() {
+fn long_list_leaves_out_files_but_no_folder() {
     let mut site = Site::new("download");
     for number in 0..1005 {
         fs::write(site.path(&format!("{number:04}")), "").unwrap();
@@ -306,6 +344,24 @@ fn long_list_says_how_much_it_leaves_out() {
     assert_eq!(all["n_omitted"], 5);
     assert_eq!(all["entries"][999]["name"], "0999");
     assert_eq!(site.list("1004")["entries"][0]["name"], "1004");
+
+    for number in 0..1005 {
+        fs::create_dir(site.path(&format!("z{number:04}"))).unwrap();
+    }
+    symlink("z0000", site.path("zz")).unwrap();
+    let all = site.list("");
+    assert_eq!(all["n_omitted"], 5);
+    assert_eq!(all["entries"][1005], json!({"name": "zz", "size": null}));
+}
+
+#[test]
+fn longest_list_fits_into_a_frame() {
+    let mut site = Site::new("download");
+    for number in 0..3000 {
+        symlink(".", site.path(&format!("{number:\u{1}>255}"))).unwrap();
+    }
+    let n_bytes = site.list("").to_string().len();
+    assert!((3 << 20..4 << 20).contains(&n_bytes), "{n_bytes}");
 }
 
 #[test]
@@ -326,21 +382,28 @@ fn desktop_folder_has_the_name_in_the_language_of_the_user() {
 #[test]
 fn samples_for_the_page() {
     let path = || RawPath("/home/ann".into());
+    let destination = || Destination {
+        folder: Some(path()),
+        subfolders: vec!["thesis".to_owned()],
+    };
     let commands = [
         FileCommand::List {
             folder: None,
             filter: String::new(),
         },
         FileCommand::Create {
-            folder: Some(path()),
+            destination: destination(),
             name: "notes".to_owned(),
             replaces: false,
+            sent: Some(Fingerprint { size: 4, crc32: 1 }),
         },
+        FileCommand::Mkdir(destination()),
         FileCommand::Finish {
             size: 4,
             crc32: Some(1),
         },
         FileCommand::Open { path: path() },
+        FileCommand::Archive { path: path() },
         FileCommand::Read { length: 4 },
         FileCommand::Close,
     ];
@@ -355,9 +418,13 @@ fn samples_for_the_page() {
         FileReply::Listed(listing),
         FileReply::Created { folder: path() },
         FileReply::Exists,
+        FileReply::Stored { folder: path() },
         FileReply::Opened { size: 4 },
         FileReply::Done,
-        FileReply::Closed { crc32: 1 },
+        FileReply::Closed {
+            crc32: 1,
+            warning: Some("Text".to_owned()),
+        },
         FileReply::Failed {
             text: "Text".to_owned(),
         },

@@ -1,21 +1,23 @@
 //! A file that is being received. It gets its name only when it is complete and on the disk.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context as _, Result, ensure};
-use flate2::{Crc, CrcWriter};
+use flate2::Crc;
 use nix::fcntl::OFlag;
 use nix::sys::stat::{self, Mode};
 use runtime::locked;
 use rustix::fs::{Access, AtFlags, CWD, access, linkat};
+use serde::Deserialize;
 use tempfile::TempPath;
 
 use super::permissions::{self, has_default_acl};
+use super::snapshot::Snapshot;
 
 /// Dropping it discards the file.
 pub(super) struct Upload {
@@ -29,6 +31,14 @@ pub(super) struct Upload {
     replaces: bool,
 }
 
+/// Identifies the contents of a file.
+#[derive(Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(serde::Serialize))]
+pub(super) struct Fingerprint {
+    pub(super) size: u64,
+    pub(super) crc32: u32,
+}
+
 /// Holds the temporary name of an upload, on file systems that have no files without a name, such as NFS.
 pub(super) type Slot = Arc<Mutex<Option<TempPath>>>;
 
@@ -39,21 +49,14 @@ pub(crate) struct Leftover(Slot);
 impl Upload {
     /// Returns None if the name is in use, unless the upload `replaces` that file.
     pub(super) fn begin(
-        folder: &Path,
+        opened: File,
         name: &str,
         replaces: bool,
         umask: Mode,
         slot: Slot,
     ) -> Result<Option<Self>> {
-        let is_plain = Path::new(name).file_name().is_some_and(|last| last == name);
-        ensure!(is_plain, "This is not a name for a file");
-        let flags = OFlag::O_PATH | OFlag::O_DIRECTORY;
-        let opened = File::options()
-            .read(true)
-            .custom_flags(flags.bits())
-            .open(folder)?;
         let folder = &path_of(&opened);
-        let target = folder.join(name);
+        let target = path_in(&opened, name)?;
         let exists = existing_file(&target)?.is_some();
         if exists && !replaces {
             return Ok(None);
@@ -141,6 +144,18 @@ impl Upload {
     }
 }
 
+impl Fingerprint {
+    pub(super) fn is_stored(self, folder: &File, name: &str) -> bool {
+        path_in(folder, name)
+            .is_ok_and(|path| self.matches(&path, OFlag::O_NOFOLLOW).unwrap_or(false))
+    }
+
+    fn matches(self, path: &Path, flags: OFlag) -> io::Result<bool> {
+        let mut stored = Snapshot::open(path, flags)?;
+        Ok(stored.size() == self.size && stored.checksum()? == self.crc32)
+    }
+}
+
 impl Leftover {
     pub(super) fn slot(&self) -> Slot {
         Arc::clone(&self.0)
@@ -151,6 +166,37 @@ impl Drop for Leftover {
     fn drop(&mut self) {
         *locked(&self.0) = None;
     }
+}
+
+/// Creates a path below `base` as needed, and opens its last folder. Follows no link below `base`.
+pub(super) fn create_folders(base: &Path, names: &[String], umask: Mode) -> Result<File> {
+    ensure!(
+        names.len() <= MAX_DEPTH,
+        "The folders are nested too deeply"
+    );
+    let open = |path: &Path, flags: OFlag| {
+        let flags = flags | OFlag::O_PATH | OFlag::O_DIRECTORY;
+        File::options()
+            .read(true)
+            .custom_flags(flags.bits())
+            .open(path)
+    };
+    let mut folder = open(base, OFlag::empty())?;
+    for name in names {
+        let path = path_in(&folder, name)?;
+        match fs::symlink_metadata(&path) {
+            Ok(found) => ensure!(found.is_dir(), "A file or a link has the name of a folder"),
+            Err(_) => with_umask(umask, || fs::create_dir(&path))?,
+        }
+        folder = open(&path, OFlag::O_NOFOLLOW)?;
+    }
+    Ok(folder)
+}
+
+fn path_in(folder: &File, name: &str) -> Result<PathBuf> {
+    let is_plain = Path::new(name).file_name().is_some_and(|last| last == name);
+    ensure!(is_plain, "This is not a name for a file");
+    Ok(path_of(folder).join(name))
 }
 
 fn path_of(file: &File) -> PathBuf {
@@ -169,24 +215,22 @@ fn existing_file(path: &Path) -> Result<Option<Metadata>> {
 
 /// Reads a file back, unless the user may only write it, as in a drop box.
 fn verify(path: &Path, size: u64, crc32: u32) -> Result<()> {
-    let opened = File::options()
-        .read(true)
-        .custom_flags(OFlag::O_NONBLOCK.bits())
-        .open(path);
-    let file = match opened {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
-        opened => opened?,
-    };
-    let mut stored = CrcWriter::new(io::sink());
-    let length = io::copy(&mut file.take(size + 1), &mut stored)?;
-    ensure!(
-        length == size && stored.crc().sum() == crc32,
-        "The server has not stored the file correctly"
-    );
+    let expected = Fingerprint { size, crc32 };
+    match expected.matches(path, OFlag::empty()) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        matches => ensure!(matches?, "The server has not stored the file correctly"),
+    }
     Ok(())
 }
 
 /// Leaves the choice between the umask and an inherited ACL to the file system. No other thread creates files.
+fn with_umask<T>(umask: Mode, create: impl FnOnce() -> T) -> T {
+    let previous = stat::umask(umask);
+    let created = create();
+    stat::umask(previous);
+    created
+}
+
 fn create(folder: &Path, mode: u32, umask: Mode, slot: &Slot) -> io::Result<File> {
     // Before Linux 6.0, O_TMPFILE ignores the umask on file systems without ACLs.
     let unnamed_mode = if has_default_acl(folder) {
@@ -194,15 +238,14 @@ fn create(folder: &Path, mode: u32, umask: Mode, slot: &Slot) -> io::Result<File
     } else {
         mode & !umask.bits()
     };
-    let previous = stat::umask(umask);
-    let file = File::options()
-        .write(true)
-        .mode(unnamed_mode)
-        .custom_flags(OFlag::O_TMPFILE.bits())
-        .open(folder)
-        .or_else(|_unsupported| create_named(folder, mode, slot));
-    stat::umask(previous);
-    file
+    with_umask(umask, || {
+        File::options()
+            .write(true)
+            .mode(unnamed_mode)
+            .custom_flags(OFlag::O_TMPFILE.bits())
+            .open(folder)
+            .or_else(|_unsupported| create_named(folder, mode, slot))
+    })
 }
 
 pub(super) fn create_named(folder: &Path, mode: u32, slot: &Slot) -> io::Result<File> {
@@ -221,5 +264,6 @@ pub(super) fn create_named(folder: &Path, mode: u32, slot: &Slot) -> io::Result<
     Ok(file)
 }
 
+const MAX_DEPTH: usize = 64;
 const NAME_TAKEN: &str = "Another file has got this name during the upload";
 const PREFIX: &str = ".x2gobroker-upload-";
