@@ -22,25 +22,28 @@
 
 /**
  * The channel CONTROL, see agent/screen/src/relay.rs.
- * @typedef {{ sound: boolean, upload: boolean, download: boolean, paste?: boolean, copy?: boolean }} Capabilities
+ * @typedef {{ sound: boolean, upload: boolean, download: boolean, folders?: boolean, paste?: boolean, copy?: boolean }} Capabilities
  * @typedef {{ do: "listen", codec: "opus" | "pcm" | null } | { do: "layout", name: string }} ControlCommand
  */
 
 /**
  * The channel FILE_ORDER, see agent/screen/src/files.rs.
+ * @typedef {{ size: number, crc32: number }} Fingerprint
  * @typedef {{ do: "list", folder: string | null, filter: string }
- *   | { do: "create", folder: string | null, name: string, replaces: boolean }
+ *   | { do: "create", folder: string | null, subfolders: string[], name: string, replaces: boolean, sent: Fingerprint | null }
+ *   | { do: "mkdir", folder: string | null, subfolders: string[] }
  *   | { do: "finish", size: number, crc32: number }
- *   | { do: "open", path: string }
+ *   | { do: "open" | "archive", path: string }
  *   | { do: "read", length: number }
  *   | { do: "close" }} FileCommand
  * @typedef {{ is: "listed", folder: string, entries: { name: string, size: number | null }[], n_omitted: number }} Listing
  * @typedef {Listing
  *   | { is: "created", folder: string }
  *   | { is: "exists" }
+ *   | { is: "stored", folder: string }
  *   | { is: "opened", size: number }
  *   | { is: "done" }
- *   | { is: "closed", crc32: number }
+ *   | { is: "closed", crc32: number, warning?: string | null }
  *   | { is: "failed", text: string }} FileReply
  */
 

@@ -13,7 +13,7 @@ const FIELDS = {
 /**
  * @template {keyof HTMLElementTagNameMap} Tag
  * @param {Tag} tag
- * @param {Record<string, string | boolean>} properties
+ * @param {Record<string, string | number | boolean>} properties
  * @returns {HTMLElementTagNameMap[Tag]}
  */
 export function create(tag, properties = {}) {

@@ -26,12 +26,12 @@ async function download(store) {
   let offset = 0;
   const transfers = new Transfers((_channel, content) => {
     const { length } = fromJson(content);
-    if (!length) return transfers.receive(FILE_ORDER, toJson({ is: "opened", size: LARGE.length }));
+    if (!length) return transfers.receive(FILE_ORDER, toJson({ is: offset ? "done" : "opened", size: LARGE.length }));
     transfers.receive(FILE_DATA, LARGE.subarray(offset, offset + length));
     offset += length;
   }, () => 0);
   const watcher = { signal: new AbortController().signal, onProgress() {} };
-  result.error = await transfers.download("/a", (size) => openSink("a", size), watcher).catch(String);
+  result.error = await transfers.download({ do: "open", path: "/a" }, (size) => openSink("a", size), watcher).catch(String);
   return result;
 }
 
@@ -48,4 +48,12 @@ test("a download that the storage shortens, extends or changes is not saved", as
     assert.match(`${error}`, /not stored the file correctly/);
     assert.deepEqual([saved, parts], [undefined, []]);
   }
+});
+
+test("a browser without the storage is told what it lacks", async () => {
+  Object.defineProperty(globalThis, "navigator", { configurable: true, value: {} });
+  await openSink("a", 500_000_000);
+  await assert.rejects(openSink("a", 500_000_001), /Safari 26/);
+  globalThis.FileSystemWritableFileStream = Object;
+  await assert.rejects(openSink("a", 500_000_001), /not private/);
 });

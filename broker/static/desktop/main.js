@@ -3,7 +3,7 @@
 import { Prompts } from "../prompts.js";
 import { Clipboard } from "./clipboard.js";
 import { Connection } from "./connection.js";
-import { Files } from "./files.js";
+import { FilePanel } from "./files.js";
 import { CONTROL, ECHO, FILE_DATA, FILE_ORDER, fromJson, OPUS, PCM, toJson, VNC } from "./frames.js";
 import { Keyboard } from "./keyboard.js";
 import { clock, element, notify, offerLayouts, setting, store, stored } from "./page.js";
@@ -63,7 +63,11 @@ const connection = new Connection(new URLSearchParams(location.search), {
   onFrame(channel, content) {
     if (channel === VNC) picture.receive(content);
     if (channel === ECHO) picture.echoed(content);
-    if (channel === CONTROL) accept(/** @type {import("../messages.js").Capabilities} */ (fromJson(content)));
+    if (channel === CONTROL) {
+      const offer = /** @type {import("../messages.js").Capabilities} */ (fromJson(content));
+      accept(offer);
+      files.attach(new Transfers(connection.send, () => performance.now(), offer), offer);
+    }
     if (channel === OPUS || channel === PCM) sound.receive(channel, content);
     if (channel === FILE_ORDER || channel === FILE_DATA) files.receive(channel, content);
   },
@@ -107,7 +111,7 @@ const clipboard = new Clipboard({
   },
 });
 const sound = new Sound(connection.send);
-const files = new Files();
+const files = new FilePanel();
 
 /** @param {import("./connection.js").State} state */
 function showState(state) {
@@ -115,6 +119,7 @@ function showState(state) {
   prompts = null;
   picture.detach();
   accept({ sound: false, upload: false, download: false });
+  files.attach(state.is === "ended" || (state.is === "shown" && !state.hasFrames) ? "ended" : "connecting");
   if (state.is === "shown") {
     // A reload must not ask for an earlier session.
     if (new URLSearchParams(location.search).has("session")) history.replaceState(history.state, "", `?${connection.wanted}`);
@@ -155,8 +160,6 @@ function accept(offer) {
   document.getElementById("copy-hint")?.toggleAttribute("hidden", offer.copy === false);
   button("mute").hidden = !(offer.sound && "AudioContext" in globalThis);
   followMute();
-  const hasFiles = offer.upload || offer.download;
-  files.attach(hasFiles ? new Transfers(connection.send, () => performance.now()) : null, offer);
 }
 
 /** Returns the broker's answer, or null if there is none. @param {string} action @param {import("./connection.js").Place} place */

@@ -19,14 +19,28 @@ const COPY_TIMEOUT = 5 * 60_000;
 export async function openSink(name, size) {
   const stored = size > SMALL_BYTES ? await onDisk(name).catch(() => null) : null;
   if (stored) return stored;
-  if (size > MAX_MEMORY_BYTES) throw new Error("This browser window can't store more than 500 MB; use a window that is not private");
+  checkMemory(size);
   /** @type {Bytes[]} */
   const pieces = [];
+  let nBytes = 0;
   return {
-    write: async (bytes) => void pieces.push(bytes),
+    async write(bytes) {
+      // An archive can outgrow its estimate.
+      nBytes += bytes.length;
+      checkMemory(nBytes);
+      pieces.push(bytes);
+    },
     finish: (verify) => save(name, pieces, verify),
     discard: async () => {},
   };
+}
+
+/** @param {number} nBytes */
+function checkMemory(nBytes) {
+  if (nBytes <= MAX_MEMORY_BYTES) return;
+  const hasStorage = "FileSystemWritableFileStream" in globalThis;
+  const remedy = hasStorage ? "a window that is not private" : "Safari 26 or later, Firefox or Chrome";
+  throw new Error(`This browser window can't store more than 500 MB; use ${remedy}`);
 }
 
 /** Removes what pages that were closed early have left in the storage, now and when the last of it has been copied. */

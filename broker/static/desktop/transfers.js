@@ -3,12 +3,9 @@
 // Paths and names from the server need not be UTF-8, so each of their characters stands for one byte.
 
 import { FILE_DATA, FILE_ORDER, fromJson, toJson } from "./frames.js";
+import { abortable, Pipeline } from "./pipeline.js";
 
-const MIN_WINDOW = 16 << 10;
-const MAX_WINDOW = 1 << 20;
-// In ms: how long pieces may wait in queues. Keys and pictures wait behind them.
-const MAX_WAIT = 40;
-const LOST = "The connection was lost";
+const NO_FOLDERS = "This server's version can't transfer folders; pack the folder into an archive first";
 // The page does not respond while it checks this much of a stored file.
 const VERIFY_BYTES = 2 << 20;
 const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
@@ -18,39 +15,37 @@ const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
 });
 
 /** @typedef {import("./frames.js").Bytes} Bytes */
-/** @typedef {import("../messages.js").FileReply | { is: "data", bytes: Bytes }} Answer */
+/** @typedef {import("../messages.js").FileReply | { is: "data", bytes: Bytes } | { is: "lost" }} Answer */
 /** @typedef {{ signal: AbortSignal, onProgress(nDone: number, size: number): void }} Watcher */
-/** @typedef {{ write(bytes: Bytes): Promise<void>, finish(verify?: (stored: Blob) => Promise<void>): Promise<void>, discard(): Promise<void> }} Sink */
+/** @typedef {{ write(bytes: Bytes): Promise<void>, finish(verify: (stored: Blob) => Promise<void>): Promise<void>, discard(): Promise<void> }} Sink */
+/** @typedef {Watcher & { onFolder(folder: string): void, onSettled(upload: Upload): void }} UploadWatcher */
+/** A file, or a folder as an archive. @typedef {{ do: "open" | "archive", path: string }} Source */
+/**
+ * `sent` describes contents that may have arrived, so that a lost answer leads to no question about the user's own file.
+ * @typedef {import("./selection.js").LocalEntry & {
+ *   state: "waiting" | "stored" | "exists" | "kept" | "failed",
+ *   replaces: boolean,
+ *   sent: import("../messages.js").Fingerprint | null,
+ *   error?: unknown }} Upload
+ */
 
-/** @param {string} raw */
-export const readable = (raw) => new TextDecoder().decode(Uint8Array.from(raw, (byte) => byte.charCodeAt(0)));
-
-/** Limits the bytes on their way to what the line carries without a queue. */
-export class Window {
-  nBytes = 2 * MIN_WINDOW;
-  #bestTime = Infinity;
-
-  get piece() {
-    return this.nBytes >> 2;
-  }
-
-  /** @param {number} time from a request to its answer */
-  adapt(time) {
-    this.#bestTime = Math.min(this.#bestTime, time);
-    const wanted = time - this.#bestTime > MAX_WAIT ? this.nBytes * 0.93 : this.nBytes * 1.04;
-    this.nBytes = Math.round(Math.min(Math.max(wanted, MIN_WINDOW), MAX_WINDOW));
-  }
+export class ConnectionLost extends Error {
+  message = "The connection was lost";
 }
 
 /** The transfers of one connection. */
 export class Transfers {
   #send;
   #now;
+  #hasFolders;
+  /** Settles when the server has answered all requests of the last transfer. @type {Promise<unknown>} */
+  #idle = Promise.resolve();
   /** Those who wait for answers, the oldest first. Null once the connection has ended. @type {((answer: Answer) => void)[] | null} */
   #waiting = [];
 
-  /** @param {import("./frames.js").Send} send @param {() => number} now */
-  constructor(send, now) {
+  /** @param {import("./frames.js").Send} send @param {() => number} now @param {{ folders?: boolean }} capabilities */
+  constructor(send, now, { folders } = {}) {
+    this.#hasFolders = folders;
     this.#send = send;
     this.#now = now;
   }
@@ -64,106 +59,124 @@ export class Transfers {
   }
 
   close() {
-    for (const tell of this.#waiting ?? []) tell({ is: "failed", text: LOST });
+    for (const tell of this.#waiting ?? []) tell({ is: "lost" });
     this.#waiting = null;
   }
 
   /** @param {string | null} folder null for the home folder @param {string} filter */
   async list(folder, filter) {
-    return expect("listed", await settled(this.#order({ do: "list", folder, filter })));
+    return expect("listed", await this.#order({ do: "list", folder, filter }));
   }
 
   /**
-   * Returns the folder that has the file now, or null if the user has kept the existing file.
-   * @param {File} file
+   * Sends files without a pause between them, and sets their states. After a lost connection, the rest is still "waiting".
+   * @param {Upload[]} uploads
    * @param {string | null} folder null for the folder of the desktop
-   * @param {Watcher & { mayReplace(): Promise<boolean> }} watcher
+   * @param {UploadWatcher} watcher
    */
-  async upload(file, folder, watcher) {
-    const create = (/** @type {boolean} */ replaces) =>
-      settled(this.#order({ do: "create", folder, name: file.name, replaces }), watcher.signal);
+  async upload(uploads, folder, watcher) {
+    // A server of version 0.3.0 would put all files into one folder.
+    if (!this.#hasFolders && uploads.some((upload) => upload.subfolders.length)) throw new Error(NO_FOLDERS);
+    await abortable(this.#idle, watcher.signal);
+    const pipeline = new Pipeline(this.#now, watcher.signal);
     try {
-      let created = await create(false);
-      if (created.is === "exists") {
-        if (!(await watcher.mayReplace())) return null;
-        created = await create(true);
-      }
-      let sent = 0;
-      await this.#pump(file.size, watcher, {
-        channel: FILE_DATA,
-        request: async (offset, length) => {
-          const bytes = await read(file, offset, length);
-          sent = crc32(bytes, sent);
-          return bytes;
-        },
-        take: async () => {},
-      });
-      watcher.onProgress(file.size, file.size);
-      // It is too late to cancel. The server checks the size, since a file that has shrunk may be read without an error.
-      await settled(this.#order({ do: "finish", size: file.size, crc32: sent })).catch((error) => {
-        throw error.message === LOST ? new Error(`${LOST} at the very end, so the file may have arrived`) : error;
-      });
-      return expect("created", created).folder;
+      for (const upload of uploads) await this.#sendUpload(upload, folder, pipeline, watcher);
+      await pipeline.drain();
     } finally {
-      this.#order({ do: "close" });
+      this.#idle = this.#order({ do: "close" });
     }
   }
 
-  /** @param {string} path @param {(size: number) => Promise<Sink>} openSink @param {Watcher} watcher */
-  async download(path, openSink, watcher) {
+  /**
+   * After a request that fails, the server refuses the following ones of that file.
+   * @param {Upload} upload @param {string | null} folder @param {Pipeline} pipeline @param {UploadWatcher} watcher
+   */
+  async #sendUpload(upload, folder, pipeline, watcher) {
+    const { subfolders, file, replaces, sent } = upload;
+    /** @param {Upload["state"]} state @param {unknown} [error] */
+    const settle = (state, error) => {
+      Object.assign(upload, { state, error, sent: state === "stored" ? upload.sent : null });
+      watcher.onSettled(upload);
+    };
+    /** @param {Answer["is"]} expected @param {() => void} onSuccess @returns {(answer: Answer) => void} */
+    const on = (expected, onSuccess) => (answer) => {
+      if (upload.state !== "waiting") return;
+      if ("folder" in answer) watcher.onFolder(answer.folder);
+      if (answer.is === "failed") return settle("failed", answer.text);
+      if (answer.is === "exists" || answer.is === "stored") return settle(answer.is);
+      expect(expected, answer);
+      onSuccess();
+    };
+    if (!file) return pipeline.send(0, () => this.#order({ do: "mkdir", folder, subfolders }), on("created", () => settle("stored")));
+
+    const { name, size } = file;
+    await pipeline.send(0, () => this.#order({ do: "create", folder, subfolders, name, replaces, sent }), on("created", () => {}));
+    let checksum = 0;
+    for (let offset = 0; offset < size && upload.state === "waiting"; ) {
+      const end = Math.min(offset + pipeline.window.piece, size);
+      const bytes = await read(file, offset, end - offset).catch((error) => settle("failed", error));
+      if (!bytes) return;
+      checksum = crc32(bytes, checksum);
+      await pipeline.send(bytes.length, () => this.#ask(FILE_DATA, bytes), on("done", () => watcher.onProgress(end, size)));
+      offset = end;
+    }
+    if (upload.state !== "waiting") return;
+    // The server checks the size, since a file that has shrunk may be read without an error.
+    const finish = () => {
+      upload.sent = { size, crc32: checksum };
+      return this.#order({ do: "finish", ...upload.sent });
+    };
+    await pipeline.send(0, finish, on("done", () => settle("stored")));
+  }
+
+  /** Returns the server's warning, if any. @param {Source} source @param {(size: number) => Promise<Sink>} openSink @param {Watcher} watcher */
+  async download(source, openSink, watcher) {
+    const { signal } = watcher;
+    await abortable(this.#idle, signal);
     /** @type {Sink | undefined} */
     let sink;
     try {
-      const { size } = expect("opened", await settled(this.#order({ do: "open", path }), watcher.signal));
+      const { size } = expect("opened", await abortable(this.#order(source), signal));
       if (!Number.isSafeInteger(size) || size < 0) throw new Error("The server has sent a wrong size");
       sink = await openSink(size);
-      let received = 0;
-      await this.#pump(size, watcher, {
-        channel: FILE_ORDER,
-        request: async (_offset, length) => toJson({ do: "read", length }),
-        take: async (answer, length) => {
-          const { bytes } = expect("data", answer);
-          if (bytes?.length !== length) throw new Error("The server has sent a wrong piece");
-          received = crc32(bytes, received);
-          await sink?.write(bytes);
-        },
-      });
+      const received = await this.#receivePieces(source, size, sink, watcher);
+      const answer = await abortable(this.#order({ do: "close" }), signal);
       // Servers of version 0.3.0 send no checksum.
-      const closed = await settled(this.#order({ do: "close" }), watcher.signal);
-      if (closed.is === "closed" && closed.crc32 !== received) throw new Error("The file was damaged on its way");
-      await sink.finish((stored) => verify(stored, size, received));
+      const closed = answer.is === "done" ? null : expect("closed", answer);
+      if (closed && closed.crc32 !== received.crc32) throw new Error("The file was damaged on its way");
+      await sink.finish(async (stored) => {
+        await verify(stored, received.size, received.crc32);
+        signal.throwIfAborted();
+      });
+      return closed?.warning;
     } catch (error) {
-      this.#order({ do: "close" });
+      this.#idle = this.#order({ do: "close" });
       await sink?.discard();
       throw error;
     }
   }
 
-  /**
-   * Sends a request for each piece of a file, a few ahead of their answers.
-   * @param {number} size
-   * @param {Watcher} watcher
-   * @param {{ channel: number, request(offset: number, length: number): Promise<Bytes>, take(answer: Answer, length: number): Promise<void> }} kind
-   */
-  async #pump(size, { signal, onProgress }, { channel, request, take }) {
-    const window = new Window();
-    /** @type {{ length: number, answer: Promise<Answer> }[]} */
-    const flying = [];
-    for (let nSent = 0, nDone = 0; nDone < size; ) {
-      const oldest = nSent === size || nSent - nDone >= window.nBytes ? flying.shift() : undefined;
-      if (oldest) {
-        await take(await settled(oldest.answer, signal), oldest.length);
-        nDone += oldest.length;
-        onProgress(nDone, size);
-        continue;
-      }
-      const length = Math.min(window.piece, size - nSent);
-      const content = await request(nSent, length);
-      const sentAt = this.#now();
-      flying.push({ length, answer: this.#ask(channel, content).finally(() => window.adapt(this.#now() - sentAt)) });
-      nSent += length;
+  /** @param {Source} source @param {number} size only an estimate for an archive @param {Sink} sink @param {Watcher} watcher */
+  async #receivePieces(source, size, sink, watcher) {
+    const pipeline = new Pipeline(this.#now, watcher.signal);
+    const received = { size: 0, crc32: 0 };
+    const isArchive = source.do === "archive";
+    let end = isArchive ? Infinity : size;
+    for (let offset = 0; offset < end; ) {
+      const length = Math.min(pipeline.window.piece, end - offset);
+      offset += length;
+      await pipeline.send(length, () => this.#order({ do: "read", length }), async (answer) => {
+        const { bytes } = expect("data", answer);
+        if (isArchive && bytes?.length < length) end = received.size + bytes.length;
+        else if (bytes?.length !== length) throw new Error("The server has sent a wrong piece");
+        received.size += bytes.length;
+        received.crc32 = crc32(bytes, received.crc32);
+        await sink.write(bytes);
+        watcher.onProgress(received.size, size);
+      });
     }
-    signal.throwIfAborted();
+    await pipeline.drain();
+    return received;
   }
 
   /** @param {import("../messages.js").FileCommand} order */
@@ -174,7 +187,7 @@ export class Transfers {
   /** Never rejects. @param {number} channel @param {Bytes} content @returns {Promise<Answer>} */
   #ask(channel, content) {
     return new Promise((resolve) => {
-      if (!this.#waiting) return resolve({ is: "failed", text: LOST });
+      if (!this.#waiting) return resolve({ is: "lost" });
       this.#waiting.push(resolve);
       this.#send(channel, content);
     });
@@ -187,6 +200,8 @@ export class Transfers {
  * @param {Answer} answer
  */
 function expect(kind, answer) {
+  if (answer.is === "lost") throw new ConnectionLost();
+  if (answer.is === "failed") throw new Error(answer.text);
   if (answer.is !== kind) throw new Error("The server has sent a wrong answer");
   return /** @type {Extract<Answer, { is: Kind }>} */ (answer);
 }
@@ -208,18 +223,4 @@ async function verify(stored, size, checksum) {
   let found = 0;
   for (let offset = 0; offset < size; offset += VERIFY_BYTES) found = crc32(await read(stored, offset, VERIFY_BYTES), found);
   if (stored.size !== size || found !== checksum) throw new Error("The browser has not stored the file correctly; try another browser");
-}
-
-/** Waits for an answer. Throws if that is a failure, or if the user cancels. @param {Promise<Answer>} answer @param {AbortSignal} [signal] @returns {Promise<Answer>} */
-function settled(answer, signal) {
-  return new Promise((resolve, reject) => {
-    signal?.throwIfAborted();
-    const cancel = () => reject(signal?.reason);
-    signal?.addEventListener("abort", cancel);
-    answer.then((found) => {
-      signal?.removeEventListener("abort", cancel);
-      if (found.is === "failed") reject(new Error(found.text));
-      else resolve(found);
-    });
-  });
 }

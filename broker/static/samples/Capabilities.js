@@ -2,5 +2,5 @@
 
 /** @type {import("../messages.js").Capabilities[]} */
 export const samples = [
-  {"sound":true,"upload":true,"download":false,"paste":true,"copy":false},
+  {"sound":true,"upload":true,"download":false,"folders":true,"paste":true,"copy":false},
 ];

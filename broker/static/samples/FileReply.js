@@ -5,8 +5,9 @@ export const samples = [
   {"is":"listed","folder":"/home/ann","entries":[{"name":"Desktop","size":null},{"name":"notes","size":4}],"n_omitted":0},
   {"is":"created","folder":"/home/ann"},
   {"is":"exists"},
+  {"is":"stored","folder":"/home/ann"},
   {"is":"opened","size":4},
   {"is":"done"},
-  {"is":"closed","crc32":1},
+  {"is":"closed","crc32":1,"warning":"Text"},
   {"is":"failed","text":"Text"},
 ];

@@ -74,15 +74,20 @@ pub(super) async fn module(Path(file): Path<String>) -> Response {
         "connection",
         "files",
         "frames",
+        "jobs",
         "keyboard",
         "main",
         "page",
         "picture",
+        "pipeline",
+        "progress",
         "quality",
         "saving",
+        "selection",
         "sound",
         "transfers",
-        "typing"
+        "typing",
+        "wording"
     )
 }
 
