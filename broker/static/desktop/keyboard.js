@@ -29,6 +29,7 @@ const PUNCTUATION = { BracketLeft: "[", BracketRight: "]", Semicolon: ";", Quote
  * @property {(codePoint: number) => number} keysymOf
  * @property {(keysym: number, isDown: boolean) => void} send
  * @property {() => void} onLatch
+ * @property {() => void} onLeave The user has pressed Ctrl+Alt+Shift, and released it without another key.
  */
 
 export class Keyboard {
@@ -41,6 +42,8 @@ export class Keyboard {
   #down = new Map();
   /** The key that pastes, while it waits for the text. @type {Stroke | null} */
   #paste = null;
+  /** How the modifiers that are down have been used. @type {"unused" | "leaving" | "used"} */
+  #chord = "unused";
 
   /** @param {Options} options */
   constructor(options) {
@@ -58,6 +61,7 @@ export class Keyboard {
 
   /** Returns whether the browser must ignore the key. @param {KeyEvent} event */
   keyDown(event) {
+    this.#followChord(event);
     // 229 is the code of all keys that an input method handles.
     if (event.isComposing || event.keyCode === 229) return false;
     const own = this.#modifierOf(event);
@@ -100,10 +104,12 @@ export class Keyboard {
     for (const code of codes) this.#release(code);
     const held = this.#modifiersOf(event);
     this.#hold(new Set([...this.#modifiers].filter((modifier) => held.has(modifier) && modifier !== own)));
+    if (own && this.#chord === "leaving") this.#options.onLeave();
   }
 
   /** Takes the modifiers from an event, such as a click. @param {Modified} event */
   follow(event) {
+    this.#chord = "used";
     this.#hold(this.#modifiersOf(event));
   }
 
@@ -140,9 +146,19 @@ export class Keyboard {
 
   /** For a loss of the focus, after which no release arrives. */
   releaseAll() {
+    this.#chord = "used";
     this.cancelPaste();
     for (const code of [...this.#down.keys()]) this.#release(code);
     this.#hold(new Set());
+  }
+
+  /** @param {KeyEvent} event */
+  #followChord(event) {
+    const own = this.#modifierOf(event);
+    const held = own && this.#modifiersOf(event).add(own);
+    if (!held) this.#chord = "used";
+    else if (held.size === 1) this.#chord = "unused";
+    else if (this.#chord === "unused" && [CONTROL, ALT, SHIFT].every((modifier) => held.has(modifier))) this.#chord = "leaving";
   }
 
   /** Returns null for keys that only the browser needs, such as dead keys and Caps Lock. @param {KeyEvent} event */

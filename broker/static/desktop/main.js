@@ -9,8 +9,9 @@ import { Keyboard } from "./keyboard.js";
 import { clock, element, notify, offerLayouts, setting, store, stored } from "./page.js";
 import { Picture } from "./picture.js";
 import { Sound } from "./sound.js";
+import { focusToolbar, setUpToolbar } from "./toolbar.js";
 import { Transfers } from "./transfers.js";
-import { focusKeys, readKeys, showLatches } from "./typing.js";
+import { enableKeys, focusKeys, readKeys, showLatches } from "./typing.js";
 
 const ORDER_TIMEOUT = 20_000;
 const KEY_EVENT = 4;
@@ -84,7 +85,7 @@ const picture = new Picture({
     keyboard.attach();
     clipboard.attach();
     status.hidden = true;
-    focusKeys();
+    enableKeys(true);
   },
   onFailure: () => connection.end("The picture of the desktop can't be read.", "retry"),
   onCopy: (text) => clipboard.copied(text),
@@ -100,6 +101,7 @@ const keyboard = new Keyboard({
   keysymOf: keysyms.lookup,
   send: (keysym, isDown) => sendVnc(Uint8Array.of(KEY_EVENT, +isDown, 0, 0, keysym >> 24, keysym >> 16, keysym >> 8, keysym)),
   onLatch: () => showLatches(keyboard.latched),
+  onLeave: focusToolbar,
 });
 const clipboard = new Clipboard({
   clock,
@@ -140,6 +142,7 @@ function showText(text, next) {
   if (!next) return;
   const { label, run } = ACTIONS[next] ?? ACTIONS.retry;
   Object.assign(button("again"), { textContent: label, onclick: run });
+  enableKeys(false);
   if (document.fullscreenElement) document.exitFullscreen();
 }
 
@@ -226,12 +229,7 @@ button("mute").onclick = () => {
   followMute();
   focusKeys();
 };
-button("full").onclick = async () => {
-  await document.documentElement.requestFullscreen();
-  // Lets the desktop have Alt+Tab, Ctrl+W and Escape, in browsers that can.
-  /** @type {{ keyboard?: { lock(): void } }} */ (navigator).keyboard?.lock();
-  focusKeys();
-};
 
+setUpToolbar();
 readKeys(keyboard);
 connection.open();

@@ -12,7 +12,14 @@ const LATCHES = { Control: CONTROL, Alt: ALT };
 const field = element("keys", HTMLInputElement);
 const extraKeys = element("extra", HTMLElement);
 
-export const focusKeys = () => field.focus({ preventScroll: true });
+/** Focuses the desktop, or else the button that leads back to it. */
+export const focusKeys = () => (field.disabled ? element("again", HTMLElement) : field).focus({ preventScroll: true });
+
+/** The field stays enabled during a reconnection, so that the user's typing presses no button. @param {boolean} isEnabled */
+export function enableKeys(isEnabled) {
+  field.disabled = !isEnabled;
+  focusKeys();
+}
 
 /** @param {import("./keyboard.js").Keyboard} keyboard */
 export function readKeys(keyboard) {

@@ -85,6 +85,7 @@ pub(super) async fn module(Path(file): Path<String>) -> Response {
         "saving",
         "selection",
         "sound",
+        "toolbar",
         "transfers",
         "typing",
         "wording"
