@@ -11,6 +11,7 @@ const CUT_TEXT = 6;
  * @typedef {object} Page
  * @property {import("./connection.js").Clock} clock
  * @property {(message: import("./frames.js").Bytes) => void} sendVnc
+ * @property {() => Promise<string>} readLocal
  * @property {(text: string) => Promise<void>} writeLocal
  * @property {(text: string) => void} onText The desktop's clipboard has this text now.
  * @property {(text: string) => void} notify
@@ -50,6 +51,16 @@ export class Clipboard {
     if (!this.#isDesktopNewer && !this.send(text)) return false;
     this.#local = text;
     return true;
+  }
+
+  /** Like `paste`, but asks the browser for the text. */
+  async fetchPaste() {
+    try {
+      return this.paste(await this.#page.readLocal());
+    } catch {
+      this.#page.notify('The browser has kept your clipboard from this page. Put the text under "Clipboard".');
+      return false;
+    }
   }
 
   /** Sends ClientCutText (RFC 6143, 7.5.6), which x2gobroker-screen reads as UTF-8. @param {string} text */

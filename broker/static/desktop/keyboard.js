@@ -28,6 +28,7 @@ const PUNCTUATION = { BracketLeft: "[", BracketRight: "]", Semicolon: ";", Quote
  * @property {boolean} allowsPaste
  * @property {(codePoint: number) => number} keysymOf
  * @property {(keysym: number, isDown: boolean) => void} send
+ * @property {(() => Promise<boolean>) | null} fetchPaste For a browser without a paste event at Cmd+Shift+V. Returns whether to paste.
  * @property {() => void} onLatch
  * @property {() => void} onLeave The user has pressed Ctrl+Alt+Shift, and released it without another key.
  */
@@ -77,6 +78,10 @@ export class Keyboard {
     if (!stroke) return false;
     this.#addLatched(stroke);
     if (this.#options.allowsPaste && isPaste(stroke)) {
+      if (this.#options.fetchPaste && event.metaKey && event.shiftKey) {
+        this.#options.fetchPaste().then((mayPaste) => mayPaste && this.#tapAlone(stroke));
+        return true;
+      }
       // Browsers reveal their clipboard only in the event that follows.
       this.#paste = stroke;
       return false;

@@ -98,6 +98,7 @@ const keyboard = new Keyboard({
   get allowsPaste() {
     return allowsPaste;
   },
+  fetchPaste: navigator.vendor.startsWith("Apple") ? () => clipboard.fetchPaste() : null,
   keysymOf: keysyms.lookup,
   send: (keysym, isDown) => sendVnc(Uint8Array.of(KEY_EVENT, +isDown, 0, 0, keysym >> 24, keysym >> 16, keysym >> 8, keysym)),
   onLatch: () => showLatches(keyboard.latched),
@@ -107,6 +108,7 @@ const clipboard = new Clipboard({
   clock,
   sendVnc,
   notify,
+  readLocal: () => navigator.clipboard.readText(),
   writeLocal: (text) => navigator.clipboard.writeText(text),
   onText(text) {
     exchanged.value = text;

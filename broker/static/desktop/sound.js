@@ -55,6 +55,9 @@ export class Sound {
   want(isWanted) {
     this.#isWanted = isWanted;
     if (isWanted && !this.#context) {
+      // Otherwise, the silent switch of an iPhone mutes the desktop.
+      const { audioSession } = /** @type {{ audioSession?: { type: string } }} */ (navigator);
+      if (audioSession) audioSession.type = "playback";
       this.#context = new AudioContext({ sampleRate: RATE });
       this.#context.onstatechange = () => this.#order();
     }
