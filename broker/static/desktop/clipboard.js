@@ -2,10 +2,11 @@
 
 const MAX_PASTE_BYTES = 1_000_000;
 // The VNC server announces each copy, but sends only text that is short enough. This is the time that it has for that.
-const COPY_TIMEOUT = 4000;
+const COPY_TIMEOUT = 1500;
 // The server announces pasted text as a copy within this time.
 const RETURN_TIMEOUT = 3000;
 const CUT_TEXT = 6;
+const NOT_COPIED = "Your copy stays in the desktop: only text of up to 256 KB reaches this computer, which would paste older text.";
 
 /**
  * @typedef {object} Page
@@ -14,7 +15,7 @@ const CUT_TEXT = 6;
  * @property {() => Promise<string>} readLocal
  * @property {(text: string) => Promise<void>} writeLocal
  * @property {(text: string) => void} onText The desktop's clipboard has this text now.
- * @property {(text: string) => void} notify
+ * @property {(text: string) => void} notify An empty text removes the notice.
  */
 
 export class Clipboard {
@@ -94,8 +95,12 @@ export class Clipboard {
     if (this.#sentAt.shift() !== undefined) return false;
     this.#isDesktopNewer = true;
     this.#cancelNotice();
-    const text = "What you have copied stays in the desktop: only text of up to 256 KB reaches this computer.";
-    this.#cancelNotice = this.#page.clock.after(COPY_TIMEOUT, () => this.#page.notify(text));
+    this.#cancelNotice = this.#page.clock.after(COPY_TIMEOUT, () => {
+      this.#page.onText("");
+      this.#page.notify(NOT_COPIED);
+      // On a slow line, the text may still arrive.
+      this.#cancelNotice = () => this.#page.notify("");
+    });
     return true;
   }
 

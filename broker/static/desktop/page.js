@@ -31,12 +31,14 @@ export function element(id, kind) {
 
 let cancelHiding = () => {};
 
-/** Shows a text above the desktop for a while. @param {string} text */
+/** Shows a text above the desktop until the user has had time to read it. @param {string} text */
 export function notify(text) {
   const notice = element("notice", HTMLElement);
   notice.textContent = text;
   cancelHiding();
-  cancelHiding = clock.after(NOTICE_TIME, () => notice.replaceChildren());
+  cancelHiding = clock.after(NOTICE_TIME, () => document.hasFocus() && notice.replaceChildren());
+  // The user may be in another window, for example to paste there.
+  window.onfocus = () => notify(notice.textContent);
 }
 
 /** Returns a setting that was stored, unless the browser blocks that. @param {string} name */
