@@ -4,6 +4,7 @@ pub(crate) mod class;
 mod ended_logins;
 mod ends;
 pub(crate) mod files;
+mod folders;
 mod keys;
 mod refusals;
 mod reloads;
@@ -53,7 +54,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     user.does("click_desktop(20, 8, 3), wait_for_clipboard('äöü€@')");
     user.does("copy('Grüße, мир\\n'), press('shift+Insert')");
     wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\n");
-    user.does("click('Full screen'), wait(lambda: 'Sessions' not in text(), 'full screen')");
+    user.does("click('Full screen'), see('Leave full screen')");
     // The page grows later, and in steps.
     wait_until(|| {
         let size = user.does("desktop()");

@@ -4,7 +4,7 @@
 //! machine. Three further people have real ones. `X2GOBROKER_SEED` and `X2GOBROKER_SECONDS` select another run.
 
 mod browser_users;
-mod links;
+pub(crate) mod links;
 mod operator;
 mod users;
 mod watcher;

@@ -43,6 +43,8 @@ test("only a copy that does not arrive gets a notice", async () => {
   clipboard.admits(REQUEST);
   page.clock.advance(10_000);
   assert.match(page.notices[0], /256 KB/);
+  await clipboard.copied("late");
+  assert.equal(page.notices.at(-1), "");
 });
 
 test("older local text does not replace a copy that has stayed in the desktop", () => {

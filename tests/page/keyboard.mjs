@@ -37,10 +37,11 @@ class Typist {
   desktop = new Desktop();
   #flags = {};
   nPastes = 0;
+  hasLeft = false;
 
-  constructor(platform, layout, timing) {
+  constructor(platform, layout, timing, more = {}) {
     Object.assign(this, { platform, keys: LAYOUTS[layout], timing });
-    const options = { allowsPaste: true, keysymOf: (codePoint) => codePoint, onLatch() {} };
+    const options = { allowsPaste: true, keysymOf: (codePoint) => codePoint, onLatch() {}, onLeave: () => (this.hasLeft = true), ...more };
     this.keyboard = new Keyboard({ ...options, isApple: platform === "macOS", send: this.desktop.receive });
   }
 
@@ -190,4 +191,30 @@ test("the extra Ctrl of a phone holds for one key", () => {
   keyboard.press("Escape");
   assert.equal(desktop.text, "<Ctrl+c>d#ff1b");
   assert.deepEqual([...desktop.down], []);
+});
+
+test("Ctrl+Alt+Shift leaves the desktop only without another key", () => {
+  const modifiers = [CONTROL_KEY, ["Alt", "AltLeft", { altKey: true }], SHIFT_KEY];
+  for (const platform of PLATFORMS) {
+    for (const timing of TIMINGS) {
+      const typist = new Typist(platform, "us", timing);
+      typist.chord(modifiers, "ArrowLeft", "ArrowLeft");
+      typist.chord([...THIRD_LEVEL["Windows with Ctrl+Alt"], SHIFT_KEY], "Dead", "Quote");
+      typist.chord([CONTROL_KEY], "Shift", "ShiftLeft");
+      assert.equal(typist.hasLeft, false, platform);
+      typist.chord(modifiers.slice(0, 2), "Shift", "ShiftLeft");
+      assert.deepEqual([typist.hasLeft, typist.desktop.down.size], [true, 0], platform);
+    }
+  }
+});
+
+test("in Safari, Cmd+Shift+V waits for the clipboard, and pastes nothing without it", async () => {
+  for (const mayPaste of [true, false]) {
+    const fetched = Promise.resolve(mayPaste);
+    const typist = new Typist("macOS", "us", "slow", { fetchPaste: () => fetched });
+    typist.shortcut("KeyV", true);
+    assert.equal(typist.desktop.text, "");
+    await fetched;
+    assert.deepEqual([typist.desktop.text, typist.desktop.down.size], [mayPaste ? "<Ctrl+V>" : "", 0]);
+  }
 });

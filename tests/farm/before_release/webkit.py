@@ -98,6 +98,5 @@ for name in names:
     expect_result("Downloaded.")
     wait(lambda name=name: name in downloads, f"the download of {name}")
 until(f"{N_STORED} > 0")
-click("‹ Sessions")
 click("Log out")
 until(f"$('#password') && {N_STORED} == 0")

@@ -97,7 +97,7 @@ def type_at_random(seed: int, n_steps: int) -> str:
 
 def see_in_list(expected: str) -> None:
     """Reloads the list of sessions until it has this text."""
-    user.see("Log out")
+    user.wait(lambda: user.js("return location.pathname.endsWith('/')"), "the list")
     user.wait(lambda: expected in user.text() or user.visit(user.js("return location.href")), repr(expected))
 
 
@@ -155,6 +155,21 @@ def drop(*names: str, x: int = 100, y: int = 300) -> None:
     data = {"items": [], "files": [f"/tmp/{name}" for name in names], "dragOperationsMask": 1}
     for kind in ("dragEnter", "dragOver", "drop"):
         call("Input.dispatchDragEvent", type=kind, x=x, y=y, data=data)
+
+
+def hold_file(number: int) -> None:
+    """Delays this read of a local file until the test calls window.releaseFile, as a slow disk would."""
+    user.js("""const read = Blob.prototype.arrayBuffer;
+               let nLeft = arguments[0];
+               Blob.prototype.arrayBuffer = async function () {
+                   if (--nLeft == 0) await new Promise((resolve) => window.releaseFile = resolve);
+                   return read.call(this);
+               }""", number)
+
+
+def choose_folder(name: str) -> None:
+    chooser = call("Runtime.evaluate", expression="document.querySelector('#folder-chooser')")["result"]
+    call("DOM.setFileInputFiles", objectId=chooser["objectId"], files=[f"/tmp/{name}"])
 
 
 def accept_downloads() -> None:

@@ -10,8 +10,7 @@ use crate::site::LabSite;
 #[test]
 #[ignore = "needs root and X2Go software"]
 fn files_go_up_and_down_and_failures_leave_nothing_behind() {
-    let profiles = PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both");
-    let site = up_with(1, &profiles, |lab| {
+    let site = up_with(1, &profiles_with_files(), |lab| {
         lab.exec(SERVER, "root", &["sh", "-ec", HOME]).unwrap();
     });
     site.script(CLIENT_HOST, LOCAL_FILES);
@@ -39,12 +38,14 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
     site.script(SERVER, "mount -o remount,size=100g /home/alice/Desktop");
     user.does("devices.drop('notes'), click('Replace'), see('% of 107 GB'), click('Cancel'), see('Cancelled.')");
     user.does("devices.drop('notes'), click('Replace'), see('% of 107 GB')");
+    user.does("js('window.oldCanvas = document.querySelector(`#screen canvas`)')");
     site.script(SERVER, "pkill -KILL -f '/x2gobroker-scree[n]$'");
-    user.does("see('The connection was lost.'), desktop()");
+    user.does("wait(lambda: js('return !oldCanvas.isConnected'), 'the loss'), desktop()");
+    user.does("see('% of 107 GB'), click('Cancel'), wait(lambda: '% of' not in text(), 'the end')");
     assert_eq!(on_desktop(), format!("{names}new"));
 
     user.does("devices.reload(), see('Files')");
-    user.does("devices.drop('folder'), see('Folders can'), click('Files'), see('/home/alice'), see('Desktop/')");
+    user.does("click('Files'), see('/home/alice'), see('Desktop/')");
     user.does("click('caf\\ufffd.html')");
     wait_until_equal(&site, "/tmp/downloads/caf*", "caf*");
     user.does("click('Desktop/'), see('notes')");
@@ -55,6 +56,8 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
     user.does("click('large')");
     user.pictures("files");
     wait_until_equal(&site, "/tmp/downloads/large", "Desktop/large");
+    user.does("devices.choose_folder('folder'), see('folder/')");
+    wait_until_equal(&site, "/tmp/folder/sub/file", "Desktop/folder/sub/file");
 
     // The other profile does not allow files.
     user.does(&format!(
@@ -64,10 +67,14 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
     assert!(!user.does("text()").contains("Files"));
 
     assert_eq!(user.does("devices.count_stored_files()"), "1");
-    user.does(&format!("visit('{FRONT_DOOR}'), click('Log out')"));
+    user.does("click('Log out')");
     user.does(
         "see('Password'), wait(lambda: devices.count_stored_files() == 0, 'an empty storage')",
     );
+}
+
+pub(super) fn profiles_with_files() -> String {
+    PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both")
 }
 
 /// Waits until a file of the client equals one in alice's home folder.
@@ -96,4 +103,5 @@ cd /tmp
 head -c 17M /dev/urandom >large
 printf new >notes
 touch empty "a 'b' \"c\" <img src=x>"
-mkdir folder"#;
+mkdir -p folder/sub
+echo text >folder/sub/file"#;

@@ -2,6 +2,7 @@
 
 use tests::wait::{Progress, wait_until};
 
+use super::files::{profiles_with_files, wait_until_equal};
 use super::user::User;
 use super::{
     PROFILES, assert_follows, in_session, only_session, open_office, replace_desk, up,
@@ -139,6 +140,43 @@ fn phones_and_fine_screens_get_a_usable_desktop() {
     user.does("devices.compose('c'), devices.tap('↑')");
     terminal.gets("\x03\x1b[A");
     user.does("devices.pinch()");
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn page_works_without_a_mouse_and_a_quick_logout_is_no_failure() {
+    let site = up(1, &profiles_with_files());
+    let user = User::with_chromium(&site.lab);
+    Terminal::open(&site, &user);
+    in_session(
+        &site,
+        "rm ~/typed; mkdir ~/0; touch ~/0/a; echo text >~/0/b; pkill xterm",
+    );
+    user.does("see('All sessions')");
+    assert_eq!(user.does("failure()"), "Your session has ended.");
+    user.does("see_focus('Start a new desktop'), tab_to('All sessions'), press('shift+Tab', 'Return'), desktop()");
+    wait_until_typed(&site, "");
+
+    let to_toolbar = "press('ctrl+alt+shift'), see_focus('Toolbar')";
+    let in_desktop = "see_focus('Keyboard of the desktop')";
+    let toolbar_top =
+        || user.does("js('return document.querySelector(`header`).getBoundingClientRect().top')");
+    user.does(&format!("{to_toolbar}, tab_to('Full screen'), press('Return'), see('Leave full screen'), {in_desktop}"));
+    assert_eq!(toolbar_top(), "-36");
+    user.picture("full-screen");
+    user.does(to_toolbar);
+    assert_eq!(toolbar_top(), "0");
+    user.does("tab_to('Files'), press('Return'), see('0/'), tab_to('0/'), press('Return'), see_focus('a')");
+    user.does("devices.accept_downloads(), press('Down', 'Return')");
+    wait_until_equal(&site, "/tmp/downloads/b", "0/b");
+    user.picture("full-screen-files");
+    user.does(&format!("press('Escape'), {in_desktop}, press('x', 'Tab')"));
+    wait_until_typed(&site, "x\t");
+
+    user.does(&format!("{to_toolbar}, tab_to('Log out')"));
+    user.picture("full-screen-toolbar");
+    user.does("press('Return'), see('Password')");
+    only_session(&site, "S");
 }
 
 const RAW_TERMINAL: &str = "LANG=C.UTF-8 exec xterm -xrm '*metaSendsEscape: true' -xrm '*backarrowKey: false' \

@@ -57,7 +57,7 @@ fn browser_follows_the_umask_and_the_clipboard_rule_of_the_server() {
             found.push(format!(
                 "{name}: {mode}, paste {pastes}, offered {is_offered}, copy {copies}"
             ));
-            user.does("js('document.querySelector(`#leave`).click()'), see('Log out')");
+            user.does("js('document.querySelector(`#leave`).click()'), see('If a session hangs')");
             only_session(&site, "S");
         }
         in_session(

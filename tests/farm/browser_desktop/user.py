@@ -137,6 +137,24 @@ def press(*keys):
     run("xdotool", "key", "--delay", "40", *keys)
 
 
+def focused() -> str:
+    return js("return document.activeElement.ariaLabel ?? document.activeElement.innerText")
+
+
+def see_focus(label: str) -> None:
+    wait(lambda: focused() == label, f"the focus on {label!r}")
+
+
+def tab_to(label: str) -> None:
+    for _ in range(20):
+        if focused() == label:
+            return
+        js("window.lastFocus = document.activeElement")
+        press("Tab")
+        wait(lambda: js("return lastFocus != document.activeElement"), "the next control")
+    raise AssertionError(f"Tab does not reach {label!r}")
+
+
 def log_in(url, user):
     visit(url)
     see("Password")

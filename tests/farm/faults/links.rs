@@ -10,7 +10,7 @@ use crate::firewall::addresses;
 
 /// What has been changed in the network of a lab.
 #[derive(Default)]
-pub(super) struct Links {
+pub(crate) struct Links {
     /// The programs that delay the packets of hosts, with their delays.
     delays: BTreeMap<HostName, (Duration, Process)>,
     /// The servers that have their second address.
@@ -19,7 +19,7 @@ pub(super) struct Links {
 
 impl Links {
     /// Makes all round trips of a host this much longer.
-    pub(super) fn set_delay(&mut self, lab: &Lab, host: HostName, delay: Duration) {
+    pub(crate) fn set_delay(&mut self, lab: &Lab, host: HostName, delay: Duration) {
         if self
             .delays
             .get(&host)

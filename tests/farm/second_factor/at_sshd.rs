@@ -77,6 +77,33 @@ fn operators_learn_where_keys_skip_a_factor_or_are_not_enough() {
     assert!(!tab.has_seen("\"prompt\""));
 }
 
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn page_tells_wrong_answers_from_late_ones_when_sshd_hangs_up() {
+    let site = up();
+    let user = User::with_chromium(&site.lab);
+    let stack = "auth required pam_unix.so nodelay";
+    set_sshd(&site, &format!("{KEY_AND_CODE}\nMaxAuthTries 2"), stack);
+    user.does(&format!(
+        "resize(1000, 700), log_in('{FRONT_DOOR}', 'alice'), click('With code')"
+    ));
+    let failure = "see('All sessions'), failure()";
+    user.does("reply('Password', 'wrong'), reply('Password', 'wrong')");
+    assert_eq!(
+        user.does(failure),
+        "s1 has not accepted your password or code."
+    );
+
+    // As with a push that nobody confirms.
+    let slow = format!("{stack}\nauth required pam_exec.so /bin/sleep 100");
+    set_sshd(&site, &format!("{KEY_AND_CODE}\nLoginGraceTime 20"), &slow);
+    user.does("click('Try again'), reply('Password', 'pw-alice')");
+    assert_eq!(
+        user.does(failure),
+        "The login to s1 was not completed in time."
+    );
+}
+
 pub(crate) fn up() -> LabSite {
     up_with(1, &format!("{PROFILES}{WITH_PROMPTS}"), |_| {})
 }

@@ -232,10 +232,14 @@ impl LabSite {
 
     /// Starts the replica of a broker host, or starts it again.
     pub fn start_replica(&mut self, broker: HostName) {
+        self.replicas.insert(broker, self.spawn_replica(broker));
+    }
+
+    /// Starts a replica that the caller owns.
+    pub fn spawn_replica(&self, broker: HostName) -> Process {
         let daemon = self.daemons[&broker].iter().map(String::as_str);
         let daemon: Vec<&str> = daemon.collect();
-        let replica = self.lab.start(broker, SERVICE, "daemon", &daemon);
-        self.replicas.insert(broker, replica.unwrap());
+        self.lab.start(broker, SERVICE, "daemon", &daemon).unwrap()
     }
 
     /// Starts the authservice of a broker host.
