@@ -6,8 +6,9 @@ const MAX_RELOADS = 5;
 // Unlike the browser's storage, the history is never blocked.
 const nReloads = Number(history.state ?? 0);
 try {
-  if (!document.getElementById("view")) throw new Error("the page is of version 0.2.0");
-  await import("./desktop/main.js");
+  const { scripts } = document.body.dataset;
+  if (!scripts) throw new Error("the page is of an older version");
+  await import(`./${scripts}/desktop/main.js`);
   history.replaceState(0, "");
 } catch (error) {
   if (nReloads < MAX_RELOADS) {

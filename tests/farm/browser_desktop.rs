@@ -40,6 +40,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     user.picture("start");
     assert_follows(&site, &user.does("desktop()"));
     let session = only_session(&site, "R");
+    assert_only_own_scripts_are_cached(&user);
 
     // The session has an American layout. The last two characters are composed with dead keys.
     user.does(
@@ -272,6 +273,29 @@ pub(crate) fn wait_until_typed(site: &LabSite, expected: &str) {
         let typed = in_session(site, "cat ~/typed");
         Progress::when(typed == expected, || typed)
     });
+}
+
+fn assert_only_own_scripts_are_cached(user: &User<'_>) {
+    for (path, expected) in [
+        (
+            "${document.body.dataset.scripts}/desktop/main.js",
+            "immutable",
+        ),
+        (
+            "${document.body.dataset.scripts}/novnc/core/rfb.js",
+            "immutable",
+        ),
+        (
+            "${document.body.dataset.scripts}/novnc/core/none.js",
+            "no-cache",
+        ),
+        ("scripts/other/desktop/main.js", "no-cache"),
+    ] {
+        let fetch =
+            format!("fetch(`{path}`).then((answer) => answer.headers.get(`cache-control`))");
+        let policy = user.does(&format!("js('return {fetch}')"));
+        assert!(policy.ends_with(expected), "{path}: {policy}");
+    }
 }
 
 /// The VNC server has no TCP port, and bob can open neither its socket nor its display.

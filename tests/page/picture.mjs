@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { desktopFor } from "../../broker/static/desktop/picture.js";
+import { desktopFor, Picture } from "../../broker/static/desktop/picture.js";
 import { Quality } from "../../broker/static/desktop/quality.js";
 
 /** Returns the level after each echo of a busy minute. `waitAt` gives the time in the queue for a level. */
@@ -25,6 +25,29 @@ test("the quality falls on a slow line, seldom tries more, and returns on a fast
 test("single late echoes and an idle desktop change nothing", () => {
   assert.equal(Math.min(...levels(new Quality(), 0, (_, n) => (n % 4 ? 0 : 300))), 6);
   assert.equal(Math.min(...levels(new Quality(), 0, () => 300, 100)), 6);
+});
+
+test("noVNC gets the greeting of the latest connection, also if it loads after that", () => {
+  globalThis.WebSocket ??= {};
+  globalThis.ResizeObserver = class {
+    observe() {}
+  };
+  const received = [];
+  class Viewer extends EventTarget {
+    constructor(_view, channel) {
+      super();
+      channel.onmessage = ({ data }) => received.push(...new Uint8Array(data));
+    }
+  }
+  const picture = new Picture({ screen: new EventTarget(), settings: () => ({}), send() {} });
+  for (const greeting of [1, 2]) {
+    picture.detach();
+    picture.attach();
+    picture.receive(Uint8Array.of(greeting));
+  }
+  picture.provide(Viewer);
+  picture.receive(Uint8Array.of(3));
+  assert.deepEqual(received, [2, 3]);
 });
 
 test("the desktop fits the window and the pixels of the device", () => {

@@ -92,8 +92,10 @@ fn browsers_are_led_to_the_page_and_get_only_the_modules_of_novnc() {
         ("core/../app.js", "404"),
         ("core/%2e%2e/app.js", "404"),
     ] {
-        let path = format!("/sessions/novnc/{path}");
-        assert_eq!(status(&farm, &path, &[]), expected, "{path}");
+        for folder in ["/sessions", "/sessions/scripts/0"] {
+            let path = format!("{folder}/novnc/{path}");
+            assert_eq!(status(&farm, &path, &[]), expected, "{path}");
+        }
     }
 }
 

@@ -11,6 +11,7 @@ mod offers;
 mod own_sessions;
 mod pages;
 mod password;
+mod scripts;
 mod socket;
 mod state;
 mod viewer;
@@ -43,9 +44,10 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/password", get(back).post(password::change))
         .route("/sessions/order", get(back).post(commands::command))
         .route("/sessions/desktop", get(viewer::page))
-        .route("/sessions/desktop.js", get(viewer::loader))
-        .route("/sessions/desktop/{file}", get(viewer::module))
-        .route("/sessions/novnc/{*file}", get(viewer::novnc))
+        .route("/sessions/desktop.js", get(scripts::loader))
+        .route("/sessions/scripts/{*file}", get(scripts::module))
+        .route("/sessions/desktop/{file}", get(scripts::module))
+        .route("/sessions/novnc/{*file}", get(scripts::module))
         .route("/sessions/socket", get(socket::upgrade))
         .route(
             "/sessions/style.css",

@@ -31,10 +31,6 @@ const exchanged = element("clipboard", HTMLTextAreaElement);
 const profileAllowsPaste = "paste" in document.body.dataset;
 let allowsPaste = profileAllowsPaste;
 
-/** @param {string} name */
-const fromNovnc = async (name) => (await import(`../novnc/core/${name}.js`)).default;
-const [Viewer, keysyms] = await Promise.all(["rfb", "input/keysymdef"].map(fromNovnc));
-
 offerLayouts();
 const layout = setting("layout", changeLayout);
 const quality = setting("quality", () => picture.applySettings());
@@ -99,7 +95,7 @@ const keyboard = new Keyboard({
     return allowsPaste;
   },
   fetchPaste: navigator.vendor.startsWith("Apple") ? () => clipboard.fetchPaste() : null,
-  keysymOf: keysyms.lookup,
+  keysymOf: (codePoint) => keysyms.lookup(codePoint),
   send: (keysym, isDown) => sendVnc(Uint8Array.of(KEY_EVENT, +isDown, 0, 0, keysym >> 24, keysym >> 16, keysym >> 8, keysym)),
   onLatch: () => showLatches(keyboard.latched),
   onLeave: focusToolbar,
@@ -127,7 +123,7 @@ function showState(state) {
   if (state.is === "shown") {
     // A reload must not ask for an earlier session.
     if (new URLSearchParams(location.search).has("session")) history.replaceState(history.state, "", `?${connection.wanted}`);
-    return picture.attach(Viewer);
+    return picture.attach();
   }
   showText(state.text, state.is === "ended" ? state.next : null);
   const stuck = state.is === "ended" && state.stuck;
@@ -235,3 +231,13 @@ button("mute").onclick = () => {
 setUpToolbar();
 readKeys(keyboard);
 connection.open();
+
+// The server starts the desktop meanwhile.
+/** @param {string} name */
+const fromNovnc = async (name) => (await import(`../novnc/core/${name}.js`)).default;
+const [Viewer, keysyms] = await Promise.all(["rfb", "input/keysymdef"].map(fromNovnc)).catch((error) => {
+  connection.end("This page can't be loaded.", "retry");
+  button("again").onclick = () => location.reload();
+  throw error;
+});
+picture.provide(Viewer);

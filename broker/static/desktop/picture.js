@@ -5,6 +5,7 @@ import { LEVELS, Quality } from "./quality.js";
 
 // A narrower window shows a larger desktop scaled down, instead of squeezing its programs.
 const MIN_WIDTH = 720;
+const GREETING_BYTES = 12;
 const MAX_ZOOM = 5;
 const DOUBLE_TAP_DISTANCE = 12;
 // Longer than the pauses while a user drags the edge of a window.
@@ -56,6 +57,10 @@ function resizeMessage({ width, height }) {
 export class Picture {
   isReady = false;
   #page;
+  /** Null while noVNC loads. @type {ViewerClass | null} */
+  #Viewer = null;
+  /** What a connection has received before that: only the server's greeting, which waits for an answer. @type {Bytes[] | null} */
+  #greeting = null;
   /** @type {Viewer | null} */
   #viewer = null;
   /** @type {Channel | null} */
@@ -86,7 +91,18 @@ export class Picture {
   }
 
   /** @param {ViewerClass} Viewer */
-  attach(Viewer) {
+  provide(Viewer) {
+    this.#Viewer = Viewer;
+    const greeting = this.#greeting;
+    if (!greeting) return;
+    this.attach();
+    for (const bytes of greeting) this.receive(bytes);
+  }
+
+  attach() {
+    const Viewer = this.#Viewer;
+    this.#greeting = Viewer ? null : [];
+    if (!Viewer) return;
     this.#quality = new Quality();
     this.#channel = this.#newChannel();
     const viewer = new Viewer(this.#page.view, this.#channel);
@@ -103,7 +119,7 @@ export class Picture {
 
   detach() {
     const channel = this.#channel;
-    this.#channel = this.#viewer = null;
+    this.#channel = this.#viewer = this.#greeting = null;
     this.isReady = false;
     if (!channel) return;
     channel.readyState = WebSocket.CLOSED;
@@ -121,6 +137,7 @@ export class Picture {
 
   /** @param {Bytes} bytes */
   receive(bytes) {
+    if (this.#greeting && this.#greeting.push(bytes) > GREETING_BYTES) return this.#page.onFailure();
     if (this.#quality.received(bytes.length, performance.now())) this.#sendEcho();
     this.#channel?.onmessage({ data: bytes.buffer });
   }
