@@ -77,7 +77,7 @@ class Site {
 /** Unlike a Blob, it is read without another thread, so that the round trips can be counted. */
 function file(path, text = path) {
   const slice = (from, to) => ({ arrayBuffer: async () => new TextEncoder().encode(text.slice(from, to)).buffer });
-  return { name: path.split("/").at(-1), webkitRelativePath: path, size: text.length, slice, text };
+  return { name: path.split("/").at(-1), webkitRelativePath: path, size: text.length, slice, text, ...slice() };
 }
 
 const many = (length) => Array.from({ length }, (_, number) => file(`top/${number}`));
@@ -123,7 +123,7 @@ test("failures are named together, and only they are repeated", async () => {
   const files = many(4);
   const job = jobOf(files);
   site.onOrder = (order) => order.text === "top/1" && { is: "failed", text: "Disk quota exceeded" };
-  files[2].slice = () => assert.fail("Unreadable");
+  Object.assign(files[2], { slice: () => files[2], arrayBuffer: async () => assert.fail("Unreadable") });
   await assert.rejects(site.run(job), { message: "2 of 4 could not be uploaded.\ntop/1: Disk quota exceeded.\ntop/2: Unreadable" });
   assert.deepEqual([...site.files.keys()], ["top/0", "top/3"]);
   site.onOrder = () => {};

@@ -7,6 +7,8 @@ import { sizeText } from "./wording.js";
 
 // How long the row of a finished job stays.
 const DONE_TIME = 8000;
+// Painting the progress costs more than sending a small file.
+const PAINT_INTERVAL = 250;
 
 const list = element("transfers", HTMLElement);
 
@@ -14,6 +16,7 @@ export class JobRow {
   #cancelling = new AbortController();
   signal = this.#cancelling.signal;
   #job;
+  #paintedAt = -Infinity;
   #state = create("span", { role: "status" });
   #bar = create("progress", { hidden: true, max: 100 });
   #buttons = create("div");
@@ -34,10 +37,10 @@ export class JobRow {
 
   /** @param {number} nDone @param {number} size */
   showProgress(nDone, size, detail = "") {
-    if (this.signal.aborted) return;
+    if (this.signal.aborted || performance.now() - this.#paintedAt < PAINT_INTERVAL) return;
+    this.#paintedAt = performance.now();
     const percent = size ? Math.min(Math.floor((100 * nDone) / size), 100) : 100;
     const text = `${percent} % of ${sizeText(size)}${detail && `, ${detail}`}`;
-    if (text === this.#state.textContent) return;
     Object.assign(this.#bar, { hidden: false, value: percent });
     // A screen reader would read each step.
     Object.assign(this.#state, { ariaLive: "off", textContent: text });
@@ -98,6 +101,7 @@ export class JobRow {
   #show(text, actions) {
     Object.assign(this.#state, { ariaLive: "polite", textContent: text });
     this.#bar.hidden = true;
+    this.#paintedAt = -Infinity;
     const buttons = Object.entries(actions).map(([textContent, run]) => {
       const button = create("button", { textContent });
       button.onclick = ({ detail: nClicks }) => {

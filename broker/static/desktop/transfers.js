@@ -8,6 +8,8 @@ import { abortable, Pipeline } from "./pipeline.js";
 const NO_FOLDERS = "This server's version can't transfer folders; pack the folder into an archive first";
 // The page does not respond while it checks this much of a stored file.
 const VERIFY_BYTES = 2 << 20;
+// Each read takes several round trips between the browser's processes, so small files are read side by side.
+const READ_AHEAD = { nFiles: 16, maxBytes: 64 << 10 };
 const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
   let crc = byte;
   for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
@@ -80,7 +82,11 @@ export class Transfers {
     await abortable(this.#idle, watcher.signal);
     const pipeline = new Pipeline(this.#now, watcher.signal);
     try {
-      for (const upload of uploads) await this.#sendUpload(upload, folder, pipeline, watcher);
+      for (let at = 0; at < uploads.length; at += READ_AHEAD.nFiles) {
+        const batch = uploads.slice(at, at + READ_AHEAD.nFiles);
+        const ready = await abortable(Promise.all(batch.map(readAhead)), watcher.signal);
+        for (const next of ready) await this.#sendUpload(next, folder, pipeline, watcher);
+      }
       await pipeline.drain();
     } finally {
       this.#idle = this.#order({ do: "close" });
@@ -89,9 +95,12 @@ export class Transfers {
 
   /**
    * After a request that fails, the server refuses the following ones of that file.
-   * @param {Upload} upload @param {string | null} folder @param {Pipeline} pipeline @param {UploadWatcher} watcher
+   * @param {{ upload: Upload, contents: Bytes | null }} next
+   * @param {string | null} folder
+   * @param {Pipeline} pipeline
+   * @param {UploadWatcher} watcher
    */
-  async #sendUpload(upload, folder, pipeline, watcher) {
+  async #sendUpload({ upload, contents }, folder, pipeline, watcher) {
     const { subfolders, file, replaces, sent } = upload;
     /** @param {Upload["state"]} state @param {unknown} [error] */
     const settle = (state, error) => {
@@ -114,7 +123,7 @@ export class Transfers {
     let checksum = 0;
     for (let offset = 0; offset < size && upload.state === "waiting"; ) {
       const end = Math.min(offset + pipeline.window.piece, size);
-      const bytes = await read(file, offset, end - offset).catch((error) => settle("failed", error));
+      const bytes = contents?.subarray(offset, end) ?? (await read(file, offset, end - offset).catch((error) => settle("failed", error)));
       if (!bytes) return;
       checksum = crc32(bytes, checksum);
       await pipeline.send(bytes.length, () => this.#ask(FILE_DATA, bytes), on("done", () => watcher.onProgress(end, size)));
@@ -216,6 +225,13 @@ function crc32(bytes, previous) {
 /** @param {Blob} file @param {number} offset @param {number} length */
 async function read(file, offset, length) {
   return new Uint8Array(await file.slice(offset, offset + length).arrayBuffer());
+}
+
+/** A file that fails here is read again in its turn, which reports the error. @param {Upload} upload */
+async function readAhead(upload) {
+  const { file } = upload;
+  const buffer = file && file.size <= READ_AHEAD.maxBytes ? await file.arrayBuffer().catch(() => null) : null;
+  return { upload, contents: buffer && new Uint8Array(buffer) };
 }
 
 /** Reads a download back, and throws if it differs. @param {Blob} stored @param {number} size @param {number} checksum */

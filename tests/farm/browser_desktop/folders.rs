@@ -60,7 +60,7 @@ fn folder_goes_up_across_a_restart_of_the_broker_and_comes_down_equal() {
     user.does("devices.drop('crowd'), see('at most 10,000 files')");
     println!("FIGURE refusal: {:.1?}", begun.elapsed());
     site.script(SERVER, "test ! -e /home/alice/crowd");
-    user.pictures("folder-refused");
+    user.picture("folder-refused");
 }
 
 #[test]
