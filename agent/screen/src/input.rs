@@ -18,6 +18,8 @@ pub(super) enum Action {
     },
     /// Text for the clipboard, in UTF-8. The VNC server does not get it.
     Paste(Vec<u8>),
+    /// A message of the extended clipboard, with which noVNC fetches a copy. The VNC server does not know it yet.
+    Fetch,
     Other,
 }
 
@@ -83,7 +85,11 @@ pub(super) fn forward(
             io::copy(&mut body, &mut io::sink())?;
             report(Action::Paste(text));
         } else {
-            let action = key_of(&head).map_or(Action::Other, |key| held.action_of(key));
+            let action = match key_of(&head) {
+                Some(key) => held.action_of(key),
+                None if head.first() == Some(&CUT_TEXT) => Action::Fetch,
+                None => Action::Other,
+            };
             let is_taken = matches!(action, Action::Shortcut { .. });
             report(action);
             if is_taken {
@@ -209,7 +215,7 @@ mod tests {
             &key,
         ]
         .concat();
-        let actions = vec![Action::Key(0xe4), Action::Key(0x20ac)];
+        let actions = vec![Action::Fetch, Action::Key(0xe4), Action::Key(0x20ac)];
         assert_eq!(forwarded(&messages), (messages, actions));
     }
 

@@ -25,6 +25,7 @@ use super::session::allowed_clipboard;
 use super::startup::StartupWatch;
 use super::umask::desktop_umask;
 use super::window::size_of;
+use super::workarounds::long_copy::forget_last_copy;
 
 /// The threads of a connection, which end with the process.
 pub(super) struct Relay {
@@ -80,8 +81,9 @@ impl Relay {
         let clipboard = Clipboard::start(display.connect()?)?;
         let startup = StartupWatch::start(display.connect()?);
         let allows_paste = request.clipboard.allows_paste;
+        let screen = endpoints.screen.display.connect()?;
         // The screen may have been made for another browser.
-        let is_resized = size_of(&endpoints.screen.display.connect()?)? != request.size;
+        let is_resized = size_of(&screen)? != request.size;
         let new_size = is_resized.then_some(request.size);
         let to_vnc = endpoints.screen.connect_vnc()?;
         let from_vnc = to_vnc.try_clone()?;
@@ -109,6 +111,7 @@ impl Relay {
                     Action::Key(keysym) => keymap.provide(keysym),
                     Action::Shortcut { modifiers, key } => keymap.press_in_session(&modifiers, key),
                     Action::Paste(text) if allows_paste => clipboard.set(text),
+                    Action::Fetch => forget_last_copy(&screen),
                     Action::Paste(_) | Action::Other => Ok(()),
                 };
             })

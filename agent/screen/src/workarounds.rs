@@ -5,6 +5,7 @@
 //! `deploy/x2goserver`, and the line that `agent/src/host/agent_options.rs` adds as root.
 
 pub(crate) mod hook;
+pub(crate) mod long_copy;
 pub(crate) mod resize;
 pub(crate) mod resume;
 pub(crate) mod selections;

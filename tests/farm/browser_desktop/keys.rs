@@ -91,6 +91,11 @@ fn what_is_typed_arrives_from_each_platform_and_after_interruptions() {
 
     in_session(
         &site,
+        "echo older | xclip -selection clipboard >/dev/null 2>&1",
+    );
+    user.does("wait_for_clipboard('older')");
+    in_session(
+        &site,
         "head -c 300000 /dev/zero | tr '\\0' x | xclip -selection clipboard >/dev/null 2>&1",
     );
     user.does("see('only text of up to 256 KB')");
