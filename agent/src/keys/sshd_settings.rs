@@ -206,10 +206,12 @@ async fn update_own_file(mode: KeysMode, key_files: &[KeyFile]) -> anyhow::Resul
 /// is no file that could weaken them. After the outer one, the caller has to restore the file.
 async fn write_additions(mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<anyhow::Result<()>> {
     // sshd tells the operator's values only while ours don't hide them. A running one notices nothing.
-    replace_file(OWN_FILE, "")?;
+    if Path::new(OWN_FILE).exists() {
+        replace_file(OWN_FILE, WITHDRAWN)?;
+    }
     let lines = match Settings::read().await?.additions(mode, wanted) {
         Ok(lines) if !lines.is_empty() => lines,
-        nothing_to_write => return Ok(nothing_to_write.map(drop)),
+        nothing_to_write => return replace_file(OWN_FILE, "").map(|()| nothing_to_write.map(drop)),
     };
     ensure!(
         mode != KeysMode::Command || User::from_name(HELPER_ACCOUNT)?.is_some(),
@@ -328,6 +330,22 @@ impl Revision {
         Demands::of(printed, &self.text, &self.factors)
     }
 
+    /// Returns whether the files are still the same, and no set-up is in the middle of its work.
+    pub(crate) fn is_settled(&self) -> bool {
+        let age = || {
+            Path::new(OWN_FILE)
+                .metadata()
+                .ok()?
+                .modified()
+                .ok()?
+                .elapsed()
+                .ok()
+        };
+        let is_withdrawn =
+            self.text.contains(WITHDRAWN) && age().is_some_and(|age| age < printed::RUN_TIMEOUT);
+        !is_withdrawn && *self == Self::read()
+    }
+
     pub(crate) fn read() -> Self {
         let own = Path::new(OWN_FILE);
         let folder = file_state(directory_of(own));
@@ -374,6 +392,10 @@ fn unnamed_file(file: &KeyFile) -> Problem {
     );
     Problem::new(Code::KeysFileInvalid, text)
 }
+
+/// The text of our file while a set-up reads the operator's settings.
+const WITHDRAWN: &str =
+    "# Being rewritten. If this line stays, run: x2gobroker-agentd --set-up-sshd\n";
 
 /// A change of our file takes a second round.
 const MAX_ROUNDS: usize = 5;

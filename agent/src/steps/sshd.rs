@@ -82,6 +82,9 @@ impl Sshd {
                 password_ports.insert(port);
             }
         }
+        if !written.is_settled() {
+            return;
+        }
         let known = Known {
             password_ports,
             conditions: Conditions::of(&written.text),
