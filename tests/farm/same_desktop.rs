@@ -50,7 +50,7 @@ fn causes_are_named_where_there_is_no_desktop() {
     let host = Host::set_up(&lab, &[]);
     let assert_named = |user: &str, cause: &str| {
         let told = host.open(user, "").wait_for(r#""is":"end""#);
-        println!("{user}: {told}");
+        assert!(told.contains(cause), "{told}");
         host.wait_for(&format!("x2gobrokerctl check-login '{user}'"), cause);
     };
     for (user, row) in REFUSED {

@@ -259,7 +259,7 @@ impl ServerFailure {
     fn is_about_home(&self) -> bool {
         self.cause
             .as_ref()
-            .is_some_and(|cause| cause.is_of(Step::Home))
+            .is_some_and(|cause| cause.is_of(Step::Home) && !cause.has_code(&Code::UserFileWrong))
     }
 
     fn sentence(&self) -> String {
@@ -281,7 +281,7 @@ impl ServerFailure {
         }
         match &self.symptom {
             Symptom::NoKey => format!(
-                "{server} could not prepare your login; if this happens again, tell your administrator."
+                "{server} could not prepare your login{why}; if this happens again, tell your administrator."
             ),
             Symptom::NoTurn => format!("{server} is too busy to open your desktop, or does not answer."),
             Symptom::NotTried | Symptom::Screen(ScreenError::Refused) => {
