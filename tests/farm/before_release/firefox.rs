@@ -78,6 +78,8 @@ const TURN_ON: &str = r#"
     printf '[mate]\nname=MATE\ncommand=MATE\nhost=@all\nusebrokerpass=true\nsound=false\n' >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf
     printf '[http]\nbrowser-desktops = yes\nunix-socket = /run/x2gobroker-http/socket\n' >>/etc/x2go/x2gobroker.conf
     systemctl stop x2gobroker-daemon
+    printf '[Socket]\nListenStream=%s:8080\n' $(hostname -I | cut -d ' ' -f 1) |
+        install -D -m 644 /dev/stdin /etc/systemd/system/x2gobroker-daemon.socket.d/x2goclient.conf
     systemctl enable --now x2gobroker-daemon.socket
     systemctl start x2gobroker-daemon
     openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=broker1 -out /etc/ssl/certs/broker.example.org.pem \
