@@ -37,7 +37,7 @@ fn hung_session_is_named_and_can_be_ended_without_a_trace() {
     // Keeps alice from replacing the files of her display herself.
     site.script(
         SERVER,
-        "mv /home/alice/.bashrc /tmp 2>&- || true; echo exit >/home/alice/.bashrc",
+        "mv /home/alice/.bashrc /tmp 2>&- || true; echo ': && exit' >/home/alice/.bashrc",
     );
     user.does("click('End the session'), see('run programs there')");
     let left = site.script(
