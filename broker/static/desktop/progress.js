@@ -38,9 +38,10 @@ export class JobRow {
   /** @param {number} nDone @param {number} size */
   showProgress(nDone, size, detail = "") {
     if (this.signal.aborted || performance.now() - this.#paintedAt < PAINT_INTERVAL) return;
-    this.#paintedAt = performance.now();
     const percent = size ? Math.min(Math.floor((100 * nDone) / size), 100) : 100;
     const text = `${percent} % of ${sizeText(size)}${detail && `, ${detail}`}`;
+    if (text === this.#state.textContent) return;
+    this.#paintedAt = performance.now();
     Object.assign(this.#bar, { hidden: false, value: percent });
     // A screen reader would read each step.
     Object.assign(this.#state, { ariaLive: "off", textContent: text });
