@@ -12,6 +12,8 @@ use x11rb::protocol::xproto::{
 };
 use x11rb::rust_connection::RustConnection;
 
+use crate::workarounds::splash::remove_splash;
+
 /// Dropping it writes [`Report::Started`] if the desktop has shown a window.
 pub(super) struct StartupWatch(Receiver<Result<()>>);
 
@@ -39,6 +41,7 @@ fn wait_for_window(x: &RustConnection) -> Result<()> {
         let mut windows = x.query_tree(root)?.reply()?.children.into_iter();
         // A window may be gone by now.
         if windows.any(|window| is_visible(x, window).unwrap_or(false)) {
+            remove_splash(x, root);
             return Ok(());
         }
         x.wait_for_event()?;

@@ -9,6 +9,7 @@ pub(crate) mod long_copy;
 pub(crate) mod resize;
 pub(crate) mod resume;
 pub(crate) mod selections;
+pub(crate) mod splash;
 pub(crate) mod start;
 
 /// Runs a script of x2goserver with fewer processes.
