@@ -143,6 +143,7 @@ const PROFILES: &str = "\
 [DEFAULT]
 command=/usr/local/bin/desk
 rootless=false
+sound=false
 host=EACH_SERVER
 [open]
 name=Open
