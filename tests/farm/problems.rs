@@ -71,7 +71,7 @@ fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
     ] {
         let found = run(&format!("{fault}; ! {check}"));
         assert!(found.contains(expected), "{fault}: {found}");
-        let (_, remedy) = found.trim_end().split_once("run: ").unwrap();
+        let (_, remedy) = found.trim_end().rsplit_once("run: ").unwrap();
         run(&format!("{remedy}; {check}"));
     }
 
