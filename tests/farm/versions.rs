@@ -45,6 +45,27 @@ pub(crate) fn share_optimised(lab: &Lab, of_crate: &str, program: &str) -> Strin
     format!("{}/{program}", Lab::SHARED)
 }
 
+/// Like [`share_optimised`], for the released version, which has other crates.
+pub(crate) fn share_released_optimised(lab: &Lab, _of_crate: &str, program: &str) -> String {
+    released();
+    let folder = own_folder().unwrap().with_file_name("released");
+    let folder = folder.join(RELEASED);
+    let built = folder.join("target/release").join(program);
+    if !built.exists() {
+        let build = [
+            "build",
+            "--quiet",
+            "--release",
+            "--target-dir=target",
+            "--bin",
+            program,
+        ];
+        run(cargo().args(build).current_dir(folder)).unwrap();
+    }
+    fs::copy(built, lab.shared().join(program)).unwrap();
+    format!("{}/{program}", Lab::SHARED)
+}
+
 /// Builds the packages of the released version, unless they exist. Returns their files.
 pub(crate) fn released() -> Vec<PathBuf> {
     let folder = own_folder().unwrap().with_file_name("released");

@@ -1,35 +1,26 @@
-//! The time from the click until a terminal in the desktop echoes a key. Needs an idle machine.
+//! The time from the click to a usable desktop. Needs an idle machine.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use tests::lab::{CLIENT_HOST, Desktop, Login};
+use tests::lab::{CLIENT_HOST, Desktop, Lab, Login};
 use tests::wait::{Progress, now, wait_until};
 
 use super::browser_figures::median;
+use crate::browser_desktop::class::open_at_once;
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{
     FRONT_DOOR, PROFILES, SERVER, in_session, only_session, replace_desk, up_with,
 };
 use crate::mesh::program;
 use crate::site::{BROKER, LabSite};
-use crate::versions::share_optimised;
+use crate::versions::{share_optimised, share_released_optimised};
 
 #[test]
 #[ignore = "builds programs for a release, and measures time"]
 fn desktop_is_usable_sooner_than_in_x2go_client() {
-    let site = up_with(1, PROFILES, |lab| {
-        for (host, of_crate, name) in [
-            (BROKER, "broker", "x2gobroker-daemon"),
-            (SERVER, "agent", "x2gobroker-agentd"),
-            (SERVER, "screen", "x2gobroker-screen"),
-        ] {
-            let from = share_optimised(lab, of_crate, name);
-            lab.exec(host, "root", &["mount", "--bind", &from, &program(name)])
-                .unwrap();
-        }
-    });
+    let site = up_optimised(share_optimised);
     fs::write(site.lab.shared().join("echo.py"), include_str!("echo.py")).unwrap();
     replace_desk(&site, TERMINAL);
     let user = User::with_chromium(&site.lab);
@@ -86,6 +77,34 @@ fn desktop_is_usable_sooner_than_in_x2go_client() {
     let ratios = Vec::from_iter(ratios);
     println!("FIGURE ratios of the medians: {ratios:.2?}");
     assert!(ratios.iter().all(|ratio| *ratio < 1.0));
+}
+
+#[test]
+#[ignore = "builds programs for a release, and measures time"]
+fn class_has_its_desktops_sooner_than_with_the_last_release() {
+    let time = |share| open_at_once(&up_optimised(share), 30).1;
+    for _ in 0..2 {
+        let [new, released] = [share_optimised as Share, share_released_optimised].map(time);
+        println!("FIGURE 30 desktops: {new:.0?}, last release {released:.0?}");
+        assert!(new < released);
+    }
+}
+
+type Share = fn(&Lab, &str, &str) -> String;
+
+/// Starts a farm in which `share` provides the programs that take part in a start.
+fn up_optimised(share: Share) -> LabSite {
+    up_with(1, PROFILES, |lab| {
+        for (host, of_crate, name) in [
+            (BROKER, "broker", "x2gobroker-daemon"),
+            (SERVER, "agent", "x2gobroker-agentd"),
+            (SERVER, "screen", "x2gobroker-screen"),
+        ] {
+            let from = share(lab, of_crate, name);
+            lab.exec(host, "root", &["mount", "--bind", &from, &program(name)])
+                .unwrap();
+        }
+    })
 }
 
 /// Runs a command of x2goserver on the session, and waits until the server is quiet.

@@ -8,7 +8,7 @@ use tests::wait::now;
 use super::tab::Tab;
 use super::{PROFILES, SERVER, up_with};
 use crate::requests::give_passwords;
-use crate::site::BROKER;
+use crate::site::{BROKER, LabSite};
 
 /// All click at once, on a server with sshd's defaults and a slow directory.
 pub(crate) fn class_gets_its_desktops(n_pupils: u32) {
@@ -17,16 +17,8 @@ pub(crate) fn class_gets_its_desktops(n_pupils: u32) {
             lab.exec(SERVER, "root", &["sh", "-ec", script]).unwrap();
         }
     });
-    give_passwords(&site, n_pupils);
-    let brokers = site.lab.brokers().into_iter().cycle();
-    let begun = now();
-    let open =
-        |(number, broker)| Tab::open(&site.lab, broker, &farm_user(number), "profile=office");
-    let tabs: Vec<Tab> = (1..=n_pupils).zip(brokers).map(open).collect();
-    for tab in &tabs {
-        tab.wait("picture", QUEUE_TIMEOUT).unwrap();
-    }
-    println!("FIGURE {n_pupils} desktops after {:.0?}", begun.elapsed());
+    let (tabs, took) = open_at_once(&site, n_pupils);
+    println!("FIGURE {n_pupils} desktops after {took:.0?}");
     assert!(tabs.iter().any(|tab| tab.has_seen("in line")));
     assert!(!tabs.iter().any(Tab::is_closed));
     for number in 1..=n_pupils {
@@ -43,6 +35,20 @@ pub(crate) fn class_gets_its_desktops(n_pupils: u32) {
         .log_lines(&["got no session that lasted"]);
     assert_eq!(given_up, [""; 0]);
     assert_eq!(site.logged(BROKER, &["a browser got no desktop"]), [""; 0]);
+}
+
+/// Returns the tabs, and the time until the last one had a picture.
+pub(crate) fn open_at_once(site: &LabSite, n_pupils: u32) -> (Vec<Tab>, Duration) {
+    give_passwords(site, n_pupils);
+    let brokers = site.lab.brokers().into_iter().cycle();
+    let begun = now();
+    let open =
+        |(number, broker)| Tab::open(&site.lab, broker, &farm_user(number), "profile=office");
+    let tabs: Vec<Tab> = (1..=n_pupils).zip(brokers).map(open).collect();
+    for tab in &tabs {
+        tab.wait("picture", QUEUE_TIMEOUT).unwrap();
+    }
+    (tabs, begun.elapsed())
 }
 
 const SLOW_DIRECTORY: &str =
