@@ -3,15 +3,21 @@
 mod absent;
 mod address;
 mod authority;
+mod copy;
+mod generation;
 mod issue;
 mod issued;
 mod lines;
 mod member_files;
+mod membership;
+mod promotion;
 #[cfg(test)]
 mod released;
 mod rotation;
+mod search;
 mod serve;
 mod service;
+mod spare;
 mod this_host;
 mod tokens;
 mod trusted;
@@ -25,7 +31,7 @@ use runtime::{Clock, after, files};
 use crate::name::{FarmName, NodeName, Role};
 use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::store::{self, ISSUING_CERTIFICATE};
-use authority::{Authority, ISSUED};
+use authority::{Authority, Cause, ISSUED};
 use issued::REVOKED;
 use trusted::write_ca;
 
@@ -33,12 +39,17 @@ pub use absent::absent_member;
 pub(crate) use address::own_address;
 pub(crate) use address::{own_name, with_port};
 pub use authority::IssueRequest;
+pub use copy::CaCopy;
+pub(crate) use generation::Superseded;
 pub use issue::{Issued, issue};
 pub(crate) use issued::IssuedLeaf;
 pub use lines::MAX_ISSUED_BYTES;
 pub(crate) use member_files::{next_key, write_member};
+pub(crate) use promotion::{Knowledge, Promoted, is_promoted, promote};
 pub(crate) use rotation::rotate;
+pub(crate) use search::{around_member, find_newest};
 pub(crate) use serve::{ServeOptions, serve};
+pub use spare::SpareCa;
 pub use this_host::{CaLocation, member_directory};
 pub(crate) use tokens::{StoredToken, TokenRequest, create_token, roles_of_host};
 
@@ -106,15 +117,7 @@ pub(crate) fn revoke(
     clock: &Clock,
 ) -> Result<Revoked> {
     let mut authority = Authority::open(dir, clock.now())?;
-    let mut revoked = Vec::new();
-    for leaf in &mut authority.leaves {
-        // The node of the CA service is `service`, which can also be the name of a host.
-        let is_of_host = leaf.node == *node && leaf.role != Role::Ca;
-        if is_of_host && !leaf.is_host_revocation() {
-            leaf.is_revoked = true;
-            revoked.push(leaf.clone());
-        }
-    }
+    let revoked = authority.exclude(node, Cause::Revoked);
     // Lines that are not understood can be about this host, too.
     let mut has_unclear = false;
     for line in &mut authority.unclear {
@@ -126,9 +129,8 @@ pub(crate) fn revoke(
     ensure!(
         may_be_unknown || has_unclear || !revoked.is_empty(),
         "{node} has no valid certificate; x2gobroker-ca members lists those that have one. If the \
-         CA was restored from a backup, add --unknown"
+         CA was promoted, or restored from a backup, add --unknown"
     );
-    authority.note_revocation(node);
     // If the tokens can't be removed, the certificates are revoked nevertheless.
     let removed = tokens::remove_for(&authority, node);
     authority.save()?;

@@ -32,8 +32,39 @@ pub(crate) struct CertificateFacts {
     pub(crate) key_type: String,
     /// The DNS names and IPv4 addresses among the alternative names.
     pub(crate) hosts: Vec<String>,
+    pub(crate) issuance: Issuance,
     /// The `x2gofarm` URIs among the alternative names, unparsed.
     farm_uris: Vec<String>,
+}
+
+/// How a leaf was issued. The leaf says so in further URIs, because the list of a CA can lack it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Issuance {
+    /// The generation of the CA: 0 for the first one, and higher after each promotion of a spare.
+    pub(crate) generation: u64,
+    /// Whether `x2gobroker-ca issue` created it. Leaves up to version 0.3.0 don't tell.
+    pub(crate) is_by_hand: bool,
+}
+
+impl Issuance {
+    const GENERATION: &str = "urn:x2go:generation:";
+    const BY_HAND: &str = "urn:x2go:by-hand";
+
+    fn from_uris(uris: &[String]) -> Self {
+        let generation = |uri: &String| uri.strip_prefix(Self::GENERATION)?.parse().ok();
+        Self {
+            generation: uris.iter().find_map(generation).unwrap_or_default(),
+            is_by_hand: uris.iter().any(|uri| uri == Self::BY_HAND),
+        }
+    }
+
+    fn to_uris(self) -> impl Iterator<Item = String> {
+        let generation =
+            (self.generation > 0).then(|| format!("{}{}", Self::GENERATION, self.generation));
+        generation
+            .into_iter()
+            .chain(self.is_by_hand.then(|| Self::BY_HAND.to_owned()))
+    }
 }
 
 /// Why a certificate could not be parsed.
@@ -77,6 +108,9 @@ impl CertificateFacts {
             .next()
             .and_then(|name| name.as_str().ok());
         let validity = parsed.validity();
+        let uris = alternative_names(&parsed, uri).into_iter();
+        let (farm_uris, other_uris): (Vec<_>, Vec<_>) =
+            uris.partition(|uri| uri.starts_with(URI_SCHEME));
         Ok(Self {
             organisation: organisation.unwrap_or_default().to_owned(),
             serial: hex(parsed.raw_serial()),
@@ -91,7 +125,8 @@ impl CertificateFacts {
                 _ => "unknown".to_owned(),
             },
             hosts: alternative_names(&parsed, host),
-            farm_uris: alternative_names(&parsed, farm_uri),
+            issuance: Issuance::from_uris(&other_uris),
+            farm_uris,
         })
     }
 
@@ -152,9 +187,9 @@ fn alternative_names(
         .collect()
 }
 
-fn farm_uri(name: &GeneralName<'_>) -> Option<String> {
+fn uri(name: &GeneralName<'_>) -> Option<String> {
     match name {
-        GeneralName::URI(uri) if uri.starts_with(URI_SCHEME) => Some((*uri).to_owned()),
+        GeneralName::URI(uri) => Some((*uri).to_owned()),
         _ => None,
     }
 }

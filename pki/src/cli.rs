@@ -1,8 +1,10 @@
 //! The command line of `x2gobroker-ca`.
 
+mod promote;
 mod report;
 mod show;
 
+use std::io::{self, IsTerminal as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -13,8 +15,8 @@ use clap::{Args, Parser, Subcommand};
 use runtime::{Clock, DAY, OwnerGroups, become_owner, process};
 
 use crate::ca::{
-    IssueRequest, ServeOptions, TokenRequest, absent_members, create_token, init_ca, issue,
-    members, own_address, revoke, rotate, serve, with_port,
+    CaCopy, IssueRequest, ServeOptions, Superseded, TokenRequest, absent_members, create_token,
+    init_ca, issue, members, own_address, revoke, rotate, serve, with_port,
 };
 use crate::join_token::parse_address;
 use crate::name::{FarmName, NodeName, Role};
@@ -52,9 +54,10 @@ enum Command {
         #[arg(long, value_name = "ADDRESS:PORT", default_value = "[::]:7467")]
         listen: SocketAddr,
         /// Lifetime of the certificates, except operator certificates, which last 90 days.
-        /// Certificates are renewed after about two thirds of their lifetime.
-        #[arg(long, value_name = "DURATION", default_value = "14d", value_parser = duration)]
-        certificate_life: Duration,
+        /// Certificates are renewed after about a third of their lifetime [default: 30d; after a promotion,
+        /// the lifetime at the previous CA].
+        #[arg(long, value_name = "DURATION", value_parser = duration)]
+        certificate_life: Option<Duration>,
     },
     /// Issue a member certificate manually.
     ///
@@ -92,8 +95,8 @@ enum Command {
         /// Host name of the member.
         #[arg(value_name = "NAME", value_parser = NodeName::parse)]
         node: NodeName,
-        /// Do not fail if the CA, after a restore from a backup, has no record of the host. An
-        /// unrecorded certificate is revoked only when its host next contacts the CA service.
+        /// Do not fail if the CA, after a promotion or a restore from a backup, has no record of the host.
+        /// After a restore, an unrecorded certificate is revoked only when its host next contacts the CA service.
         #[arg(long)]
         unknown: bool,
     },
@@ -103,6 +106,15 @@ enum Command {
     /// until all current certificates have expired, so rotation causes no downtime. The CA service
     /// rotates automatically one year before the CA certificates expire.
     Rotate,
+    /// Make the spare on this broker the CA of the farm, and start the CA service.
+    ///
+    /// Run this as root after the host of the CA is lost. It refuses while that CA answers. It applies
+    /// all revocations that this host has received, and states their age. The other hosts find the new
+    /// CA by themselves, and reject the old one from then on. Join tokens of the old CA are not valid.
+    Promote(promote::Options),
+    /// Print the files of the CA, with its keys, for x2gobroker-setup --spare-ca.
+    #[command(hide = true)]
+    Export,
     /// List members with a valid certificate, followed by members whose expired certificate can
     /// still be renewed.
     Members,
@@ -161,10 +173,19 @@ pub fn main() -> ExitCode {
     };
     process::start_log(log_level);
     // Root must not work in this directory: the CA service faces the network, and could replace files and
-    // directories with links.
-    let done = become_owner(&cli.dir, OwnerGroups::OfDirectory)
-        .and_then(|()| execute(cli, &Clock::system()));
-    process::finish("x2gobroker-ca", done)
+    // directories with links. A promotion replaces the directory as a whole.
+    let switched = match cli.command {
+        Command::Promote(_) => Ok(()),
+        _ => become_owner(&cli.dir, OwnerGroups::OfDirectory),
+    };
+    let done = switched.and_then(|()| execute(cli, &Clock::system()));
+    let is_superseded = done.as_ref().is_err_and(anyhow::Error::is::<Superseded>);
+    let exit_code = process::finish("x2gobroker-ca", done);
+    if is_superseded {
+        SUPERSEDED.into()
+    } else {
+        exit_code
+    }
 }
 
 /// Runs a command with the rights of this process, and returns its output.
@@ -201,10 +222,12 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             if dir == Path::new(FIRST_CA_DIR) {
                 ensure!(store::lock(&dir).is_ok(), MOVE_FIRST_CA);
             }
+            let leaf_validity =
+                certificate_life.map_or_else(|| ServeOptions::default_validity(&dir), Ok)?;
             let options = ServeOptions {
                 dir,
                 listen,
-                leaf_validity: certificate_life,
+                leaf_validity,
             };
             process::run(async |stop| serve(&options, clock, stop).await)?;
             String::new()
@@ -231,6 +254,14 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             let begin = rotate(&dir, clock)?;
             report::rotate(begin, &dir)
         }
+        Command::Promote(options) => process::block_on(options.run(&dir, clock))?,
+        Command::Export => {
+            ensure!(
+                !io::stdout().is_terminal(),
+                "the output contains the keys of the CA; use x2gobroker-setup --spare-ca"
+            );
+            CaCopy::of_directory(&dir)?.to_text()
+        }
         Command::Show { path } => show::show(&path.unwrap_or(dir), clock.now())?,
         Command::Members => {
             report::members(&members(&dir, clock)?) + &report::absent(&absent_members(&dir, clock)?)
@@ -250,6 +281,8 @@ pub fn host_and_port(text: &str) -> Result<String, String> {
     parse_address(&with_port(text)).ok_or_else(wrong)
 }
 
+/// `EX_CONFIG` of sysexits.h. The unit does not restart after it.
+const SUPERSEDED: u8 = 78;
 /// The unit may write only to the default directory. systemd gives the files there to its account.
 const MOVE_FIRST_CA: &str = "the CA of this farm is where the service can't use it; run: mv -T \
     /etc/x2go/ca /var/lib/x2gobroker-ca && systemctl restart x2gobroker-ca";

@@ -3,6 +3,6 @@
 pub mod cli;
 mod files;
 mod request;
-mod services;
+pub(crate) mod services;
 
 pub(crate) use request::{one_connection, resolve, with_name};

@@ -32,6 +32,7 @@
 mod ca;
 mod certificate;
 pub mod cli;
+mod contact;
 mod exposed_keys;
 mod identity;
 pub mod join;
@@ -47,11 +48,12 @@ mod tls;
 mod tls_config;
 
 pub use ca::{
-    CaLocation, IssueRequest, Issued, MAX_ISSUED_BYTES, absent_member, init_ca, issue,
-    member_directory,
+    CaCopy, CaLocation, IssueRequest, Issued, MAX_ISSUED_BYTES, SpareCa, absent_member, init_ca,
+    issue, member_directory,
 };
-pub use certificate::FactsError;
 pub use certificate::create::{MEMBER_DNS_NAME, WebCertificate, requested_key};
+pub use certificate::{FactsError, Issuance};
+pub use contact::{CaOutage, certificate_end, has_joined};
 pub use exposed_keys::{
     EXPOSED_KEYS, contains_private_key, exposed_key_problem, exposes_private_key,
     record_exposed_keys,

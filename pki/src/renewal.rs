@@ -18,22 +18,23 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::ca::{next_key, write_member};
+use crate::ca::{around_member, find_newest, next_key, write_member};
 use crate::certificate::CertificateFacts;
 use crate::certificate::create::signing_request;
+use crate::contact::{CaOutage, ca_address, note_contact, set_ca_address};
 use crate::identity::{
     Identity, IdentityPublisher, load_identity_as_root, load_renewable_identity,
 };
 use crate::join::{one_connection, resolve, with_name};
-use crate::join_token::{parse_address, root_hash};
+use crate::join_token::root_hash;
 use crate::name::Role;
 use crate::renewal_schedule::{CHECK_INTERVAL, renewal_time, retry_interval};
 use crate::revocation::Revocations;
-use crate::roster::{store_departed, store_listed};
+use crate::roster::{store_departed, store_listed, store_newest_root};
 use crate::signature::RENEWAL;
-use crate::store::{CA_ADDRESS, LEAF_CERTIFICATE, LEAF_KEY, RENEWAL_PROBLEM};
+use crate::store::{CA_ADDRESS, LEAF_CERTIFICATE, LEAF_KEY};
 use crate::tls::{Expect, connect_pinned, mesh_connect};
-use runtime::files::{self, PUBLIC, cannot};
+use runtime::files::{self, FileError, cannot};
 use runtime::{Clock, rfc3339};
 
 /// A directory with the certificate of a service on this host.
@@ -42,6 +43,11 @@ struct Member {
     dir: PathBuf,
     clock: Clock,
 }
+
+/// The CA service at this `HOST:PORT` can't be reached.
+#[derive(Debug, thiserror::Error)]
+#[error("no connection to the CA service at {0}; does x2gobroker-ca run there?")]
+struct NoConnection(String);
 
 type CaClient = CertificateAuthorityClient<Channel>;
 
@@ -97,7 +103,41 @@ impl Member {
     /// Keeps the files of the member up to date. `is_current` is true while the CA service sends changes
     /// of the list of revoked certificates.
     async fn run(self, is_current: watch::Sender<bool>) {
-        tokio::join!(self.keep_certificate(), self.keep_revocations(&is_current));
+        loop {
+            // The first two never end. They begin again with a new CA.
+            tokio::select! {
+                () = self.keep_certificate() => {}
+                () = self.keep_revocations(&is_current) => {}
+                () = self.wait_for_promotion(&is_current) => {}
+            }
+            is_current.send_replace(false);
+        }
+    }
+
+    /// Returns when the address of a CA with a higher generation is stored. Looks for one while the CA does not answer,
+    /// and once at the start, because a superseded CA may have come back with this host.
+    async fn wait_for_promotion(&self, is_current: &watch::Sender<bool>) {
+        while *is_current.borrow() || self.switch_to_promoted().await.is_none() {
+            tokio::time::sleep(SEARCH_PAUSE).await;
+        }
+    }
+
+    /// The other tasks report files that can't be read.
+    async fn switch_to_promoted(&self) -> Option<()> {
+        let identity = load_renewable_identity(&self.dir, &self.clock).ok()?;
+        let last = ca_address(&self.dir).ok()?;
+        let higher = identity.revocations().generation.saturating_add(1);
+        let found = find_newest(
+            around_member(&self.dir, &last),
+            identity.roots(),
+            higher,
+            &self.clock,
+        )
+        .await?;
+        let address = Some(found.address.to_string()).filter(|address| *address != last)?;
+        stored(set_ca_address(&self.dir, &address))?;
+        tracing::warn!(dir = %self.dir.display(), address, "switching to a promoted CA");
+        Some(())
     }
 
     async fn keep_certificate(&self) {
@@ -119,8 +159,10 @@ impl Member {
             }
             if let Err(error) = &result
                 && lost_at.elapsed() >= CA_RESTART
+                // With an expired certificate, only the renewal calls the CA.
+                && load_identity_as_root(&self.dir, &self.clock).is_ok()
             {
-                self.store_problem(&format!("{error:#}\n"));
+                self.store_outage(error);
             }
             if let Err(error) = result
                 && !is_reported
@@ -136,17 +178,8 @@ impl Member {
         }
     }
 
-    /// Stores why the CA service can't be reached, for the checks of the service with this certificate. Empty if it
-    /// can.
-    fn store_problem(&self, why: &str) {
-        let path = self.dir.join(RENEWAL_PROBLEM);
-        if files::read_optional(&path).is_ok_and(|known| known == why) {
-            return;
-        }
-        if let Err(error) = files::write_file(&path, why, PUBLIC) {
-            let error = runtime::chain_text(&error);
-            tracing::warn!(error, "a problem can't be stored");
-        }
+    fn store_outage(&self, error: &anyhow::Error) {
+        stored(CaOutage::store(&self.dir, &error.root_cause().to_string()));
     }
 
     /// Renews the certificate if it is time. Returns the pause before the next call.
@@ -163,15 +196,19 @@ impl Member {
         if self.clock.now() < renewal_time(begin, end, identity.serial()) {
             return CHECK_INTERVAL.min(retry_interval(begin, end));
         }
-        if let Err(error) = self.renew(identity).await {
-            self.warn(&error);
+        let result = self
+            .renew(identity)
+            .await
+            .inspect_err(|error| self.warn(error));
+        let left = end.as_secs().checked_sub(self.clock.now().as_secs());
+        match (left, result) {
+            (None, Err(error)) if error.is::<NoConnection>() => self.store_outage(&error),
+            (None, _) => drop(stored(CaOutage::clear(&self.dir))),
+            (Some(_), _) => {}
         }
-        // The services of this host can't start with an expired certificate, so the next attempt is soon.
-        if end < self.clock.now() {
-            CHECK_INTERVAL
-        } else {
-            retry_interval(begin, end)
-        }
+        // The services of this host are out of order with an expired certificate, so attempts get more frequent.
+        let half = Duration::from_secs(left.unwrap_or_default() / 2);
+        retry_interval(begin, end).min(half.max(CHECK_INTERVAL))
     }
 
     fn warn(&self, error: &anyhow::Error) {
@@ -191,11 +228,8 @@ impl Member {
             .context("the CA service sent no certificate")?;
         self.wait_until_valid(issued).await?;
         write_member(&self.dir, issued, &key)?;
-        let address = self.ca_address()?;
-        let named = with_name(&address, &answer.ca_host).await;
-        if named != address {
-            files::write_file(&self.dir.join(CA_ADDRESS), format!("{named}\n"), PUBLIC)?;
-        }
+        let named = with_name(&ca_address(&self.dir)?, &answer.ca_host).await;
+        set_ca_address(&self.dir, &named)?;
         let renewed = load_identity_as_root(&self.dir, &self.clock)?;
         tracing::info!(
             dir = %self.dir.display(),
@@ -252,7 +286,8 @@ impl Member {
     /// service ends.
     async fn follow_revocations(&self, is_current: &watch::Sender<bool>) -> anyhow::Result<()> {
         let identity = load_identity_as_root(&self.dir, &self.clock)?;
-        let mut stored = identity.revocations().clone();
+        let is_authservice = identity.subject().role == Role::Auth;
+        let mut known = identity.revocations().clone();
         let mut ca = self.connect(identity).await?;
         let mut lists = ca
             .watch_revocations(WatchRevocationsRequest::default())
@@ -260,63 +295,71 @@ impl Member {
             .map_err(call_error)?
             .into_inner();
         let mut stored_roster = None;
-        while let Some(list) = lists.message().await.map_err(call_error)? {
+        loop {
+            if is_authservice && *is_current.borrow() {
+                stored(note_contact(&self.dir, self.clock.now()));
+            }
+            // Pings end a connection that is dead.
+            let Ok(next) = timeout(CHECK_INTERVAL, lists.message()).await else {
+                continue;
+            };
+            let Some(list) = next.map_err(call_error)? else {
+                return Ok(());
+            };
             let RevocationList { serials, roster } = list;
-            let revocations = Revocations::from_iter(serials).with_earlier(&stored);
-            if revocations != stored {
+            let revocations = Revocations::from_iter(serials).with_earlier(&known);
+            if revocations != known {
                 revocations.write(&self.dir)?;
                 tracing::info!(dir = %self.dir.display(), "new list of revoked certificates");
-                stored = revocations;
+                known = revocations;
             }
             if let Some(roster) = roster.filter(|roster| stored_roster.as_ref() != Some(roster)) {
                 store_departed(&self.dir, &roster.departed)?;
-                store_listed(&self.dir, &roster.brokers, &self.ca_address()?).await?;
+                store_newest_root(&self.dir, &roster.newest_root)?;
+                store_listed(&self.dir, &roster.brokers, &ca_address(&self.dir)?).await?;
                 stored_roster = Some(roster);
             }
-            self.store_problem("");
+            stored(CaOutage::clear(&self.dir));
             is_current.send_replace(true);
         }
-        Ok(())
     }
 
     /// Tries all addresses of the CA service. Returns the error of the last one.
     async fn connect(&self, identity: Identity) -> anyhow::Result<CaClient> {
         let (_publisher, identity) = IdentityPublisher::new(identity);
-        let ca = self.ca_address()?;
+        let ca = ca_address(&self.dir)?;
         let mut last_error = anyhow!("the CA service has no address");
-        for address in resolve(&ca).await? {
+        for address in resolve(&ca).await.context(NoConnection(ca.clone()))? {
             match mesh_connect(address, &CA, &identity, CONNECT_TIMEOUT).await {
                 Ok(stream) => return Ok(CaClient::new(one_connection(stream).await?)),
                 Err(error) => last_error = error.into(),
             }
         }
-        Err(last_error.context(no_connection(&ca)))
+        Err(last_error.context(NoConnection(ca)))
     }
 
     /// Connects like a new host. The service must have one of the roots of `identity`.
     async fn connect_without_certificate(&self, identity: &Identity) -> anyhow::Result<CaClient> {
-        let ca = self.ca_address()?;
+        let ca = ca_address(&self.dir)?;
         let mut last_error = anyhow!("the CA service has no address");
-        for address in resolve(&ca).await? {
+        for address in resolve(&ca).await.context(NoConnection(ca.clone()))? {
             for root in identity.roots() {
-                let connecting = connect_pinned(address, root_hash(root), &self.clock);
+                let connecting = connect_pinned(
+                    address,
+                    root_hash(root),
+                    identity.revocations().generation,
+                    &self.clock,
+                );
                 match timeout(CONNECT_TIMEOUT, connecting).await {
-                    Ok(Ok((stream, _farm))) => {
-                        return Ok(CaClient::new(one_connection(stream).await?));
+                    Ok(Ok(found)) => {
+                        return Ok(CaClient::new(one_connection(found.stream).await?));
                     }
                     Ok(Err(error)) => last_error = error.into(),
                     Err(elapsed) => last_error = elapsed.into(),
                 }
             }
         }
-        Err(last_error.context(no_connection(&ca)))
-    }
-
-    fn ca_address(&self) -> anyhow::Result<String> {
-        let path = self.dir.join(CA_ADDRESS);
-        // The error omits the text: the owner of the directory could have linked to a secret of root.
-        parse_address(files::read_text(&path)?.trim())
-            .with_context(|| format!("{} is not of the form HOST:PORT", path.display()))
+        Err(last_error.context(NoConnection(ca)))
     }
 }
 
@@ -325,15 +368,22 @@ fn call_error(status: Status) -> anyhow::Error {
     anyhow!("the call to the CA service failed: {}", status.message())
 }
 
-/// Returns the text of an error with this address, `HOST:PORT`.
-fn no_connection(ca: &str) -> String {
-    format!("no connection to the CA service at {ca}; does x2gobroker-ca run there?")
+/// Logs why a note about the CA can't be stored.
+fn stored(result: Result<(), FileError>) -> Option<()> {
+    let log = |error: &FileError| {
+        tracing::warn!(
+            error = runtime::chain_text(error),
+            "a note about the CA can't be stored"
+        );
+    };
+    result.inspect_err(log).ok()
 }
 
 const CA: Expect = Expect::AnyOf(&[Role::Ca]);
 /// Short, like the pause, so that a host that was cut off soon learns revocations.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+const SEARCH_PAUSE: Duration = Duration::from_secs(5);
 /// The difference between the clocks of two hosts that is accepted, in seconds.
 const MAX_SKEW: u64 = proto::MAX_SKEW / 1000;
 /// The CA host is back sooner after an update or a reboot.

@@ -110,8 +110,19 @@ pub(crate) fn store_departed(identity: &Path, servers: &[String]) -> Result<(), 
     replace(&identity.join(DEPARTED), &text)
 }
 
+/// Returns a digest of the last root that the CA has created. The CA tells only brokers.
+pub(crate) fn newest_root(identity: &Path) -> Option<String> {
+    files::read_text(&identity.join(NEWEST_ROOT))
+        .ok()
+        .filter(|root| !root.is_empty())
+}
+
+pub(crate) fn store_newest_root(identity: &Path, root: &str) -> Result<(), FileError> {
+    replace(&identity.join(NEWEST_ROOT), root)
+}
+
 /// Writes a file only if it changes.
-fn replace(path: &Path, text: &str) -> Result<(), FileError> {
+pub(crate) fn replace(path: &Path, text: &str) -> Result<(), FileError> {
     if files::read_optional(path).is_ok_and(|stored| stored == text) {
         return Ok(());
     }
@@ -124,6 +135,7 @@ const LISTED: &str = "brokers";
 const SEEN: &str = "brokers-seen";
 /// A line with the name of each server.
 const DEPARTED: &str = "departed";
+const NEWEST_ROOT: &str = "newest-root";
 /// The next revocation waits for these lookups.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const BROKER_PORT: u16 = 7465;

@@ -109,7 +109,10 @@ impl Identity {
             .verifier
             .verify_client_cert(&CertificateDer::from(leaf), intermediates, now)
             .map_err(VerifyStatementError::Untrusted)?;
-        if self.revocations().contains(&facts.serial) {
+        if self
+            .revocations()
+            .refuses(&subject, &facts.serial, facts.issuance.generation)
+        {
             let revoked = CertificateError::Revoked.into();
             return Err(VerifyStatementError::Untrusted(revoked));
         }

@@ -31,9 +31,6 @@ pub(crate) const REVOCATIONS: &str = "revoked";
 /// The address of the CA service that renews the leaf of this member, as `HOST:PORT`.
 pub(crate) const CA_ADDRESS: &str = "ca-address";
 
-/// Why x2gobroker-renew can't reach the CA service. Missing or empty if it can.
-pub(crate) const RENEWAL_PROBLEM: &str = "renewal-problem";
-
 pub(crate) const ROOT_CERTIFICATE: &str = "root.crt";
 pub(crate) const ISSUING_CERTIFICATE: &str = "issuing.crt";
 pub(crate) const ISSUING_KEY: &str = "issuing.key";

@@ -25,5 +25,5 @@ pub use https::{
 };
 pub use keep_alive::keep_alive;
 pub use listener::{ListenerLimits, MeshIncoming, MeshListener};
-pub(crate) use pinned::connect_pinned;
+pub(crate) use pinned::{PinnedCa, connect_pinned};
 pub use stream::{MeshStream, PeerIdentity};

@@ -119,8 +119,9 @@ codes! {
         General("install or enable what the message names on these servers");
     /// `x2gobroker-renew` cannot reach the CA.
     CaUnreachable = "ca-unreachable", Warning, stops_logins: false,
-        Always("if the CA has another address now, run x2gobroker-join with a new token");
-    /// A member presents an expired certificate.
+        Always("start x2gobroker-ca there; if the CA has moved, run x2gobroker-join with a new token; if its host is lost, \
+                run on the broker with the spare: x2gobroker-ca promote");
+    /// The certificate of a member has expired.
     CertificateExpired = "certificate-expired", Error, stops_logins: false,
         General("on this host, see: journalctl -eu x2gobroker-renew");
     /// A member's certificate expires soon and has not been renewed.
@@ -382,6 +383,9 @@ codes! {
     /// An agent could not create the socket for `x2golistsessions --all-servers`.
     SocketMissing = "socket-missing", Warning, stops_logins: false,
         Always("set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd");
+    /// The CA was rotated after a broker had copied it.
+    SpareCaOutdated = "spare-ca-outdated", Warning, stops_logins: false,
+        Always("on this broker, run: x2gobroker-setup --from CA-HOST --spare-ca");
     /// Nothing listens on the SSH port of a profile.
     SshPortClosed = "ssh-port-closed", Error, stops_logins: true,
         Always("start sshd, or correct sshport of the session profiles");

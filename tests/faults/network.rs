@@ -310,6 +310,7 @@ fn is_lost() -> bool {
 fn identity(broker: HostName, address: SocketAddr) -> PeerIdentity {
     let never = UnixTime::since_unix_epoch(Duration::ZERO);
     PeerIdentity {
+        issuance: pki::Issuance::default(),
         subject: Subject {
             farm: FarmName::parse("simulated").unwrap(),
             role: Role::Broker,

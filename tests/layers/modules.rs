@@ -202,6 +202,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "revocation",
             "roster",
             "join_token",
+            "contact",
             "renewal_schedule",
             "tls_config",
             "identity",

@@ -101,6 +101,7 @@ mod tests {
     fn extensions(role: Role) -> tonic::Extensions {
         let mut extensions = tonic::Extensions::new();
         extensions.insert(PeerIdentity {
+            issuance: pki::Issuance::default(),
             subject: Subject {
                 farm: FarmName::parse("office").unwrap(),
                 role,

@@ -34,6 +34,7 @@ pub fn absent_member(
         serial: facts.serial,
         not_before: facts.not_before,
         not_after: facts.not_after,
+        issuance: facts.issuance,
         address,
     })
 }

@@ -39,7 +39,7 @@ pub(crate) fn own_address() -> Option<IpAddr> {
 }
 
 /// The default port of the CA service.
-const DEFAULT_CA_PORT: u16 = 7467;
+pub(super) const DEFAULT_CA_PORT: u16 = 7467;
 
 #[cfg(test)]
 mod tests {

@@ -13,12 +13,14 @@ use runtime::after;
 use runtime::files::{self, FileError};
 use rustls_pki_types::UnixTime;
 
+use super::generation;
 use super::issued::{IssuedLeaf, REVOKED};
 use super::lines::{List, MAX_ISSUED_BYTES, write_lines};
 use super::trusted::TrustedCas;
+use crate::certificate::Issuance;
 use crate::certificate::create::{serial_of, sign_leaf};
 use crate::name::{NodeName, Role, Subject};
-use crate::revocation::{Revocations, host_entry};
+use crate::revocation::{Exclusion, Revocations, Stamp, host_entry};
 use crate::store::{self, ISSUING_CERTIFICATE, ISSUING_KEY, KeyAccess};
 
 pub(super) use super::trusted::DEFAULT_LEAF_VALIDITY;
@@ -45,7 +47,18 @@ pub(crate) struct Authority {
     pub(super) leaves: Vec<IssuedLeaf>,
     /// Lines of the list that are not understood. They may revoke certificates.
     pub(super) unclear: Vec<String>,
+    pub(super) generation: u64,
+    /// What members have been told, also about leaves that are not in the list.
+    pub(super) published: Revocations,
     _lock: File,
+}
+
+/// Why a host loses its leaves.
+#[derive(Clone, Copy)]
+pub(super) enum Cause {
+    Revoked,
+    Replaced(Role),
+    Left,
 }
 
 impl IssueRequest {
@@ -69,6 +82,7 @@ impl Authority {
             dir = dir.display()
         );
         let lock = store::lock(dir)?;
+        let generation = generation::of_active(dir)?;
         let cas = TrustedCas::read(dir, now)?;
         let signing = &cas.signing;
         let mut keys = store::read_keys(&signing.dir.join(ISSUING_KEY), KeyAccess::ForRoot)?;
@@ -76,15 +90,19 @@ impl Authority {
         let key = KeyPair::try_from(&keys.swap_remove(0))?;
         let issuer = Issuer::from_ca_cert_pem(&signing.issuing, key)?;
         let issued = List::read(&dir.join(ISSUED))?;
-        Ok(Self {
+        let mut authority = Self {
             dir: dir.to_owned(),
             now,
             issuer,
             cas,
             leaves: without_old(issued.entries, now),
             unclear: issued.unclear,
+            generation,
+            published: Revocations::read(&dir.join(SERVICE))?,
             _lock: lock,
-        })
+        };
+        authority.published = authority.revocations().with_exclusions_of_hosts();
+        Ok(authority)
     }
 
     /// The leaves that members can use: neither expired nor revoked.
@@ -102,8 +120,8 @@ impl Authority {
         last.into_values().filter(|leaf| leaf.has_left)
     }
 
-    /// Returns the entries of [`Revocations`], also those from lines that are not understood.
-    pub(super) fn revoked_serials(&self) -> Vec<String> {
+    /// Returns the list for members, also with the revocations in lines that are not understood.
+    pub(super) fn revocations(&self) -> Revocations {
         let mut serials = Vec::new();
         for leaf in &self.leaves {
             if leaf.is_host_revocation() {
@@ -117,7 +135,10 @@ impl Authority {
                 serials.extend(serial_in(line).map(str::to_owned));
             }
         }
-        serials
+        // If the clock was fast for some time, revoked leaves are missing in `leaves`.
+        let mut list = Revocations::from_iter(serials).with_earlier(&self.published);
+        list.generation = self.generation;
+        list
     }
 
     /// Returns whether a line that is not understood is about this certificate.
@@ -140,12 +161,46 @@ impl Authority {
         if has_changed { self.save() } else { Ok(()) }
     }
 
-    /// Notes when certificates of a host were revoked, so that a restored list can tell them from its later ones.
-    pub(super) fn note_revocation(&mut self, node: &NodeName) {
+    /// Revokes all leaves that a host has got so far, also unlisted ones. Returns the listed ones.
+    pub(super) fn exclude(&mut self, node: &NodeName, cause: Cause) -> Vec<IssuedLeaf> {
+        let (role, has_left) = match cause {
+            Cause::Revoked => (None, false),
+            Cause::Replaced(role) => (Some(role), false),
+            Cause::Left => (Some(Role::Agent), true),
+        };
         self.leaves
             .retain(|leaf| !(leaf.is_host_revocation() && leaf.node == *node));
+        let mut revoked = Vec::new();
+        for leaf in &mut self.leaves {
+            // The node of the CA service is `service`, which can also be the name of a host.
+            if leaf.node == *node && role.map_or(leaf.role != Role::Ca, |role| leaf.role == role) {
+                leaf.is_revoked = true;
+                leaf.has_left |= has_left;
+                revoked.push(leaf.clone());
+            }
+        }
         self.leaves
             .push(IssuedLeaf::host_revocation(node, self.now));
+        let stamp = Stamp {
+            generation: self.generation,
+            seconds: self.after_exclusions(node).as_secs(),
+        };
+        self.published
+            .exclusions
+            .add(node, role, Exclusion { stamp, has_left });
+        revoked
+    }
+
+    /// Returns the time for the next leaf or exclusion of a host. Their order must be clear, although
+    /// certificates have only whole seconds.
+    fn after_exclusions(&self, node: &NodeName) -> UnixTime {
+        let exclusions = self.published.exclusions.of_host(node);
+        let next = exclusions
+            .map(|(_, stamp)| stamp.seconds.saturating_add(1))
+            .max();
+        self.now.max(UnixTime::since_unix_epoch(Duration::from_secs(
+            next.unwrap_or_default(),
+        )))
     }
 
     pub(super) fn subject(&self, request: &IssueRequest) -> Subject {
@@ -185,7 +240,14 @@ impl Authority {
             last_end = last_end.max(known.not_after);
         }
         let roots: String = self.cas.all().map(|ca| ca.root.as_str()).collect();
-        let mut chain = sign_leaf(&self.issuer, &subject, key, self.now, not_after)?;
+        let issuance = Issuance {
+            generation: self.generation,
+            is_by_hand: address.is_none() && subject.role != Role::Ca,
+        };
+        let begin = self
+            .after_exclusions(&subject.node)
+            .min(after(self.now, MAX_DELAY));
+        let mut chain = sign_leaf(&self.issuer, &subject, issuance, key, begin, not_after)?;
         chain.extend(self.cas.all().map(|ca| ca.issuing.as_str()));
         if subject.role == Role::Ca {
             // New hosts know only the hash of the root.
@@ -198,7 +260,7 @@ impl Authority {
             not_after: last_end,
             address,
             is_revoked: false,
-            is_by_hand: address.is_none() && subject.role != Role::Ca,
+            is_by_hand: issuance.is_by_hand,
             has_left: false,
             others: Vec::new(),
         };
@@ -225,10 +287,8 @@ impl Authority {
     pub(super) fn save(&self) -> Result<(), FileError> {
         write_lines(&self.dir.join(ISSUED), &self.leaves, &self.unclear)?;
         let service = self.dir.join(SERVICE);
-        // If the clock was fast for some time, revoked leaves are missing in `leaves`.
-        let earlier = Revocations::read(&service)?;
-        let revoked = Revocations::from_iter(self.revoked_serials()).with_earlier(&earlier);
-        if revoked != earlier {
+        let revoked = self.revocations();
+        if revoked != Revocations::read(&service)? {
             files::make_directory(&service)?;
             revoked.write(&service)?;
         }
@@ -265,6 +325,8 @@ fn serial_in(line: &str) -> Option<&str> {
     line.split_whitespace().next()
 }
 
+/// Far less than leaves are backdated, so that each is valid at once.
+const MAX_DELAY: Duration = Duration::from_secs(30);
 const KNOWN_KEY: &str =
     "the key is that of another member or of a revoked certificate; create a new key";
 /// Expired leaves that stay in the list. Each takes about 80 bytes.

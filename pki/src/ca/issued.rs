@@ -50,6 +50,15 @@ impl IssuedLeaf {
         }
     }
 
+    /// Creates a line for the unlisted leaves that a server has lost at `time`.
+    pub(super) fn unlisted_of_server(node: &NodeName, time: UnixTime, has_left: bool) -> Self {
+        Self {
+            serial: "unlisted".to_owned(),
+            has_left,
+            ..Self::host_revocation(node, time)
+        }
+    }
+
     /// Whether this is no leaf, but the revocation of a host at the time `not_after`.
     pub(super) fn is_host_revocation(&self) -> bool {
         self.serial == HOST_REVOCATION

@@ -69,11 +69,11 @@ pub(super) fn write_lines(
     files::write_file(path, text, PRIVATE)
 }
 
-/// The size of the list of leaves at which no more are issued: about 30,000 members, each with two. If all are
+/// The size of the list of leaves at which no more are issued: about 17,000 members, each with four. If all are
 /// revoked, members can still read the list of revocations.
 pub const MAX_ISSUED_BYTES: usize = 6 << 20;
 /// Leaves room to revoke all of them.
-const MAX_LIST_BYTES: usize = 4 * MAX_ISSUED_BYTES;
+pub(super) const MAX_LIST_BYTES: usize = 4 * MAX_ISSUED_BYTES;
 
 /// Warns at most once an hour, since the CA service reads its lists with each call.
 fn warn(path: &Path, line: usize) {

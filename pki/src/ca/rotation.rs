@@ -11,7 +11,7 @@ use anyhow::Result;
 use runtime::{Clock, DAY, after, files};
 use rustls_pki_types::UnixTime;
 
-use super::authority::Authority;
+use super::authority::{Authority, SERVICE};
 use super::trusted::{successor_dir, successors, write_ca};
 
 /// Creates a successor of the CA in `dir`, unless there is one. Returns when it begins to sign.
@@ -43,6 +43,11 @@ fn add_successor(authority: &Authority) -> Result<UnixTime> {
     let new = successor_dir(&authority.dir, n_successors);
     files::make_directory(&new)?;
     write_ca(&new, &authority.cas.signing.farm, begin)?;
+    // The service watches this file, and tells the hosts of spares that these are outdated.
+    let service = authority.dir.join(SERVICE);
+    if files::exists(&service)? {
+        authority.revocations().write(&service)?;
+    }
     Ok(begin)
 }
 

@@ -1,20 +1,24 @@
 //! The CA service: `x2gobroker-ca serve`.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use proto::v1::certificate_authority_server::CertificateAuthorityServer;
+use runtime::files::{self, PRIVATE};
 use runtime::process::notify_ready;
-use runtime::{Clock, LogLimit, rfc3339};
+use runtime::{Clock, DAY, LogLimit, rfc3339};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::authority::{IssueRequest, SERVICE};
+use super::authority::{Authority, IssueRequest, SERVICE};
+use super::generation;
 use super::issue::issue;
 use super::rotation::rotate_if_due;
+use super::search::{find_newest, on_hosts};
 use super::service::{CaService, Caller};
 use crate::identity::{IdentityWatch, Reloader};
 use crate::name::{NodeName, Role};
@@ -32,7 +36,20 @@ pub(crate) struct ServeOptions {
     pub(crate) leaf_validity: Duration,
 }
 
-/// Runs the service until `stop`.
+impl ServeOptions {
+    /// Returns the validity period of leaves without an option. A promoted CA has that of its predecessor.
+    pub(crate) fn default_validity(dir: &Path) -> anyhow::Result<Duration> {
+        let path = dir.join(LIFE);
+        match files::read_optional(&path)?.trim() {
+            "" => Ok(DEFAULT_VALIDITY),
+            text => proto::parse_duration(text)
+                .filter(|life| !life.is_zero())
+                .with_context(|| format!("{} is damaged; remove it", path.display())),
+        }
+    }
+}
+
+/// Runs the service until `stop`, or until it is superseded.
 pub(crate) async fn serve(
     options: &ServeOptions,
     clock: &Clock,
@@ -40,6 +57,9 @@ pub(crate) async fn serve(
 ) -> anyhow::Result<()> {
     renew_own(options, clock)?;
     let (reloader, identity) = Reloader::open(&options.dir.join(SERVICE), clock.clone())?;
+    let life = format!("{}s\n", options.leaf_validity.as_secs());
+    files::write_file(&options.dir.join(SERVICE).join(LIFE), life, PRIVATE)?;
+    look_for_successor(options, clock, &identity).await?;
     let limits = ListenerLimits {
         connections: CONNECTIONS,
         after_revocation: LAST_ANSWER,
@@ -73,10 +93,52 @@ pub(crate) async fn serve(
     tokio::select! {
         result = serving => result.context("the gRPC server has failed"),
         () = shutdown_limit => Ok(()),
+        superseded = wait_for_successor(options, clock, &identity) => Err(superseded),
         // These never end.
         () = following => Ok(()),
         () = reloader.run(CancellationToken::new()) => Ok(()),
         () = keep_own_certificate(options, clock, &identity) => Ok(()),
+    }
+}
+
+/// Fails with [`generation::Superseded`] if a broker host has a CA of a higher generation.
+async fn look_for_successor(
+    options: &ServeOptions,
+    clock: &Clock,
+    identity: &IdentityWatch,
+) -> anyhow::Result<()> {
+    let (dir, now) = (options.dir.clone(), clock.now());
+    let read = move || {
+        Authority::open(&dir, now).map(|authority| (authority.generation, authority.leaves))
+    };
+    let (own, leaves) = tokio::task::spawn_blocking(read).await??;
+    // After a long absence of this host, all listed certificates have expired.
+    let brokers = leaves
+        .iter()
+        .filter(|leaf| leaf.role == Role::Broker && !leaf.is_revoked);
+    let last = BTreeMap::from_iter(brokers.filter_map(|leaf| Some((&leaf.node, leaf.address?))));
+    let addresses = on_hosts(last.into_values(), Some(options.listen.port()));
+    let identity = identity.borrow().clone();
+    match find_newest(addresses, identity.roots(), own.saturating_add(1), clock).await {
+        Some(found) => Err(generation::give_way(&options.dir, found.generation)
+            .context(format!("the CA is at {}", found.address))),
+        None => Ok(()),
+    }
+}
+
+async fn wait_for_successor(
+    options: &ServeOptions,
+    clock: &Clock,
+    identity: &IdentityWatch,
+) -> anyhow::Error {
+    loop {
+        tokio::time::sleep(SEARCH_INTERVAL).await;
+        // Calls report a CA that can't be opened.
+        if let Err(error) = look_for_successor(options, clock, identity).await
+            && error.is::<generation::Superseded>()
+        {
+            return error;
+        }
     }
 }
 
@@ -120,12 +182,18 @@ fn renew_own(options: &ServeOptions, clock: &Clock) -> anyhow::Result<()> {
         tracing::warn!(
             dir = %options.dir.display(),
             begin = rfc3339(begin),
-            "the CA ends within a year, so it has a successor now; renew the backup"
+            "the CA ends within a year, so it has a successor now; renew the backup and the spare"
         );
     }
     Ok(())
 }
 
+/// A file with a validity period of leaves: in the directory of the service the one in use, in that of the CA the default.
+pub(super) const LIFE: &str = "certificate-life";
+/// Hosts renew within a third of it, so they last 20 days without their CA.
+const DEFAULT_VALIDITY: Duration = Duration::from_secs(30 * DAY.as_secs());
+/// After a partition, two CAs serve for at most this long.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(20);
 /// Interval between checks whether the service must renew its certificate. The reloader has the same.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time between two warnings about refused calls of a host.

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use proto::v1::certificate_authority_server::CertificateAuthority;
 use proto::v1::{
     BrokerHost, CertificateRequest, IssuedCertificates, JoinRequest, LeaveRequest, LeaveResponse,
@@ -22,10 +22,13 @@ use tonic::{Request, Response, Status};
 
 use super::absent::{MEMBERS_ONLY, absent_member};
 use super::address::own_name;
-use super::authority::{Authority, DEFAULT_LEAF_VALIDITY, ISSUED, IssueRequest};
+use super::authority::{Authority, Cause, DEFAULT_LEAF_VALIDITY, IssueRequest};
 use super::issued::IssuedLeaf;
-use super::tokens;
-use crate::certificate::create::{BACK_DATING, requested_key, serial_of};
+use super::membership::{
+    adopt, check_last, check_member, is_renewable, note_address, revoke_replaced,
+};
+use super::{generation, tokens};
+use crate::certificate::create::requested_key;
 use crate::identity::IdentityWatch;
 use crate::name::{NodeName, Role, Subject};
 use crate::tls::{HandshakeFailure, PeerIdentity};
@@ -90,7 +93,7 @@ impl CertificateAuthority for CaService {
         let changes = changes.merge(WatchStream::from_changes(self.roster.subscribe()).map(drop));
         let service = self.clone();
         let later = changes.map(move |()| RevocationList {
-            serials: Vec::from_iter(service.identity.borrow().revocations().iter().cloned()),
+            serials: Vec::from_iter(service.identity.borrow().revocations().lines()),
             roster: member
                 .as_ref()
                 .map(|member| service.roster_for(&member.subject)),
@@ -171,6 +174,15 @@ impl CaService {
         Authority::open(&self.dir, self.clock.now())
     }
 
+    /// Opens the CA, unless the certificate of the caller proves that there is a later one.
+    fn open_for(&self, member: &PeerIdentity) -> anyhow::Result<Authority> {
+        let authority = self.open()?;
+        if member.issuance.generation > authority.generation {
+            return Err(generation::give_way(&self.dir, member.issuance.generation));
+        }
+        Ok(authority)
+    }
+
     /// Updates the roster after each revocation, which another process makes. Never returns.
     pub(super) async fn follow_revocations(self) {
         let mut changes = WatchStream::new(self.identity.clone());
@@ -188,6 +200,7 @@ impl CaService {
         let departed = authority.departed().filter(is_recent);
         let next = Roster {
             brokers: brokers(authority),
+            newest_root: authority.cas.newest_root(),
             departed: departed.map(|leaf| leaf.node.to_string()).collect(),
         };
         self.roster.send_if_modified(|roster| {
@@ -204,6 +217,7 @@ impl CaService {
             roster.brokers.retain(|broker| broker.node != own);
         } else {
             roster.departed.clear();
+            roster.newest_root.clear();
         }
         roster
     }
@@ -214,7 +228,7 @@ impl CaService {
         request: &WatchRevocationsRequest,
     ) -> anyhow::Result<RevocationList> {
         let member = caller.member()?;
-        let mut authority = self.open()?;
+        let mut authority = self.open_for(member)?;
         check_member(&mut authority, member)?;
         if !request.secret.is_empty() && !is_renewable(&authority, member) {
             adopt(&mut authority, member, &request.secret)?;
@@ -224,7 +238,7 @@ impl CaService {
         }
         self.publish(&authority);
         Ok(RevocationList {
-            serials: authority.revoked_serials(),
+            serials: authority.revocations().lines().collect(),
             roster: Some(self.roster_for(&member.subject)),
         })
     }
@@ -260,10 +274,10 @@ impl CaService {
             }
         };
         // Locks the list. Only now, so that callers without a certificate don't delay others.
-        let mut authority = self.open()?;
+        let mut authority = self.open_for(&member)?;
         match caller.member {
             Some(_) => check_member(&mut authority, &member)?,
-            None => check_last(&authority, &member, &key)?,
+            None => check_last(&mut authority, &member, &key)?,
         }
         ensure!(
             is_renewable(&authority, &member),
@@ -290,15 +304,9 @@ impl CaService {
         let member = caller.member()?;
         let Subject { role, node, .. } = &member.subject;
         ensure!(*role == Role::Agent, "only X2Go servers can leave the farm");
-        let mut authority = self.open()?;
+        let mut authority = self.open_for(member)?;
         check_member(&mut authority, member)?;
-        for leaf in &mut authority.leaves {
-            if leaf.role == *role && leaf.node == *node && !leaf.is_host_revocation() {
-                leaf.is_revoked = true;
-                leaf.has_left = true;
-            }
-        }
-        authority.note_revocation(node);
+        authority.exclude(node, Cause::Left);
         authority.save()?;
         self.publish(&authority);
         tracing::info!(%node, "a server has left the farm");
@@ -347,160 +355,6 @@ impl CaService {
     }
 }
 
-/// Checks a member's certificate with the list, since its connection can be older than a revocation. Adds it
-/// if it is missing there.
-fn check_member(authority: &mut Authority, member: &PeerIdentity) -> anyhow::Result<()> {
-    if authority.is_unclear(&member.serial) {
-        if is_host_revoked(authority, member) {
-            authority.revoke_unclear(&member.serial)?;
-        }
-        bail!(
-            "{ISSUED} has a line about the certificate of the caller that is not understood; see the log \
-             of the CA service"
-        );
-    }
-    let known = authority
-        .leaves
-        .iter()
-        .find(|leaf| leaf.serial == member.serial);
-    let is_revoked = match known {
-        Some(known) => known.is_revoked,
-        None => {
-            let is_revoked = is_host_revoked(authority, member);
-            add_missing(authority, member, is_revoked)?;
-            is_revoked
-        }
-    };
-    ensure!(
-        !is_revoked && authority.now <= member.not_after,
-        "the certificate of the caller was revoked or has expired"
-    );
-    Ok(())
-}
-
-/// Returns whether the host of a member has joined with a token, or may have.
-fn is_renewable(authority: &Authority, member: &PeerIdentity) -> bool {
-    // Released versions marked neither certificates that were issued by hand, nor hosts that joined with one. These
-    // had the default validity.
-    let has_default_validity = member.not_after >= after(member.not_before, DEFAULT_LEAF_VALIDITY);
-    let mut known = authority
-        .leaves
-        .iter()
-        .filter(|leaf| leaf.serial == member.serial);
-    known.any(|leaf| !leaf.is_by_hand && (leaf.address.is_some() || has_default_validity))
-}
-
-/// Lets a host that joins with a token keep a certificate that was issued by hand, and renew it.
-fn adopt(authority: &mut Authority, member: &PeerIdentity, secret: &[u8]) -> anyhow::Result<()> {
-    ensure!(
-        tokens::admits(authority, secret, &member.subject)?,
-        tokens::UNUSABLE
-    );
-    for leaf in authority
-        .leaves
-        .iter_mut()
-        .filter(|leaf| leaf.serial == member.serial)
-    {
-        leaf.is_by_hand = false;
-        leaf.address = Some(member.address.ip().to_canonical());
-    }
-    Ok(authority.save()?)
-}
-
-/// Notes that a member calls from another address than before, so that others find it there.
-fn note_address(authority: &mut Authority, member: &PeerIdentity) -> anyhow::Result<()> {
-    let current = member.address.ip().to_canonical();
-    let mut leaves = authority.leaves.iter_mut();
-    let leaf = leaves.find(|leaf| leaf.serial == member.serial);
-    // A certificate without an address was issued by hand, and has to stay recognisable.
-    if let Some(known) = leaf.and_then(|leaf| leaf.address.as_mut())
-        && *known != current
-    {
-        *known = current;
-        authority.save()?;
-    }
-    Ok(())
-}
-
-/// Revokes the valid certificates that a joining host has had in these roles, unless it repeats its request.
-fn revoke_replaced(authority: &mut Authority, node: &NodeName, requests: &[(Role, PublicKey)]) {
-    for (role, key) in requests {
-        let serial = serial_of(key);
-        if authority.leaves.iter().any(|leaf| leaf.serial == serial) {
-            continue;
-        }
-        let now = authority.now;
-        let is_replaced = |leaf: &IssuedLeaf| {
-            leaf.role == *role && leaf.node == *node && now <= leaf.not_after && !leaf.is_revoked
-        };
-        if authority.leaves.iter().any(is_replaced) {
-            for leaf in authority.leaves.iter_mut().filter(|leaf| is_replaced(leaf)) {
-                leaf.is_revoked = true;
-            }
-            authority.note_revocation(node);
-        }
-    }
-}
-
-/// Returns whether the host of a member was revoked after it got this certificate.
-fn is_host_revoked(authority: &Authority, member: &PeerIdentity) -> bool {
-    let of_host = |leaf: &&IssuedLeaf| leaf.node == member.subject.node;
-    let mut leaves = authority.leaves.iter().filter(of_host);
-    match leaves.clone().find(|leaf| leaf.is_host_revocation()) {
-        Some(revocation) => after(member.not_before, BACK_DATING) <= revocation.not_after,
-        // The first versions did not store the time of a revocation.
-        None => leaves.any(|leaf| leaf.is_revoked),
-    }
-}
-
-/// Adds a certificate that is missing in the list of a restored CA, so that it can be revoked.
-fn add_missing(
-    authority: &mut Authority,
-    member: &PeerIdentity,
-    is_revoked: bool,
-) -> anyhow::Result<()> {
-    authority.leaves.push(IssuedLeaf {
-        serial: member.serial.clone(),
-        role: member.subject.role,
-        node: member.subject.node.clone(),
-        not_after: member.not_after,
-        // It may have been issued by hand. That of an operator is renewed only if it has the usual validity.
-        address: Some(member.address.ip().to_canonical())
-            .filter(|_| member.subject.role != Role::Operator),
-        is_revoked,
-        is_by_hand: false,
-        has_left: false,
-        others: Vec::new(),
-    });
-    authority.save()?;
-    Ok(())
-}
-
-/// Checks that an absent member has its last certificate. So a key from an old backup is useless as soon as
-/// the host has renewed its certificate or joined again. `next` is the key for the new certificate.
-fn check_last(
-    authority: &Authority,
-    member: &PeerIdentity,
-    next: &PublicKey,
-) -> anyhow::Result<()> {
-    let Subject { role, node, .. } = &member.subject;
-    // If the answer to the first call was lost, the list already has a certificate with the new key.
-    let next_serial = serial_of(next);
-    let is_earlier = |leaf: &&IssuedLeaf| {
-        leaf.role == *role
-            && leaf.node == *node
-            && leaf.serial != next_serial
-            && !leaf.is_host_revocation()
-    };
-    let last = authority.leaves.iter().rev().find(is_earlier);
-    ensure!(
-        *role != Role::Ca
-            && last.is_some_and(|last| last.serial == member.serial && !last.is_revoked),
-        "the certificate of the caller was revoked or replaced; let the host join again with a new token"
-    );
-    Ok(())
-}
-
 /// Returns the addresses of the brokers. Hosts find the other members with them.
 fn brokers(authority: &Authority) -> Vec<BrokerHost> {
     // The last certificate has the current address.
@@ -540,7 +394,7 @@ fn parse_key(request: &[u8]) -> anyhow::Result<PublicKey> {
 const ANNOUNCED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 /// A broker host needs two certificates.
 const MAX_REQUESTS: usize = 4;
-/// Valid certificates of a member. Usually there are two; each failed renewal can add one. Without a
+/// Valid certificates of a member. Usually there are three or four; each failed renewal can add one. Without a
 /// limit, a single member could fill the list, and nothing could be issued or revoked any more.
 const MAX_LEAVES: usize = 256;
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use runtime::files;
 
+use super::generation::is_superseded;
 use super::trusted::successors;
 use crate::name::Role;
 use crate::store::{
@@ -33,7 +34,7 @@ pub fn member_directory(role: Role) -> PathBuf {
 }
 
 fn locate(ca: &Path, members: &Path) -> Result<CaLocation> {
-    let has_ca = files::exists(&ca.join(ISSUING_CERTIFICATE))?;
+    let has_ca = files::exists(&ca.join(ISSUING_CERTIFICATE))? && !is_superseded(ca)?;
     let mut roots = Vec::new();
     if has_ca {
         for dir in successors(ca)?.into_iter().chain([ca.to_owned()]) {

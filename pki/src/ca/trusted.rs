@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use runtime::files::{self, PRIVATE, PUBLIC};
-use runtime::{DAY, after, rfc3339};
-use rustls_pki_types::UnixTime;
+use runtime::{DAY, after, hex, rfc3339, sha256};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, UnixTime};
 
 use crate::certificate::CertificateFacts;
 use crate::certificate::create::{BACK_DATING, NewCa};
@@ -88,6 +89,11 @@ impl TrustedCas {
         std::iter::once(&self.signing).chain(others)
     }
 
+    /// Returns the [`root_id`] of the last CA that was created.
+    pub(super) fn newest_root(&self) -> String {
+        root_id(&self.successor.as_ref().unwrap_or(&self.signing).root)
+    }
+
     /// The latest end of new leaves.
     pub(super) fn leaf_limit(&self) -> UnixTime {
         let end = self.signing.not_after;
@@ -96,6 +102,13 @@ impl TrustedCas {
             None => end,
         }
     }
+}
+
+/// Returns a digest of a root in PEM format.
+pub(super) fn root_id(root: &str) -> String {
+    let root = CertificateDer::from_pem_slice(root.as_bytes());
+    root.map(|root| hex(&sha256::<16>(&root)))
+        .unwrap_or_default()
 }
 
 /// Returns the existing directories of successors, oldest first.

@@ -13,6 +13,7 @@ use rustls_pki_types::{PrivateKeyDer, UnixTime};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
+use super::Issuance;
 use crate::name::{FarmName, NodeName, Subject};
 
 /// The DNS name in every leaf. TLS checks this name instead of the address of the connection.
@@ -71,11 +72,12 @@ impl WebCertificate {
     }
 }
 
-/// Signs a leaf for `subject` and its `key`, valid from a minute before `now` until `not_after`.
+/// Signs a leaf for `subject` and its `key`, valid from shortly before `now` until `not_after`.
 /// Returns it as PEM.
 pub(crate) fn sign_leaf(
     issuer: &Issuer<'_, KeyPair>,
     subject: &Subject,
+    issuance: Issuance,
     key: &impl PublicKeyData,
     now: UnixTime,
     not_after: UnixTime,
@@ -97,6 +99,9 @@ pub(crate) fn sign_leaf(
         SanType::DnsName(MEMBER_DNS_NAME.try_into()?),
         SanType::URI(subject.to_uri().try_into()?),
     ];
+    for uri in issuance.to_uris() {
+        params.subject_alt_names.push(SanType::URI(uri.try_into()?));
+    }
     Ok(params.signed_by(key, issuer)?.pem())
 }
 

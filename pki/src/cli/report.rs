@@ -99,7 +99,7 @@ pub(super) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
 pub(super) fn rotate(begin: UnixTime, dir: &Path) -> String {
     format!(
         "The new CA signs certificates from {} on, when all members know it.\n\
-         Now make a new backup of {}.\n",
+         Now make a new backup of {}, and renew each spare with x2gobroker-setup --spare-ca.\n",
         rfc3339(begin),
         dir.display()
     )

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use proto::{Code, Problem};
-use runtime::files::{self, FileError};
-use runtime::{Clock, chain_text, printable, rfc3339};
+use proto::{Code, Problem, Severity};
+use runtime::files::FileError;
+use runtime::{Clock, chain_text, rfc3339};
 
-use super::own::load_identity_as_root;
+use super::own::{load_identity_as_root, load_renewable_identity};
 use super::publisher::IdentityWatch;
 use super::reload::Reloader;
+use crate::contact::CaOutage;
 use crate::name::{NodeName, Role, Subject};
-use crate::store::RENEWAL_PROBLEM;
 
 /// Loads the certificate in `dir`, which must be for this role, and for `node` if there is one. The
 /// reloader must run, so that a new certificate is used.
@@ -21,8 +21,11 @@ pub fn open_member(
     node: Option<&NodeName>,
     clock: &Clock,
 ) -> Result<(Reloader, IdentityWatch), FileError> {
-    let (reloader, identity) =
-        Reloader::open(dir, clock.clone()).map_err(|error| unusable(dir, role, node, error))?;
+    let explain = |error| match ca_problem(dir, role, node, clock).filter(Problem::is_error) {
+        Some(outage) => FileError::new(outage.to_string()),
+        None => unusable(dir, role, node, error),
+    };
+    let (reloader, identity) = Reloader::open(dir, clock.clone()).map_err(explain)?;
     check(dir, role, node, identity.borrow().subject())?;
     Ok((reloader, identity))
 }
@@ -35,6 +38,9 @@ pub fn certificate_problem(
     node: Option<&NodeName>,
     clock: &Clock,
 ) -> Option<Problem> {
+    if let Some(problem) = ca_problem(dir, role, node, clock) {
+        return Some(problem);
+    }
     let loaded =
         load_identity_as_root(dir, clock).map_err(|error| unusable(dir, role, node, error));
     let checked = loaded.and_then(|identity| {
@@ -48,23 +54,23 @@ pub fn certificate_problem(
         }
     };
     if !identity.expires_soon(clock.now()) {
-        let why = files::read_optional(&dir.join(RENEWAL_PROBLEM)).unwrap_or_default();
-        // The account of the service can change this file, and root may read the text in a terminal.
-        return ca_problem(dir, &printable(&why));
+        return None;
     }
     let end = rfc3339(identity.not_after());
     let text = format!("the certificate expires at {end} and was not renewed");
     Some(Problem::new(Code::CertificateExpires, text).in_file(dir))
 }
 
-/// Returns a warning if x2gobroker-renew can't reach the CA service, for this reason.
-fn ca_problem(dir: &Path, why: &str) -> Option<Problem> {
-    if why.is_empty() {
-        return None;
+/// Returns the outage of the CA, if nothing else is wrong with the certificate. It stays the problem after the expiry.
+fn ca_problem(dir: &Path, role: Role, node: Option<&NodeName>, clock: &Clock) -> Option<Problem> {
+    let outage = CaOutage::read(dir)?;
+    let identity = load_renewable_identity(dir, clock).ok()?;
+    check(dir, role, node, identity.subject()).ok()?;
+    let mut problem = outage.problem().in_file(dir);
+    if outage.deadline < clock.now() {
+        problem.severity = Severity::Error;
     }
-    let text =
-        format!("this host learns of no revocations, and can't renew its certificate: {why}");
-    Some(Problem::new(Code::CaUnreachable, text).in_file(dir))
+    Some(problem)
 }
 
 fn unusable(dir: &Path, role: Role, node: Option<&NodeName>, error: FileError) -> FileError {

@@ -80,8 +80,10 @@ fn load(
             "is not valid before {begin}; check the system clock"
         ));
     }
-    let revocations = Revocations::read(dir)?;
-    if revocations.contains(&facts.serial) {
+    let mut revocations = Revocations::read(dir)?;
+    let generation = facts.issuance.generation;
+    revocations.generation = revocations.generation.max(generation);
+    if revocations.refuses(&subject, &facts.serial, generation) {
         return unusable(
             "was revoked; to let this host join again, create a token with x2gobroker-ca",
         );

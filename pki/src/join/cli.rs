@@ -161,7 +161,9 @@ async fn get_certificates(
         node: node.to_string(),
         requests,
     };
-    let (farm, issued) = request::join(token, &request, clock).await?;
+    let generations = directories.iter().map(|dir| dir.generation(token));
+    let generation = generations.max().unwrap_or_default();
+    let (farm, issued) = request::join(token, &request, generation, clock).await?;
     ensure!(
         issued.certificates.len() == directories.len(),
         "the CA service sent {} certificates instead of {}",
@@ -171,6 +173,7 @@ async fn get_certificates(
     let address = request::with_name(&token.address, &issued.ca_host).await;
     for ((dir, certificate), key) in directories.iter().zip(&issued.certificates).zip(&keys) {
         dir.set_brokers(&issued.brokers, &token.address).await?;
+        dir.forget_other_farm(token)?;
         dir.write(certificate, key)?;
         dir.set_ca(&address)?;
     }

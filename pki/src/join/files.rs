@@ -13,11 +13,13 @@ use runtime::files::{self, FileError, PUBLIC};
 use runtime::{AgentAccount, Clock};
 
 use crate::ca::{next_key, write_member};
+use crate::contact::{ca_address, set_ca_address};
 use crate::identity::{Identity, load_identity_as_root};
-use crate::join_token::{JoinToken, parse_address, root_hash};
+use crate::join_token::{JoinToken, root_hash};
 use crate::name::{NodeName, Role};
+use crate::revocation::Revocations;
 use crate::roster::store_listed;
-use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR, LEAF_CERTIFICATE};
+use crate::store::{DEFAULT_NODE_DIR, LEAF_CERTIFICATE, REVOCATIONS, ROOTS, read_certificates};
 
 /// The directory with the certificate of a role on this host.
 #[derive(Debug)]
@@ -67,15 +69,27 @@ impl MemberDir {
         let identity = load_identity_as_root(&self.path, clock).ok()?;
         let subject = identity.subject();
         let is_of_host = subject.role == self.role && subject.node == *node;
-        let is_of_farm = identity
-            .roots()
-            .iter()
-            .any(|root| root_hash(root) == token.root);
-        if is_of_host && is_of_farm {
-            Some(identity)
-        } else {
-            None
+        (is_of_host && self.is_in_farm_of(token)).then_some(identity)
+    }
+
+    fn is_in_farm_of(&self, token: &JoinToken) -> bool {
+        let roots = read_certificates(&self.path.join(ROOTS)).unwrap_or_default();
+        roots.iter().any(|root| root_hash(root) == token.root)
+    }
+
+    /// Returns the highest generation of the token's CA that this host knows.
+    pub(super) fn generation(&self, token: &JoinToken) -> u64 {
+        let list = Revocations::read(&self.path).ok();
+        list.filter(|_| self.is_in_farm_of(token))
+            .map_or(0, |list| list.generation)
+    }
+
+    /// Empties the list of revocations if it is from another root, whose generations say nothing about this one.
+    pub(super) fn forget_other_farm(&self, token: &JoinToken) -> Result<(), FileError> {
+        if self.is_in_farm_of(token) || !files::exists(&self.path.join(REVOCATIONS))? {
+            return Ok(());
         }
+        Revocations::default().write(&self.path)
     }
 
     /// Also counts one that has expired, or is of another farm.
@@ -100,16 +114,14 @@ impl MemberDir {
 
     /// Returns the name or address of the CA host that is stored. Empty if there is none.
     pub(super) fn ca_host(&self) -> String {
-        let stored = files::read_text(&self.path.join(CA_ADDRESS)).unwrap_or_default();
-        let address = parse_address(stored.trim()).unwrap_or_default();
+        let address = ca_address(&self.path).unwrap_or_default();
         let (host, _port) = address.rsplit_once(':').unwrap_or_default();
         host.to_owned()
     }
 
     /// Stores the address of the CA service for renewals.
     pub(super) fn set_ca(&self, address: &str) -> Result<(), FileError> {
-        let path = self.path.join(CA_ADDRESS);
-        files::write_file(&path, format!("{address}\n"), PUBLIC)
+        set_ca_address(&self.path, address)
     }
 }
 

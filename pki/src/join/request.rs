@@ -11,44 +11,47 @@ use proto::v1::certificate_authority_client::CertificateAuthorityClient;
 use proto::v1::{IssuedCertificates, JoinRequest, WatchRevocationsRequest};
 use runtime::Clock;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::identity::{Identity, IdentityPublisher};
 use crate::join_token::{JoinToken, parse_address};
 use crate::name::{FarmName, Role};
-use crate::tls::{Expect, HandshakeFailure, MeshStream, connect_pinned, connect_until_accepted};
+use crate::tls::{
+    Expect, HandshakeFailure, MeshStream, PinnedCa, connect_pinned, connect_until_accepted,
+};
 
 /// The CA service can't be reached or did not answer. The same call can succeed later.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Temporary(String);
 
-/// Requests the first certificates of a host. Returns them with the name of the farm.
+/// Requests the first certificates of a host from a CA of at least this generation. Returns them with the name
+/// of the farm.
 ///
 /// Repeats the call if it gets no answer, since the CA service may only restart.
 pub(super) async fn join(
     token: &JoinToken,
     request: &JoinRequest,
+    generation: u64,
     clock: &Clock,
 ) -> anyhow::Result<(FarmName, IssuedCertificates)> {
     for _ in 1..ATTEMPTS {
-        match attempt(token, request, clock).await {
+        match attempt(token, request, generation, clock).await {
             Err(error) if error.is::<Temporary>() => tokio::time::sleep(PAUSE).await,
             result => return result,
         }
     }
-    attempt(token, request, clock).await
+    attempt(token, request, generation, clock).await
 }
 
 async fn attempt(
     token: &JoinToken,
     request: &JoinRequest,
+    generation: u64,
     clock: &Clock,
 ) -> anyhow::Result<(FarmName, IssuedCertificates)> {
-    let (stream, farm) = connect(token, clock).await?;
+    let PinnedCa { stream, farm, .. } = connect(token, generation, clock).await?;
     let channel = one_connection(stream).await.with_context(no_answer)?;
     let mut request = tonic::Request::new(request.clone());
     request.set_timeout(CALL_TIMEOUT);
@@ -74,6 +77,7 @@ pub(super) async fn is_accepted(
     identity: Identity,
     clock: &Clock,
 ) -> anyhow::Result<bool> {
+    let generation = identity.revocations().generation;
     let (_publisher, identity) = IdentityPublisher::new(identity);
     let service = Expect::AnyOf(&[Role::Ca]);
     for address in resolve(&token.address).await? {
@@ -87,7 +91,7 @@ pub(super) async fn is_accepted(
     }
     // The service closes the connection of a revoked member, but so does a proxy while the service is down.
     // Without a certificate, only the service itself accepts a connection.
-    let _connection = connect(token, clock).await?;
+    let _connection = connect(token, generation, clock).await?;
     Ok(false)
 }
 
@@ -107,13 +111,10 @@ async fn is_member(stream: MeshStream, token: &JoinToken) -> anyhow::Result<bool
 }
 
 /// Tries all addresses of the service. Returns the error of the last one.
-async fn connect(
-    token: &JoinToken,
-    clock: &Clock,
-) -> anyhow::Result<(TlsStream<TcpStream>, FarmName)> {
+async fn connect(token: &JoinToken, generation: u64, clock: &Clock) -> anyhow::Result<PinnedCa> {
     let mut last_error = anyhow!("the CA service has no address");
     for address in resolve(&token.address).await? {
-        let connecting = connect_pinned(address, token.root, clock);
+        let connecting = connect_pinned(address, token.root, generation, clock);
         last_error = match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(connected)) => return Ok(connected),
             Ok(Err(HandshakeFailure::Network(source))) => {
@@ -122,6 +123,9 @@ async fn connect(
                      there, and the port open?"
                 )))
             }
+            Ok(Err(HandshakeFailure::Revoked)) => anyhow!(
+                "a spare has superseded the CA at {address}; stop that CA, and create a token on the host of the new one"
+            ),
             Ok(Err(source)) => anyhow::Error::new(source)
                 .context(format!("{address} is not the CA service of this token")),
             Err(_elapsed) => anyhow::Error::new(Temporary(format!(

@@ -31,12 +31,12 @@ pub(super) fn units_of(role: Role) -> &'static [&'static str] {
 }
 
 /// Returns whether systemd runs on this host (`sd_booted(3)`).
-pub(super) fn has_systemd() -> bool {
+pub(crate) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").is_dir()
 }
 
 /// Enables and starts units. With `has_new_files`, running ones start again to use these.
-pub(super) async fn start(units: &[&str], has_new_files: bool) -> anyhow::Result<()> {
+pub(crate) async fn start(units: &[&str], has_new_files: bool) -> anyhow::Result<()> {
     let start_or_restart = if has_new_files { "restart" } else { "start" };
     for command in [&["enable", "--quiet"][..], &[start_or_restart]] {
         let arguments = [command, units].concat();

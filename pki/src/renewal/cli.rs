@@ -15,14 +15,16 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::Member;
-use crate::store::{CA_ADDRESS, DEFAULT_NODE_DIR};
+use crate::contact::has_joined;
+use crate::store::DEFAULT_NODE_DIR;
 
 /// Renew this host's farm certificates.
 ///
 /// This service renews the host's certificates before they expire, with a new key each time, and
 /// fetches the certificate revocation list and the addresses of the brokers from the CA service. The
 /// other services load the new files without a restart. A certificate that expired while the host was shut down can still be
-/// renewed for 90 days after its expiry.
+/// renewed for 90 days after its expiry. While the CA does not answer, this service looks for a promoted
+/// spare on the brokers.
 ///
 /// x2gobroker-join starts this service. Certificates that were copied to the host manually are not
 /// renewed unless the host later joins.
@@ -82,7 +84,7 @@ fn members(dir: &Path, clock: &Clock) -> io::Result<Vec<Member>> {
     let mut members = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         let subdirectory = entry?.path();
-        if subdirectory.join(CA_ADDRESS).is_file() {
+        if has_joined(&subdirectory) {
             members.push(Member {
                 dir: subdirectory,
                 clock: clock.clone(),

@@ -8,7 +8,7 @@ use rustls_pki_types::UnixTime;
 
 use super::failure::HandshakeFailure;
 use crate::identity::IdentityWatch;
-use crate::name::NodeName;
+use crate::name::Subject;
 use crate::revocation::Revocations;
 
 /// The end of the trust in a peer, which ends its connection.
@@ -24,16 +24,22 @@ impl EndOfTrust {
     /// after the certificate has expired.
     pub(super) fn by_revocation(
         serial: String,
-        node: NodeName,
+        subject: Subject,
+        generation: u64,
         not_after: UnixTime,
         mut identity: IdentityWatch,
     ) -> Self {
         // One from a time when the CA's clock was fast must not end every new connection.
-        let earlier: Vec<_> = identity.borrow().revocations().of_host(&node).collect();
+        let earlier: Vec<_> = identity
+            .borrow()
+            .revocations()
+            .of_host(&subject.node)
+            .collect();
         let revoked = async move {
             let is_revoked = |list: &Revocations| {
                 let is_later = |time| not_after < time && !earlier.contains(&time);
-                list.contains(&serial) || list.of_host(&node).any(is_later)
+                list.refuses(&subject, &serial, generation)
+                    || list.of_host(&subject.node).any(is_later)
             };
             let waiting = identity.wait_for(|identity| is_revoked(identity.revocations()));
             if waiting.await.is_err() {

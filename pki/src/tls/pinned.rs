@@ -17,13 +17,21 @@ use crate::join_token::ROOT_HASH_BYTES;
 use crate::name::{FarmName, Role};
 use crate::tls_config::{CertificateTime, HTTP_2, provider};
 
-/// Connects to a CA service, and returns the name of its farm. Its certificate must lead to the root
-/// with the given hash, and have the role ca.
+/// A connection to a CA service, with what its certificate says.
+pub(crate) struct PinnedCa {
+    pub(crate) stream: TlsStream<TcpStream>,
+    pub(crate) farm: FarmName,
+    pub(crate) generation: u64,
+}
+
+/// Connects to a CA service. Its certificate must lead to the root
+/// with the given hash, and have the role ca and at least this generation.
 pub(crate) async fn connect_pinned(
     address: SocketAddr,
     root: [u8; ROOT_HASH_BYTES],
+    min_generation: u64,
     clock: &Clock,
-) -> Result<(TlsStream<TcpStream>, FarmName), HandshakeFailure> {
+) -> Result<PinnedCa, HandshakeFailure> {
     let mut config =
         ClientConfig::builder_with_details(provider(), Arc::new(CertificateTime(clock.clone())))
             .with_protocol_versions(&[&TLS13])
@@ -35,11 +43,16 @@ pub(crate) async fn connect_pinned(
     let stream = connect_tls(address, Arc::new(config)).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let leaf = chain.first().ok_or(HandshakeFailure::NoCertificate)?;
-    let subject = CertificateFacts::read(leaf)
-        .and_then(|facts| facts.subject())
-        .map_err(HandshakeFailure::Nameless)?;
+    let facts = CertificateFacts::read(leaf).map_err(HandshakeFailure::Nameless)?;
+    let subject = facts.subject().map_err(HandshakeFailure::Nameless)?;
+    let generation = facts.issuance.generation;
     match subject.role {
-        Role::Ca => Ok((stream, subject.farm)),
+        Role::Ca if generation < min_generation => Err(HandshakeFailure::Revoked),
+        Role::Ca => Ok(PinnedCa {
+            stream,
+            farm: subject.farm,
+            generation,
+        }),
         _ => Err(HandshakeFailure::OtherMember {
             found: Box::new(subject),
         }),

@@ -17,7 +17,7 @@ use tonic::transport::server::Connected;
 
 use super::end_of_trust::EndOfTrust;
 use super::failure::HandshakeFailure;
-use crate::certificate::CertificateFacts;
+use crate::certificate::{CertificateFacts, Issuance};
 use crate::identity::{Identity, IdentityWatch};
 use crate::name::Subject;
 
@@ -34,6 +34,8 @@ pub struct PeerIdentity {
     pub not_before: UnixTime,
     /// End of the leaf's validity period.
     pub not_after: UnixTime,
+    /// How the leaf was issued.
+    pub issuance: Issuance,
     /// The remote address.
     pub address: SocketAddr,
 }
@@ -68,7 +70,10 @@ impl PeerIdentity {
                 ours: ours.clone(),
             });
         }
-        if us.revocations().contains(&facts.serial) {
+        if us
+            .revocations()
+            .refuses(&subject, &facts.serial, facts.issuance.generation)
+        {
             return Err(HandshakeFailure::Revoked);
         }
         Ok(Self {
@@ -76,14 +81,21 @@ impl PeerIdentity {
             serial: facts.serial,
             not_before: facts.not_before,
             not_after: facts.not_after,
+            issuance: facts.issuance,
             address,
         })
     }
 
     /// Starts to wait for the revocation of this peer in our identity `us`.
     pub(super) fn end_of_trust(&self, us: &IdentityWatch) -> EndOfTrust {
-        let (serial, node) = (self.serial.clone(), self.subject.node.clone());
-        EndOfTrust::by_revocation(serial, node, self.not_after, us.clone())
+        let (serial, subject) = (self.serial.clone(), self.subject.clone());
+        EndOfTrust::by_revocation(
+            serial,
+            subject,
+            self.issuance.generation,
+            self.not_after,
+            us.clone(),
+        )
     }
 }
 
@@ -93,6 +105,7 @@ impl fmt::Debug for PeerIdentity {
             .field("subject", &self.subject.to_uri())
             .field("serial", &self.serial)
             .field("not_after", &rfc3339(self.not_after))
+            .field("issuance", &self.issuance)
             .field("address", &self.address)
             .finish()
     }

@@ -1,3 +1,5 @@
+mod promotions;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,6 +20,7 @@ use crate::ca::{
     IssueRequest, Issued, TokenRequest, absent_members, create_token, init_ca, issue, members,
     revoke, write_member,
 };
+use crate::certificate::Issuance;
 use crate::certificate::create::{new_key, signing_request};
 use crate::identity::{IdentityPublisher, load_identity, load_renewable_identity};
 use crate::name::{FarmName, NodeName, Role};
@@ -83,6 +86,7 @@ fn caller(service: &CaService, member: &Issued, serial: &str) -> Caller {
         subject: member.subject.clone(),
         serial: serial.to_owned(),
         not_before: yesterday,
+        issuance: Issuance::default(),
         not_after: member.not_after,
         address,
     };

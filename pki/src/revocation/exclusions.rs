@@ -1,0 +1,159 @@
+//! When each member was last revoked or replaced, or has left. This also covers certificates that a CA does not list.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::name::{NodeName, Role};
+
+/// When a CA has done something. All that a superseded CA does comes before its successor, whatever the time is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stamp {
+    pub(crate) generation: u64,
+    /// Unix time.
+    pub(crate) seconds: u64,
+}
+
+/// Makes the certificates of a member invalid that were issued up to `stamp`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Exclusion {
+    pub(crate) stamp: Stamp,
+    pub(crate) has_left: bool,
+}
+
+/// The last exclusion of each member.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Exclusions {
+    /// Without a role, it applies to all roles of the host.
+    last: BTreeMap<(NodeName, Option<Role>), Exclusion>,
+    /// The newest of those that were dropped for lack of room.
+    forgotten: Option<Stamp>,
+}
+
+impl Exclusions {
+    pub(crate) fn add(&mut self, node: &NodeName, role: Option<Role>, exclusion: Exclusion) {
+        let last = self.last.entry((node.clone(), role)).or_insert(exclusion);
+        *last = exclusion.max(*last);
+    }
+
+    /// Returns when a host was last excluded in this role.
+    pub(crate) fn of_member(&self, node: &NodeName, role: Role) -> Option<Stamp> {
+        let applying = self
+            .of_host(node)
+            .filter(|(only, _)| only.is_none_or(|only| only == role));
+        // The node of the CA service can also be the name of a host.
+        applying
+            .map(|(_, stamp)| stamp)
+            .max()
+            .filter(|_| role != Role::Ca)
+    }
+
+    pub(crate) fn of_host(&self, node: &NodeName) -> impl Iterator<Item = (Option<Role>, Stamp)> {
+        let from_host = self.last.range((node.clone(), None)..);
+        from_host
+            .map_while(move |((name, role), last)| (name == node).then_some((*role, last.stamp)))
+    }
+
+    /// Returns those that apply to the role agent alone.
+    pub(crate) fn of_servers(&self) -> impl Iterator<Item = (&NodeName, Exclusion)> {
+        let of_agents = self
+            .last
+            .iter()
+            .filter(|((_, role), _)| *role == Some(Role::Agent));
+        of_agents.map(|((node, _), last)| (node, *last))
+    }
+
+    /// Returns whether an exclusion from this time or later may be missing.
+    pub(crate) fn has_forgotten(&self, stamp: Stamp) -> bool {
+        Some(stamp) <= self.forgotten
+    }
+
+    /// Adds those of another list, and drops the oldest ones if there are too many.
+    pub(super) fn merge(&mut self, other: &Self) {
+        for ((node, role), exclusion) in &other.last {
+            self.add(node, *role, *exclusion);
+        }
+        let mut stamps = Vec::from_iter(self.last.values().map(|last| last.stamp));
+        stamps.sort_unstable();
+        let dropped = stamps.into_iter().nth_back(MAX_EXCLUSIONS);
+        self.last.retain(|_, last| Some(last.stamp) > dropped);
+        self.forgotten = self.forgotten.max(other.forgotten).max(dropped);
+    }
+
+    /// Adds one of [`Self::lines`]. Returns None for any other line.
+    pub(super) fn add_line(&mut self, line: &str) -> Option<()> {
+        match Vec::from_iter(line.split(' ')).as_slice() {
+            ["forgotten", stamp] => self.forgotten = self.forgotten.max(Some(Stamp::parse(stamp)?)),
+            [kind @ ("excluded" | "left"), role, node, stamp] => {
+                let role = match *role {
+                    "*" => None,
+                    role => Some(Role::parse(role).ok()?),
+                };
+                let exclusion = Exclusion {
+                    stamp: Stamp::parse(stamp)?,
+                    has_left: *kind == "left",
+                };
+                self.add(&NodeName::parse(node).ok()?, role, exclusion);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+        let of_members = self.last.iter().map(|((node, role), last)| {
+            let kind = if last.has_left { "left" } else { "excluded" };
+            format!(
+                "{kind} {} {node} {}",
+                role.map_or("*", Role::as_str),
+                last.stamp
+            )
+        });
+        of_members.chain(self.forgotten.map(|stamp| format!("forgotten {stamp}")))
+    }
+}
+
+impl Stamp {
+    fn parse(text: &str) -> Option<Self> {
+        let (generation, seconds) = text.split_once('@')?;
+        Some(Self {
+            generation: generation.parse().ok()?,
+            seconds: seconds.parse().ok()?,
+        })
+    }
+}
+
+impl fmt::Display for Stamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.generation, self.seconds)
+    }
+}
+
+/// Each takes about 60 bytes in the list of every member.
+const MAX_EXCLUSIONS: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use super::{Exclusions, MAX_EXCLUSIONS, Stamp};
+
+    #[test]
+    fn full_list_tells_up_to_when_it_has_dropped_exclusions() {
+        let mut all = Exclusions::default();
+        for number in 1..=MAX_EXCLUSIONS + 2 {
+            all.add_line(&format!("left agent s{number} 0@{number}"))
+                .unwrap();
+        }
+        all.merge(&Exclusions::default());
+        let mut read = Exclusions::default();
+        all.lines()
+            .try_for_each(|line| read.add_line(&line))
+            .unwrap();
+        assert_eq!(read.of_servers().count(), MAX_EXCLUSIONS);
+        let has_forgotten = |seconds| {
+            read.has_forgotten(Stamp {
+                generation: 0,
+                seconds,
+            })
+        };
+        assert_eq!([2, 3].map(has_forgotten), [true, false]);
+    }
+}
