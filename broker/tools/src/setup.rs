@@ -4,6 +4,7 @@
 
 mod accounts;
 mod bundle;
+mod ca;
 mod copy;
 mod edit;
 mod factors;
@@ -29,7 +30,10 @@ use broker::cli::terminal::{note, print};
 use broker::config::{Config, PAM_FILE, load};
 use clap::Parser;
 use nix::unistd::geteuid;
-use pki::{CaLocation, FarmName, NodeName, ROOTS, Role, load_identity_as_root, member_directory};
+use pki::{
+    CaCopy, CaLocation, FarmName, NodeName, ROOTS, Role, SpareCa, load_identity_as_root,
+    member_directory,
+};
 use runtime::files::{MAX_FILE_BYTES, read_optional};
 use runtime::{AgentAccount, Clock, process, program};
 use tempfile::NamedTempFile;
@@ -98,13 +102,22 @@ pub(crate) struct Setup {
     /// Join the farm of another broker, and copy its files; see FURTHER BROKERS. Run the command
     /// again to bring this broker up to date. BROKER is a destination for ssh, or - to read the
     /// output of --export from standard input.
-    #[arg(long, value_name = "BROKER",
+    #[arg(long, value_name = "BROKER", group = "transfer",
           conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address"])]
     from: Option<String>,
 
     /// With --from, the destination for ssh of the CA host, if that is not the other broker.
     #[arg(long, value_name = "HOST", requires = "from")]
     ca: Option<String>,
+
+    /// With --from, also keep a copy of the CA, for `x2gobroker-ca promote` if the CA host is lost; see SPARE CA.
+    /// With --export on the CA host, add that copy.
+    #[arg(long, requires = "transfer")]
+    spare_ca: bool,
+
+    /// With --from, take the place of a lost host with this name. Its certificates for the roles of this host are revoked.
+    #[arg(long, requires = "from")]
+    replace: bool,
 
     /// With --from, continue even if this broker would let users in without a second factor that the
     /// other broker asks for.
@@ -116,12 +129,16 @@ pub(crate) struct Setup {
     dry_run: bool,
 
     /// Print the files of this broker, including its HTTPS key, for --from on another host.
-    #[arg(long, conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address", "from"])]
+    #[arg(long, group = "transfer", conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address"])]
     export: bool,
 
     /// With --export on the CA host, add the tokens with which one new broker can join within ten minutes.
     #[arg(long, requires = "export")]
     with_tokens: bool,
+
+    /// With --with-tokens, make the tokens for the host with this name, so that it can replace a lost one.
+    #[arg(long, value_name = "NAME", requires = "with_tokens", value_parser = NodeName::parse)]
+    node: Option<NodeName>,
 
     /// On a broker that is also an X2Go server, run the agent as the user x2gobroker-agent, so that the
     /// broker can't act as local users; see ACCOUNTS. Restarts both services, and changes nothing else.
@@ -163,7 +180,7 @@ impl Setup {
         }
         ensure!(geteuid().is_root(), "run this as root");
         if self.export {
-            return export(self.with_tokens).await;
+            return export(self).await;
         }
         let host = Host::read(self.no_random_ports)?;
         if self.separate_accounts {
@@ -187,6 +204,9 @@ impl Setup {
             self.address.is_none() || !matches!(ca, CaLocation::Elsewhere(_)),
             "--address is for the host of the CA"
         );
+        if mode == Mode::JoinOwnCa && !host.is_in_farm() {
+            ca::refuse_packaged_profile(&host.node, &host.config).await?;
+        }
         let folder = HttpsFolder::system()?;
         let plan = match (mode, &self.certificate, &host.config.http.https) {
             // A proxy may provide HTTPS.
@@ -201,7 +221,7 @@ impl Setup {
         if mode == Mode::CreateFarm {
             let farm = self.farm.as_ref().map_or("x2go", FarmName::as_str);
             run(CA, &["init", "--farm", farm]).await?;
-            print(&format!("Created the CA of the farm {farm}\n"))?;
+            print(&format!("Created the CA of the farm {farm}\n{KEEP_CA}"))?;
         }
         if let Some(plan) = &plan {
             // Otherwise, joining restarts the broker.
@@ -252,8 +272,10 @@ impl Setup {
     /// Makes this host a copy of another broker.
     async fn copy(&self, source: &str, host: &Host) -> Result<()> {
         let roles = host.roles_to_join()?;
-        let asks_for_tokens = !roles.is_empty() && !self.dry_run && self.ca.is_none();
-        let mut bundle = source::fetch(source, asks_for_tokens)?;
+        if self.spare_ca {
+            require(CA, "x2gobroker-ca")?;
+        }
+        let mut bundle = source::fetch(source, &self.export_options(host, &roles))?;
         let own_roots = member_directory(Role::Broker).join(ROOTS);
         ensure!(
             bundle.fits_roots(&read_optional(&own_roots)?),
@@ -268,17 +290,43 @@ impl Setup {
             let joins = roles
                 .iter()
                 .map(|role| format!("Join with the role {role}\n"));
-            let changes = plan.describe() + &String::from_iter(joins);
+            let changes = plan.describe()
+                + &String::from_iter(joins)
+                + if self.spare_ca {
+                    "Store a spare CA\n"
+                } else {
+                    ""
+                };
             return print(&(changes + "Nothing was changed, because of --dry-run\n"));
         }
-        let tokens = self.tokens(&bundle, &roles)?;
+        let spare = if self.spare_ca {
+            Some(self.spare(&bundle).await?)
+        } else {
+            None
+        };
+        let tokens = self.tokens(&bundle, host, &roles).await?;
         print(&plan.describe())?;
         replace_files(&plan, host).await?;
         for (role, _) in &tokens {
             host.state.begin(role.as_str())?;
         }
         for (role, token) in tokens {
-            host.join(role, &token).await?;
+            host.join(role, &token).await.inspect_err(|_| {
+                if !self.replace {
+                    note(
+                        PROGRAM,
+                        "note: if this host has the name of a lost one, add --replace",
+                    );
+                }
+            })?;
+        }
+        if let Some(copy) = spare {
+            let spare = SpareCa::of_this_host();
+            spare.store(&copy)?;
+            let place = spare.directory().display();
+            print(&format!(
+                "Stored a spare CA in {place}. If the CA host is lost, run here: x2gobroker-ca promote\n"
+            ))?;
         }
         if !host.is_in_farm() {
             // Joining has restarted it.
@@ -298,6 +346,40 @@ impl Setup {
             print("Add the address of this host to the name that clients use\n")?;
         }
         Ok(())
+    }
+
+    /// Returns what the other broker is asked for besides its files. It gets no option that it need not know.
+    fn export_options<'a>(&self, host: &'a Host, roles: &[Role]) -> Vec<&'a str> {
+        let mut options = Vec::new();
+        if self.dry_run || self.ca.is_some() {
+            return options;
+        }
+        if !roles.is_empty() {
+            options.push("--with-tokens");
+            if self.replace {
+                options.extend(["--node", host.node.as_str()]);
+            }
+        }
+        options.extend(self.spare_ca.then_some("--spare-ca"));
+        options
+    }
+
+    async fn spare(&self, bundle: &Bundle) -> Result<CaCopy> {
+        ensure!(
+            !services::is_active("x2gobroker-ca").await,
+            "this host runs a CA; give the spare to another broker"
+        );
+        let copy = match &self.ca {
+            Some(ca) => source::fetch_ca(ca)?,
+            None => CaCopy::parse(bundle.ca.as_deref().context(
+                "the other broker has sent no CA; name the host on which it runs with --ca, or add --spare-ca to --export",
+            )?)?,
+        };
+        ensure!(
+            copy.has_one_of(&bundle.roots),
+            "that CA is of another farm than the other broker"
+        );
+        Ok(copy)
     }
 
     /// Fails if the copy would open a way into the farm that needs fewer factors.
@@ -340,16 +422,40 @@ impl Setup {
     }
 
     /// Returns a token for each role. Only a broker can't do without one.
-    fn tokens(&self, bundle: &Bundle, roles: &[Role]) -> Result<Vec<(Role, String)>> {
+    async fn tokens(
+        &self,
+        bundle: &Bundle,
+        host: &Host,
+        roles: &[Role],
+    ) -> Result<Vec<(Role, String)>> {
+        let has_own_ca = !roles.is_empty()
+            && self.ca.is_none()
+            && bundle.tokens.is_empty()
+            && ca::is_here(&bundle.roots).await?;
+        if has_own_ca {
+            ca::start().await?;
+        }
         let mut tokens = Vec::new();
         for &role in roles {
             let token = match &self.ca {
-                Some(ca) => Some(source::fetch_token(ca, role)?),
+                Some(ca) => Some(source::fetch_token(
+                    ca,
+                    role,
+                    self.replace.then_some(&host.node),
+                )?),
+                None if has_own_ca => Some(
+                    create_token(
+                        &token_arguments(role, Some(&host.node)),
+                        host.state.address()?.as_deref(),
+                    )
+                    .await?,
+                ),
                 None => bundle.tokens.get(role.as_str()).cloned(),
             };
             ensure!(
                 token.is_some() || role != Role::Broker,
-                "the other broker has sent no token; name the host of the CA with --ca, or add --with-tokens there"
+                "the other broker has sent no token; name the host of the CA with --ca, or add --with-tokens there; if \
+                 the CA is lost, first run on the broker with the spare: x2gobroker-ca promote"
             );
             tokens.extend(token.map(|token| (role, token)));
         }
@@ -463,11 +569,7 @@ impl Host {
 async fn join_own_ca(host: &Host, address: Option<&str>) -> Result<()> {
     // Later, the operator may have moved the CA.
     if !host.is_in_farm() {
-        run(
-            "systemctl",
-            &["enable", "--quiet", "--now", "x2gobroker-ca"],
-        )
-        .await?;
+        ca::start().await?;
     }
     for &role in &host.missing_roles {
         let token = create_token(&token_arguments(role, Some(&host.node)), address).await?;
@@ -486,8 +588,8 @@ async fn invite_server(host: &Host, address: Option<&str>) -> Result<()> {
     print(&format!("To add an X2Go server within an hour:\n{token}"))
 }
 
-/// Prints the files of this broker, and on request tokens if the CA is here.
-async fn export(with_tokens: bool) -> Result<()> {
+/// Prints the files of this broker, and on request tokens and a spare if the CA is here.
+async fn export(options: &Setup) -> Result<()> {
     ensure!(
         !io::stdout().is_terminal(),
         "the output contains private keys; pipe it to x2gobroker-setup --from - on the other host"
@@ -511,13 +613,20 @@ async fn export(with_tokens: bool) -> Result<()> {
         }),
         None => proto::PamPolicy::default(),
     });
-    if with_tokens
+    let runs_ca = (options.with_tokens || options.spare_ca)
         && CaLocation::of_this_host()? == CaLocation::Here
-        && services::is_active("x2gobroker-ca").await
-    {
+        && services::is_active("x2gobroker-ca").await;
+    if runs_ca && options.spare_ca {
+        bundle.ca = Some(ca::export().await?.to_text());
+    }
+    if runs_ca && options.with_tokens {
         let address = SetupState::system().address()?;
         for role in ROLES {
-            let token = create_token(&token_arguments(role, None), address.as_deref()).await?;
+            let token = create_token(
+                &token_arguments(role, options.node.as_ref()),
+                address.as_deref(),
+            )
+            .await?;
             bundle.tokens.insert(role.to_string(), token);
         }
     }
@@ -612,4 +721,6 @@ async fn own_names(node: &NodeName) -> Vec<NodeName> {
 }
 
 const PROGRAM: &str = "x2gobroker-setup";
+const KEEP_CA: &str =
+    "Back up /var/lib/x2gobroker-ca, or give a second broker a spare with --spare-ca\n";
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -33,6 +33,8 @@ pub(super) struct Bundle {
     pub(super) tokens: BTreeMap<String, String>,
     /// What the broker asks of users. None up to version 0.3.0.
     pub(super) pam: Option<PamPolicy>,
+    /// The text of a [`pki::CaCopy`].
+    pub(super) ca: Option<String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

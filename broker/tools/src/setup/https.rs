@@ -316,7 +316,12 @@ fn name_for_clients(certified: &[String], wanted: &CertificateRequest<'_>) -> Re
         .iter()
         .map(String::as_str)
         .find(|name| !name.starts_with('*'));
-    let name = names.next().or(own).or(other);
+    // The first name is usually the one that leads to all brokers.
+    let first = certified
+        .first()
+        .map(String::as_str)
+        .filter(|name| !name.starts_with('*'));
+    let name = names.next().or(first).or(own).or(other);
     let pattern = || certified.first().map(|name| name.replace('*', "NAME"));
     Ok(name.map(str::to_owned).or_else(pattern).unwrap_or_default())
 }

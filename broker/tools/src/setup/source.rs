@@ -4,24 +4,29 @@ use std::io::{self, Read};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use pki::Role;
+use pki::{CaCopy, NodeName, Role};
 
 use super::bundle::{Bundle, MAX_BYTES};
 use super::services::{CA, token_arguments};
 
 /// Returns the files of the broker at an SSH destination, or on standard input for `-`.
-pub(super) fn fetch(source: &str, with_tokens: bool) -> Result<Bundle> {
+pub(super) fn fetch(source: &str, options: &[&str]) -> Result<Bundle> {
     if source == "-" {
         return Bundle::parse(&read_limited(io::stdin().lock())?);
     }
     let mut command = vec!["/usr/sbin/x2gobroker-setup", "--export"];
-    command.extend(with_tokens.then_some("--with-tokens"));
+    command.extend(options);
     Bundle::parse(&run_on(source, &command)?)
 }
 
+/// Returns a copy of the CA at an SSH destination.
+pub(super) fn fetch_ca(ca: &str) -> Result<CaCopy> {
+    CaCopy::parse(&run_on(ca, &[CA, "export"])?)
+}
+
 /// Returns a token from the CA at an SSH destination.
-pub(super) fn fetch_token(ca: &str, role: Role) -> Result<String> {
-    let output = run_on(ca, &[&[CA][..], &token_arguments(role, None)].concat())?;
+pub(super) fn fetch_token(ca: &str, role: Role, node: Option<&NodeName>) -> Result<String> {
+    let output = run_on(ca, &[&[CA][..], &token_arguments(role, node)].concat())?;
     // Without what a login shell prints.
     let line = output
         .lines()
@@ -63,7 +68,8 @@ fn run_on(destination: &str, command: &[&str]) -> Result<String> {
     let status = child.wait().context("ssh failed")?;
     ensure!(
         status.success(),
-        "\"{}\" failed on {destination}. If root can't log in there, see EXAMPLES in x2gobroker-setup(8)",
+        "\"{}\" failed on {destination}. If root can't log in there, see EXAMPLES in x2gobroker-setup(8); if an \
+         option is unknown there, update that host",
         command.join(" ")
     );
     output.context("ssh has no output")?

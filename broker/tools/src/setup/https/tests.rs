@@ -302,7 +302,7 @@ fn settings_of_the_operator_stay() {
 #[test]
 fn clients_get_a_name_that_the_certificate_covers() {
     for (certified, wanted_names, expected) in [
-        ("www b1", "", Some("b1")),
+        ("desktops b1", "", Some("desktops")),
         ("*.lab.test", "", Some("b1.lab.test")),
         ("*.example.org example.org", "", Some("example.org")),
         ("*.example.org", "", Some("NAME.example.org")),
