@@ -135,6 +135,8 @@ impl Replica {
             peers: peers.clone(),
             settings: brokers.settings.clone(),
             board: farm.board.clone(),
+            identity: mesh.identity.clone(),
+            clock: farm.clock.clone(),
             has_peers_until: Instant::now() + has_peers_for.unwrap_or_default(),
         };
         let mut replica = Self {

@@ -20,7 +20,7 @@ use gossip::SeedCheck;
 use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, eaccess};
-use pki::{Role, certificate_problem};
+use pki::{Role, SpareCa, certificate_problem};
 use proto::{Code, Problem};
 use runtime::distribution::Distribution;
 use runtime::files::FileError;
@@ -74,8 +74,11 @@ impl Host {
 type Check = fn(&Host) -> Option<Problem>;
 
 /// With their names in the log.
-const CHECKS: [(&str, Check); 18] = [
+const CHECKS: [(&str, Check); 19] = [
     ("certificate", mesh_certificate),
+    ("spare CA", |host| {
+        SpareCa::of_this_host().problem(&host.config.mesh.identity)
+    }),
     ("web certificate", https_certificate),
     ("chain of the web certificate", |host| {
         pki::https_chain_problem(&host.config.http.https.as_ref()?.certificate)
@@ -335,7 +338,9 @@ fn authservice(host: &Host) -> Option<Problem> {
 /// Another check reports an authservice that does not answer.
 fn refused_logins(host: &Host) -> Vec<Problem> {
     let pam = Pam::new(&host.config.authservice_socket);
-    host.runtime.block_on(pam.problems()).unwrap_or_default()
+    let mut problems = host.runtime.block_on(pam.problems()).unwrap_or_default();
+    problems.retain(|problem| problem.code != Code::CertificateExpired || needs_pam(host));
+    problems
 }
 
 fn code_in_password(host: &Host) -> Option<Problem> {

@@ -107,6 +107,7 @@ impl Operator for OperatorService {
             warnings,
             problems: problems.into_iter().map(Into::into).collect(),
             knows_problems: true,
+            has_spare_ca: pki::SpareCa::of_this_host().exists(),
         }))
     }
 

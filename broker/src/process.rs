@@ -35,8 +35,16 @@ pub enum Phase {
     Ready,
     /// It reaches no server, and refuses connections, so that clients use another replica.
     CutOff,
+    /// Its certificate or that of its authservice has expired. It refuses connections, too.
+    Expired,
     /// It accepts no new connections.
     Stopping,
+}
+
+impl Phase {
+    pub(crate) fn sends_clients_on(self) -> bool {
+        matches!(self, Self::CutOff | Self::Expired)
+    }
 }
 
 /// A file with the process ID. Its lock shows that the process still runs.

@@ -73,11 +73,20 @@ groups:
           summary: The certificate of {{ $labels.node }} ({{ $labels.role }}) was not renewed
           description: systemctl status x2gobroker-renew
 
-      # Servers that are down have alerts of their own.
+      - alert: X2GoCaUnreachable
+        expr: min by (ca) (x2gobroker_ca_outage_deadline_seconds)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The CA at {{ $labels.ca }} can't be reached; logins at a broker stop at {{ $value | humanizeTimestamp }}
+          description: "Start x2gobroker-ca there. If its host is lost, run on the broker with the spare: x2gobroker-ca promote"
+
+      # Servers that are down, and a CA that is, have alerts of their own.
       - alert: X2GoProblem
         expr: >-
           max by (node, code) (x2gobroker_problem)
           unless on (node) max by (node) (x2gobroker_server_up) == 0
+          unless on (code) (x2gobroker_problem{code="ca-unreachable"} and on () x2gobroker_ca_outage_deadline_seconds)
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -128,3 +128,20 @@ tests:
             exp_annotations:
               summary: "s1 has a problem: sessions-unreadable"
               description: x2gobrokerctl doctor
+  - interval: 1m
+    input_series:
+      - series: x2gobroker_ca_outage_deadline_seconds{ca="broker1:7467", instance="broker2"}
+        values: 1728000x10
+      - series: x2gobroker_problem{node="s1", code="ca-unreachable", severity="warning", instance="broker2"}
+        values: 1x10
+    alert_rule_test:
+      - alertname: X2GoProblem
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: X2GoCaUnreachable
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: critical, ca: "broker1:7467" }
+            exp_annotations:
+              summary: The CA at broker1:7467 can't be reached; logins at a broker stop at 1970-01-21 00:00:00 +0000 UTC
+              description: "Start x2gobroker-ca there. If its host is lost, run on the broker with the spare: x2gobroker-ca promote"

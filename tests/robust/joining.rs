@@ -1,5 +1,7 @@
 //! New hosts join a farm with a token, and keep their certificates valid.
 
+mod lost_ca;
+
 use std::fs::Permissions;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::{PermissionsExt as _, symlink};

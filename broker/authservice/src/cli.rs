@@ -195,7 +195,14 @@ async fn serve(options: &Options, stop: CancellationToken) -> Result<()> {
     let gateway = Gateway {
         config_file: options.gateway_config.clone(),
     };
-    let serving = service::run(socket, conversations, proofs, gateway, limits, stop);
+    let serving = service::run(
+        socket,
+        conversations,
+        (&options.identity, proofs),
+        gateway,
+        limits,
+        stop,
+    );
     tokio::select! {
         () = serving => Ok(()),
         // Without it, the certificate would expire unnoticed. systemd starts this service again.

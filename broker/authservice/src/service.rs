@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ struct Service {
     conversations: Arc<Conversations>,
     /// Empty until there is a valid certificate.
     proofs: Arc<OnceLock<Proofs>>,
+    /// The directory of that certificate.
+    identity: Arc<Path>,
     xpra: Arc<XpraSessions>,
     gateway: Arc<Gateway>,
     refusals: Arc<Refusals>,
@@ -79,7 +82,7 @@ impl RequestQueue {
 pub async fn run(
     socket: Socket,
     conversations: Conversations,
-    proofs: Arc<OnceLock<Proofs>>,
+    (identity, proofs): (&Path, Arc<OnceLock<Proofs>>),
     gateway: Gateway,
     Limits {
         at_once,
@@ -91,6 +94,7 @@ pub async fn run(
     let service = Service {
         conversations: Arc::new(conversations),
         proofs,
+        identity: identity.into(),
         xpra: Arc::default(),
         gateway: Arc::new(gateway),
         refusals: Arc::new(Refusals::new()),
@@ -379,6 +383,7 @@ impl Service {
             None => PamVerdict::Unavailable,
         };
         let mut problems = self.refusals.problems().await;
+        problems.extend(self.expiry());
         let pam = &self.conversations.pam;
         problems.extend(pam.separator().err().map(|error| {
             Problem::new(
@@ -395,6 +400,22 @@ impl Service {
             policy: Some(Box::new(policy)),
             ..verdict.into()
         }
+    }
+
+    /// Returns a problem if the certificate has expired. One that is neither in use nor renewed is like none.
+    fn expiry(&self) -> Option<Problem> {
+        let end = pki::certificate_end(&self.identity)?;
+        let is_needed = self.proofs.get().is_some() || pki::has_joined(&self.identity);
+        (is_needed && end < runtime::Clock::system().now()).then(|| {
+            let text = format!(
+                "the certificate of the authservice expired at {}",
+                runtime::rfc3339(end)
+            );
+            let code = Code::CertificateExpired;
+            Problem::new(code.clone(), text)
+                .with_remedy(code.remedy())
+                .in_file(&self.identity)
+        })
     }
 
     /// Returns the proof, or None after logging why there is none.

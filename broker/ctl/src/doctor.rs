@@ -125,7 +125,8 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
             .flatten();
         match checked {
             Ok((found, known)) => {
-                problems.extend(found);
+                problems.extend(found.problems);
+                notes.extend(found.notes);
                 replicas = known;
             }
             Err(error) if !members.identity.exists() => notes.push(format!(
@@ -259,7 +260,7 @@ fn one_line(output: &[u8]) -> String {
 }
 
 /// Returns what the replicas know, and which of them do not answer. Also returns the replicas.
-async fn farm_problems(options: &MemberOptions) -> Result<(Vec<Problem>, Vec<Replica>)> {
+async fn farm_problems(options: &MemberOptions) -> Result<(Findings, Vec<Replica>)> {
     let replicas = options.replicas(&options.load_identity()?)?;
     let begun = Instant::now();
     let mut status = replicas.farm_status(&Selection::default()).await?;
@@ -273,8 +274,10 @@ async fn farm_problems(options: &MemberOptions) -> Result<(Vec<Problem>, Vec<Rep
         problems.extend(status.servers.iter().filter_map(server_problem));
     }
     problems.extend(status.problems);
+    let lacks_spare = status.replicas.len() > 1 && status.n_without_spare == status.replicas.len();
+    let notes = Vec::from_iter(lacks_spare.then(|| NO_SPARE.to_owned()));
     let replicas = status.replicas.into_iter().map(|status| status.replica);
-    Ok((problems, replicas.collect()))
+    Ok((Findings { problems, notes }, replicas.collect()))
 }
 
 /// Returns the problem of a server, as far as replicas of the first version tell it.
@@ -314,6 +317,8 @@ fn silent_replicas(status: &FarmStatus) -> Vec<Problem> {
         .collect()
 }
 
+const NO_SPARE: &str = "note: no broker has a spare CA, so the farm depends on the host of the CA; on another broker, \
+    install x2gobroker-ca, and use x2gobroker-setup --from CA-HOST --spare-ca";
 const SHARED_ACCOUNT: &str = "note: the broker and the agent of this host share an account, so a flaw in the broker \
     would reach all local users; run: x2gobroker-setup --separate-accounts";
 

@@ -82,6 +82,9 @@ pub(crate) struct FarmStatus {
     /// Whether the replica that answered reports problems. The first version does not.
     #[serde(skip)]
     pub(crate) knows_problems: bool,
+    /// The number of brokers that have answered, and have no spare CA.
+    #[serde(skip)]
+    pub(crate) n_without_spare: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -174,6 +177,7 @@ impl Replicas {
             replicas: Vec::new(),
             problems: first.problems.into_iter().map(Problem::from).collect(),
             knows_problems: first.knows_problems,
+            n_without_spare: 0,
         };
         for (replica, answer) in join_all(asked).await {
             let mut status = ReplicaStatus {
@@ -184,6 +188,7 @@ impl Replicas {
             if let Some(answer) = answer {
                 let states = answer.servers.iter().map(ServerState::of);
                 status.servers_seen = Some(states.filter(|state| state.is_live()).count());
+                farm.n_without_spare += usize::from(!answer.has_spare_ca);
                 status.warnings = answer.warnings;
                 farm.problems
                     .extend(answer.problems.into_iter().map(Problem::from));

@@ -239,6 +239,7 @@ mod tests {
     #[test]
     fn status_shows_servers_and_replicas() {
         let farm = FarmStatus {
+            n_without_spare: 0,
             servers: vec![
                 Server {
                     cpu_percent: Some(41),

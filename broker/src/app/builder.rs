@@ -270,6 +270,7 @@ impl Builder<'_> {
     /// Adds the server for metrics and health checks, if it has a port.
     pub(super) fn add_monitoring(&mut self, brokers: &BrokerSet, farm: &Arc<Overview>) {
         let sources = StatusSources {
+            identity: self.config.mesh.identity.clone(),
             farm: Arc::clone(farm),
             requests: brokers.services.requests.clone(),
             settings: brokers.settings.clone(),

@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pki::IdentityWatch;
 use proto::{Code, NodeId, Problem, Readiness};
-use runtime::Board;
 use runtime::network::is_own_address;
+use runtime::{Board, Clock};
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +26,8 @@ pub(super) struct CutOff {
     /// The settings of all brokers.
     pub(super) settings: Vec<SettingsWatch>,
     pub(super) board: Board,
+    pub(super) identity: IdentityWatch,
+    pub(super) clock: Clock,
     /// Until when the farm counts as having other replicas. Gossip forgets them after some minutes.
     pub(super) has_peers_until: Instant,
 }
@@ -39,11 +42,22 @@ impl CutOff {
         }
         let others = status.or((now < self.has_peers_until).then_some(PeerStatus::Silent));
         let view = self.feed.view();
-        if is_cut_off(&view, others, || self.has_hosts_outside(&view)) {
+        if self.has_expired() {
+            Phase::Expired
+        } else if is_cut_off(&view, others, || self.has_hosts_outside(&view)) {
             Phase::CutOff
         } else {
             Phase::Ready
         }
+    }
+
+    fn has_expired(&self) -> bool {
+        // Problems with the certificates of other hosts name no file.
+        let is_of_authservice = |problem: &Problem| {
+            problem.code == Code::CertificateExpired && !problem.file.is_empty()
+        };
+        self.identity.borrow().not_after() < self.clock.now()
+            || self.board.watch().borrow().iter().any(is_of_authservice)
     }
 
     /// Reports that this replica waits for its first contact with the farm.
@@ -62,11 +76,10 @@ impl CutOff {
             if next == Phase::Ready {
                 ready_at = Instant::now();
             }
-            if next == Phase::Ready || ready_at.elapsed() >= PATIENCE {
+            if next != Phase::CutOff || ready_at.elapsed() >= PATIENCE {
                 phase.send_if_modified(|last| std::mem::replace(last, next) != next);
             }
-            let is_cut_off = *phase.borrow() == Phase::CutOff;
-            let problems = Vec::from_iter(is_cut_off.then(problem));
+            let problems = Vec::from_iter(problem(*phase.borrow()));
             self.board.report("cut off", problems);
             sleep(round).await;
         }
@@ -124,10 +137,16 @@ fn host_answers(server: &NodeView) -> bool {
     unreachable.is_some_and(|failure| failure.why.code.host_answered())
 }
 
-fn problem() -> Problem {
-    let text =
-        "this broker reaches no X2Go server, so it refuses clients, and they use another one";
-    Problem::new(Code::ReplicaCutOff, text)
+fn problem(phase: Phase) -> Option<Problem> {
+    let (code, cause) = match phase {
+        Phase::CutOff => (Code::ReplicaCutOff, "reaches no X2Go server"),
+        Phase::Expired => (Code::CertificateExpired, "has an expired certificate"),
+        Phase::Starting | Phase::Ready | Phase::Stopping => return None,
+    };
+    Some(Problem::new(
+        code,
+        format!("this broker {cause}, so it refuses clients, and they use another one"),
+    ))
 }
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);

@@ -201,19 +201,28 @@ impl AuthIds {
     }
 
     /// Completes an AUTHID with the proof of the authservice, or else with a signature of this
-    /// replica, which agents do not accept.
+    /// replica, which agents do not accept. With an expired certificate there is none, since its refusal at the next
+    /// request would look like a wrong password.
     pub(super) fn issue(&self, draft: &Draft, proof: Option<v1::LoginProof>) -> Issued {
         if let Some(proof) = proof {
             if let Err(error) = self.signers.learn(&proof.signer) {
                 let error = runtime::chain_text(&error);
                 error!(error, "the certificate of the authservice is not valid");
+                return Issued {
+                    authid: None,
+                    proof: Some(proof),
+                };
             }
             return Issued {
                 authid: Some(draft.with_proof(&proof)),
                 proof: Some(proof),
             };
         }
-        let signed = draft.sign(&self.identity.borrow().clone());
+        let identity = self.identity.borrow().clone();
+        if identity.not_after().as_secs() < self.shared.now() / 1000 {
+            return Issued::default();
+        }
+        let signed = draft.sign(&identity);
         Issued {
             authid: signed.inspect_err(log_failure).ok(),
             proof: None,

@@ -4,6 +4,7 @@ mod metrics;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ use crate::telemetry::metrics::RequestMetrics;
 pub struct StatusSources {
     pub farm: Arc<Overview>,
     pub requests: RequestMetrics,
+    /// The directory with the certificate of this broker.
+    pub identity: PathBuf,
     /// The settings of all brokers.
     pub settings: Vec<SettingsWatch>,
 }
@@ -103,6 +106,10 @@ impl Answers {
             ("/healthz", _) | ("/readyz", Phase::Ready) => (StatusCode::OK, "ok\n"),
             ("/readyz", Phase::Starting) => (unavailable, "starting: the farm is not known yet\n"),
             ("/readyz", Phase::CutOff) => (unavailable, "cut off: no X2Go server can be reached\n"),
+            ("/readyz", Phase::Expired) => (
+                unavailable,
+                "out of order: a certificate of this broker has expired\n",
+            ),
             ("/readyz", Phase::Stopping) => (unavailable, "stopping\n"),
             _ => (
                 StatusCode::NOT_FOUND,

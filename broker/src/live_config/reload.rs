@@ -327,7 +327,7 @@ pub(crate) async fn reload_settings(
             let is_requested = tokio::select! {
                 biased;
                 // Not during the start: the end of a reload would tell systemd that clients are served.
-                Some(()) = hangups.recv(), if matches!(*phase.borrow(), Phase::Ready | Phase::CutOff) => true,
+                Some(()) = hangups.recv(), if !matches!(*phase.borrow(), Phase::Starting | Phase::Stopping) => true,
                 _ = every.tick() => false,
             };
             if is_requested {

@@ -85,10 +85,11 @@ fn has_host_name(seed: &str, name: &str) -> bool {
 pub fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
     let mut groups = BTreeMap::new();
     for problem in problems {
-        let (worst, hosts) = groups
-            .entry((problem.place_on_host(), &problem.text, &problem.remedy))
-            .or_insert((problem, BTreeSet::new()));
-        if problem.severity < worst.severity {
+        // An outage of the CA is one problem, although each host has its own date. The first one is shown.
+        let key = (problem.code != Code::CaUnreachable)
+            .then(|| (problem.place_on_host(), &problem.text, &problem.remedy));
+        let (worst, hosts) = groups.entry(key).or_insert((problem, BTreeSet::new()));
+        if (problem.severity, &problem.text) < (worst.severity, &worst.text) {
             *worst = problem;
         }
         hosts.insert(problem.host.as_str());

@@ -58,8 +58,8 @@ impl HttpServer {
         self.serve_in_phases(socket, tls, phase, stop, grace).await;
     }
 
-    /// Like [`Self::serve`], but refuses connections while the replica is cut off. Open ones are closed after their
-    /// running request.
+    /// Like [`Self::serve`], but refuses connections while the replica is cut off or expired. Open ones are closed
+    /// after their running request.
     pub(crate) async fn serve_in_phases(
         self,
         mut socket: Socket,
@@ -73,7 +73,7 @@ impl HttpServer {
         while !stop.is_cancelled() {
             let pause = stop.child_token();
             let pausing = async {
-                wait_for(&mut phase, |now| now == Phase::CutOff, &stop).await;
+                wait_for(&mut phase, Phase::sends_clients_on, &stop).await;
                 pause.cancel();
             };
             tokio::join!(
@@ -81,7 +81,7 @@ impl HttpServer {
                 self.accept(&socket, tls.as_ref(), &pause, &mut running)
             );
             if !stop.is_cancelled() {
-                let is_back = wait_for(&mut phase, |now| now != Phase::CutOff, &stop);
+                let is_back = wait_for(&mut phase, |now| !now.sends_clients_on(), &stop);
                 socket = match socket.refuse_until(is_back).await {
                     Ok(socket) => socket,
                     // The end of this task restarts the replica.

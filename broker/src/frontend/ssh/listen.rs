@@ -34,7 +34,7 @@ impl SshFrontend {
         socket.announce("SSH");
         while let Some((stream, peer)) = stop.run_until_cancelled(socket.accept()).await {
             while running.try_join_next().is_some() {}
-            if *phase.borrow() == Phase::CutOff {
+            if phase.borrow().sends_clients_on() {
                 refuse(&stream, &LocalAnswer::CutOff);
                 continue;
             }

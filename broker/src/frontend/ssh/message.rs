@@ -60,7 +60,7 @@ pub enum LocalAnswer {
     Busy,
     /// The daemon can't answer at the moment.
     Unavailable,
-    /// It reaches no X2Go server, and another broker may.
+    /// It reaches no X2Go server, or a certificate has expired. Another broker may work.
     CutOff,
 }
 

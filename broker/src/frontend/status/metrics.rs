@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pki::CaOutage;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use proto::operator::{Replica, Server};
@@ -17,8 +18,8 @@ type Gauges = Family<Labels, Gauge>;
 type SessionCounts = BTreeMap<String, [i64; 2]>;
 
 /// What this broker says about itself.
-#[derive(Clone, Copy)]
 struct OwnState {
+    ca_outage: Option<CaOutage>,
     gossip_percent: usize,
     has_old_settings: bool,
 }
@@ -34,6 +35,7 @@ impl StatusSources {
             &self.sessions_by_profile(),
             &self.requests,
             OwnState {
+                ca_outage: CaOutage::read(&self.identity),
                 gossip_percent: farm.members().list_percent(),
                 has_old_settings: self
                     .settings
@@ -141,6 +143,14 @@ fn text(
             ("severity", problem.severity.to_string()),
         ];
         with_problems.get_or_create(&labels).set(1);
+    }
+    let deadlines = gauges(Metric::CaOutageDeadlineSeconds);
+    if let Some(outage) = own.ca_outage {
+        set_time(
+            &deadlines,
+            &vec![("ca", outage.address)],
+            outage.deadline.as_secs(),
+        );
     }
     set_profiles(&gauges(Metric::ProfileSessions), by_profile);
     set_builds(&gauges(Metric::BuildInfo), servers, replicas);
@@ -259,6 +269,7 @@ mod tests {
             &by_profile,
             &requests,
             OwnState {
+                ca_outage: None,
                 gossip_percent: 7,
                 has_old_settings: true,
             },

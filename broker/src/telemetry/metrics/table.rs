@@ -69,6 +69,8 @@ metrics! {
     ReplicaUp = "x2gobroker_replica_up", Gauge, ["node"];
     /// When the certificate of a member expires, as Unix time
     CertificateEndSeconds = "x2gobroker_certificate_end_seconds", Gauge, ["role", "node"];
+    /// While this broker cannot reach the CA: when its logins stop, as Unix time
+    CaOutageDeadlineSeconds = "x2gobroker_ca_outage_deadline_seconds", Gauge, ["ca"];
     /// 1 for each problem that x2gobrokerctl doctor shows
     Problem = "x2gobroker_problem", Gauge, ["node", "code", "severity"];
     /// 1 for each member, with its version and the commit of its build

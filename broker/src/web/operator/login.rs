@@ -17,7 +17,7 @@ use crate::auth::{Credentials, Terms, WhyDenied};
 use crate::frontend::https::ClientAddress;
 use crate::requests::PageLogin;
 use crate::web::common::{
-    LoginPage, cookie_value, credentials_of, is_encrypted, login_socket, render,
+    LoginPage, UNCHECKED, cookie_value, credentials_of, is_encrypted, login_socket, render,
 };
 
 /// Passes requests of operators on, and sends all others to the login, also users who have left the
@@ -46,14 +46,21 @@ pub(super) async fn log_in(
     form: Bytes,
 ) -> Response {
     let since = runtime::milliseconds(page.sources.farm.clock.since_epoch());
-    let Ok(PageLogin {
+    let PageLogin {
         user,
         granted,
         timeout,
         ..
-    }) = page.pass(credentials_of(&form), client).await
-    else {
-        return (StatusCode::FORBIDDEN, page.login_page(REFUSED)).into_response();
+    } = match page.pass(credentials_of(&form), client).await {
+        Ok(login) => login,
+        Err(why) => {
+            let problem = if why == WhyDenied::Unavailable {
+                UNCHECKED
+            } else {
+                REFUSED
+            };
+            return (StatusCode::FORBIDDEN, page.login_page(problem)).into_response();
+        }
     };
     info!(%user, %client, "operator logged in");
     let operator = Operator {

@@ -50,7 +50,11 @@ pub(super) async fn log_in(
         }
     };
     let Some(authid) = granted.authid else {
-        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        return (
+            StatusCode::SERVICE_UNAVAILABLE,
+            page.login_form(UNCHECKED, &name, &uri),
+        )
+            .into_response();
     };
     info!(%user, %client, "user logged in to the page of sessions");
     let cookie = new_cookie(&name, &authid, is_encrypted(&headers));
