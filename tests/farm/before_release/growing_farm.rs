@@ -164,7 +164,7 @@ fn check_certbot(first: &Booted<'_>, client: &Booted<'_>) {
     });
 }
 
-struct SetOnDrop<'a>(&'a AtomicBool);
+pub(super) struct SetOnDrop<'a>(pub(super) &'a AtomicBool);
 
 impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
@@ -224,11 +224,11 @@ fn reboot(host: &Booted<'_>) {
     wait_until(|| Progress::retry(host.exec(&["sh", "-ec", has_rebooted])));
 }
 
-fn wait_until_healthy(host: &Booted<'_>) {
+pub(super) fn wait_until_healthy(host: &Booted<'_>) {
     wait_until(|| Progress::retry(host.exec(&["sh", "-ec", "x2gobrokerctl doctor >&2"])));
 }
 
-fn allow_ssh(from: &Booted<'_>, to: &Booted<'_>) {
+pub(super) fn allow_ssh(from: &Booted<'_>, to: &Booted<'_>) {
     let key = shell(from, CREATE_KEY);
     shell(
         to,

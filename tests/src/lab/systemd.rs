@@ -86,7 +86,7 @@ const CGROUPS: &str = "/run/cgroups";
 
 const BOOT: &str = r#"
     mkdir -p "$1"
-    mount -t cgroup2 cgroup2 "$1"
+    mountpoint -q "$1" || mount -t cgroup2 cgroup2 "$1"
     mkdir "$2"
     echo $$ >"$2/cgroup.procs"
     : >/etc/machine-id
