@@ -45,7 +45,7 @@ pub use issue::{Issued, issue};
 pub(crate) use issued::IssuedLeaf;
 pub use lines::MAX_ISSUED_BYTES;
 pub(crate) use member_files::{next_key, write_member};
-pub(crate) use promotion::{Knowledge, Promoted, is_promoted, promote};
+pub(crate) use promotion::{Knowledge, Promoted, promote};
 pub(crate) use rotation::rotate;
 pub(crate) use search::{around_member, find_newest};
 pub(crate) use serve::{ServeOptions, serve};

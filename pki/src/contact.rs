@@ -20,7 +20,7 @@ pub struct CaOutage {
     pub address: String,
     /// When logins through this member stop.
     pub deadline: UnixTime,
-    why: String,
+    pub why: String,
 }
 
 impl CaOutage {
@@ -53,6 +53,16 @@ impl CaOutage {
 
     pub(crate) fn clear(dir: &Path) -> Result<(), FileError> {
         replace(&dir.join(OUTAGE), "")
+    }
+
+    /// Returns the CA that a problem of this kind names. A server chooses its text, so the date must be one, too.
+    pub fn address_in(problem: &Problem) -> Option<&str> {
+        let (date, rest) = problem
+            .text
+            .strip_prefix("logins fail from ")?
+            .split_once(" on, because the CA at ")?;
+        let is_outage = problem.code == Code::CaUnreachable && parse_rfc3339(date).is_some();
+        rest.split(' ').next().filter(|_| is_outage)
     }
 
     /// The text begins with the date, so that the most urgent one of many sorts first.

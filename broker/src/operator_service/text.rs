@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pki::CaOutage;
 use proto::operator::{Replica, Server};
 use proto::{Code, Problem, Subject};
 
@@ -86,10 +87,13 @@ pub fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
     let mut groups = BTreeMap::new();
     for problem in problems {
         // An outage of the CA is one problem, although each host has its own date. The first one is shown.
-        let key = (problem.code != Code::CaUnreachable)
-            .then(|| (problem.place_on_host(), &problem.text, &problem.remedy));
+        let key = CaOutage::address_in(problem).ok_or((
+            problem.place_on_host(),
+            &problem.text,
+            &problem.remedy,
+        ));
         let (worst, hosts) = groups.entry(key).or_insert((problem, BTreeSet::new()));
-        if (problem.severity, &problem.text) < (worst.severity, &worst.text) {
+        if (&problem.text, problem.severity) < (&worst.text, worst.severity) {
             *worst = problem;
         }
         hosts.insert(problem.host.as_str());

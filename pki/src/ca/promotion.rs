@@ -116,11 +116,6 @@ impl Knowledge {
     }
 }
 
-/// Returns whether the CA in `dir` was promoted, and this host knows of no later one.
-pub(crate) fn is_promoted(dir: &Path, known: &Knowledge) -> bool {
-    generation::of_active(dir).is_ok_and(|own| own >= known.revocations.generation.max(1))
-}
-
 /// Creates the CA of the next generation in `dir`. It appears only when it is complete.
 pub(crate) fn promote(
     copy: &CaCopy,
@@ -136,7 +131,8 @@ pub(crate) fn promote(
     }
     copy.unpack(&draft)?;
     let mut authority = Authority::open(&draft, now)?;
-    let excluded = catch_up(&mut authority, &known.revocations);
+    let founded = CertificateFacts::of_file(&draft.join(ROOT_CERTIFICATE))?.not_before;
+    let excluded = catch_up(&mut authority, &known.revocations, founded);
     authority.generation = now
         .as_secs()
         .max(authority.published.generation.saturating_add(1));
@@ -161,7 +157,11 @@ pub(crate) fn promote(
 }
 
 /// Applies what has happened since the copy. Returns the members whose leaves that revokes.
-fn catch_up(authority: &mut Authority, current: &Revocations) -> BTreeSet<String> {
+fn catch_up(
+    authority: &mut Authority,
+    current: &Revocations,
+    founded: UnixTime,
+) -> BTreeSet<String> {
     let copied = authority.published.clone();
     let merged = current
         .clone()
@@ -170,7 +170,8 @@ fn catch_up(authority: &mut Authority, current: &Revocations) -> BTreeSet<String
     let is_new = |leaf: &IssuedLeaf| {
         let [before, now] =
             [&copied, &merged].map(|list| list.exclusions.of_member(&leaf.node, leaf.role));
-        before < now
+        // Up to version 0.3.0, hosts kept the revocations of their previous farm.
+        before < now.filter(|stamp| founded.as_secs() <= stamp.seconds)
     };
     let mut excluded = BTreeSet::new();
     for leaf in authority.leaves.iter_mut().filter(|leaf| !leaf.is_revoked) {

@@ -12,7 +12,7 @@ use runtime::{Clock, DAY, after, files};
 use rustls_pki_types::UnixTime;
 
 use super::authority::{Authority, SERVICE};
-use super::trusted::{successor_dir, successors, write_ca};
+use super::trusted::{DEFAULT_LEAF_VALIDITY, successor_dir, successors, write_ca};
 
 /// Creates a successor of the CA in `dir`, unless there is one. Returns when it begins to sign.
 pub(crate) fn rotate(dir: &Path, clock: &Clock) -> Result<UnixTime> {
@@ -34,11 +34,14 @@ fn add_successor(authority: &Authority) -> Result<UnixTime> {
         return Ok(successor.begin());
     }
     // When the last certificate that was issued without it expires.
-    let begin = authority
+    let listed = authority
         .usable()
         .map(|leaf| leaf.not_after)
         .max()
         .unwrap_or(authority.now);
+    // Those that were issued by hand before a promotion may be unlisted. A generation is the time of that.
+    let promoted = UnixTime::since_unix_epoch(Duration::from_secs(authority.generation));
+    let begin = listed.max(after(promoted, DEFAULT_LEAF_VALIDITY));
     let n_successors = successors(&authority.dir)?.len();
     let new = successor_dir(&authority.dir, n_successors);
     files::make_directory(&new)?;

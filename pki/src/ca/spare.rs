@@ -45,7 +45,7 @@ impl SpareCa {
     pub(crate) fn read(&self) -> Result<CaCopy> {
         ensure!(
             self.exists(),
-            "this host has no spare CA; run this command on a broker that was set up with --spare-ca, or restore a \
+            "this host has no spare CA, or has already promoted it; run this command on a broker that was set up with --spare-ca, or restore a \
              backup of the CA here and add --restored"
         );
         let path = self.0.join(COPY);

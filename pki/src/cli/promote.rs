@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use runtime::{Clock, rfc3339};
 
-use crate::ca::{CaCopy, Knowledge, Promoted, SpareCa, is_promoted, member_directory, promote};
+use crate::ca::{CaCopy, Knowledge, Promoted, SpareCa, member_directory, promote};
 use crate::join::services;
 use crate::name::Role;
 use crate::store::DEFAULT_CA_DIR;
@@ -29,22 +29,18 @@ impl Options {
                 .join(member_directory(Role::Auth).strip_prefix("/")?),
         )?;
         let spare = SpareCa::below(&self.root);
-        let report = if !self.restored && is_promoted(dir, &known) {
-            "This host already has the promoted CA.\n".to_owned()
+        let copy = if self.restored {
+            CaCopy::export(&std::env::current_exe()?, Some(dir)).await?
         } else {
-            let copy = if self.restored {
-                CaCopy::export(&std::env::current_exe()?, Some(dir)).await?
-            } else {
-                spare.read()?
-            };
-            if let Some(address) = known.find_running(&copy, clock).await? {
-                bail!(
-                    "the CA still answers at {address}, so nothing was changed; to move it here, first run there: systemctl \
-                     disable --now x2gobroker-ca"
-                );
-            }
-            describe(&promote(&copy, &known, dir, clock)?, &known, clock)
+            spare.read()?
         };
+        if let Some(address) = known.find_running(&copy, clock).await? {
+            bail!(
+                "the CA still answers at {address}, so nothing was changed; to move it here, first run there: systemctl \
+                     disable --now x2gobroker-ca"
+            );
+        }
+        let report = describe(&promote(&copy, &known, dir, clock)?, &known, clock);
         spare.remove()?;
         if dir != Path::new(DEFAULT_CA_DIR) || !services::has_systemd() {
             return Ok(format!(

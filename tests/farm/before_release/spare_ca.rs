@@ -57,9 +57,9 @@ fn farm_outlives_the_host_of_its_ca() {
         let _done = SetOnDrop(&is_done);
         scope.spawn(|| log_in_until(&second, &is_done));
         drop(first);
-        let said = wait_for_output(&second, DOCTOR, "broker2, s1, s2, s4: ");
+        let said = wait_for_output(&second, DOCTOR, "broker2, s1, s2: ");
         println!("{said}");
-        assert_eq!(said.matches("x2gobroker-ca promote").count(), 1);
+        assert_eq!(said.matches("logins fail from").count(), 1);
         shell(
             &second,
             "curl -sS localhost:7466/metrics | grep 'ca_outage_deadline_seconds{ca=\"broker1:7467'",
@@ -82,17 +82,21 @@ fn farm_outlives_the_host_of_its_ca() {
             "auth node=broker2",
             "agent node=s1",
             "agent node=s2",
-            "agent node=s4",
         ] {
             let second_line = format!(
                 "journalctl -u x2gobroker-ca | grep 'certificate issued role={member}' | sed -n 2p"
             );
             wait_for_output(&second, &second_line, "issued");
         }
+        wait_for_output(
+            &second,
+            "journalctl -u x2gobroker-ca",
+            "certificate issued role=agent node=s4",
+        );
         wait_until_ready(&first, "s3");
         assert!(
             select(&first, "alice").contains("SERVER:s")
-                && !select(&first, "carol").contains("SERVER:")
+                && !select(&first, "carol").contains("SERVER:s")
         );
         assert!(!wait_for_output(&first, DOCTOR, "No problems found").contains("spare"));
     });

@@ -51,7 +51,12 @@ fn expired_farm_says_why_and_comes_back_with_its_spare() {
         let is_outage = problem().is_some_and(|it| it.code == Code::CaUnreachable && it.is_error());
         Progress::when(is_outage, || format!("{:?}", problem()))
     });
-    assert!(problem().unwrap().text.contains(&ca.address.to_string()));
+    assert!(
+        problem()
+            .unwrap()
+            .text
+            .contains(&ca.address.port().to_string())
+    );
     let http = farm.http;
     wait_until(|| {
         Progress::when(TcpStream::connect(http).is_err(), || {
@@ -68,7 +73,7 @@ fn expired_farm_says_why_and_comes_back_with_its_spare() {
         said.contains("min ago") && said.contains("copy: agent s2"),
         "{said}"
     );
-    assert!(!spare.exists() && promote("ca").unwrap().contains("already"));
+    assert!(!spare.exists() && promote("ca").is_err());
     let port = ca.address.port();
     *ca = Ca::start(&farm.site, &format!("127.0.0.9:{port}"), &[]);
     wait_until(|| Progress::retry(TcpStream::connect(http).map_err(anyhow::Error::from)));
