@@ -31,6 +31,7 @@ use crate::access::login_proof::LoginProofs;
 use crate::check::{self, Server};
 use crate::config::{Config, Expiry};
 use crate::expiry::forgotten::Forgotten;
+use crate::expiry::idle::IdleSessions;
 use crate::expiry::{drain_warnings, evacuation};
 use crate::host::load::users::UserMeter;
 use crate::host::load::{self, LoadReader};
@@ -180,6 +181,17 @@ impl App {
                 clock: clock.clone(),
             };
             rest.add("forgotten sessions", forgotten.run(rest.stop_token()));
+        }
+        if config.idle_limits.shortest().is_some() {
+            let idle = IdleSessions {
+                limits: config.idle_limits.clone(),
+                inventory: inventory.clone(),
+                operations: operations.clone(),
+                shim: shim.clone(),
+                clock: clock.clone(),
+            };
+            let stop = rest.stop_token();
+            rest.add("idle sessions", async move { stop.run_until_cancelled(idle.run()).await; });
         }
         let proofs = Arc::new(LoginProofs::new(
             config.file.require_login_proof,

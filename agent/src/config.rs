@@ -4,7 +4,7 @@
 //! reported together, each with its key.
 
 mod raw;
-mod suspended_limits;
+mod session_limits;
 
 use std::fmt;
 use std::io::Read as _;
@@ -24,7 +24,7 @@ use crate::host;
 use crate::host::load::{MAX_MHZ, MIN_MHZ};
 use crate::inventory::PostgresAccess;
 pub use raw::{CONFIG_KEYS, Expiry, KEYS_SOCKET, RawConfig, SESSIONS_SOCKET};
-pub use suspended_limits::SuspendedLimits;
+pub use session_limits::SessionLimits;
 
 /// A valid configuration.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,7 +46,8 @@ pub struct Config {
     pub task_socket: Option<PathBuf>,
     pub gossip: Settings,
     pub logins: LoginRules,
-    pub suspended_limits: SuspendedLimits,
+    pub suspended_limits: SessionLimits,
+    pub idle_limits: SessionLimits,
 }
 
 /// Why the configuration can't be used.
@@ -228,6 +229,7 @@ impl RawConfig {
             ("logins", &self.logins),
             ("labels", &self.labels),
             ("suspended_session_limits", &self.suspended_session_limits),
+            ("idle_session_limits", &self.idle_session_limits),
         ] {
             for key in entries.keys() {
                 if is_config_key(key) {
@@ -247,6 +249,7 @@ impl RawConfig {
             problems.catch("labels", labels.add(key, value));
         }
         let suspended_limits = self.suspended_limits(problems);
+        let idle_limits = self.idle_limits(problems);
         let timing = match self.gossip.as_str() {
             "lan" => Ok(Settings::lan()),
             "local" => Ok(Settings::local()),
@@ -266,11 +269,26 @@ impl RawConfig {
             gossip: gossip?,
             logins,
             suspended_limits,
+            idle_limits,
         })
     }
 
-    fn suspended_limits(&self, problems: &mut Problems) -> SuspendedLimits {
-        let mut limits = SuspendedLimits::default();
+    fn idle_limits(&self, problems: &mut Problems) -> SessionLimits {
+        let mut limits = SessionLimits::default();
+        if let Some(text) = &self.idle_session_limit {
+            limits.usual = problems
+                .catch("idle_session_limit", parse_limit(text))
+                .flatten();
+        }
+        for (whose, text) in &self.idle_session_limits {
+            let added = parse_limit(text).and_then(|limit| limits.add(whose, limit));
+            problems.catch("idle_session_limits", added);
+        }
+        limits
+    }
+
+    fn suspended_limits(&self, problems: &mut Problems) -> SessionLimits {
+        let mut limits = SessionLimits::default();
         for (key, text, limit) in [
             (
                 "suspended_session_limit",

@@ -1,8 +1,10 @@
 //! Background tasks that end sessions when their time is up.
 //!
 //! [`evacuation`] suspends or terminates all sessions when the deadline of a drain has passed, and
-//! [`drain_warnings`] announces that. [`forgotten`] ends sessions that were suspended for too long.
+//! [`drain_warnings`] announces that. [`forgotten`] ends sessions that were suspended for too long, and `idle`
+//! suspends those that nobody uses.
 
 pub mod drain_warnings;
 pub mod evacuation;
 pub mod forgotten;
+pub(crate) mod idle;

@@ -176,6 +176,27 @@ impl ShimClient {
             .ok_or(ShimError::InvalidAnswer)
     }
 
+    /// Returns the time since the last input at a display of `user`.
+    pub(crate) async fn idle_time(
+        &self,
+        user: &Username,
+        display: u32,
+    ) -> Result<Duration, ShimError> {
+        let operands = [user.as_str(), "idletime", &display.to_string()];
+        let answer = self.run(&self.listings, Kind::Probe, &operands).await?;
+        let parse = || {
+            str::from_utf8(&answer)
+                .ok()?
+                .strip_prefix("OK\n")?
+                .trim_end()
+                .parse()
+                .ok()
+        };
+        parse()
+            .map(Duration::from_millis)
+            .ok_or(ShimError::InvalidAnswer)
+    }
+
     /// Shows a text in a running session of `user`, and returns once it is visible. The run for a window lasts while
     /// that is open, and confirms it on its standard input.
     pub async fn show_message(

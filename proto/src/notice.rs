@@ -70,6 +70,7 @@ impl Notice {
             Cause::FullServer => {
                 ", because the server was full and you had not used it for a long time"
             }
+            Cause::Idle => ", because you had not used the keyboard or the mouse for a while",
             Cause::User => " at your request",
             Cause::TakeOver => ", because you logged in with another client",
             Cause::Unspecified => "",
@@ -86,6 +87,10 @@ impl Notice {
             ),
             (Kind::WillEnd, _) => format!(
                 "Your sessions on {server} will be ended on {time}. Save your work and log out before then."
+            ),
+            (Kind::WillSuspend, Cause::Idle) => format!(
+                "This session will be suspended on {time}, unless you use the keyboard or the mouse. Your programs \
+                 keep running."
             ),
             (Kind::WillSuspend, _) => format!(
                 "Your sessions on {server} will be suspended on {time}, until the server is back in service. \
@@ -106,6 +111,7 @@ impl Notice {
             Cause::Drain => "the deadline of a drain has passed",
             Cause::Limit => "it was suspended for too long",
             Cause::FullServer => "it was suspended for too long, and the server was full",
+            Cause::Idle => "it was idle for too long",
             Cause::User => "ordered by the user",
             Cause::TakeOver => "another client of the user has taken it over",
             Cause::Unspecified => "unknown",

@@ -51,6 +51,7 @@ mod forgotten_sessions;
 mod gates;
 mod greeter;
 mod https_client;
+mod idle_sessions;
 mod keys_and_tokens;
 mod lab;
 mod legacy;

@@ -10,6 +10,7 @@ mod commands;
 mod connection;
 mod files;
 mod frames;
+mod idle;
 mod input;
 mod keymap;
 mod link;
@@ -66,6 +67,9 @@ struct Options {
     /// Print where a session's programs find PipeWire. /etc/profile.d/x2gobroker.sh uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     pipewire_remote: Option<SessionId>,
+    /// Print the milliseconds since the last input at a display. The agent uses this option for its idle limit.
+    #[arg(long, value_name = "DISPLAY")]
+    idle_time: Option<String>,
     /// Check that a sound server for browsers starts on this host, and print its log if it does not.
     #[arg(long)]
     check_sound: bool,
@@ -100,6 +104,10 @@ fn main() -> ExitCode {
             defer_keymap: Some(session),
             ..
         } => runtime::process::block_on(hook::defer_keymap(&session)),
+        Options {
+            idle_time: Some(display),
+            ..
+        } => return runtime::process::finish(NAME, idle::time(display)),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };

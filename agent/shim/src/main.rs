@@ -148,6 +148,10 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
             hung::kill_session(dropped, id)?;
             print(&[OK])
         }
+        Task::IdleTime(display) => run(
+            Program::Screen,
+            &["--idle-time", &display.number().to_string()],
+        ),
         Task::ShowMessage(id, text) => run(Program::ShowMessage, &[id.as_str(), text.as_str()]),
         Task::FindBusyServers => {
             let servers = exec::output(dropped, Program::GetServers)?;

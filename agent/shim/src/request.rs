@@ -50,6 +50,8 @@ pub enum Task {
     TerminateXpra(Display),
     /// Shows a text in a session of the user. x2gobroker does not have this task.
     ShowMessage(SessionId, Message),
+    /// Prints the milliseconds since the last input at a display of the user. x2gobroker does not have this task.
+    IdleTime(Display),
     /// Adds a line to the user's authorized-keys file.
     AddKey(KeyLine, KeyFile),
     /// Removes exactly this line from the user's authorized-keys file.
@@ -146,6 +148,10 @@ impl Task {
                     SessionId::parse(user, id)?,
                     Message::parse(text)?,
                 ))
+            }
+            b"idletime" => {
+                let [display] = exactly(rest)?;
+                Ok(Self::IdleTime(Display::parse(display)?))
             }
             b"addauthkey" => {
                 let [line, file] = exactly(rest)?;

@@ -147,6 +147,10 @@ pub(crate) fn missing_groups(config: &Config) -> Vec<Problem> {
         let key = format!("suspended_session_limits \"group {group}\"");
         groups.push((key, group, effect));
     }
+    for group in config.idle_limits.groups() {
+        let key = format!("idle_session_limits \"group {group}\"");
+        groups.push((key, group, "no idle session is suspended"));
+    }
     groups
         .into_iter()
         .filter(|(_, group, _)| !group.is_empty() && host::gid_of(group) == Ok(None))

@@ -137,6 +137,12 @@ keys! {
     /// in time. The period is paused while users cannot resume sessions on this server, and starts
     /// over when the agent restarts.
     pub suspended_session_notice: String = "1d".to_owned(),
+    /// Time without keyboard or pointer input after which a running X2Go session is suspended, for
+    /// example `1h`. The desktop shows a warning five minutes before, or after two thirds of a
+    /// shorter limit. Programs keep running, but watching a film counts as idle. A session whose
+    /// display the agent cannot ask is never suspended. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_session_limit: Option<String> = None,
     /// Program to run for each message or warning to a user, and with the reason whenever an
     /// operator, a drain or a limit suspends or terminates a session, for example to send mail. See
     /// NOTICES. Default: none.
@@ -167,6 +173,9 @@ keys! {
     /// other profiles on this server in the 24 hours before the session started, the longest of
     /// their limits applies.
     pub suspended_session_limits: BTreeMap<String, String> = BTreeMap::new(),
+    /// Overrides of `idle_session_limit` for groups and profiles, with the form and the rules of
+    /// `suspended_session_limits`.
+    pub idle_session_limits: BTreeMap<String, String> = BTreeMap::new(),
     /// Accounts that users may log in to in addition to their own, as in the `[logins]` section of
     /// x2gobroker.conf(5), for example `{ 'CORP\*' = "%u" }`. Names match in any spelling that NSS
     /// accepts on this server.

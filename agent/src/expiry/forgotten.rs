@@ -18,7 +18,7 @@ use runtime::{Clock, LogLimit};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::SuspendedLimits;
+use crate::config::SessionLimits;
 use crate::host;
 use crate::inventory::Inventory;
 use crate::operations::Operations;
@@ -28,7 +28,7 @@ use countdown::{Countdowns, Sighting};
 /// Ends forgotten sessions.
 #[derive(Debug)]
 pub struct Forgotten {
-    pub(crate) limits: SuspendedLimits,
+    pub(crate) limits: SessionLimits,
     pub(crate) inventory: Inventory,
     pub(crate) operations: Operations,
     pub(crate) clock: Clock,

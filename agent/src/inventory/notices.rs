@@ -21,7 +21,7 @@ impl NoticeBook {
     /// Takes the notices of an earlier agent process. New ones get IDs above `last_id`.
     pub(super) fn restore(&mut self, notices: impl Iterator<Item = Notice>, last_id: u64) {
         // The time until the end of a forgotten session begins again, so its warning has a wrong date.
-        let valid = notices.filter(|notice| notice.is_outcome() || !notice.is_of_limit());
+        let valid = notices.filter(|notice| notice.is_outcome() || !(notice.is_of_limit() || notice.cause == Cause::Idle));
         self.issued = Arc::new(valid.map(|notice| (notice.id, notice)).collect());
         self.last_id = self.issued.keys().copied().fold(last_id, u64::max);
     }
@@ -118,6 +118,7 @@ impl NoticeBook {
                 Kind::Suspended => age < DAY,
                 Kind::Message if notice.cause == Cause::Operator => age < DAY && state.is_some(),
                 _ if notice.is_of_limit() => state == Some(SessionState::Suspended),
+                _ if notice.cause == Cause::Idle => state == Some(SessionState::Running),
                 _ => state.is_some(),
             }
         });

@@ -68,8 +68,8 @@ impl NoticeProgram {
         // A user with several sessions gets each text once.
         let mut told = BTreeSet::new();
         while let Some(notice) = self.next() {
-            let is_own_act = matches!(notice.cause, Cause::User | Cause::TakeOver);
-            if !is_own_act && told.insert((notice.user.clone(), text_of(&notice, &self.node))) {
+            let is_routine = matches!(notice.cause, Cause::User | Cause::TakeOver | Cause::Idle);
+            if !is_routine && told.insert((notice.user.clone(), text_of(&notice, &self.node))) {
                 self.pass_on(&notice, failed).await;
             }
             self.passed_on.send_replace(notice.id);

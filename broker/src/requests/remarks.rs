@@ -25,6 +25,7 @@ pub(super) fn add_remarks(
                 Cause::TakeOver => {
                     with_take_overs && now.saturating_sub(it.time) < TAKE_OVER_SECONDS
                 }
+                Cause::Idle => false,
                 _ => !it.is_shown && !it.is_outcome(),
             };
             it.user == *user && is_news && !it.session.is_xpra()

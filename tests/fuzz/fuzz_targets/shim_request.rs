@@ -128,7 +128,7 @@ fn check_request(request: &Request, content: &[u8]) {
             assert_eq!(added.len(), commands.len());
             assert!(added.iter().all(is_allowed));
         }
-        Task::ConnectXpra(display) | Task::TerminateXpra(display) => {
+        Task::IdleTime(display) | Task::ConnectXpra(display) | Task::TerminateXpra(display) => {
             for socket in xpra::sockets(&alice(), "s1", *display) {
                 assert_eq!(xpra::display_at(&socket), Some(*display));
             }

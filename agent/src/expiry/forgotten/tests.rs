@@ -6,7 +6,7 @@ use runtime::{Clock, ManualClock, UnixTime};
 use tokio::task::JoinSet;
 
 use super::Forgotten;
-use crate::config::SuspendedLimits;
+use crate::config::SessionLimits;
 use crate::inventory::Request;
 use crate::operations::Operations;
 use crate::testing::{Server, wait_real_time};
@@ -27,7 +27,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 impl Fixture {
-    async fn new(limits: SuspendedLimits) -> Self {
+    async fn new(limits: SessionLimits) -> Self {
         let (clock, manual_clock) = Clock::manual(UnixTime::since_unix_epoch(SUSPENDED));
         let server = Server::start_limited(clock.clone(), PROGRAM, Some(3)).await;
         let operations = Operations::new(server.inventory.clone(), server.shim.clone());
@@ -79,8 +79,8 @@ impl Fixture {
     }
 }
 
-fn limits() -> SuspendedLimits {
-    let mut limits = SuspendedLimits::default();
+fn limits() -> SessionLimits {
+    let mut limits = SessionLimits::default();
     (limits.usual, limits.notice) = (Some(20 * HOUR), 10 * HOUR);
     limits
 }

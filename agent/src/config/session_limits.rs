@@ -1,4 +1,4 @@
-//! How long X2Go sessions may stay suspended.
+//! How long X2Go sessions may stay suspended, or idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use proto::SessionProfileId;
 
 /// The limits of this server. None stands for no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SuspendedLimits {
+pub struct SessionLimits {
     /// For sessions without another limit.
     pub usual: Option<Duration>,
     /// Replaces `usual` while the server is full.
@@ -18,7 +18,7 @@ pub struct SuspendedLimits {
     of_groups: BTreeMap<String, Option<Duration>>,
 }
 
-impl SuspendedLimits {
+impl SessionLimits {
     /// Adds the limit of a `group NAME` or `profile ID`.
     pub(crate) fn add(&mut self, whose: &str, limit: Option<Duration>) -> Result<(), String> {
         match whose.split_once(' ') {
@@ -94,7 +94,7 @@ mod tests {
 
     use proto::SessionProfileId;
 
-    use super::SuspendedLimits;
+    use super::SessionLimits;
 
     const fn days(n: u64) -> Option<Duration> {
         Some(Duration::from_secs(n * 24 * 3600))
@@ -102,10 +102,10 @@ mod tests {
 
     #[test]
     fn profile_comes_before_groups_and_these_before_the_usual_limit() {
-        let mut limits = SuspendedLimits {
+        let mut limits = SessionLimits {
             usual: days(14),
             if_full: days(5),
-            ..SuspendedLimits::default()
+            ..SessionLimits::default()
         };
         for (whose, limit) in [
             ("group students", days(3)),
@@ -133,7 +133,7 @@ mod tests {
             assert_eq!(limit, expected, "{profile:?} {groups:?} {is_full}");
         }
         assert_eq!(limits.shortest(), days(1));
-        assert_eq!(SuspendedLimits::default().shortest(), None);
+        assert_eq!(SessionLimits::default().shortest(), None);
         for wrong in ["students", "group", "group ", "profile ", "user ann"] {
             limits.add(wrong, days(1)).unwrap_err();
         }

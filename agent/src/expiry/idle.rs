@@ -1,0 +1,206 @@
+//! Suspends running sessions that get no input, after a warning.
+//!
+//! A display is asked only when its session could be due. Only its answer leads to a warning or a suspension.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use proto::notice::{Cause, Kind, Notice};
+use proto::{Session, SessionId, SessionState};
+use runtime::{Clock, DAY, LogLimit};
+use tokio::time::{Instant, sleep};
+
+use crate::config::SessionLimits;
+use crate::host;
+use crate::inventory::Inventory;
+use crate::operations::Operations;
+use crate::shim_client::{Act, ShimClient};
+
+#[derive(Debug)]
+pub(crate) struct IdleSessions {
+    pub(crate) limits: SessionLimits,
+    pub(crate) inventory: Inventory,
+    pub(crate) operations: Operations,
+    pub(crate) shim: ShimClient,
+    pub(crate) clock: Clock,
+}
+
+/// The next check of a session.
+struct Timer {
+    due: Instant,
+    warning: Option<Notice>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Decision {
+    Wait(Duration),
+    /// Of a suspension after this time.
+    Warn(Duration),
+    Suspend,
+}
+
+impl IdleSessions {
+    /// Never returns.
+    pub(crate) async fn run(self) {
+        let mut timers = BTreeMap::<SessionId, Timer>::new();
+        let is_watched =
+            |session: &Session| session.state == SessionState::Running && session.is_resumable();
+        loop {
+            sleep(PAUSE).await;
+            let snapshot = self.inventory.snapshot();
+            timers.retain(|id, _| snapshot.sessions.get(id).is_some_and(is_watched));
+            for session in snapshot
+                .sessions
+                .values()
+                .filter(|session| is_watched(session))
+            {
+                // A display that has just started may not answer yet.
+                let first = || Timer::after(RETRY.min(self.limits.shortest().unwrap_or(RETRY) / 2));
+                let timer = timers.entry(session.id.clone()).or_insert_with(first);
+                if Instant::now() < timer.due {
+                    continue;
+                }
+                *timer = self
+                    .check(session, timer.warning.is_some())
+                    .await
+                    .unwrap_or_else(|error| {
+                        report(session, &error);
+                        Timer::after(RETRY)
+                    });
+                let warnings = timers.values().filter_map(|timer| timer.warning.clone());
+                self.inventory
+                    .set_warnings(&[Cause::Idle], warnings.collect(), Duration::ZERO);
+            }
+        }
+    }
+
+    async fn check(&self, session: &Session, was_warned: bool) -> Result<Timer> {
+        let Session { id, user, .. } = session;
+        let Some(limit) = self.limit_of(session).await? else {
+            return Ok(Timer::after(LONGEST_WAIT));
+        };
+        let display = session.display().context("its display is unknown")?;
+        let idle = self.shim.idle_time(user, display).await?;
+        Ok(match decide(idle, limit, was_warned) {
+            Decision::Wait(time) => Timer::after(time),
+            Decision::Warn(time) => {
+                let date = (self.clock.since_epoch() + time).as_secs();
+                Timer {
+                    warning: Some(Notice::new(session, Kind::WillSuspend, Cause::Idle, date)),
+                    ..Timer::after(time)
+                }
+            }
+            Decision::Suspend => {
+                self.operations
+                    .perform(Act::Suspend, user, id, Cause::Idle.into())
+                    .await?;
+                tracing::info!(%user, session = %id, ?idle, "a session was suspended because it was idle");
+                Timer::after(RETRY)
+            }
+        })
+    }
+
+    /// Returns the longest limit of the profiles that a session may have.
+    async fn limit_of(&self, session: &Session) -> Result<Option<Duration>> {
+        let named = self.limits.groups();
+        let groups = if named.is_empty() {
+            BTreeSet::new()
+        } else {
+            let mut found = host::memberships([session.user.clone()].into(), named).await;
+            found
+                .remove(&session.user)
+                .context("this server does not know the user, or a group in idle_session_limits")?
+        };
+        let (own, others) = (
+            self.inventory.profile_of(&session.id),
+            self.inventory.possible_profiles(&session.id),
+        );
+        let mut profiles = others.iter().map(Some).chain([own.as_ref()]);
+        Ok(profiles.try_fold(Duration::ZERO, |longest, profile| {
+            Some(longest.max(self.limits.limit(profile, &groups, false)?))
+        }))
+    }
+}
+
+impl Timer {
+    fn after(time: Duration) -> Self {
+        Self {
+            due: Instant::now() + time.min(LONGEST_WAIT),
+            warning: None,
+        }
+    }
+}
+
+fn decide(idle: Duration, limit: Duration, was_warned: bool) -> Decision {
+    let notice = NOTICE.min(limit / 3);
+    match limit.saturating_sub(idle) {
+        Duration::ZERO if was_warned => Decision::Suspend,
+        left if left <= notice => Decision::Warn(notice),
+        left => Decision::Wait(left.saturating_sub(notice)),
+    }
+}
+
+fn report(session: &Session, error: &anyhow::Error) {
+    static LINES: LogLimit<SessionId> = LogLimit::new(DAY);
+    if LINES.record(session.id.clone()).is_some() {
+        let error = format!("{error:#}");
+        tracing::warn!(user = %session.user, session = %session.id, error, "the idle limit can't be applied");
+    }
+}
+
+const NOTICE: Duration = Duration::from_secs(5 * 60);
+const PAUSE: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(60);
+/// The groups of a user can change.
+const LONGEST_WAIT: Duration = Duration::from_secs(3600);
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use runtime::Clock;
+
+    use super::{Decision, IdleSessions, Operations, SessionLimits, decide};
+    use crate::testing::Server;
+
+    #[test]
+    fn each_suspension_follows_a_full_warning() {
+        let minutes = |count: u64| Duration::from_secs(60 * count);
+        for (idle, limit, was_warned, expected) in [
+            (10, 60, false, Decision::Wait(minutes(45))),
+            (55, 60, false, Decision::Warn(minutes(5))),
+            (900, 60, false, Decision::Warn(minutes(5))),
+            (2, 3, false, Decision::Warn(minutes(1))),
+            (4, 60, true, Decision::Wait(minutes(51))),
+            (60, 60, true, Decision::Suspend),
+        ] {
+            assert_eq!(decide(minutes(idle), minutes(limit), was_warned), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn session_without_an_answer_is_not_suspended() {
+        for answer in ["echo OK", "echo OK; echo 999999; exit 1", "true"] {
+            let script = format!("echo \"$1 $2\" >>\"${{0%/*}}/ran\"\n{answer}\n");
+            let server = Server::start(Clock::system(), &script).await;
+            let id = server.session("alice", "R");
+            server.inventory.refresh().await;
+            let mut limits = SessionLimits::default();
+            limits.usual = Some(Duration::from_secs(1));
+            let idle = IdleSessions {
+                limits,
+                inventory: server.inventory.clone(),
+                operations: Operations::new(server.inventory.clone(), server.shim.clone()),
+                shim: server.shim.clone(),
+                clock: Clock::system(),
+            };
+            assert!(
+                idle.check(&server.inventory.snapshot().sessions[&id], true)
+                    .await
+                    .is_err()
+            );
+            assert_eq!(server.ran(), ["alice idletime"]);
+        }
+    }
+}
