@@ -93,7 +93,14 @@ impl History {
         self.add(user.as_str(), node.as_str(), text, EntryKind::Viewing);
     }
 
-    /// Returns the server of the user's last [`Self::viewing`].
+    /// Adds that the time for a search was over after this server.
+    pub(crate) fn searched_up_to(&self, user: &Username, node: &NodeId) {
+        let text =
+            format!("found no shared desktop up to {node}; the next login searches on from there");
+        self.add(user.as_str(), node.as_str(), text, EntryKind::Viewing);
+    }
+
+    /// Returns the server after which the user's next search for a desktop to view begins.
     pub(crate) fn last_viewed(&self, user: &Username) -> Option<String> {
         let is_wanted =
             |entry: &&Entry| entry.kind == EntryKind::Viewing && entry.event.user == user.as_str();

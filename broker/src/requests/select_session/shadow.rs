@@ -1,21 +1,25 @@
 //! `selectsession` for profiles that show an existing desktop (`SHADOW`).
 //!
 //! X2Go Client lists only the desktops on the server that it gets, and only that server knows which
-//! desktops can be viewed. So in the mesh, the agents of all hosts of the profile are asked
-//! concurrently. The first host with a desktop shared by another user is selected, else the first
+//! desktops can be viewed. So in the mesh, the agents of all hosts of the profile are asked,
+//! in batches. The first host with a desktop shared by another user is selected, else the first
 //! host with a desktop of the user. The search begins after the host that the user got last, so that
 //! further logins reach all of them. If there is none, the first host is selected, as x2gobroker
 //! 0.0.4.3 does. Viewing starts no new session, so no admission is needed and draining servers are
 //! acceptable.
 
+use std::time::Duration;
+
 use proto::v1::LoginProof;
 use proto::{Desktop, Username};
+use tokio::time::Instant;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tracing::{info, warn};
 
 use super::action::NoServer;
 use super::without_agent::hand_out_host;
 use crate::farm::agents::AskError;
+use crate::farm::history::History;
 use crate::farm::view::FarmView;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
 use crate::requests::selected::{Selected, SelectedAgent};
@@ -32,7 +36,7 @@ pub(super) async fn select_shadow(
     let history = services.feed.history();
     let found = match mode {
         AgentQueryMode::Mesh if profile.hosts.len() > 1 => {
-            host_with_desktop(&view, profile, user, proof, history.last_viewed(user)).await
+            host_with_desktop(&view, profile, user, proof, history).await
         }
         // The other modes would have to start a program on each server through SSH.
         AgentQueryMode::Mesh
@@ -43,6 +47,7 @@ pub(super) async fn select_shadow(
     let host = found.or(profile.hosts.first());
     let mut selected = hand_out_host(profile, host)?;
     if let Some(node) = found.and_then(|host| view.hosts().resolve(host)) {
+        info!(%user, profile = %profile.id, host = node.as_str(), "found a desktop to view");
         history.viewing(user, node);
     } else {
         let server = &selected.server.host;
@@ -60,7 +65,7 @@ async fn host_with_desktop<'p>(
     profile: &'p SessionProfile,
     user: &Username,
     proof: Option<&LoginProof>,
-    last: Option<String>,
+    history: &History,
 ) -> Option<&'p ProfileHost> {
     let all = view.servers_of(profile);
     // Servers that are down or timed out recently would only delay the user.
@@ -68,29 +73,47 @@ async fn host_with_desktop<'p>(
         .filter_map(|position| all.at(position))
         .filter(|(_, node)| node.reachability.is_responsive())
         .collect();
+    let last = history.last_viewed(user);
     let last = servers
         .iter()
         .position(|(_, node)| Some(node.node.as_str()) == last.as_deref());
     servers.rotate_left(last.map_or(0, |position| position + 1));
-    servers.truncate(MAX_ASKED);
     let calls = TaskTracker::new();
-    let mut answers = Vec::new();
-    for (host, node) in servers {
-        if let Some(link) = view.link(&node.node).cloned() {
-            let user = user.clone();
-            let proof = proof.cloned();
-            let answer = calls.spawn(async move { link.desktops(&user, proof).await });
-            answers.push((host, AbortOnDropHandle::new(answer)));
+    let until = Instant::now() + SEARCH_TIME;
+    let mut with_own = None;
+    let mut batches = servers.chunks(MAX_ASKED).peekable();
+    while let Some(batch) = batches.next() {
+        let mut answers = Vec::new();
+        for (host, node) in batch {
+            if let Some(link) = view.link(&node.node).cloned() {
+                let user = user.clone();
+                let proof = proof.cloned();
+                let answer = calls.spawn(async move { link.desktops(&user, proof).await });
+                answers.push((*host, AbortOnDropHandle::new(answer)));
+            }
+        }
+        match preferred(answers, user).await {
+            Some(Found::Shared(host)) => return Some(host),
+            Some(Found::Own(host)) => with_own = with_own.or(Some(host)),
+            None => {}
+        }
+        if batches.peek().is_some() && until <= Instant::now() {
+            history.searched_up_to(user, &batch.last()?.1.node);
+            return None;
         }
     }
-    let found = preferred(answers, user).await?;
-    info!(%user, profile = %profile.id, host = found.name, "found a desktop to view");
-    Some(found)
+    with_own
+}
+
+/// A host with a desktop to view.
+enum Found<H> {
+    Shared(H),
+    Own(H),
 }
 
 /// Returns the first host with a desktop shared by another user, else the first with any desktop.
 /// Shared desktops come first, because a user who helps others has a desktop, too.
-async fn preferred<H, A, E>(answers: Vec<(H, A)>, user: &Username) -> Option<H>
+async fn preferred<H, A, E>(answers: Vec<(H, A)>, user: &Username) -> Option<Found<H>>
 where
     A: Future<Output = Result<Result<Vec<Desktop>, AskError>, E>>,
 {
@@ -106,17 +129,19 @@ where
             Err(_panic) => continue,
         };
         if desktops.iter().any(|desktop| desktop.user != *user) {
-            return Some(host);
+            return Some(Found::Shared(host));
         }
         if !desktops.is_empty() {
-            with_own.get_or_insert(host);
+            with_own.get_or_insert(Found::Own(host));
         }
     }
     with_own
 }
 
-/// Each request starts a program on the server, so for large farms only the next hosts are asked.
+/// Each request starts a program on the server, so a large farm is asked in parts.
 const MAX_ASKED: usize = 64;
+/// No further part is asked after this time.
+const SEARCH_TIME: Duration = Duration::from_secs(8);
 
 #[cfg(test)]
 mod tests {
@@ -126,7 +151,7 @@ mod tests {
     use futures_util::FutureExt as _;
     use proto::{Desktop, Username};
 
-    use super::preferred;
+    use super::{Found, preferred};
 
     #[test]
     fn shared_desktops_are_preferred_in_server_order() {
@@ -160,6 +185,8 @@ mod tests {
                 (host, answer)
             });
             let found = preferred(answers.collect(), &alice).now_or_never();
+            let found =
+                found.map(|found| found.map(|(Found::Shared(host) | Found::Own(host))| host));
             assert_eq!(found, expected, "{row:?}");
         }
     }
