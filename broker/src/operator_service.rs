@@ -10,6 +10,7 @@ mod problems;
 mod report;
 mod server_state;
 mod simulate;
+mod summary;
 pub mod text;
 
 use std::collections::HashSet;
@@ -45,6 +46,7 @@ pub use problems::problems_in;
 use report::UnknownServer;
 pub use report::live_state;
 pub use server_state::ServerState;
+pub use summary::summary;
 
 /// Answers operators from the farm view, and removes servers from it that they say are gone.
 #[derive(Debug)]

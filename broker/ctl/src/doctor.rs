@@ -13,8 +13,8 @@ use broker::cli::options::SourceOptions;
 use broker::cli::program::block_on;
 use broker::cli::sources::{host_name, origin};
 use broker::cli::terminal::print;
-use broker::operator_service::ServerState;
-use broker::operator_service::text::{by_hosts, without_consequences};
+use broker::operator_service::text::{by_hosts, each_host, without_consequences};
+use broker::operator_service::{ServerState, summary};
 use clap::Args;
 use gossip::SeedCheck;
 use pki::{LEAF_CERTIFICATE, ROOTS, Role, member_directory};
@@ -33,12 +33,20 @@ pub(crate) struct Options {
     /// separate fields. --json alone prints a list of the lines.
     #[arg(long)]
     fields: bool,
+    /// Print a line for each problem of each host, even if many hosts share it.
+    #[arg(long)]
+    all: bool,
 }
 
 /// Prints each problem, and what to do. Fails if there is one, for the exit code.
 pub(crate) fn run(members: &MemberOptions, options: &Options, json: bool) -> Result<()> {
     let findings = examine(members)?;
-    let lines: Vec<String> = by_hosts(&findings.problems)
+    let listed = match (options.all, json) {
+        (true, _) => each_host(&findings.problems),
+        (false, true) => by_hosts(&findings.problems),
+        (false, false) => summary(&findings.problems),
+    };
+    let lines: Vec<String> = listed
         .into_iter()
         .map(|(hosts, problem)| format!("{hosts}: {problem}"))
         .collect();
@@ -48,7 +56,12 @@ pub(crate) fn run(members: &MemberOptions, options: &Options, json: bool) -> Res
         render(json, &lines, |lines| format_text(lines, &findings.notes))?
     };
     print(&text)?;
-    ensure!(lines.is_empty(), "{} problem(s)", lines.len());
+    let hint = if lines.len() < findings.problems.len() {
+        "; --all lists each host"
+    } else {
+        ""
+    };
+    ensure!(lines.is_empty(), "{} problem(s){hint}", lines.len());
     Ok(())
 }
 

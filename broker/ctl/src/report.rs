@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use broker::operator_service::text::{ago, by_hosts, details, remaining, user_load};
+use broker::operator_service::summary;
+use broker::operator_service::text::{ago, details, remaining, user_load};
 use broker::operator_service::{ServerState, live_state};
 use clap::{Args, ValueEnum};
 use proto::Readiness;
@@ -90,7 +91,7 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
         text += "\n";
         text += &table(["BROKER", "STATE", "CERT", "VERSION"], replicas);
     }
-    let problems = by_hosts(&farm.problems);
+    let problems = summary(&farm.problems);
     if problems.is_empty() {
         return text;
     }

@@ -60,6 +60,8 @@ struct Line {
     /// Whether its agent has announced its stop, so that it is not reported as a failure.
     #[serde(default)]
     stopped: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    drained: bool,
 }
 
 impl RememberedServers {
@@ -97,6 +99,7 @@ impl RememberedServers {
                     u32::try_from(today.saturating_sub(line.seen)).unwrap_or(u32::MAX),
                 ),
                 is_stopped: line.stopped,
+                was_drained: line.drained,
             })
             .filter(|server| server.silent_for < REMEMBERED_FOR)
             .collect()
@@ -168,6 +171,7 @@ impl RememberedServers {
                 labels: member.advert.labels.to_string(),
                 seen,
                 stopped: server.is_stopped(),
+                drained: server.was_drained,
             };
             lines.insert(server.node.clone(), line);
         }
@@ -311,6 +315,7 @@ mod tests {
         let line = |number| {
             let name = format!("s{number}");
             let line = super::Line {
+                drained: false,
                 node: name.clone(),
                 agent: "10.0.0.1:7464".parse().unwrap(),
                 names: String::new(),

@@ -74,6 +74,8 @@ pub struct NodeView {
     pub occupancy: Occupancy,
     /// The newest known state, from any source.
     pub state: NodeState,
+    /// Whether it was drained when its agent last told that. One that stops or is not ready does not tell.
+    pub was_drained: bool,
     /// What has lately become of the users whom it admitted.
     pub starts: Arc<StartReport>,
     /// How many users this broker sent there within the last minute.

@@ -82,6 +82,9 @@ fn broken_link(replica: &NodeId, server: &NodeView, now: Moment) -> Option<(Prob
 fn seen(view: &FarmView, server: &NodeView, now: Moment) -> Option<Problem> {
     let since = view.unchanged_since(server)?;
     let readiness = &server.state.readiness;
+    if server.is_leaving() && server.was_drained {
+        return None;
+    }
     if server.is_stopped() {
         let remedy = format!("on {}, run: systemctl start x2gobroker-agentd", server.node);
         let stopped = Problem::new(Code::ServerStopped, "the agent of this server was stopped");

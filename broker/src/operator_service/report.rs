@@ -172,6 +172,9 @@ fn server(node: &NodeView, now: Moment) -> Server {
         };
         Server {
             state: gone.name().to_owned(),
+            reason: String::from_iter(
+                (node.is_stopped() && node.was_drained).then_some(ServerState::AFTER_DRAIN),
+            ),
             ..Server::default()
         }
     };

@@ -19,6 +19,9 @@ pub enum ServerState {
 }
 
 impl ServerState {
+    /// The reason of a server that is stopped, and that nobody need look after.
+    pub(crate) const AFTER_DRAIN: &str = "after a drain";
+
     /// Parses the state in a message.
     pub fn of(server: &Server) -> Self {
         let is_named = |state: &Self| state.name() == server.state;

@@ -83,7 +83,7 @@ fn has_host_name(seed: &str, name: &str) -> bool {
 
 /// Returns each problem with the names of all hosts that have it, errors first. A problem counts as an error if it
 /// is one on any of its hosts.
-pub fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
+pub fn by_hosts<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Vec<(String, &'a Problem)> {
     let mut groups = BTreeMap::new();
     for problem in problems {
         // An outage of the CA is one problem, although each host has its own date. The first one is shown.
@@ -105,6 +105,18 @@ pub fn by_hosts(problems: &[Problem]) -> Vec<(String, &Problem)> {
     listed.sort_by_cached_key(|(hosts, problem)| {
         (problem.severity, hosts.clone(), problem.to_string())
     });
+    listed
+}
+
+/// Like [`by_hosts`], with a line for each host.
+pub fn each_host(problems: &[Problem]) -> Vec<(String, &Problem)> {
+    let mut listed = Vec::from_iter(
+        problems
+            .iter()
+            .map(|problem| (problem.host.clone(), problem)),
+    );
+    listed.sort_by_key(|(_, problem)| (problem.severity, problem.place()));
+    listed.dedup_by(|(_, a), (_, b)| a.is_same(b) && a.text == b.text);
     listed
 }
 

@@ -31,7 +31,7 @@ use crate::frontend::https::{ConnectionLimits, HttpServer};
 use crate::net::TrustedProxies;
 use crate::net::socket::Socket;
 use crate::web::common::{STYLE, login_scripts, protect, render};
-use pages::{CheckPage, DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
+use pages::{AllProblemsPage, CheckPage, DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
 use sessions::{Operator, Sessions};
 pub use state::PageSources;
 use state::{Page, PageState};
@@ -102,6 +102,7 @@ impl OperatorPage {
 fn router(page: Arc<Page>) -> Router {
     let for_operators = Router::new()
         .route("/", get(farm))
+        .route("/problems", get(problems))
         .route("/user", get(user))
         .route("/check", get(check_login))
         .route("/server/{node}", get(server))
@@ -145,6 +146,14 @@ async fn farm(State(page): PageState, Extension(operator): Extension<Operator>) 
         replicas: farm.replicas(),
         problems,
         events,
+    })
+}
+
+async fn problems(State(page): PageState, Extension(operator): Extension<Operator>) -> Response {
+    let problems = page.problems().await;
+    render(&AllProblemsPage {
+        frame: page.frame(&operator),
+        problems,
     })
 }
 

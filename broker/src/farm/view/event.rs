@@ -89,6 +89,7 @@ pub(crate) struct RememberedServer {
     pub(crate) silent_for: Duration,
     /// Whether its agent had announced its stop.
     pub(crate) is_stopped: bool,
+    pub(crate) was_drained: bool,
 }
 
 /// A validated event of a watch stream.

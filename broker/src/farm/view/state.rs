@@ -70,6 +70,7 @@ impl FarmState {
         for remembered in servers {
             let last_seen = now.checked_sub(remembered.silent_for);
             let mut server = NodeView::new(&remembered.member, Reachability::remembered(last_seen));
+            server.was_drained = remembered.was_drained;
             if remembered.is_stopped {
                 server.state.readiness = Readiness::Leaving;
             }
@@ -435,6 +436,7 @@ impl NodeView {
             installs_keys: false,
             browser_sshd: Err(String::new()),
             problems: Arc::default(),
+            was_drained: false,
             clock_difference: 0,
             notices: Arc::default(),
         }

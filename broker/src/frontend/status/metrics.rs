@@ -105,7 +105,9 @@ fn text(
             .inc();
         if state == ServerState::Stopped {
             // An operator has stopped it, for example for an update, so it is not reported as down.
-            set_time(&stops, &vec![node()], server.since);
+            if server.reason != ServerState::AFTER_DRAIN {
+                set_time(&stops, &vec![node()], server.since);
+            }
         } else {
             let up = state.is_live().into();
             server_up.get_or_create(&vec![node()]).set(up);
@@ -269,7 +271,11 @@ mod tests {
             &by_profile,
             &requests,
             OwnState {
-                ca_outage: None,
+                ca_outage: Some(pki::CaOutage {
+                    address: "ca:7467".to_owned(),
+                    deadline: runtime::Clock::system().now(),
+                    why: String::new(),
+                }),
                 gossip_percent: 7,
                 has_old_settings: true,
             },

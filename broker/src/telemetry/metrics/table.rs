@@ -63,7 +63,7 @@ metrics! {
     LoadPercent = "x2gobroker_load_percent", Gauge, ["node", "resource"];
     /// 0 if an X2Go server went down unannounced
     ServerUp = "x2gobroker_server_up", Gauge, ["node"];
-    /// When an X2Go server was stopped that has not come back, as Unix time
+    /// When an X2Go server was stopped that was not drained and has not come back, as Unix time
     ServerStopSeconds = "x2gobroker_server_stop_seconds", Gauge, ["node"];
     /// 0 if a broker is down
     ReplicaUp = "x2gobroker_replica_up", Gauge, ["node"];

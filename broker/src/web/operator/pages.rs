@@ -7,8 +7,8 @@ use proto::Problem;
 use proto::operator::{CheckLoginResponse, Replica, Server, Session};
 
 use crate::operator_service::events::Events;
-use crate::operator_service::text::{ago, by_hosts, details, remaining, user_load};
-use crate::operator_service::{ServerState, conclusion, step_rows};
+use crate::operator_service::text::{ago, details, each_host, remaining, user_load};
+use crate::operator_service::{ServerState, conclusion, step_rows, summary};
 
 /// What all pages show.
 #[derive(Debug)]
@@ -35,6 +35,13 @@ pub(super) struct FarmPage {
     pub(super) replicas: Vec<Replica>,
     pub(super) problems: Vec<Problem>,
     pub(super) events: Events,
+}
+
+#[derive(Debug, Template)]
+#[template(path = "operator_page/all_problems.html")]
+pub(super) struct AllProblemsPage {
+    pub(super) frame: Frame,
+    pub(super) problems: Vec<Problem>,
 }
 
 /// A server with its sessions.

@@ -169,6 +169,11 @@ impl FarmState {
     fn apply_state(&mut self, server: &mut NodeView, reported: &NodeState, now: Instant) {
         if reported.revision() >= server.state.revision() {
             let load = self.bounded(&server.node, reported.load, now);
+            server.was_drained = match reported.readiness {
+                Readiness::Draining(_) => true,
+                Readiness::Ready | Readiness::Full => false,
+                Readiness::NotReady { .. } | Readiness::Leaving => server.was_drained,
+            };
             server.state = NodeState {
                 load: load.or(server.state.load),
                 ..reported.clone()

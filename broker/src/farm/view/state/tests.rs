@@ -422,6 +422,7 @@ fn hosts_of_remembered_servers_are_not_outside_the_mesh() {
         member: member(name, false),
         silent_for: Duration::ZERO,
         is_stopped: false,
+        was_drained: false,
     });
     farm.restore(remembered.into(), now);
     // No other member can be reached.
