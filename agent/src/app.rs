@@ -43,6 +43,7 @@ use crate::notices::file::NoticeFile;
 use crate::notices::program::NoticeProgram;
 use crate::operations::{ACT_TIMEOUT, Operations};
 use crate::queue::Queue;
+use crate::service::displays::report_browsers;
 use crate::service::farm_sessions::FarmSessions;
 use crate::service::tunnel::Tunnels;
 use crate::service::xpra::{XpraStarter, report_sessions};
@@ -191,7 +192,9 @@ impl App {
                 clock: clock.clone(),
             };
             let stop = rest.stop_token();
-            rest.add("idle sessions", async move { stop.run_until_cancelled(idle.run()).await; });
+            rest.add("idle sessions", async move {
+                stop.run_until_cancelled(idle.run()).await;
+            });
         }
         let proofs = Arc::new(LoginProofs::new(
             config.file.require_login_proof,
@@ -208,6 +211,10 @@ impl App {
         rest.add(
             "xpra sessions",
             report_sessions(inventory.clone(), rest.stop_token()),
+        );
+        rest.add(
+            "sessions in browsers",
+            report_browsers(inventory.clone(), rest.stop_token()),
         );
         let tunnels = Tunnels::new(Arc::clone(&proofs), xpra.clone(), serving.stop_token());
         let service = AgentService {

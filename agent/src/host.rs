@@ -6,6 +6,7 @@
 pub(crate) mod agent_options;
 pub mod browser_programs;
 pub mod cleaner;
+pub mod display;
 pub mod load;
 pub mod local_socket;
 pub(crate) mod programs;

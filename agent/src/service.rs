@@ -6,6 +6,7 @@
 //! The agent has two other interfaces: [`tunnel`] connects xpra gateways to the sessions that [`xpra`]
 //! finds or starts, and [`farm_sessions`] answers `x2golistsessions`.
 
+pub(crate) mod displays;
 mod drain;
 pub mod farm_sessions;
 mod operate;
@@ -376,7 +377,8 @@ impl v1::agent_server::Agent for AgentService {
         request: Request<v1::MeasureUsersRequest>,
     ) -> Result<Response<v1::MeasureUsersResponse>, Status> {
         authorise(request.extensions(), Rpc::MeasureUsers).map_err(ServiceError::from)?;
-        let by_uid = self.meter.measure().await;
+        let testing = displays::hung(&self.inventory, &request.get_ref().tested_sessions);
+        let (by_uid, hung_sessions) = tokio::join!(self.meter.measure(), testing);
         let users = self
             .inventory
             .users()
@@ -390,7 +392,10 @@ impl v1::agent_server::Agent for AgentService {
                 })
             });
         let users = users.collect();
-        Ok(Response::new(v1::MeasureUsersResponse { users }))
+        Ok(Response::new(v1::MeasureUsersResponse {
+            users,
+            hung_sessions,
+        }))
     }
 
     async fn status(

@@ -27,7 +27,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use crate::access::accounts::Accounts;
 use crate::auth::Authenticator;
 use crate::auth::sharing::UsedAuthIdServer;
 use crate::config::load::Origin;
@@ -120,7 +119,7 @@ impl Replica {
         let services = builder.add_services(&feed)?;
         let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;
         let profile_files = ProfileFiles(Arc::new(take(&mut brokers.profile_files)));
-        let farm = builder.overview(&brokers);
+        let farm = builder.overview(&brokers, authenticator.audit());
         builder.add_checks(&mut brokers, &farm, &profile_files);
         builder.add_monitoring(&brokers, &farm);
         builder.add_reloading(take(&mut brokers.reloaders), process.log.clone())?;
@@ -153,7 +152,7 @@ impl Replica {
             is_standalone,
             is_new: has_peers_for.is_none(),
         };
-        replica.add_mesh_listener(listener, transport, farm, brokers.accounts, broker);
+        replica.add_mesh_listener(listener, transport, farm, broker);
         Ok((replica, client_sockets, cut_off))
     }
 
@@ -163,7 +162,6 @@ impl Replica {
         listener: MeshListener,
         transport: MtlsTransport,
         farm: Arc<Overview>,
-        accounts: Accounts,
         broker: Broker,
     ) {
         let stop = self.parts.stop_token();
@@ -171,11 +169,9 @@ impl Replica {
             farm,
             phase: self.phase.subscribe(),
             key: broker.placement_key(),
-            accounts,
             profiles: self.profile_files.clone(),
             settings: self.origin.clone(),
             ended_logins: self.authenticator.shared().ended.clone(),
-            audit: self.authenticator.audit().clone(),
             logins: Arc::new(broker.clone()),
         };
         let farm = FarmService {

@@ -31,15 +31,14 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use crate::access::accounts::Accounts;
 use crate::access::ended_logins::LoginEnds;
 use crate::config::load::Origin;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
-use crate::telemetry::audit::{Audit, Field, Record};
-pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows};
+use crate::telemetry::audit::{Field, Record};
+pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows, stopping_broker};
 use health::{ProfileFiles, pam_policy};
 pub use overview::Overview;
 pub use problems::problems_in;
@@ -54,11 +53,9 @@ pub(crate) struct OperatorService {
     pub(crate) farm: Arc<Overview>,
     pub(crate) phase: watch::Receiver<Phase>,
     pub(crate) key: PlacementKey,
-    pub(crate) accounts: Accounts,
     pub(crate) profiles: ProfileFiles,
     pub(crate) settings: Origin,
     pub(crate) ended_logins: LoginEnds,
-    pub(crate) audit: Audit,
     pub(crate) logins: Arc<dyn LoginChecker>,
 }
 
@@ -67,15 +64,6 @@ impl OperatorService {
     fn check<T>(&self, request: &Request<T>, roles: &[Role]) -> Result<(), Status> {
         authorise(request, roles)?;
         check_started(&self.phase)
-    }
-
-    /// Sessions and events have users in the spelling of the name service.
-    async fn spell_as_account(&self, user: &mut String) {
-        if !user.is_empty()
-            && let Ok(Some(account)) = self.accounts.of_user(user).await
-        {
-            *user = account.name;
-        }
     }
 }
 
@@ -118,12 +106,7 @@ impl Operator for OperatorService {
         request: Request<SessionsRequest>,
     ) -> Result<Response<SessionsResponse>, Status> {
         self.check(&request, &[Role::Operator])?;
-        let mut wanted = request.into_inner();
-        self.spell_as_account(&mut wanted.user).await;
-        let mut sessions = self.farm.sessions(&wanted)?;
-        if wanted.with_load {
-            self.farm.add_load(&mut sessions).await;
-        }
+        let sessions = self.farm.find_sessions(request.into_inner()).await?;
         Ok(Response::new(SessionsResponse { sessions }))
     }
 
@@ -133,10 +116,9 @@ impl Operator for OperatorService {
     ) -> Result<Response<EventsResponse>, Status> {
         // Other replicas show them on their operator pages.
         self.check(&request, &[Role::Operator, Role::Broker])?;
-        let mut wanted = request.into_inner();
-        self.spell_as_account(&mut wanted.user).await;
-        let events = self.farm.feed.history().find(&wanted);
-        Ok(Response::new(EventsResponse { events }))
+        Ok(Response::new(
+            self.farm.own_events(request.into_inner()).await,
+        ))
     }
 
     async fn health(
@@ -190,7 +172,7 @@ impl Operator for OperatorService {
                 .with(Field::Task, "end logins")
                 .with(Field::User, user.as_str())
                 .with(Field::Operator, caller.subject.node.as_str());
-            self.audit.take(record.with(Field::Answer, "granted"));
+            self.farm.audit.take(record.with(Field::Answer, "granted"));
         }
         // Logins count in whole seconds. One that follows this answer must not have ended.
         sleep(Duration::from_millis(1000 - now % 1000)).await;
@@ -201,8 +183,15 @@ impl Operator for OperatorService {
         &self,
         request: Request<CheckLoginRequest>,
     ) -> Result<Response<CheckLoginResponse>, Status> {
-        self.check(&request, &[Role::Operator])?;
-        let checked = self.logins.check_login(request.get_ref()).await;
+        let checked = if request.get_ref().only_here {
+            self.check(&request, &[Role::Operator, Role::Broker])?;
+            self.logins.check_login(request.get_ref()).await
+        } else {
+            self.check(&request, &[Role::Operator])?;
+            self.farm
+                .check_login(&*self.logins, request.get_ref())
+                .await
+        };
         checked
             .map(Response::new)
             .map_err(|error| Status::invalid_argument(error.to_string()))

@@ -67,7 +67,8 @@ pub use public_key::{PublicKey, PublicKeyError};
 pub use reason::{controls_display, reason_line};
 pub use secret::Secret;
 pub use session::{
-    RecordError, Session, SessionId, SessionIdError, SessionKind, SessionRecord, SessionState,
+    Client, RecordError, Session, SessionId, SessionIdError, SessionKind, SessionRecord,
+    SessionState,
 };
 pub use spelling::spellings_of;
 pub use start::{

@@ -8,5 +8,5 @@ mod wire;
 
 pub use id::{SessionId, SessionIdError};
 pub use kind::SessionKind;
-pub use public::{Session, SessionState};
+pub use public::{Client, Session, SessionState};
 pub use record::{RecordError, SessionRecord};

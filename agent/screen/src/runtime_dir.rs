@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use agent::host::display::{OWNER, screen_socket};
 use anyhow::{Context as _, Result, bail};
 use nix::unistd::getuid;
 use proto::SessionId;
@@ -77,14 +78,12 @@ impl RuntimeDir {
 
     /// Returns a socket to the owner of a session, if it has one.
     pub(super) async fn connect(&self, session: &SessionId) -> Option<UnixStream> {
-        UnixStream::connect(self.path_of("owner", session))
-            .await
-            .ok()
+        UnixStream::connect(self.path_of(OWNER, session)).await.ok()
     }
 
     /// Only for the holder of the lock.
     pub(super) fn listen(&self, session: &SessionId) -> io::Result<OwnerListener> {
-        let path = self.path_of("owner", session);
+        let path = self.path_of(OWNER, session);
         let _of_killed_owner = fs::remove_file(&path);
         let listener = UnixListener::bind(&path)?;
         Ok(OwnerListener {
@@ -93,10 +92,8 @@ impl RuntimeDir {
         })
     }
 
-    /// A session ID can be longer than the path of a socket.
     pub(super) fn path_of(&self, kind: &str, session: &SessionId) -> PathBuf {
-        let digest = u64::from_be_bytes(runtime::sha256(session.as_str().as_bytes()));
-        self.folder.join(format!("{kind}-{digest:016x}"))
+        self.folder.join(screen_socket(kind, session))
     }
 }
 

@@ -11,7 +11,6 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getuid};
 use proto::screen::{Clipboard, ScreenRequest};
 use proto::{SessionId, SessionRecord};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,7 +18,7 @@ use super::commands::{SYSTEM_PATH, command, internal_command, last_log_line, run
 use super::login::{self, quote};
 use super::processes::{Process, own_processes};
 use super::vnc_server::VncServer;
-use super::x11::{self, Display};
+use super::x11::Display;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
 use crate::workarounds::{QUIET_PERL, WITH_SHORTCUTS};
 
@@ -204,12 +203,7 @@ impl Session {
         let id = self.id.clone();
         let number = self.display.number;
         async move {
-            let mut greeting = std::pin::pin!(async {
-                let mut display = x11::open_socket(number).await?;
-                // X11.0 without a cookie. A refusal is an answer, too.
-                display.write_all(b"l\0\x0b\0\0\0\0\0\0\0\0\0").await?;
-                display.read_u8().await
-            });
+            let mut greeting = std::pin::pin!(agent::host::display::greet(number));
             let mut answer = timeout(ANSWER_TIMEOUT, &mut greeting).await;
             if answer.is_err() && read_state(&id) == "SUSPENDING" {
                 answer = timeout(SUSPENDING_TIMEOUT, greeting).await;

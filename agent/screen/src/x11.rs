@@ -2,11 +2,11 @@
 //!
 //! The abstract socket comes first: x2goagent has no other if `/tmp/.X11-unix` does not belong to root.
 
-use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
 
+use agent::host::display::socket_of;
 use anyhow::{Context as _, Result};
 use nix::unistd::gethostname;
 use proto::screen::Keyboard;
@@ -96,17 +96,4 @@ impl Display {
         let fallback = set(&Keyboard::default()).await;
         fallback.context("no keyboard layout can be set")
     }
-}
-
-/// Opens only the socket, for an X server that may not answer.
-pub(crate) async fn open_socket(display: u32) -> io::Result<tokio::net::UnixStream> {
-    let path = socket_of(display);
-    match tokio::net::UnixStream::connect(format!("\0{path}")).await {
-        Ok(socket) => Ok(socket),
-        Err(_) => tokio::net::UnixStream::connect(path).await,
-    }
-}
-
-fn socket_of(display: u32) -> String {
-    format!("/tmp/.X11-unix/X{display}")
 }

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::logins::Host;
 use super::reading::{Owner, Reading};
 use super::state::admission::{LoginStage, Request, Verdict};
-use super::state::{ActiveSession, KnownKinds, Now, Snapshot, State};
+use super::state::{ActiveSession, Browsers, KnownKinds, Now, Snapshot, State};
 use super::{drain, profiles};
 
 /// The sessions, reservations, load and drain of this server. Cheap to clone.
@@ -235,6 +235,11 @@ impl Inventory {
     /// Returns the kinds of sessions that are known.
     pub(crate) fn known_kinds(&self) -> KnownKinds {
         locked(&self.0.state).known_kinds()
+    }
+
+    /// Sets the sessions that browsers show. None if that can't be found out.
+    pub(crate) fn set_in_browsers(&self, sessions: Option<BTreeSet<SessionId>>) {
+        self.change(|state, _| state.browsers = sessions.map_or(Browsers::Unknown, Browsers::Show));
     }
 
     /// Sets the xpra sessions that run on this server.

@@ -21,7 +21,9 @@ impl NoticeBook {
     /// Takes the notices of an earlier agent process. New ones get IDs above `last_id`.
     pub(super) fn restore(&mut self, notices: impl Iterator<Item = Notice>, last_id: u64) {
         // The time until the end of a forgotten session begins again, so its warning has a wrong date.
-        let valid = notices.filter(|notice| notice.is_outcome() || !(notice.is_of_limit() || notice.cause == Cause::Idle));
+        let valid = notices.filter(|notice| {
+            notice.is_outcome() || !(notice.is_of_limit() || notice.cause == Cause::Idle)
+        });
         self.issued = Arc::new(valid.map(|notice| (notice.id, notice)).collect());
         self.last_id = self.issued.keys().copied().fold(last_id, u64::max);
     }
@@ -167,6 +169,7 @@ mod tests {
             state: Running,
             last_used: 0,
             profile: None,
+            client: proto::Client::default(),
         };
         Notice::new(&session, kind, cause, NOW.as_secs())
     }

@@ -14,8 +14,9 @@ use std::mem;
 use std::time::{Duration, Instant};
 
 use proto::notice::Notices;
+use proto::v1::ClientKind;
 use proto::{
-    AtDeadline, Counts, Drain, Generation, Load, NodeState, Readiness, Session, SessionId,
+    AtDeadline, Client, Counts, Drain, Generation, Load, NodeState, Readiness, Session, SessionId,
     SessionProfileId, SessionRecord, SessionState, StartReport, Username, Version,
 };
 
@@ -34,6 +35,7 @@ use starts::{Start, Starts};
 pub(super) struct State {
     generation: Generation,
     sessions: BTreeMap<SessionId, SessionEntry>,
+    pub(super) browsers: Browsers,
     /// The xpra sessions, and since when each is known.
     xpra: BTreeMap<SessionId, (Session, Instant)>,
     /// Users who have been promised that they can start a session here. These sessions count already.
@@ -140,6 +142,29 @@ pub struct Snapshot {
 pub struct KnownKinds {
     pub x2go: bool,
     pub xpra: bool,
+}
+
+/// The sessions that browsers show.
+#[derive(Debug)]
+pub(super) enum Browsers {
+    Show(BTreeSet<SessionId>),
+    Unknown,
+}
+
+impl Default for Browsers {
+    fn default() -> Self {
+        Self::Show(BTreeSet::new())
+    }
+}
+
+impl Browsers {
+    fn kind_of(&self, session: &SessionId) -> ClientKind {
+        match self {
+            Self::Show(shown) if shown.contains(session) => ClientKind::Browser,
+            Self::Show(_) => ClientKind::X2go,
+            Self::Unknown => ClientKind::Unspecified,
+        }
+    }
 }
 
 impl KnownKinds {
@@ -368,6 +393,10 @@ impl State {
     pub(super) fn snapshot(&self, now: Now) -> Snapshot {
         let x2go = self.sessions.iter().map(|(id, entry)| Session {
             profile: self.counted_profile(id).cloned(),
+            client: Client {
+                kind: self.browsers.kind_of(id),
+                ..entry.record.last_client()
+            },
             ..entry.session()
         });
         let xpra = self.xpra.values().map(|(session, _)| session.clone());

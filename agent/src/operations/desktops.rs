@@ -52,6 +52,7 @@ mod tests {
             state: SessionState::Running,
             last_used: 0,
             profile: None,
+            client: proto::Client::default(),
         };
         // Recorded in the lab while alice watched her own desktop.
         let sessions = [

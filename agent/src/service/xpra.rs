@@ -155,6 +155,7 @@ async fn report(inventory: &Inventory, names: &mut BTreeMap<u32, Username>) {
                 state: SessionState::Running,
                 last_used: 0,
                 profile: None,
+                client: proto::Client::default(),
             });
         }
     }

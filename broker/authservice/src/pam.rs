@@ -16,7 +16,7 @@ use proto::{
     AccountCheck, BrokerUser, Dialogue, PamAnswer, PamPolicy, PamQuestion, PamRefusal, PamVerdict,
     Prompt, PromptKind,
 };
-use runtime::pam_stack::{CODE_SEPARATOR_FILE, SERVICES, factors};
+use runtime::pam_stack::{CODE_SEPARATOR_FILE, SERVICES, factors, lacks_enrolment};
 use tracing::{error, info, warn};
 use zeroize::Zeroizing;
 
@@ -109,6 +109,10 @@ fn log_in(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>) 
     if was_right && !is_unchanged() {
         info!(%user, "the account was closed, or its password was replaced, during the login");
         return PamRefusal::AccountClosed.into();
+    }
+    let is_unexplained = answer == PamVerdict::Refused.into();
+    if is_unexplained && lacks_enrolment(&SERVICES.map(Into::into), &options.service, user) {
+        return PamRefusal::NotEnrolled.into();
     }
     answer
 }

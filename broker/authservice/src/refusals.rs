@@ -45,7 +45,7 @@ impl Refusals {
                 let name = split_domain(user).map_or(user, |(_, name)| name);
                 users.insert(runtime::log_name(&name.to_lowercase()), Instant::now());
             }
-            (PamVerdict::Refused, PamRefusal::Unspecified)
+            (PamVerdict::Refused, PamRefusal::Unspecified | PamRefusal::NotEnrolled)
                 if self.name_service.outage().await.is_some() =>
             {
                 answer.refusal = PamRefusal::DirectoryDown;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use broker::cli::terminal::print;
-use broker::operator_service::{conclusion, step_rows};
+use broker::operator_service::{conclusion, step_rows, stopping_broker};
 use clap::Args;
 use proto::BrokerUser;
 use proto::operator::CheckLoginRequest;
@@ -36,6 +36,7 @@ pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> R
     let identity = replicas.clients.identity.borrow().clone();
     let request = CheckLoginRequest {
         proof: Some(identity.sign_check(milliseconds(Clock::system().since_epoch()))?),
+        only_here: false,
         user: options.user.to_string(),
         client: options.client.map_or_else(String::new, |it| it.to_string()),
         profile: options.profile.clone().unwrap_or_default(),
@@ -55,6 +56,10 @@ pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> R
         let steps = table(["WHERE", "STEP", "RESULT", "DETAILS"], rows);
         format!("{steps}\n{}\n", conclusion(check))
     })?)?;
+    ensure!(
+        stopping_broker(&check).is_none(),
+        "logins would fail at some brokers"
+    );
     ensure!(check.would_work, "no login would work");
     Ok(String::new())
 }

@@ -43,7 +43,7 @@ pub(crate) struct ExplainOptions {
 
 pub(crate) async fn recent(replicas: &Replicas, options: &Options, json: bool) -> Result<String> {
     let mut seen = SeenEvents::default();
-    let Events { events, silent } = replicas.events(&options.user, &mut seen).await?;
+    let Events { events, silent, .. } = replicas.events(&options.user, &mut seen).await?;
     warn_about(&silent);
     lines(&events, json)
 }
@@ -56,7 +56,7 @@ pub(crate) async fn follow(replicas: &Replicas, options: &Options, json: bool) -
     let mut known_silent = Vec::new();
     loop {
         match replicas.events(&options.user, &mut seen).await {
-            Ok(Events { events, silent }) => {
+            Ok(Events { events, silent, .. }) => {
                 print(&lines(&events, json)?)?;
                 if silent != known_silent {
                     warn_about(&silent);
@@ -86,18 +86,21 @@ pub(crate) async fn explain(
         ..SessionsRequest::default()
     };
     let sessions = replicas.sessions(request).await?;
-    let found = replicas.events(user, &mut SeenEvents::default()).await?;
+    let mut found = replicas.events(user, &mut SeenEvents::default()).await?;
     warn_about(&found.silent);
-    let mut logins = found.events;
-    if let Some(end) = options.at {
-        logins.retain(|login| login.event.time / MILLIS < end);
+    for list in [&mut found.events, &mut found.attempts] {
+        list.retain(|shown| options.at.is_none_or(|end| shown.event.time / MILLIS < end));
+        list.sort_by_key(|shown| shown.event.time);
     }
-    // The oldest are first.
-    let n_skipped = logins.len().saturating_sub(MAX_EXPLAINED);
-    logins.drain(..n_skipped);
-    let explanation = json!({"sessions": sessions, "logins": logins});
+    found
+        .events
+        .drain(..found.events.len().saturating_sub(MAX_EXPLAINED));
+    let explanation =
+        json!({"sessions": sessions, "logins": found.events, "attempts": found.attempts});
     render(json, &explanation, |_| {
-        let sessions = report::sessions(&sessions, Clock::system().since_epoch());
+        let now = Clock::system().since_epoch();
+        let sessions = report::sessions(&sessions, now) + &report::session_details(&sessions, now);
+        let logins = found.timeline();
         let logins = if logins.is_empty() {
             format!(
                 "no broker remembers a login of {user}; for older ones, run on the brokers: \

@@ -77,14 +77,14 @@ enum Command {
     Doctor(doctor::Options),
     /// Trace a user's login, without a password, and show where it would fail.
     ///
-    /// A broker checks the account, PAM account management and the ACL of each session profile. The
+    /// Each broker checks the account, PAM account management and the ACL of each session profile. The
     /// agents on the servers in those profiles check the remaining steps; see STEPS OF A LOGIN in
     /// x2gobroker-agentd.toml(5). Hook scripts are not run, and the only session limit checked is a
     /// server's max_sessions. The check uses the main broker configuration, not the additional
     /// brokers in `[brokers]`.
     ///
-    /// The exit status is 0 if there is a server on which no step fails, 1 if there is none, and 2
-    /// if the command line is invalid.
+    /// The exit status is 0 if there is a server on which no step fails, 1 if there is none or a broker
+    /// refuses the user, and 2 if the command line is invalid.
     CheckLogin(check_login::Options),
     /// Show the servers and brokers of the farm, or one server in detail with --node.
     Status(Selection),
@@ -93,9 +93,10 @@ enum Command {
     /// MEMORY and CPU are what all processes of the session's user take on that server: resident
     /// memory without cached files, and the share of one core during the last seconds.
     Sessions(report::SessionsOptions),
-    /// Show a user's sessions and recent logins, and explain each server selection.
+    /// Show a user's sessions, recent logins and refusals, and explain each server selection.
     ///
-    /// Each broker keeps its last 20,000 events until it restarts. For older logins, see the audit log.
+    /// Each broker keeps its last 20,000 events, 10,000 logins and 10,000 refusals until it restarts.
+    /// For older ones, and for names without an account on the broker, see the audit log.
     Explain(events::ExplainOptions),
     /// Show recent logins and server state changes.
     Events(events::Options),

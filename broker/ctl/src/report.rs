@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use broker::operator_service::summary;
-use broker::operator_service::text::{ago, details, remaining, user_load};
+use broker::operator_service::text::{
+    ago, client, details, hang, is_found_by, remaining, user_load,
+};
 use broker::operator_service::{ServerState, live_state};
 use clap::{Args, ValueEnum};
 use proto::Readiness;
@@ -28,6 +30,11 @@ pub(crate) struct SessionsOptions {
     /// 1d.
     #[arg(long, value_name = "DURATION", value_parser = when::duration)]
     idle: Option<Duration>,
+
+    /// List only sessions that have each of these words in their user, server, state, profile, kind of
+    /// client or address.
+    #[arg(long, value_name = "WORDS")]
+    search: Option<String>,
 
     /// List the sessions of the users who take most of this first [default: by server and user].
     #[arg(long, value_name = "RESOURCE", value_enum)]
@@ -57,7 +64,7 @@ impl SessionsOptions {
         }
     }
 
-    /// Applies `--idle` and `--sort`, which replicas do not know.
+    /// Applies `--idle`, `--search` and `--sort`, which replicas do not know.
     pub(crate) fn select(&self, mut sessions: Vec<Session>, now: Duration) -> Vec<Session> {
         if let Some(idle) = self.idle {
             let latest = now.saturating_sub(idle).as_secs();
@@ -66,6 +73,7 @@ impl SessionsOptions {
                 session.state == "suspended" && has_time && session.since <= latest
             });
         }
+        sessions.retain(|session| is_found_by(session, self.search.as_deref().unwrap_or_default()));
         match self.sort {
             Some(Resource::Memory) => sessions.sort_by_key(|session| Reverse(session.memory_mb)),
             Some(Resource::Cpu) => sessions.sort_by_key(|session| Reverse(session.cpu_percent)),
@@ -109,6 +117,26 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
 pub(crate) fn state(readiness: &Readiness, now: Duration) -> String {
     let server = live_state(readiness);
     format!("{}{}", server.state, details(&server, now.as_secs()))
+}
+
+/// Returns a line for each session, with what the table lacks.
+pub(crate) fn session_details(sessions: &[Session], now: Duration) -> String {
+    let mut text = String::new();
+    for session in sessions {
+        let profile = if session.profile.is_empty() {
+            "-"
+        } else {
+            &session.profile
+        };
+        let age = ago(session.started, now.as_secs());
+        text += &format!(
+            "on {}: profile {profile}, age {age}, client {}\n",
+            session.node,
+            client(session)
+        );
+        text.extend(hang(session).map(|advice| advice + "\n"));
+    }
+    text
 }
 
 pub(crate) fn sessions(sessions: &[Session], now: Duration) -> String {

@@ -225,8 +225,10 @@ impl Builder<'_> {
     }
 
     /// Returns the farm as operators and checks see it.
-    pub(super) fn overview(&self, brokers: &BrokerSet) -> Arc<Overview> {
+    pub(super) fn overview(&self, brokers: &BrokerSet, audit: &Audit) -> Arc<Overview> {
         Arc::new(Overview {
+            accounts: brokers.accounts.clone(),
+            audit: audit.clone(),
             replica: self.mesh.node.clone(),
             feed: brokers.services.feed.clone(),
             members: self.mesh.members.clone(),

@@ -7,7 +7,7 @@ use tracing::{debug, info};
 
 use super::proof::{Credentials, WhyDenied};
 use crate::config::AuthConfig;
-use crate::telemetry::audit::{Audit, Field, Record};
+use crate::telemetry::audit::{Access, Audit, Field, Record};
 
 /// What decided an authentication.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,11 @@ impl Report {
     }
 
     pub(super) fn granted(self, by: CheckedBy) {
-        let record = self.record.with(Field::By, by.as_str());
+        let is_login = matches!(by, CheckedBy::Password | CheckedBy::Kernel);
+        let record = self
+            .record
+            .shown_as(is_login.then_some(Access::LoggedIn))
+            .with(Field::By, by.as_str());
         self.audit.take(record.with(Field::Answer, "granted"));
     }
 
@@ -105,7 +109,8 @@ impl Record {
     }
 
     pub(crate) fn denied(self, why: WhyDenied) -> Self {
-        self.with(Field::Answer, "denied")
+        self.shown_as((why != WhyDenied::Probe).then(|| Access::Refused(why.to_string())))
+            .with(Field::Answer, "denied")
             .with(Field::Why, why.to_string())
     }
 }

@@ -144,6 +144,7 @@ fn unless_refused(
             PamRefusal::Unspecified => WhyDenied::Password,
             PamRefusal::AccountStep | PamRefusal::AccountClosed => WhyDenied::AccountStep,
             PamRefusal::DirectoryDown => WhyDenied::DirectoryDown,
+            PamRefusal::NotEnrolled => WhyDenied::NotEnrolled,
             PamRefusal::Unanswered => WhyDenied::Unanswered,
         }),
         PamVerdict::PasswordExpired => Err(WhyDenied::Expired),

@@ -110,11 +110,13 @@ pub enum WhyDenied {
     /// The password is wrong, or the account may not be used.
     #[error("user or password is wrong, or the account is closed")]
     Password,
-    /// Clients must not learn this or the next cause: both count as [`Self::Password`].
+    /// Clients must not learn this or the next two causes: all count as [`Self::Password`].
     #[error("the password is right, but PAM's account step refuses the user")]
     AccountStep,
     #[error("the directory is down, or user or password is wrong")]
     DirectoryDown,
+    #[error("the user is not enrolled for the second factor, or user or password is wrong")]
+    NotEnrolled,
     /// It counts as a wrong password of this user, so that nobody sends pushes without end.
     #[error("a prompt got no answer")]
     Unanswered,
@@ -153,6 +155,7 @@ impl WhyDenied {
             Self::Password
                 | Self::AccountStep
                 | Self::DirectoryDown
+                | Self::NotEnrolled
                 | Self::Unanswered
                 | Self::Expired
         )

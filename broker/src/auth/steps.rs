@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use proto::{AccountCheck, BrokerUser, Code, PamVerdict, Step, StepResult};
+use proto::{AccountCheck, BrokerUser, Code, PamRefusal, PamVerdict, Step, StepResult};
 
 use super::Authenticator;
 use crate::config::{AuthConfig, Mechanism};
@@ -38,11 +38,21 @@ impl Authenticator {
             }
         };
         let answer = pam.check_account(user, client, AccountCheck::Broker).await;
+        let is_closed = answer
+            .as_ref()
+            .is_ok_and(|answer| answer.refusal == PamRefusal::AccountClosed);
         let account = match answer.map(|answer| answer.verdict) {
             Ok(PamVerdict::Granted) => Step::Pam.passed("PAM's account step accepts the user"),
             Ok(PamVerdict::PasswordExpired) => {
                 Step::Pam.failed(Code::PasswordExpired, "the password has expired")
             }
+            Ok(PamVerdict::Refused) if is_closed => StepResult {
+                remedy: "on this broker, see: chage --list USER; passwd --status USER".to_owned(),
+                ..Step::Pam.failed(
+                    Code::AccountStepRefuses,
+                    "the account has expired, or the password is locked",
+                )
+            },
             Ok(PamVerdict::Refused) => Step::Pam.failed(
                 Code::AccountStepRefuses,
                 "PAM's account step refuses the user, or the password is locked",

@@ -3,10 +3,16 @@
 use std::fmt::Debug;
 use std::net::AddrParseError;
 use std::sync::Arc;
+use std::time::Duration;
 
-use proto::operator::{CheckLoginRequest, CheckLoginResponse};
-use proto::{StepResult, UsernameError, v1};
+use futures_util::future::join_all;
+use pki::Role;
+use proto::operator::{BrokerCheck, CheckLoginRequest, CheckLoginResponse};
+use proto::{Step, StepResult, UsernameError, v1};
+use tokio::time::timeout;
+use tonic::Code;
 
+use super::overview::Overview;
 use crate::profiles::SessionProfiles;
 
 /// Runs the steps. The broker does, since it has the rules.
@@ -34,10 +40,82 @@ pub enum CheckError {
     NoBackend,
 }
 
+impl Overview {
+    /// Runs the steps here and on the servers, and compares those of brokers with all other brokers.
+    pub(crate) async fn check_login(
+        &self,
+        here: &dyn LoginChecker,
+        request: &CheckLoginRequest,
+    ) -> Result<CheckLoginResponse, CheckError> {
+        let members = self.members();
+        let others = members
+            .live(Role::Broker)
+            .filter(|member| member.node != self.replica);
+        let asked = Vec::from_iter(others.map(|member| {
+            let (broker, mut client) = (member.node.to_string(), self.clients.at(member.address));
+            let request = CheckLoginRequest {
+                only_here: true,
+                proof: None,
+                ..request.clone()
+            };
+            async move {
+                (
+                    broker,
+                    timeout(OTHERS_TIMEOUT, client.check_login(request)).await,
+                )
+            }
+        }));
+        let (check, answers) = tokio::join!(here.check_login(request), join_all(asked));
+        let mut check = check?;
+        for (broker, answer) in answers {
+            let unknown = |why: &str| vec![Step::User.unknown(runtime::printable(why)).into()];
+            let steps = match answer {
+                Ok(Ok(theirs)) => differences(&check, theirs.into_inner()),
+                Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+                    unknown("this broker is too old to be asked; update it")
+                }
+                Ok(Err(status)) => unknown(status.message()),
+                Err(_elapsed) => unknown("this broker does not answer"),
+            };
+            check.other_brokers.push(BrokerCheck { broker, steps });
+        }
+        check.would_work &= stopping_broker(&check).is_none();
+        Ok(check)
+    }
+}
+
+fn differences(own: &CheckLoginResponse, theirs: CheckLoginResponse) -> Vec<v1::StepResult> {
+    let mut steps = theirs.steps;
+    steps.retain(|step| !own.steps.contains(step));
+    for profile in theirs.profiles {
+        let is_same = own
+            .profiles
+            .iter()
+            .any(|own| own.profile == profile.profile && own.acl == profile.acl);
+        steps.extend(profile.acl.filter(|_| !is_same).map(|acl| v1::StepResult {
+            text: format!("[{}] {}", profile.profile, acl.text),
+            ..acl
+        }));
+    }
+    steps
+}
+
+/// Returns another broker on which a login would stop, whatever the profile, with the reason.
+pub fn stopping_broker(check: &CheckLoginResponse) -> Option<(&str, String)> {
+    check.other_brokers.iter().find_map(|other| {
+        let mut steps = other.steps.iter().cloned().map(StepResult::from);
+        let failed = steps.find(|step| step.has_failed() && !step.is_of(Step::Acl))?;
+        Some((other.broker.as_str(), failed.text))
+    })
+}
+
+/// A broker waits for PAM.
+const OTHERS_TIMEOUT: Duration = Duration::from_secs(12);
+
 /// A step in a table.
 #[derive(Clone, Debug)]
 pub struct StepRow {
-    /// `broker`, a profile in brackets, or a server after its profile.
+    /// `broker`, the name of another broker, a profile in brackets, or a server after its profile.
     pub place: String,
     pub result: StepResult,
 }
@@ -53,6 +131,17 @@ pub fn step_rows(check: &CheckLoginResponse, with_all: bool) -> Vec<StepRow> {
         .iter()
         .map(|result| row("broker", result))
         .collect();
+    for other in &check.other_brokers {
+        rows.extend(other.steps.iter().map(|result| row(&other.broker, result)));
+        if other.steps.is_empty() {
+            rows.push(row(
+                &other.broker,
+                &Step::User
+                    .passed("all steps and ACLs have the same results there")
+                    .into(),
+            ));
+        }
+    }
     for profile in &check.profiles {
         let place = format!("[{}]", profile.profile);
         rows.extend(profile.acl.iter().map(|acl| row(&place, acl)));
@@ -77,6 +166,9 @@ pub fn conclusion(check: &CheckLoginResponse) -> String {
             "A login of {user} would stop on the broker: {}.",
             failed.text
         );
+    }
+    if let Some((broker, why)) = stopping_broker(check) {
+        return format!("A login of {user} would stop on {broker}: {why}.");
     }
     let mut allowed = check
         .profiles

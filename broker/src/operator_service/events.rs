@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pki::{ChannelLimits, Expect, IdentityWatch, Role};
 use proto::operator::operator_client::OperatorClient;
-use proto::operator::{Event, EventsRequest, Replica};
+use proto::operator::{Event, EventsRequest, EventsResponse, Replica};
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -26,6 +26,8 @@ pub struct ReplicaEvent {
 pub struct Events {
     /// The oldest first.
     pub events: Vec<ReplicaEvent>,
+    /// The accepted and refused authentications of the wanted user, in any order.
+    pub attempts: Vec<ReplicaEvent>,
     /// The replicas that did not answer.
     pub silent: Vec<String>,
 }
@@ -90,21 +92,21 @@ pub async fn events(
         };
         asked.spawn(async move {
             match timeout(ANSWER_TIMEOUT, client.events(request)).await {
-                Ok(Ok(answer)) => (node, Some(answer.into_inner().events)),
+                Ok(Ok(answer)) => (node, Some(answer.into_inner())),
                 Ok(Err(_)) | Err(_) => (node, None),
             }
         });
     }
     for (node, answer) in asked.join_all().await {
         // A replica that does not answer is asked again for the same events.
-        let Some(events) = answer else {
+        let Some(answer) = answer else {
             all.silent.push(node);
             continue;
         };
-        if let Some(last) = events.last() {
+        if let Some(last) = answer.events.last() {
             seen.insert(node.clone(), last.time);
         }
-        all.add(&node, events);
+        all.add(&node, answer);
     }
     all.silent.sort();
     all.events.sort_by_key(|shown| shown.event.time);
@@ -112,12 +114,22 @@ pub async fn events(
 }
 
 impl Events {
-    pub(super) fn add(&mut self, replica: &str, events: Vec<Event>) {
+    pub(super) fn add(&mut self, replica: &str, answer: EventsResponse) {
+        let at_replica = |event| ReplicaEvent {
+            replica: replica.to_owned(),
+            event,
+        };
         self.events
-            .extend(events.into_iter().map(|event| ReplicaEvent {
-                replica: replica.to_owned(),
-                event,
-            }));
+            .extend(answer.events.into_iter().map(at_replica));
+        self.attempts
+            .extend(answer.attempts.into_iter().map(at_replica));
+    }
+
+    /// Returns events and attempts, the oldest first.
+    pub fn timeline(&self) -> Vec<ReplicaEvent> {
+        let mut all = [&self.attempts[..], &self.events].concat();
+        all.sort_by_key(|shown| shown.event.time);
+        all
     }
 }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use gossip::Members;
-use proto::operator::{EventsRequest, Replica, Server, Session, SessionsRequest, StatusRequest};
+use proto::operator::{
+    EventsRequest, EventsResponse, Replica, Server, Session, SessionsRequest, StatusRequest,
+};
 use proto::{NodeId, Problem};
 use runtime::{Board, Clock};
 use tokio::sync::watch;
@@ -14,7 +16,9 @@ use tokio::time::Instant;
 use super::events::{Events, ReplicaClients, SeenEvents, events};
 use super::problems::problems_in;
 use super::report::{self, Moment, UnknownServer};
+use crate::access::accounts::Accounts;
 use crate::farm::view::feed::FeedHandle;
+use crate::telemetry::audit::Audit;
 
 /// The sources of what operators see, for the metrics, the operator page, and `x2gobrokerctl`.
 #[derive(Debug)]
@@ -28,6 +32,8 @@ pub struct Overview {
     /// Clients of the other replicas.
     pub(crate) clients: ReplicaClients,
     pub(crate) clock: Clock,
+    pub(crate) accounts: Accounts,
+    pub(crate) audit: Audit,
 }
 
 impl Overview {
@@ -54,8 +60,24 @@ impl Overview {
         report::sessions(&self.feed.view(), wanted)
     }
 
-    /// Adds what the users of these sessions take on their servers, as far as the agents tell it.
-    pub(crate) async fn add_load(&self, sessions: &mut [Session]) {
+    /// Like [`Self::sessions`], for a user in any spelling, and with the load if that is wanted.
+    pub(crate) async fn find_sessions(
+        &self,
+        mut wanted: SessionsRequest,
+    ) -> Result<Vec<Session>, UnknownServer> {
+        wanted.user = self.account_name(&wanted.user).await.unwrap_or(wanted.user);
+        let mut sessions = self.sessions(&wanted)?;
+        if wanted.with_load {
+            let of_user = sessions.iter().filter(|_| !wanted.user.is_empty());
+            let tested = Vec::from_iter(of_user.take(MAX_TESTED).map(|session| session.id.clone()));
+            self.add_load(&mut sessions, &tested).await;
+        }
+        Ok(sessions)
+    }
+
+    /// Adds what the users of these sessions take on their servers, and which of the `tested` sessions hang, as far as
+    /// the agents tell it.
+    pub(crate) async fn add_load(&self, sessions: &mut [Session], tested: &[String]) {
         let view = self.feed.view();
         let wanted = HashSet::<&str>::from_iter(sessions.iter().map(|session| &*session.node));
         let servers = view.nodes().filter(|server| {
@@ -64,13 +86,16 @@ impl Overview {
         let asked = servers.filter_map(|server| view.link(&server.node));
         let asked = asked.map(|agent| async move {
             // Agents of earlier versions don't know the call.
-            let users = agent.measure_users().await.unwrap_or_default();
+            let users = agent.measure_users(tested).await.unwrap_or_default();
             (agent.node().to_string(), users)
         });
         let by_server = HashMap::<_, _>::from_iter(join_all(Vec::from_iter(asked)).await);
         for session in sessions {
-            let mut users = by_server.get(&session.node).into_iter().flatten();
-            if let Some(load) = users.find(|load| load.user == session.user) {
+            let Some(measured) = by_server.get(&session.node) else {
+                continue;
+            };
+            session.hangs = measured.hung_sessions.contains(&session.id);
+            if let Some(load) = measured.users.iter().find(|load| load.user == session.user) {
                 session.memory_mb = Some(load.memory_mb);
                 session.cpu_percent = Some(load.cpu_percent);
             }
@@ -99,11 +124,33 @@ impl Overview {
         let no_reporter = "";
         let mut seen = SeenEvents::default();
         let mut all = events(&self.clients, others, no_reporter, wanted, &mut seen).await;
-        all.add(own, self.feed.history().find(wanted));
+        all.add(own, self.own_events(wanted.clone()).await);
         all.events.sort_by_key(|shown| shown.event.time);
         let n_older = all.events.len().saturating_sub(wanted.limit as usize);
         all.events.drain(..n_older);
         all
+    }
+
+    /// Returns the events of this replica. Attempts under a name without an account are left out, since that name is often
+    /// a password.
+    pub(crate) async fn own_events(&self, mut wanted: EventsRequest) -> EventsResponse {
+        let mut attempts = Vec::new();
+        if let Some(account) = self.account_name(&wanted.user).await {
+            attempts = self.audit.attempts_of([&wanted.user, &account]);
+            wanted.user = account;
+        }
+        EventsResponse {
+            events: self.feed.history().find(&wanted),
+            attempts,
+        }
+    }
+
+    /// Sessions and events have users in the spelling of the name service.
+    async fn account_name(&self, user: &str) -> Option<String> {
+        if user.is_empty() {
+            return None;
+        }
+        Some(self.accounts.of_user(user).await.ok()??.name)
     }
 
     fn now(&self) -> Moment {
@@ -114,5 +161,7 @@ impl Overview {
     }
 }
 
+/// More sessions than a person has.
+const MAX_TESTED: usize = 32;
 /// Some for each server of a large farm.
 const MAX_PROBLEMS: usize = 10_000;

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use gossip::{Member, Members};
 use pki::Role;
 use proto::operator::{Replica, Server, Session, SessionsRequest, StatusRequest};
+use proto::v1::ClientKind;
 use proto::{LabelCondition, LabelError, Load, NodeId, Readiness, SessionState, is_same_user};
 use tokio::time::Instant;
 
@@ -219,6 +220,12 @@ fn session(node: &NodeView, session: &proto::Session) -> Session {
         SessionState::Running => "running",
         SessionState::Suspended => "suspended",
     };
+    let client = match (session.state, session.client.kind) {
+        _ if session.id.is_xpra() => "xpra",
+        (SessionState::Suspended, _) | (_, ClientKind::Unspecified) => "",
+        (_, ClientKind::X2go) => "X2Go Client",
+        (_, ClientKind::Browser) => "browser",
+    };
     Session {
         id: session.id.to_string(),
         user: session.user.to_string(),
@@ -229,6 +236,19 @@ fn session(node: &NodeView, session: &proto::Session) -> Session {
         server_down: !node.reachability.is_live(),
         memory_mb: None,
         cpu_percent: None,
+        profile: session
+            .profile
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        client: client.to_owned(),
+        address: session
+            .client
+            .address
+            .map(|address| address.to_string())
+            .unwrap_or_default(),
+        started: session.started().unwrap_or_default(),
+        hangs: false,
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pki::CaOutage;
-use proto::operator::{Replica, Server};
+use proto::operator::{Replica, Server, Session};
 use proto::{Code, Problem, Subject};
 
 use crate::farm::names::first_names;
@@ -120,8 +120,46 @@ pub fn each_host(problems: &[Problem]) -> Vec<(String, &Problem)> {
     listed
 }
 
+/// Returns a text such as `browser from 192.0.2.7`.
+pub fn client(session: &Session) -> String {
+    match (session.client.as_str(), session.address.as_str()) {
+        ("", "") => "-".to_owned(),
+        (text, "") | ("", text) => text.to_owned(),
+        (kind, address) => format!("{kind} from {address}"),
+    }
+}
+
+/// Returns whether each word of a search is a part of something that lists show of a session, in any case.
+pub fn is_found_by(session: &Session, search: &str) -> bool {
+    let Session {
+        user,
+        node,
+        state,
+        profile,
+        client,
+        address,
+        ..
+    } = session;
+    search
+        .split_whitespace()
+        .map(str::to_lowercase)
+        .all(|word| {
+            [user, node, state, profile, client, address]
+                .iter()
+                .any(|text| text.to_lowercase().contains(&word))
+        })
+}
+
+/// Returns what to do about a session that hangs.
+pub fn hang(session: &Session) -> Option<String> {
+    let Session { user, node, .. } = session;
+    session.hangs.then(|| {
+        format!("The desktop of {user} on {node} does not answer. If that lasts, end the session.")
+    })
+}
+
 /// Returns the memory and the CPU share that the user of a session takes.
-pub fn user_load(session: &proto::operator::Session) -> [String; 2] {
+pub fn user_load(session: &Session) -> [String; 2] {
     let memory = session.memory_mb.map(|megabytes| match megabytes {
         ..10_000 => format!("{megabytes} MB"),
         _ => format!("{} GB", megabytes / 1000),

@@ -8,7 +8,7 @@ use super::reply::{Answer, Reply};
 use super::request::{Request, Task};
 use super::selected::GivenKey;
 use crate::auth::WhyDenied;
-use crate::telemetry::audit::{Audit, Field, Record};
+use crate::telemetry::audit::{Access, Audit, Field, Record};
 use crate::telemetry::metrics::RequestMetrics;
 
 /// A decision in progress. It writes exactly one record, even if the client disconnects early.
@@ -123,6 +123,11 @@ fn with_answer(record: Record, answer: &Answer<'_>) -> Record {
                 .map(|listed| listed.profile.id.to_string())
                 .collect();
             record
+                .shown_as(
+                    profiles
+                        .is_empty()
+                        .then(|| Access::Refused(WhyDenied::NoProfile.to_string())),
+                )
                 .with(Field::Answer, "profiles")
                 .with(Field::NProfiles, profiles.len())
                 .with(Field::Profiles, ids)
@@ -139,7 +144,11 @@ fn with_answer(record: Record, answer: &Answer<'_>) -> Record {
                 .with(Field::KeyGiven, selected.key != GivenKey::Nothing)
                 .with(Field::Sessions, sessions)
         }
-        Answer::NoSuchProfile => record.with(Field::Answer, "no such profile for this user"),
+        Answer::NoSuchProfile => record
+            .shown_as(Some(Access::Refused(
+                "the profile is denied by an ACL, or does not exist".to_owned(),
+            )))
+            .with(Field::Answer, "no such profile for this user"),
         Answer::NoServer { .. } => record.with(Field::Answer, "no server takes the session"),
         Answer::TryAgain { node, .. } => record
             .with(Field::Answer, "no server takes the session")

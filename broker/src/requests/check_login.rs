@@ -61,14 +61,8 @@ impl LoginChecker for Broker {
         let of_profiles = async {
             match &account {
                 Some(account) => {
-                    self.check_profiles(
-                        backend,
-                        &profiles,
-                        (&user, account),
-                        client,
-                        request.proof.as_ref(),
-                    )
-                    .await
+                    self.check_profiles(backend, &profiles, (&user, account), client, request)
+                        .await
                 }
                 None => Vec::new(),
             }
@@ -93,6 +87,7 @@ impl LoginChecker for Broker {
                 && profiles.iter().any(|it| it.would_work),
             steps: steps.into_iter().map(Into::into).collect(),
             profiles,
+            other_brokers: Vec::new(),
         })
     }
 }
@@ -159,12 +154,13 @@ impl Broker {
         profiles: &[&SessionProfile],
         (user, account): (&BrokerUser, &Username),
         client: Option<IpAddr>,
-        proof: Option<&LoginProof>,
+        request: &CheckLoginRequest,
     ) -> Vec<ProfileCheck> {
+        let proof = request.proof.as_ref();
         let address = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         let access = Access::load_all(&self.directory, user, address, backend).await;
         let view = self.services.feed.view();
-        let mut n_left = MAX_SERVERS;
+        let mut n_left = if request.only_here { 0 } else { MAX_SERVERS };
         let mut planned = Vec::new();
         for profile in profiles.iter().take(MAX_PROFILES) {
             let mut acl = access.explain(profile, client.is_some());

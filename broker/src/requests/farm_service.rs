@@ -7,7 +7,7 @@ use proto::v1::farm_server::Farm;
 use proto::v1::{
     self, UserSessionsRequest, UserSessionsResponse, XpraSessionsRequest, XpraSessionsResponse,
 };
-use proto::{BrokerUser, Username};
+use proto::{BrokerUser, Client, Session, Username};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -43,7 +43,14 @@ impl Farm for FarmService {
             .take(MAX_SESSIONS)
             .map(|placed| v1::PlacedSession {
                 node: placed.node.to_string(),
-                session: Some(placed.session.into()),
+                // Other servers need not know where the user is.
+                session: Some(
+                    Session {
+                        client: Client::default(),
+                        ..placed.session
+                    }
+                    .into(),
+                ),
             })
             .collect();
         Ok(Response::new(UserSessionsResponse { sessions }))

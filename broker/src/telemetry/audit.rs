@@ -6,16 +6,20 @@
 //! a full or slow disk never delays clients. Records that do not fit into the queue, or can't be
 //! written to their file, are counted, and the number is logged as soon as writing works again.
 
+mod attempts;
 mod field;
 mod record;
 mod writer;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
-use runtime::Clock;
+use proto::operator::Event;
+use runtime::{Clock, locked};
 use tokio::sync::mpsc;
 
+pub(crate) use attempts::Access;
+use attempts::Attempts;
 pub use field::Field;
 pub use record::Record;
 pub(crate) use record::ascii;
@@ -27,7 +31,9 @@ pub struct Audit(Option<Arc<Queue>>);
 
 #[derive(Debug)]
 struct Queue {
-    lines: mpsc::Sender<String>,
+    /// None if the log is off.
+    lines: Option<mpsc::Sender<String>>,
+    attempts: Mutex<Attempts>,
     n_lost: Arc<AtomicU64>,
     replica: String,
     clock: Clock,
@@ -38,15 +44,13 @@ impl Audit {
     pub fn new(target: AuditTarget, replica: &str, clock: Clock) -> (Self, AuditWriter) {
         let (lines, queued) = mpsc::channel(MAX_QUEUED);
         let n_lost = Arc::new(AtomicU64::new(0));
-        let audit = match target {
-            AuditTarget::Off => Self::off(),
-            AuditTarget::Log | AuditTarget::File(_) => Self(Some(Arc::new(Queue {
-                lines,
-                n_lost: Arc::clone(&n_lost),
-                replica: replica.to_owned(),
-                clock: clock.clone(),
-            }))),
-        };
+        let audit = Self(Some(Arc::new(Queue {
+            lines: Some(lines).filter(|_| !matches!(target, AuditTarget::Off)),
+            attempts: Mutex::default(),
+            n_lost: Arc::clone(&n_lost),
+            replica: replica.to_owned(),
+            clock: clock.clone(),
+        })));
         let writer = AuditWriter {
             target,
             queued,
@@ -63,11 +67,23 @@ impl Audit {
         Self(None)
     }
 
+    /// Returns the last logins and refusals under these names, which must be those of an account.
+    pub(crate) fn attempts_of(&self, names: [&str; 2]) -> Vec<Event> {
+        self.0
+            .as_ref()
+            .map(|queue| locked(&queue.attempts).of_account(names))
+            .unwrap_or_default()
+    }
+
     /// Queues a record. Never blocks: if the queue is full, the record is lost and counted.
     pub fn take(&self, record: Record) {
         let Some(queue) = &self.0 else { return };
+        if let Some(attempt) = record.attempt() {
+            locked(&queue.attempts).add(attempt, runtime::milliseconds(queue.clock.since_epoch()));
+        }
+        let Some(lines) = &queue.lines else { return };
         let line = record.into_line(&queue.replica, &queue.clock);
-        if queue.lines.try_send(line).is_err() {
+        if lines.try_send(line).is_err() {
             queue.n_lost.fetch_add(1, Ordering::Relaxed);
         }
     }

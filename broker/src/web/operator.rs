@@ -230,8 +230,14 @@ async fn check_login(
         client: field("client"),
         profile: field("profile"),
         proof: operator.proof.clone(),
+        only_here: false,
     };
-    match page.sources.logins.check_login(&request).await {
+    match page
+        .sources
+        .farm
+        .check_login(&*page.sources.logins, &request)
+        .await
+    {
         Ok(check) => render(&CheckPage {
             frame: page.frame(&operator),
             check,

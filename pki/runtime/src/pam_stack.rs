@@ -34,6 +34,20 @@ pub fn factors(directories: &[PathBuf], service: &str) -> Vec<PamFactor> {
     factors
 }
 
+/// Returns whether a factor of a service needs a file for this user that does not exist. Homes are not searched.
+pub fn lacks_enrolment(directories: &[PathBuf], service: &str, user: &str) -> bool {
+    let is_missing = |pattern: &String| {
+        matches!(
+            Path::new(&pattern.replace(USER, user)).try_exists(),
+            Ok(false)
+        )
+    };
+    Walk::new(directories, service)
+        .user_files
+        .iter()
+        .any(is_missing)
+}
+
 /// Returns the modules in `other` that `own` lacks, or has with further exemptions.
 pub fn weaker_factors<'a>(own: &[PamFactor], other: &'a [PamFactor]) -> Vec<&'a str> {
     let is_matched = |theirs: &PamFactor| {
@@ -81,6 +95,8 @@ struct Walk {
     all: BTreeSet<String>,
     reached: BTreeSet<String>,
     factors: Vec<PamFactor>,
+    /// The paths of required secrets, with [`USER`].
+    user_files: Vec<String>,
     /// The earlier rules that can skip the next one.
     jumps: Vec<Jump>,
     n_files: usize,
@@ -135,6 +151,7 @@ impl Walk {
                 _ => {
                     let is_factor = !rule.is_in(FOR_PASSWORDS) && !rule.is_in(WITHOUT_QUESTIONS);
                     if is_factor && need(line, "auth").is_some() {
+                        self.user_files.extend(rule.user_file().map(str::to_owned));
                         self.add_factor(&rule, rules.peek().map(|(_, next)| next));
                     }
                     self.advance();
@@ -251,6 +268,15 @@ impl<'a> Rule<'a> {
         })
     }
 
+    fn user_file(&self) -> Option<&'a str> {
+        let path = self
+            .arguments
+            .iter()
+            .find_map(|word| word.strip_prefix("secret="))?;
+        let is_required = self.secrets().is_some() && !self.arguments.contains(&"nullok");
+        (is_required && path.contains(USER) && !path.contains("${HOME}")).then_some(path)
+    }
+
     /// Returns the part of the secrets' path that is the same for all users.
     fn secrets(&self) -> Option<&'a str> {
         let mut options = self
@@ -268,6 +294,8 @@ impl<'a> Rule<'a> {
         (is_path && path.len() <= MAX_PATH_BYTES).then_some(path)
     }
 }
+
+const USER: &str = "${USER}";
 
 fn digest(exemption: &str) -> u32 {
     u32::from_be_bytes(sha256(exemption.as_bytes()))

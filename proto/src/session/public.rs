@@ -1,7 +1,10 @@
 //! The public data of a session.
 
+use std::net::IpAddr;
+
 use super::id::SessionId;
 use super::kind::{Parts, SessionKind};
+use crate::v1::ClientKind;
 use crate::{SessionProfileId, Username};
 
 /// Whether a session is running or suspended.
@@ -23,7 +26,7 @@ impl SessionState {
     }
 }
 
-/// The public data of a session. Contains no secrets and no connection data.
+/// The public data of a session. Contains no secrets and no ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     /// The session ID.
@@ -36,6 +39,14 @@ pub struct Session {
     pub last_used: u64,
     /// The profile that it was started with, if that is known.
     pub profile: Option<SessionProfileId>,
+    pub client: Client,
+}
+
+/// The last client of a session. Only for display, since the user can forge it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Client {
+    pub address: Option<IpAddr>,
+    pub kind: ClientKind,
 }
 
 impl Session {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::id::SessionId;
-use super::public::{Session, SessionState};
+use super::public::{Client, Session, SessionState};
 use crate::{Secret, Username};
 
 /// A session with all data that a client needs to resume it.
@@ -68,6 +68,15 @@ impl SessionRecord {
             // Unknown: the record has only a local time.
             last_used: 0,
             profile: None,
+            client: self.last_client(),
+        }
+    }
+
+    /// The record does not tell a browser from X2Go Client.
+    pub fn last_client(&self) -> Client {
+        Client {
+            address: self.client.parse().ok(),
+            kind: crate::v1::ClientKind::X2go,
         }
     }
 

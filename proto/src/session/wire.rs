@@ -1,6 +1,6 @@
 //! Conversions between sessions and their form in messages.
 
-use super::{RecordError, Session, SessionId, SessionRecord, SessionState};
+use super::{Client, RecordError, Session, SessionId, SessionRecord, SessionState};
 use crate::node::WireError;
 use crate::{SessionProfileId, Username, v1};
 
@@ -20,6 +20,12 @@ impl From<Session> for v1::Session {
             user: session.user.as_str().to_owned(),
             state: v1::SessionState::from(session.state).into(),
             last_used: session.last_used,
+            client_address: session
+                .client
+                .address
+                .map(|address| address.to_string())
+                .unwrap_or_default(),
+            client_kind: session.client.kind.into(),
             profile: session.profile.map(|id| id.to_string()).unwrap_or_default(),
         }
     }
@@ -41,6 +47,10 @@ impl TryFrom<v1::Session> for Session {
                 }
             },
             last_used: wire.last_used,
+            client: Client {
+                address: wire.client_address.parse().ok(),
+                kind: wire.client_kind(),
+            },
             profile: SessionProfileId::parse(&wire.profile).ok(),
         })
     }

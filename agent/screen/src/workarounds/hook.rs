@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use agent::host::cleaner::is_cleaner;
+use agent::host::display::open_socket;
 use agent::host::sockets::tcp_ports;
 use anyhow::Result;
 use nix::sys::signal::{Signal, kill};
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep};
 use crate::commands::{RUN_TIMEOUT, command, internal_command, run};
 use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes_of};
 use crate::session::folder_of;
-use crate::x11;
 
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.
@@ -103,7 +103,7 @@ pub(crate) async fn wake(session: &SessionId) -> Result<()> {
     };
     let until = Instant::now() + TIMEOUT;
     while Instant::now() < until {
-        let _is_starting = x11::open_socket(display).await;
+        let _is_starting = open_socket(display).await;
         // If the kernel does not tell, one connection has to do.
         if tcp_ports().map_or(true, |ports| ports.contains(&port)) {
             break;

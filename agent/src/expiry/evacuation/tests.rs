@@ -76,6 +76,7 @@ fn session(id: &str) -> Session {
         state: SessionState::Running,
         last_used: 0,
         profile: None,
+        client: proto::Client::default(),
     }
 }
 

@@ -54,6 +54,7 @@ mod tests {
             state: SessionState::Suspended,
             last_used: 1_795_323_519,
             profile: None,
+            client: proto::Client::default(),
         };
         let node = NodeId::parse("s2").unwrap();
         let sessions = [

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::v1::agent_client::AgentClient;
-use proto::v1::{MeasureUsersRequest, PingRequest, UserLoad, WatchEvent, WatchRequest};
+use proto::v1::{MeasureUsersRequest, MeasureUsersResponse, PingRequest, WatchEvent, WatchRequest};
 use proto::{NodeId, WireError};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -123,11 +123,16 @@ impl AgentLink {
         }
     }
 
-    /// Returns what the users of the server take of its memory and processors.
-    pub(crate) async fn measure_users(&self) -> Result<Vec<UserLoad>, AskError> {
+    /// Returns what the users of the server take of its memory and processors, and which of the `tested` sessions hang.
+    pub(crate) async fn measure_users(
+        &self,
+        tested: &[String],
+    ) -> Result<MeasureUsersResponse, AskError> {
         let mut client = self.client();
-        let call = client.measure_users(MeasureUsersRequest {});
-        Ok(self.answer(LONGEST_TIMEOUT, call).await?.users)
+        let call = client.measure_users(MeasureUsersRequest {
+            tested_sessions: tested.to_vec(),
+        });
+        self.answer(LONGEST_TIMEOUT, call).await
     }
 
     pub(super) fn client(&self) -> AgentClient<Transport> {

@@ -70,6 +70,7 @@ pub(crate) fn session(user_name: &str, id: &str) -> Session {
         state: SessionState::Running,
         last_used: 0,
         profile: None,
+        client: proto::Client::default(),
     }
 }
 

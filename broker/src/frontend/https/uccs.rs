@@ -102,6 +102,7 @@ impl Frontend {
             WhyDenied::Password
             | WhyDenied::AccountStep
             | WhyDenied::DirectoryDown
+            | WhyDenied::NotEnrolled
             | WhyDenied::TooSoon,
         ) = reply
             && let Some(name) = other_name

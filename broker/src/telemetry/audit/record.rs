@@ -9,16 +9,20 @@ use time::OffsetDateTime;
 use time::format_description::FormatItem;
 use time::macros::format_description;
 
+use super::attempts::{Access, Attempt};
 use super::field::Field;
 
 /// An audit record under construction.
 #[derive(Clone, Debug)]
-pub struct Record(Vec<(&'static str, Value)>);
+pub struct Record {
+    fields: Vec<(&'static str, Value)>,
+    access: Option<Access>,
+}
 
 impl Record {
     /// Creates a record about a request from `client` to the broker `site`.
     pub fn new(kind: &str, site: &str, client: IpAddr) -> Self {
-        Self(Vec::with_capacity(N_FIELDS))
+        Self::empty()
             .with(Field::Record, kind)
             .with(Field::Broker, site)
             .with(Field::Client, client.to_canonical().to_string())
@@ -26,14 +30,51 @@ impl Record {
 
     /// Creates a record about a session that was suspended or ended.
     pub(crate) fn of_session() -> Self {
-        Self(Vec::with_capacity(N_FIELDS)).with(Field::Record, "session")
+        Self::empty().with(Field::Record, "session")
     }
 
     /// Creates a record that reports the number of lost records.
     pub(super) fn lost(n_records: u64) -> Self {
-        Self(Vec::new())
+        Self::empty()
             .with(Field::Record, "lost")
             .with(Field::NRecords, n_records)
+    }
+
+    fn empty() -> Self {
+        Self {
+            fields: Vec::with_capacity(N_FIELDS),
+            access: None,
+        }
+    }
+
+    /// Lets operators see this in the view of its user.
+    pub(crate) fn shown_as(self, access: Option<Access>) -> Self {
+        Self { access, ..self }
+    }
+
+    pub(super) fn attempt(&self) -> Option<Attempt> {
+        let text = |field: Field| {
+            self.fields
+                .iter()
+                .find(|(key, _)| *key == field.key())?
+                .1
+                .as_str()
+        };
+        let mut access = self.access.clone()?;
+        if let Access::Refused(why) = &mut access {
+            why.extend(text(Field::Server).map(|server| format!(", on {server}")));
+            if text(Field::Why).is_none() {
+                why.extend(
+                    text(Field::Profile)
+                        .map(|profile| format!(" ({})", runtime::log_name(profile))),
+                );
+            }
+        }
+        Some(Attempt {
+            access,
+            user: text(Field::User)?.to_owned(),
+            client: text(Field::Client)?.to_owned(),
+        })
     }
 
     /// Adds a field, or replaces its value.
@@ -43,9 +84,9 @@ impl Record {
             Value::String(text) => Value::String(bounded(text)),
             value => value,
         };
-        match self.0.iter_mut().find(|(known, _)| *known == key) {
+        match self.fields.iter_mut().find(|(known, _)| *known == key) {
             Some((_, old_value)) => *old_value = value,
-            None => self.0.push((key, value)),
+            None => self.fields.push((key, value)),
         }
         self
     }
@@ -57,10 +98,10 @@ impl Record {
             .with(Field::Replica, replica)
             .with(Field::Time, now.format(TIME).unwrap_or_default());
         // Filters such as those of fail2ban depend on the order.
-        record.0.sort_by_key(|(key, _)| *key);
+        record.fields.sort_by_key(|(key, _)| *key);
         let mut line = Vec::with_capacity(LINE_BYTES);
         // Writing texts and numbers to memory can't fail.
-        let _ = Serializer::new(&mut line).collect_map(record.0);
+        let _ = Serializer::new(&mut line).collect_map(record.fields);
         ascii(&String::from_utf8_lossy(&line))
     }
 }

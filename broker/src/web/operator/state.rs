@@ -49,8 +49,16 @@ impl Page {
 
     /// Returns sessions with the load of their users, the one with most memory first.
     pub(super) async fn sessions_with_load(&self, wanted: &SessionsRequest) -> Vec<Session> {
-        let mut sessions = self.sessions(wanted);
-        self.sources.farm.add_load(&mut sessions).await;
+        let wanted = SessionsRequest {
+            with_load: true,
+            ..wanted.clone()
+        };
+        let mut sessions = self
+            .sources
+            .farm
+            .find_sessions(wanted)
+            .await
+            .unwrap_or_default();
         sessions.sort_by_key(|session| std::cmp::Reverse(session.memory_mb));
         sessions
     }

@@ -96,6 +96,7 @@ fn session(number: usize, idx: usize) -> anyhow::Result<Session> {
         state,
         last_used: 0,
         profile: None,
+        client: proto::Client::default(),
     })
 }
 

@@ -82,6 +82,7 @@ async fn both_names_of_an_email_address_are_tried_whatever_the_cause_of_a_refusa
         PamRefusal::Unspecified,
         PamRefusal::AccountStep,
         PamRefusal::DirectoryDown,
+        PamRefusal::NotEnrolled,
     ] {
         let farm = Farm::new("lab");
         let asked = Asked::default();

@@ -83,7 +83,7 @@ fn events() -> Events {
             event(75, "bob", "s6", "on s6, best of 5"),
             event(12, "alice", "s4", "on s4, which has a suspended session"),
         ],
-        silent: Vec::new(),
+        ..Events::default()
     }
 }
 

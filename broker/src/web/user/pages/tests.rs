@@ -20,6 +20,7 @@ fn shown(id: &str, server: &str, state: SessionState, last_used: u64) -> Session
             state,
             last_used,
             profile: None,
+            client: proto::Client::default(),
         },
         server_down: server == "s3",
     };
