@@ -319,6 +319,13 @@ impl v1::agent_server::Agent for AgentService {
         Ok(Response::new(self.try_show_message(request).await?))
     }
 
+    async fn act_for_operator(
+        &self,
+        request: Request<v1::ActForOperatorRequest>,
+    ) -> Result<Response<v1::ActForOperatorResponse>, Status> {
+        Ok(Response::new(self.try_act_for_operator(request).await?))
+    }
+
     async fn list_xpra_sessions(
         &self,
         request: Request<v1::ListXpraSessionsRequest>,

@@ -41,8 +41,9 @@ def main(url, folder=None):
     browser.wait_for("Drain…")
 
     # The test has started one for alice.
-    browser.wait_for("alice-60-")
-    browser.click(next(word for word in browser.text().split() if word.startswith("alice-60-")))
+    browser.click("Sessions")
+    browser.wait_for("1 to 1 of 1")
+    browser.click("Manage")
     browser.wait_for("End the session of alice on s1?")
     browser.click("End the session")
     browser.wait_for("None.")

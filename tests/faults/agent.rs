@@ -219,6 +219,13 @@ impl Agent for Service {
         Err(Status::unimplemented("logins do not call this"))
     }
 
+    async fn act_for_operator(
+        &self,
+        _: Request<v1::ActForOperatorRequest>,
+    ) -> Answer<v1::ActForOperatorResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
     async fn measure_users(
         &self,
         _: Request<v1::MeasureUsersRequest>,

@@ -19,6 +19,7 @@ pub enum Rpc {
     ListSessions,
     ListDesktops,
     ShowMessage,
+    ActForOperator,
     ListXpraSessions,
     MissingPrograms,
     CheckLogin,
@@ -77,6 +78,7 @@ fn is_allowed(role: Role, rpc: Rpc) -> bool {
         | Rpc::CheckLogin
         | Rpc::ExplainStarts
         | Rpc::EndLogins
+        | Rpc::ActForOperator
         | Rpc::MeasureUsers
         | Rpc::Ping => &[Role::Broker],
         Rpc::ShowMessage => &[Role::Operator],
@@ -151,6 +153,7 @@ mod tests {
             (Rpc::ExplainStarts, BROKER),
             (Rpc::EndLogins, BROKER),
             (Rpc::MeasureUsers, BROKER),
+            (Rpc::ActForOperator, BROKER),
             (Rpc::Ping, BROKER),
             (Rpc::Status, BOTH),
         ];

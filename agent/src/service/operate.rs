@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pki::{Role, Subject};
 use proto::notice::Cause;
+use proto::v1::act_for_operator_request::Act as Order;
 use proto::{KeyGrant, KeyOutcome, NodeId, SessionId, Username, v1};
 use shim::request::Message;
 use tokio::time::timeout;
@@ -170,6 +171,41 @@ impl AgentService {
         let by = caller.node;
         tracing::info!(%by, shown, failed, "an operator sent a message to users");
         Ok(v1::ShowMessageResponse { shown, failed })
+    }
+
+    pub(super) async fn try_act_for_operator(
+        &self,
+        request: Request<v1::ActForOperatorRequest>,
+    ) -> Result<v1::ActForOperatorResponse, ServiceError> {
+        let caller = authorise(request.extensions(), Rpc::ActForOperator)?;
+        let request = request.into_inner();
+        self.check_node(&NodeId::parse(&request.node)?)?;
+        let by = self.operator(&caller, request.proof.as_ref()).await?;
+        let user = Username::parse(&request.user)?;
+        match request.act.ok_or(ServiceError::UnknownAct)? {
+            Order::Suspend(session) => {
+                let reason = Reason {
+                    cause: Cause::Operator,
+                    by,
+                };
+                self.perform(
+                    Act::Suspend,
+                    &caller,
+                    user,
+                    SessionId::parse(&session)?,
+                    reason,
+                )
+                .await?;
+                Ok(v1::ActForOperatorResponse::default())
+            }
+            Order::Message(text) => {
+                let text =
+                    Message::parse(text.as_bytes()).map_err(|_invalid| ServiceError::Message)?;
+                let Shown { shown, failed } = self.desktops.show_message(&text, Some(&user)).await;
+                tracing::info!(by, %user, shown, failed, "an operator sent a message to a user");
+                Ok(v1::ActForOperatorResponse { shown })
+            }
+        }
     }
 
     pub(super) async fn try_list_xpra_sessions(

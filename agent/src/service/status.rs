@@ -40,6 +40,8 @@ pub(super) enum ServiceError {
     Stopping,
     #[error("the agent can't save the drain, see its log")]
     DrainNotSaved,
+    #[error("this agent does not know that order; update it")]
+    UnknownAct,
 }
 
 impl From<ServiceError> for Status {
@@ -58,6 +60,7 @@ impl From<ServiceError> for Status {
             ServiceError::WrongNode { .. } => Code::FailedPrecondition,
             ServiceError::Operation(error) => operation_code(error),
             ServiceError::TooManyWatches | ServiceError::Queue(_) => Code::ResourceExhausted,
+            ServiceError::UnknownAct => Code::Unimplemented,
             ServiceError::Stopping => Code::Unavailable,
             ServiceError::DrainNotSaved => Code::Internal,
         };

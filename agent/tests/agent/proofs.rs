@@ -131,6 +131,18 @@ async fn broker_drains_and_ends_sessions_only_for_operators_who_have_logged_in()
         let allowed = Code::NotFound;
         let denied = Code::PermissionDenied;
         assert_eq!(code, if expected.is_none() { allowed } else { denied });
+        let suspend = v1::ActForOperatorRequest {
+            node: "s1".to_owned(),
+            user: "alice".to_owned(),
+            proof: proof.clone(),
+            act: Some(v1::act_for_operator_request::Act::Suspend(
+                "alice-50".to_owned(),
+            )),
+        };
+        assert_eq!(
+            broker.act_for_operator(suspend).await.unwrap_err().code(),
+            code
+        );
         let request = v1::SetDrainRequest {
             drain: true,
             proof,

@@ -180,6 +180,7 @@ pub(crate) fn span(seconds: u64) -> String {
     format!("{count} {unit}")
 }
 
+pub const OLD_AGENT: &str = "the agent is too old for this; update x2gobroker-agent there";
 pub const MINUTE: u64 = 60;
 pub const HOUR: u64 = 60 * MINUTE;
 pub const DAY: u64 = 24 * HOUR;

@@ -7,6 +7,7 @@
 mod commands;
 mod login;
 mod pages;
+mod session_list;
 mod sessions;
 mod state;
 
@@ -103,6 +104,7 @@ fn router(page: Arc<Page>) -> Router {
     let for_operators = Router::new()
         .route("/", get(farm))
         .route("/problems", get(problems))
+        .route("/sessions", get(session_list::show))
         .route("/user", get(user))
         .route("/check", get(check_login))
         .route("/server/{node}", get(server))
@@ -113,7 +115,7 @@ fn router(page: Arc<Page>) -> Router {
         .route("/server/{node}/undrain", post(commands::undrain))
         .route(
             "/server/{node}/session/{id}",
-            get(ask_about_session).post(commands::end),
+            get(ask_about_session).post(commands::act),
         )
         .route("/logout", post(login::log_out))
         .route_layer(middleware::from_fn_with_state(

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use proto::notice::Cause;
+use proto::v1::act_for_operator_request::Act;
 use proto::v1::{
-    AddKeyRequest, CheckLoginRequest, EndLoginsRequest, ExplainStartsRequest, ListDesktopsRequest,
-    ListSessionsRequest, ListXpraSessionsRequest, LoginProof, LoginTarget, MissingProgramsRequest,
-    MissingProgramsResponse, SetDrainRequest, SuspendRequest, TerminateRequest, XpraServer,
+    ActForOperatorRequest, AddKeyRequest, CheckLoginRequest, EndLoginsRequest,
+    ExplainStartsRequest, ListDesktopsRequest, ListSessionsRequest, ListXpraSessionsRequest,
+    LoginProof, LoginTarget, MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest,
+    SuspendRequest, TerminateRequest, XpraServer,
 };
 use proto::{
     ADD_KEY_TIMEOUT, Desktop, Drain, FailedStart, KeyGrant, KeyOutcome, NodeState, SessionId,
@@ -69,6 +71,25 @@ impl AgentLink {
             by_operator: true,
         })
         .await
+    }
+
+    /// Returns in how many sessions a message is shown. `proof` is that of the operator.
+    pub(crate) async fn act_for_operator(
+        &self,
+        user: &Username,
+        act: Act,
+        proof: Option<&LoginProof>,
+    ) -> Result<u32, AskError> {
+        let request = ActForOperatorRequest {
+            node: self.node.to_string(),
+            user: user.to_string(),
+            proof: proof.cloned(),
+            act: Some(act),
+        };
+        Ok(self
+            .answer(TERMINATE_TIMEOUT, self.client().act_for_operator(request))
+            .await?
+            .shown)
     }
 
     async fn end_session(&self, request: TerminateRequest) -> Result<(), AskError> {

@@ -7,14 +7,18 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::StatusCode;
+use proto::v1::act_for_operator_request::Act;
 use proto::{AtDeadline, Deadline, Drain, NodeId, SessionId, Username};
 use tracing::info;
 
+use super::pages::DonePage;
 use super::sessions::Operator;
 use super::state::{Page, PageState};
 use crate::farm::agents::AskError;
 use crate::farm::view::feed::FarmEvent;
 use crate::frontend::form::field;
+use crate::operator_service::text::OLD_AGENT;
+use crate::web::common::render;
 
 pub(super) async fn drain(
     State(page): PageState,
@@ -45,11 +49,12 @@ pub(super) async fn undrain(
     page.set_drain(&operator, &node, None).await
 }
 
-/// Ends a session.
-pub(super) async fn end(
+/// Suspends a session, or gives its user a message. Without such a field in the form, it ends the session.
+pub(super) async fn act(
     State(page): PageState,
     Extension(operator): Extension<Operator>,
     Path((node, id)): Path<(String, String)>,
+    form: Bytes,
 ) -> Response {
     let view = page.sources.farm.feed.view();
     let found = page.session(&node, &id).and_then(|session| {
@@ -60,24 +65,70 @@ pub(super) async fn end(
     let (Some((link, node, user)), Ok(session)) = (found, SessionId::parse(&id)) else {
         return page.unknown_session(&operator, &id);
     };
-    match link
-        .terminate_by_operator(&user, &session, operator.proof.as_ref())
-        .await
-    {
-        Ok(()) => {
-            info!(by = %operator.user, %user, %session, %node, "an operator has ended a session");
-            Redirect::to(&format!("/server/{node}")).into_response()
+    let (by, proof) = (&operator.user, operator.proof.as_ref());
+    let done = |text| {
+        render(&DonePage {
+            frame: page.frame(&operator),
+            user: user.to_string(),
+            text,
+        })
+    };
+    let (answer, failure) = match field(&form, "act").as_str() {
+        "" => {
+            let ended = link.terminate_by_operator(&user, &session, proof).await;
+            let ended = ended.inspect(
+                |()| info!(%by, %user, %session, %node, "an operator has ended a session"),
+            );
+            (
+                ended.map(|()| Redirect::to(&format!("/server/{node}")).into_response()),
+                "was not ended",
+            )
         }
-        Err(error) => {
-            let problem = format!("The session of {user} was not ended: {}.", text_of(&error));
-            page.problem(&operator, StatusCode::BAD_GATEWAY, problem)
+        "suspend" => {
+            let suspended = link.act_for_operator(&user, Act::Suspend(id), proof).await;
+            (
+                suspended.map(|_| done("The session is suspended.")),
+                "was not suspended",
+            )
         }
-    }
+        "message" => {
+            let sent = link
+                .act_for_operator(&user, Act::Message(field(&form, "text")), proof)
+                .await;
+            (
+                sent.map(|n_shown| {
+                    done(if n_shown == 0 {
+                        STORED
+                    } else {
+                        "The desktop shows the message."
+                    })
+                }),
+                "got no message",
+            )
+        }
+        _ => {
+            return page.problem(
+                &operator,
+                StatusCode::BAD_REQUEST,
+                "There is no such order.".to_owned(),
+            );
+        }
+    };
+    answer.unwrap_or_else(|error| {
+        let problem = format!("The session of {user} {failure}: {}.", text_of(&error));
+        page.problem(&operator, StatusCode::BAD_GATEWAY, problem)
+    })
 }
 
+const STORED: &str =
+    "No desktop shows the message yet. The user gets it at the next resume, and on the user page.";
+
 /// Returns what an agent answered, or why it did not.
-fn text_of(error: &AskError) -> String {
+pub(super) fn text_of(error: &AskError) -> String {
     match error {
+        AskError::Failed { status, .. } if status.code() == tonic::Code::Unimplemented => {
+            OLD_AGENT.to_owned()
+        }
         AskError::Failed { status, .. } => status.message().to_owned(),
         _ => error.to_string(),
     }

@@ -7,7 +7,7 @@ use proto::Problem;
 use proto::operator::{CheckLoginResponse, Replica, Server, Session};
 
 use crate::operator_service::events::Events;
-use crate::operator_service::text::{ago, details, each_host, remaining, user_load};
+use crate::operator_service::text::{ago, client, details, each_host, hang, remaining, user_load};
 use crate::operator_service::{ServerState, conclusion, step_rows, summary};
 
 /// What all pages show.
@@ -81,7 +81,16 @@ pub(super) struct DrainPage {
     pub(super) server: Server,
 }
 
-/// Asks whether to end a session.
+/// The result of an order about a session.
+#[derive(Debug, Template)]
+#[template(path = "operator_page/done.html")]
+pub(super) struct DonePage {
+    pub(super) frame: Frame,
+    pub(super) user: String,
+    pub(super) text: &'static str,
+}
+
+/// A session, and what an operator can do with it.
 #[derive(Debug, Template)]
 #[template(path = "operator_page/session.html")]
 pub(super) struct SessionPage {

@@ -339,6 +339,13 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented(NOT_SIMULATED))
     }
 
+    async fn act_for_operator(
+        &self,
+        _request: Request<v1::ActForOperatorRequest>,
+    ) -> Result<Response<v1::ActForOperatorResponse>, Status> {
+        Err(Status::unimplemented("like version 0.3.0"))
+    }
+
     async fn measure_users(
         &self,
         _request: Request<v1::MeasureUsersRequest>,
