@@ -101,6 +101,7 @@ impl App {
         });
         rest.add("inventory", inventory.clone().run(rest.stop_token()));
         let usage = UsageLog::open(node.clone(), &config.file.state_directory, clock.clone());
+        let history = Arc::clone(&usage.history);
         rest.add(
             "usage records",
             usage.run(inventory.clone(), rest.stop_token()),
@@ -234,6 +235,7 @@ impl App {
             operators: config.file.operators.clone(),
             xpra,
             clock: clock.clone(),
+            history,
             meter: UserMeter::default(),
             watches: Arc::new(Semaphore::new(MAX_WATCHES)),
             tasks: TaskTracker::new(),

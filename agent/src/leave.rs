@@ -9,8 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use pki::renewal::{give_up_certificate, reach_ca};
 use pki::{ChannelLimits, Expect, IdentityPublisher, LEAF_CERTIFICATE, Role};
-use proto::v1::StatusRequest;
+use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report};
 use proto::v1::agent_client::AgentClient;
+use proto::v1::{StatusRequest, UsageRequest};
 use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness};
 use runtime::{Clock, files, program};
 use tokio::time::{sleep, timeout};
@@ -20,8 +21,8 @@ use crate::config::Config;
 use crate::host::agent_options;
 use crate::inventory::end_stored_drain;
 
-/// Drains this server, waits until it has no session, gives up its certificate, and stops its agent. Sessions that
-/// remain after `patience` are terminated. Returns what was done.
+/// Drains this server, waits until it has no session, exports its usage, gives up its certificate, and stops its agent.
+/// Sessions that remain after `patience` are terminated. Returns what was done.
 pub(crate) async fn leave(
     config: &Config,
     patience: Option<Duration>,
@@ -41,6 +42,10 @@ pub(crate) async fn leave(
         })?;
         drain(config, patience, clock).await?;
         wait_until_empty(config, clock).await?;
+        // The history itself stays on the disk, so a failure loses nothing.
+        say(&export_usage(config, clock)
+            .await
+            .unwrap_or_else(|error| format!("The usage was not exported: {error:#}")))?;
         give_up_certificate(identity, clock).await.context(
             "this server is empty and drained, but still a member; run this command again",
         )?;
@@ -82,6 +87,36 @@ async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Re
     let node = &config.node;
     say(&format!(
         "{node} accepts no new sessions. To keep it in the farm, run: x2gobrokerctl undrain {node}"
+    ))
+}
+
+/// Writes all usage to a file, since the farm can't ask this server any more. Returns a line for the operator.
+async fn export_usage(config: &Config, clock: &Clock) -> Result<String> {
+    let now = clock.now().as_secs();
+    let mut report = Report::new(&Key::ALL, runtime::local_days(KEPT_DAYS, now));
+    let request = UsageRequest {
+        from: report.time().start,
+        until: report.time().end,
+        proof: None,
+    };
+    let mut agent = own_agent(config, clock)?.max_decoding_message_size(MAX_ANSWER_BYTES);
+    report.add(
+        config.node.as_str(),
+        timeout(CALL_TIMEOUT, agent.usage(request))
+            .await??
+            .get_ref(),
+    );
+    // A purge removes the directory of the packaged agent.
+    let dir = if config.file.identity.starts_with("/etc/x2go/pki") {
+        Path::new("/var/log")
+    } else {
+        &config.file.state_directory
+    };
+    let path = dir.join(format!("x2go-usage-{}-{now}.csv", config.node));
+    files::write_file(&path, report.to_csv(), files::PRIVATE)?;
+    Ok(format!(
+        "The usage of this server is in {}; copy it before you discard the disk",
+        path.display()
     ))
 }
 

@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gossip::Members;
-use pki::Subject;
+use pki::{Role, Subject};
 use proto::screen::BrowserAccess;
 use proto::{BrokerUser, FailedStart, NodeId, SessionProfileId, SessionRecord, Username, v1};
 use tokio::sync::watch::Receiver;
@@ -41,6 +41,7 @@ use crate::notices::desktops::Desktops;
 use crate::operations::Operations;
 use crate::queue::Queue;
 use crate::steps::{Steps, lacks_account};
+use crate::usage::History;
 use runtime::{Board, Clock, LogLimit};
 use status::ServiceError;
 use watch::{Sources, sessions_to_wire, users_to_wire};
@@ -72,6 +73,7 @@ pub struct AgentService {
     pub(crate) operators: String,
     pub(crate) xpra: XpraStarter,
     pub(crate) clock: Clock,
+    pub(crate) history: Arc<History>,
     pub(crate) meter: UserMeter,
     /// By user and verdict, so that repeated requests do not push usage records out of the journal.
     pub(crate) admission_lines: LogLimit<(Username, String)>,
@@ -214,6 +216,27 @@ impl AgentService {
         Ok(ReceiverStream::new(events))
     }
 
+    async fn try_usage(
+        &self,
+        request: Request<v1::UsageRequest>,
+    ) -> Result<v1::UsageResponse, ServiceError> {
+        // One at a time, since logins need threads, too. The semaphore is never closed.
+        static READING: Semaphore = Semaphore::const_new(1);
+        let caller = authorise_with_own(request.extensions(), Rpc::Usage, &self.node)?;
+        let v1::UsageRequest { from, until, proof } = request.into_inner();
+        if caller.role != Role::Agent {
+            self.operator(&caller, proof.as_ref()).await?;
+        }
+        let (permit, history) = (READING.acquire().await, Arc::clone(&self.history));
+        let read = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            history.read(from..until)
+        });
+        read.await
+            .map_err(|_ended| ServiceError::Stopping)?
+            .map_err(ServiceError::Usage)
+    }
+
     async fn try_status(
         &self,
         request: &Request<v1::StatusRequest>,
@@ -324,6 +347,13 @@ impl v1::agent_server::Agent for AgentService {
         request: Request<v1::ActForOperatorRequest>,
     ) -> Result<Response<v1::ActForOperatorResponse>, Status> {
         Ok(Response::new(self.try_act_for_operator(request).await?))
+    }
+
+    async fn usage(
+        &self,
+        request: Request<v1::UsageRequest>,
+    ) -> Result<Response<v1::UsageResponse>, Status> {
+        Ok(Response::new(self.try_usage(request).await?))
     }
 
     async fn list_xpra_sessions(

@@ -1,22 +1,28 @@
 //! Writes a line of JSON to standard output, and so to the journal, for each start, suspension, resume and end of a
-//! session.
+//! session. Also keeps the history that `x2gobrokerctl usage` sums.
 
+mod history;
 mod ledger;
+#[cfg(test)]
+mod tests;
 
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::NodeId;
+use proto::{NodeId, Session, SessionId};
 use runtime::files::{PRIVATE, read_optional, write_file};
 use runtime::{Clock, LogLimit, UnixTime, chain_text, rfc3339};
 use serde_json::json;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::inventory::Inventory;
+use crate::inventory::{Inventory, KnownKinds};
+pub(crate) use history::History;
 use ledger::{Ledger, Record};
 
 /// Follows the sessions of the inventory. A file keeps what was recorded, for the next agent process.
@@ -26,6 +32,7 @@ pub(crate) struct UsageLog {
     path: PathBuf,
     clock: Clock,
     ledger: Ledger,
+    pub(crate) history: Arc<History>,
     /// In seconds since 1970.
     saved_at: u64,
 }
@@ -42,6 +49,7 @@ impl UsageLog {
         Self {
             ledger: Ledger::parse(&text),
             saved_at: 0,
+            history: Arc::new(History::new(state_directory)),
             node,
             path,
             clock,
@@ -50,18 +58,39 @@ impl UsageLog {
 
     pub(crate) async fn run(mut self, inventory: Inventory, stop: CancellationToken) {
         let mut is_last = false;
+        let mut prune_at = Instant::now();
         while !is_last {
             is_last = stop.run_until_cancelled(sleep(PAUSE)).await.is_none();
-            let now = self.clock.since_epoch().as_secs();
             let known = inventory.known_kinds();
-            let snapshot = inventory.snapshot();
-            let records = self.ledger.apply(&snapshot.sessions, known, now);
-            let is_due = is_last || now.abs_diff(self.saved_at) >= SAVE_EVERY;
-            if !records.is_empty() || (is_due && !self.ledger.is_empty()) {
-                self.saved_at = now;
-                self.write(&records).await;
+            self.record(&inventory.snapshot().sessions, known, is_last)
+                .await;
+            if prune_at <= Instant::now() {
+                prune_at += PRUNE_EVERY;
+                let (history, now) = (
+                    Arc::clone(&self.history),
+                    self.clock.since_epoch().as_secs(),
+                );
+                if let Ok(Err(error)) = spawn_blocking(move || history.prune(now)).await {
+                    warn!(error = format!("{error:#}"), "old usage can't be removed");
+                }
             }
         }
+    }
+
+    async fn record(
+        &mut self,
+        sessions: &BTreeMap<SessionId, Session>,
+        known: KnownKinds,
+        is_last: bool,
+    ) {
+        let now = self.clock.since_epoch().as_secs();
+        let records = self.ledger.apply(sessions, known, now);
+        let is_due = is_last || now.abs_diff(self.saved_at) >= SAVE_EVERY;
+        if !records.is_empty() || (is_due && !self.ledger.is_empty()) {
+            self.saved_at = now;
+            self.write(&records).await;
+        }
+        self.history.set_running(self.ledger.running());
     }
 
     /// The records come first, so that a crash repeats them instead of losing them.
@@ -69,9 +98,15 @@ impl UsageLog {
         static WARNINGS: LogLimit<()> = LogLimit::new(Duration::from_secs(3600));
         let lines: String = records.iter().map(|record| self.line(record)).collect();
         let (path, text) = (self.path.clone(), self.ledger.to_text());
+        let (history, periods) = (
+            Arc::clone(&self.history),
+            Vec::from_iter(records.iter().filter_map(Record::period)),
+        );
         let writing = spawn_blocking(move || -> anyhow::Result<()> {
+            let appended = periods.iter().try_for_each(|period| history.append(period));
             io::stdout().write_all(lines.as_bytes())?;
-            Ok(write_file(&path, text, PRIVATE)?)
+            write_file(&path, text, PRIVATE)?;
+            appended
         });
         if let Ok(Err(error)) = writing.await
             && WARNINGS.record(()).is_some()
@@ -103,3 +138,4 @@ impl UsageLog {
 const PAUSE: Duration = Duration::from_secs(1);
 /// After a power failure, a session is recorded as at most this many seconds too short.
 const SAVE_EVERY: u64 = 60;
+const PRUNE_EVERY: Duration = Duration::from_secs(3600);

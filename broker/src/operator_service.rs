@@ -12,6 +12,7 @@ mod server_state;
 mod simulate;
 mod summary;
 pub mod text;
+pub mod usage;
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -34,6 +34,7 @@ mod spelling;
 mod start;
 mod step;
 mod tunnel;
+pub mod usage;
 mod user;
 mod xpra_start;
 

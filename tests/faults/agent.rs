@@ -226,6 +226,10 @@ impl Agent for Service {
         Err(Status::unimplemented("logins do not call this"))
     }
 
+    async fn usage(&self, _: Request<v1::UsageRequest>) -> Answer<v1::UsageResponse> {
+        Err(Status::unimplemented("logins do not call this"))
+    }
+
     async fn measure_users(
         &self,
         _: Request<v1::MeasureUsersRequest>,

@@ -26,6 +26,7 @@ pub enum Rpc {
     ExplainStarts,
     EndLogins,
     MeasureUsers,
+    Usage,
     Ping,
     Status,
 }
@@ -84,6 +85,7 @@ fn is_allowed(role: Role, rpc: Rpc) -> bool {
         Rpc::ShowMessage => &[Role::Operator],
         Rpc::Watch
         | Rpc::Status
+        | Rpc::Usage
         | Rpc::Suspend
         | Rpc::Terminate
         | Rpc::AddKey
@@ -154,6 +156,7 @@ mod tests {
             (Rpc::EndLogins, BROKER),
             (Rpc::MeasureUsers, BROKER),
             (Rpc::ActForOperator, BROKER),
+            (Rpc::Usage, BOTH),
             (Rpc::Ping, BROKER),
             (Rpc::Status, BOTH),
         ];

@@ -42,6 +42,8 @@ pub(super) enum ServiceError {
     DrainNotSaved,
     #[error("this agent does not know that order; update it")]
     UnknownAct,
+    #[error("{0:#}")]
+    Usage(anyhow::Error),
 }
 
 impl From<ServiceError> for Status {
@@ -62,7 +64,7 @@ impl From<ServiceError> for Status {
             ServiceError::TooManyWatches | ServiceError::Queue(_) => Code::ResourceExhausted,
             ServiceError::UnknownAct => Code::Unimplemented,
             ServiceError::Stopping => Code::Unavailable,
-            ServiceError::DrainNotSaved => Code::Internal,
+            ServiceError::DrainNotSaved | ServiceError::Usage(_) => Code::Internal,
         };
         Self::new(code, error.to_string())
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use proto::{Session, SessionId, SessionState};
 use serde::{Deserialize, Serialize};
 
+use super::history::Period;
 use crate::inventory::KnownKinds;
 
 /// The sessions whose start has been recorded, but not their end.
@@ -53,6 +54,19 @@ pub(super) struct Record {
     pub(super) is_estimate: bool,
 }
 
+impl Record {
+    /// Returns the period that this event ends.
+    pub(super) fn period(&self) -> Option<Period> {
+        (self.running_seconds > 0).then(|| Period {
+            session: self.session.clone(),
+            user: self.user.clone(),
+            profile: self.profile.clone(),
+            start: self.time.saturating_sub(self.running_seconds),
+            end: self.time,
+        })
+    }
+}
+
 /// The time between two looks at a session.
 #[derive(Clone, Copy)]
 struct Gap {
@@ -88,6 +102,20 @@ impl Ledger {
 
     pub(super) fn is_empty(&self) -> bool {
         self.sessions.is_empty()
+    }
+
+    /// Returns the periods that have not ended.
+    pub(super) fn running(&self) -> Vec<Period> {
+        let period = |(id, entry): (&String, &Entry)| {
+            Some(Period {
+                start: entry.running_since?,
+                end: entry.seen_at,
+                session: id.clone(),
+                user: entry.user.clone(),
+                profile: entry.profile.clone(),
+            })
+        };
+        self.sessions.iter().filter_map(period).collect()
     }
 
     /// Compares the current sessions with the recorded ones, as far as their kinds are known.

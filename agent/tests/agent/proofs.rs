@@ -131,6 +131,12 @@ async fn broker_drains_and_ends_sessions_only_for_operators_who_have_logged_in()
         let allowed = Code::NotFound;
         let denied = Code::PermissionDenied;
         assert_eq!(code, if expected.is_none() { allowed } else { denied });
+        let usage = v1::UsageRequest {
+            from: 0,
+            until: 1,
+            proof: proof.clone(),
+        };
+        assert_eq!(broker.usage(usage).await.is_ok(), expected.is_none());
         let suspend = v1::ActForOperatorRequest {
             node: "s1".to_owned(),
             user: "alice".to_owned(),

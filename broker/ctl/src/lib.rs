@@ -18,6 +18,7 @@ mod output;
 mod report;
 mod server;
 mod simulate;
+mod usage;
 mod when;
 
 use std::path::Path;
@@ -100,6 +101,12 @@ enum Command {
     Explain(events::ExplainOptions),
     /// Show recent logins and server state changes.
     Events(events::Options),
+    /// Show for how many hours sessions were running, and the most that ran at once.
+    ///
+    /// This covers all servers unless you select some, and includes sessions that are still running.
+    /// Days are those of this host's time zone. Each agent keeps its history for 400 days, within 64 MB.
+    /// If a server does not answer, the command prints the rest, names the server, and exits with 1.
+    Usage(usage::Options),
     /// Simulate session placement, the loss of a server, or a limit on suspended sessions.
     ///
     /// This command changes nothing. The simulated logins use a session profile that includes all
@@ -185,6 +192,9 @@ fn run(ctl: &Ctl) -> Result<()> {
             && options.follow
         {
             return events::follow(&ctl.members.replicas(&identity)?, options, ctl.json).await;
+        }
+        if let Command::Usage(options) = &ctl.command {
+            return usage::run(&ctl.members.replicas(&identity)?, options, ctl.json).await;
         }
         let text = tokio::time::timeout(DEADLINE, ctl.answer(&identity))
             .await
@@ -274,7 +284,9 @@ impl Ctl {
             Command::Suspend(target) => self.act(identity, Act::Suspend, target).await,
             Command::Terminate(target) => self.act(identity, Act::Terminate, target).await,
             // `run` handles these.
-            Command::Completion { .. } | Command::Doctor(_) => Ok(String::new()),
+            Command::Completion { .. } | Command::Doctor(_) | Command::Usage(_) => {
+                Ok(String::new())
+            }
         }
     }
 

@@ -81,17 +81,22 @@ pub(crate) fn table<const N: usize>(
     let rows: Vec<[String; N]> = std::iter::once(heading.map(str::to_owned))
         .chain(rows)
         .collect();
-    let mut widths = [0; N];
-    for row in &rows {
+    columns(&rows)
+}
+
+/// Like [`table`], for any number of columns. The first row is the heading.
+pub(crate) fn columns(rows: &[impl AsRef<[String]>]) -> String {
+    let mut widths = vec![0; rows.first().map_or(0, |row| row.as_ref().len())];
+    for row in rows.iter().map(AsRef::as_ref) {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = cell.chars().count().max(*width);
         }
     }
     let mut text = String::new();
-    for row in &rows {
+    for row in rows.iter().map(AsRef::as_ref) {
         let line: String = row
             .iter()
-            .zip(widths)
+            .zip(&widths)
             .map(|(cell, width)| format!("{cell:width$}  "))
             .collect();
         text += line.trim_end();

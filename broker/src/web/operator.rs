@@ -10,6 +10,7 @@ mod pages;
 mod session_list;
 mod sessions;
 mod state;
+mod usage;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -105,6 +106,7 @@ fn router(page: Arc<Page>) -> Router {
         .route("/", get(farm))
         .route("/problems", get(problems))
         .route("/sessions", get(session_list::show))
+        .route("/usage", get(usage::show))
         .route("/user", get(user))
         .route("/check", get(check_login))
         .route("/server/{node}", get(server))

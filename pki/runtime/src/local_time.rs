@@ -1,5 +1,7 @@
 //! Dates for people, in the time zone of this host.
 
+use std::ops::Range;
+
 use time::macros::format_description;
 use time::{Date, Duration, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
@@ -16,6 +18,35 @@ pub fn local_time(seconds: u64) -> String {
 /// invalid. Both numbers are seconds since 1970.
 pub fn parse_time(text: &str, now: u64) -> Option<u64> {
     parse_in(&own_zone, text, now)
+}
+
+/// Returns the last days up to that of `now`, each with its date and its seconds since 1970.
+pub fn local_days(n_days: u64, now: u64) -> Vec<(String, Range<u64>)> {
+    days_in(&own_zone, n_days, now)
+}
+
+fn days_in(zone: Zone<'_>, n_days: u64, now: u64) -> Vec<(String, Range<u64>)> {
+    // All zones differ from UTC by a multiple of it. Midnight itself does not exist on all days.
+    const STEP: u64 = 15 * 60;
+    let date = |seconds| in_zone(zone, seconds).map(OffsetDateTime::date);
+    let mut end = now / STEP * STEP;
+    while date(end).is_some() && date(end) == date(now) {
+        end += STEP;
+    }
+    let mut days = Vec::new();
+    for _ in 0..n_days {
+        let Some(day) = end.checked_sub(STEP).and_then(date) else {
+            break;
+        };
+        let mut start = end;
+        while start.checked_sub(STEP).and_then(date) == Some(day) {
+            start -= STEP;
+        }
+        days.push((day.to_string(), start..end));
+        end = start;
+    }
+    days.reverse();
+    days
 }
 
 fn own_zone(moment: OffsetDateTime) -> UtcOffset {
@@ -96,7 +127,7 @@ mod tests {
     use time::macros::{datetime, offset};
     use time::{OffsetDateTime, UtcOffset};
 
-    use super::{format_in, parse_in};
+    use super::{days_in, format_in, parse_in};
 
     fn berlin(moment: OffsetDateTime) -> UtcOffset {
         let summer = datetime!(2027-03-28 01:00 UTC)..datetime!(2027-10-31 01:00 UTC);
@@ -104,6 +135,26 @@ mod tests {
             offset!(+2)
         } else {
             offset!(+1)
+        }
+    }
+
+    #[test]
+    fn days_follow_daylight_saving() {
+        for (now, expected) in [
+            (
+                datetime!(2027-03-29 00:00 +2),
+                ["2027-03-28 23", "2027-03-29 24"],
+            ),
+            (
+                datetime!(2027-10-31 23:59 +1),
+                ["2027-10-30 24", "2027-10-31 25"],
+            ),
+        ] {
+            let days = days_in(&berlin, 2, now.unix_timestamp().try_into().unwrap());
+            let hours = days
+                .iter()
+                .map(|(date, time)| format!("{date} {}", (time.end - time.start) / 3600));
+            assert_eq!(Vec::from_iter(hours), expected);
         }
     }
 

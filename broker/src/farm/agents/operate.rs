@@ -9,7 +9,7 @@ use proto::v1::{
     ActForOperatorRequest, AddKeyRequest, CheckLoginRequest, EndLoginsRequest,
     ExplainStartsRequest, ListDesktopsRequest, ListSessionsRequest, ListXpraSessionsRequest,
     LoginProof, LoginTarget, MissingProgramsRequest, MissingProgramsResponse, SetDrainRequest,
-    SuspendRequest, TerminateRequest, XpraServer,
+    SuspendRequest, TerminateRequest, UsageRequest, UsageResponse, XpraServer,
 };
 use proto::{
     ADD_KEY_TIMEOUT, Desktop, Drain, FailedStart, KeyGrant, KeyOutcome, NodeState, SessionId,
@@ -90,6 +90,15 @@ impl AgentLink {
             .answer(TERMINATE_TIMEOUT, self.client().act_for_operator(request))
             .await?
             .shown)
+    }
+
+    pub(crate) async fn usage(
+        &self,
+        request: UsageRequest,
+        limit: Duration,
+    ) -> Result<UsageResponse, AskError> {
+        let mut client = self.client().max_decoding_message_size(MAX_WEEK_BYTES);
+        self.answer(limit, client.usage(request)).await
     }
 
     async fn end_session(&self, request: TerminateRequest) -> Result<(), AskError> {
@@ -264,6 +273,8 @@ pub const SUSPEND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Longer than the agent's own limit.
 const TERMINATE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Brokers ask only for a week of usage.
+const MAX_WEEK_BYTES: usize = 1 << 20;
 
 /// x2golistdesktops takes 0.2 to 0.4 s on an idle server. All servers are asked concurrently,
 /// so this is also the longest time that a user waits.

@@ -346,6 +346,24 @@ impl Agent for SimulatedAgent {
         Err(Status::unimplemented("like version 0.3.0"))
     }
 
+    async fn usage(
+        &self,
+        request: Request<v1::UsageRequest>,
+    ) -> Result<Response<v1::UsageResponse>, Status> {
+        // Each user works twice a day.
+        let v1::UsageRequest { from, until, .. } = *request.get_ref();
+        let mut answer = proto::usage::Periods::new(from..until);
+        for (number, session) in (0..).zip(&self.server.sessions) {
+            for day in from / 86_400..=until / 86_400 {
+                for hour in [7, 12] {
+                    let start = day * 86_400 + hour * 3600 + number * 400;
+                    answer.add(session.user.as_str(), "farm", start..start + 4 * 3600);
+                }
+            }
+        }
+        Ok(Response::new(answer.into()))
+    }
+
     async fn measure_users(
         &self,
         _request: Request<v1::MeasureUsersRequest>,
