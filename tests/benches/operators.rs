@@ -1,16 +1,18 @@
-//! Response times of `x2gobrokerctl` and the operator page with 300 servers and 10,000 sessions.
+//! Response times of `x2gobrokerctl` and the operator page with 500 servers and 10,000 sessions.
 //!
 //! `cargo bench -p tests --bench operators`. A real replica, and one real agent, whose server is drained;
 //! the other servers are simulated in this process, and suspend and terminate sessions at once. The time of
-//! a command includes its start.
+//! a command includes its start. With X2GOBROKER_PAGES=FOLDER, the pages are written there.
 
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use pki::Role;
 use tests::bench::https::HttpsClient;
-use tests::bench::performance_targets::{PerformanceTargets, headline, machine, median};
+use tests::bench::load::Endpoint;
+use tests::bench::performance_targets::{PerformanceTargets, headline, machine, mb, median, note};
 use tests::bench::simulated_agents::{Server, SimulatedAgents, profile_of_all, request};
 use tests::config::BrokerConfig;
 use tests::lab::WebCa;
@@ -18,8 +20,8 @@ use tests::process::{Process, command, run};
 use tests::site::{ANY_PORT, BROKER, LoopbackSite};
 use tests::wait::now;
 
-const N_SERVERS: usize = 300;
-const N_SESSIONS: usize = 10_200;
+const N_SERVERS: usize = 500;
+const N_SESSIONS: usize = 10_000;
 
 const COMMANDS: [&str; 14] = [
     "status",
@@ -36,6 +38,15 @@ const COMMANDS: [&str; 14] = [
     "message hello real-server",
     "suspend user00001-51-1795323502_stDXFCE_dp24",
     "terminate user00001-51-1795323502_stDXFCE_dp24",
+];
+
+const PAGES: [&str; 6] = [
+    "/",
+    "/server/srv0001.farm.example",
+    "/user?name=user00001",
+    "/sessions",
+    "/sessions?search=running+user0&sort=-Server&skip=500",
+    "/usage",
 ];
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -79,25 +90,76 @@ fn main() -> anyhow::Result<ExitCode> {
     log_in.args(["-sSf", "-H", "Sec-Fetch-Site: same-origin"]);
     log_in.args(["-d", "user=root&password=any", "-c"]);
     run(log_in.arg(&cookies).arg(format!("{page}/login")))?;
-    for path in ["/", "/server/srv0001.farm.example", "/user?name=user00001"] {
+    let folder = std::env::var_os("X2GOBROKER_PAGES").map_or_else(|| site.path(""), Into::into);
+    for (number, path) in PAGES.iter().enumerate() {
         let took = median(N_TIMES, || {
             let mut get = command("curl");
-            get.args([
-                "-sSf",
-                "-o",
-                "/dev/null",
-                "-w",
-                "%{http_code} %{time_total}",
-                "-b",
-            ]);
+            get.arg("-o").arg(folder.join(format!("{number}.html")));
+            get.args(["-sSf", "-w", "%{http_code} %{time_total}", "-b"]);
             let answer = run(get.arg(&cookies).arg(format!("{page}{path}")))?;
             let seconds = answer.strip_prefix("200 ").context("not logged in")?;
             Ok(Duration::from_secs_f64(seconds.trim().parse()?))
         })?;
         targets.at_most(&format!("page {path}"), took, TARGET);
     }
+    measure_usage(&site.ctl(&[replica.mesh]), &endpoint, &mut targets)?;
     Ok(targets.finish())
 }
+
+/// A month has 600,000 periods.
+fn measure_usage(
+    ctl: &Command,
+    endpoint: &Endpoint,
+    targets: &mut PerformanceTargets,
+) -> anyhow::Result<()> {
+    let usage = |since: &str| {
+        let mut measured = command("python3");
+        measured
+            .args(["-Sc", PEAK_MEMORY])
+            .arg(ctl.get_program())
+            .args(ctl.get_args());
+        let begun = now();
+        let kb: u64 = run(measured.args(["usage", "--since", since]))?
+            .trim()
+            .parse()?;
+        anyhow::Ok((begun.elapsed(), kb))
+    };
+    let month = median(3, || Ok(usage("29")?.0))?;
+    targets.at_most("usage of a month", month, Duration::from_secs(2));
+    let ((_, month_kb), (ten_months, kb)) = (usage("29")?, usage("299")?);
+    targets.at_most_times("usage of ten months", ten_months, month, 10.0);
+    note(format!("memory for a month: {}", mb(month_kb)));
+    targets.at_most_mb("memory for ten months", kb, 10 * month_kb / 1024);
+
+    let mut client = HttpsClient::connect(endpoint)?;
+    let mut log_in = || {
+        median(25, || {
+            let begun = now();
+            client.send(&request("selectsession", "user20000"))?;
+            Ok(begun.elapsed())
+        })
+    };
+    let alone = log_in()?;
+    let mut meanwhile = Vec::new();
+    thread::scope(|scope| {
+        let report = scope.spawn(|| usage("299"));
+        while !report.is_finished() {
+            meanwhile.push(log_in()?);
+        }
+        anyhow::Ok(())
+    })?;
+    meanwhile.sort();
+    // The report and the simulated agents take the processors from the broker, so this is no target.
+    note(format!(
+        "a login: {alone:.1?} alone, {:.1?} during a report",
+        meanwhile.get(meanwhile.len() / 2).context("no login")?
+    ));
+    Ok(())
+}
+
+const PEAK_MEMORY: &str = "import resource, subprocess, sys
+subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)";
 
 /// Starts a web server that accepts all passwords. Returns it with the configuration of a replica that asks it.
 fn start_password_server(

@@ -50,6 +50,7 @@ mod forged_sessions;
 mod forgotten_sessions;
 mod gates;
 mod greeter;
+mod help_desk;
 mod https_client;
 mod idle_sessions;
 mod keys_and_tokens;

@@ -3,9 +3,28 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
+use tests::bench::https::HttpsClient;
+use tests::bench::simulated_agents::{Server, SimulatedAgents, profile_of_all, request};
 use tests::wait::{Progress, wait_until};
 
 use crate::small_farm::{Plan, SmallFarm};
+
+#[test]
+fn desktop_on_the_last_of_many_servers_is_found() {
+    let site = tests::site::LoopbackSite::create();
+    let mut servers = Server::many(70, 1).unwrap();
+    servers[..69]
+        .iter_mut()
+        .for_each(|server| server.sessions.clear());
+    let profile = profile_of_all(&servers).replace("XFCE", "SHADOW");
+    let mut broker = site.https_replica("broker1", site.replica("broker1", &[]).in_lan(), &profile);
+    let mut agents = SimulatedAgents::start(&site, servers).unwrap();
+    agents.gossip_with(broker.mesh, pki::Role::Broker);
+    broker.wait_for_servers(70);
+    let mut client = HttpsClient::connect(&site.endpoint(&mut broker).unwrap()).unwrap();
+    let answer = String::from_utf8_lossy(client.send(&request("selectsession", "helper")).unwrap());
+    assert!(answer.contains("SERVER:srv0069"), "{answer}");
+}
 
 #[test]
 fn each_server_with_a_shared_desktop_is_reached_and_named() {

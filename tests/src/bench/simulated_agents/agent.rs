@@ -301,7 +301,14 @@ impl Agent for SimulatedAgent {
         &self,
         _request: Request<v1::ListDesktopsRequest>,
     ) -> Result<Response<v1::ListDesktopsResponse>, Status> {
-        Err(Status::unimplemented(NOT_SIMULATED))
+        let shared = self
+            .server
+            .sessions
+            .iter()
+            .map(|session| format!("{}@:50", session.user));
+        Ok(Response::new(v1::ListDesktopsResponse {
+            desktops: shared.collect(),
+        }))
     }
 
     async fn show_message(

@@ -1,0 +1,56 @@
+"""Answers calls with the operator page. Argument: the folder for pictures."""
+
+import importlib
+import sys
+
+# That module has no types.
+browser = importlib.import_module("browser").Browser(sys.argv[1])
+
+
+def see(*texts: str, picture: str = "") -> None:
+    for text in texts:
+        try:
+            browser.wait_for(text)
+        finally:
+            print(browser.text(), file=sys.stderr)
+    # The narrow one is last, so the next step is done as on a phone.
+    for width in (1280, 390) if picture else ():
+        size = {"width": width, "height": 760, "deviceScaleFactor": 1, "mobile": False}
+        browser.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
+        browser.driver.save_screenshot(f"{sys.argv[1]}/{picture}-{width}.png")
+        assert browser.driver.execute_script("return document.documentElement.scrollWidth") <= width, picture
+
+
+def find(user: str) -> None:
+    browser.type("name", user)
+    browser.click("Find")
+
+
+browser.driver.get("http://127.0.0.1:7469/")
+browser.log_in("alice")
+see("3 ready")
+find("bob")
+see("password is wrong", "denied by an ACL, or does not exist (cad)", "logged in from 10.", " %", picture="user")
+find("alice")
+see("not enrolled for the second factor")
+find("s3cret")
+see("None since the start")
+find("carol")
+see("account step refuses")
+browser.click("Check whether a login would work")
+see("would stop on broker2", picture="brokers")
+
+browser.click("Usage")
+see("Peak: 1", picture="usage")
+browser.click("Sessions")
+see("1 to 1 of 1", picture="list")
+browser.click("Manage")
+see("X2Go Client from 10.", picture="manage")
+browser.type("text", "Please close sha256sum")
+browser.click("Send")
+see("The desktop shows the message")
+browser.driver.back()
+browser.click("Suspend")
+browser.click("Back to bob")
+see("ordered by the operator alice")
+browser.driver.quit()
