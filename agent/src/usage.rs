@@ -103,10 +103,10 @@ impl UsageLog {
             Vec::from_iter(records.iter().filter_map(Record::period)),
         );
         let writing = spawn_blocking(move || -> anyhow::Result<()> {
-            let appended = periods.iter().try_for_each(|period| history.append(period));
+            let appended = Vec::from_iter(periods.iter().map(|period| history.append(period)));
             io::stdout().write_all(lines.as_bytes())?;
             write_file(&path, text, PRIVATE)?;
-            appended
+            appended.into_iter().collect()
         });
         if let Ok(Err(error)) = writing.await
             && WARNINGS.record(()).is_some()

@@ -277,6 +277,9 @@ codes! {
     /// `/tmp` or the directory of the session database is full or unusable.
     NoRoom = "no-room", Error, stops_logins: true,
         Always("free some space there; see: df; df --inodes");
+    /// A broker lacks the secret of a user's second factor. Only in `check-login`.
+    NotEnrolled = "not-enrolled", Warning, stops_logins: false,
+        Always("enrol the user, and give the secret to all brokers");
     /// The program that displays notices has failed.
     NoticeProgramFails = "notice-program-fails", Warning, stops_logins: false,
         Always("correct the program; the next notice shows whether it works");

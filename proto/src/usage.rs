@@ -77,6 +77,17 @@ impl From<Periods> for UsageResponse {
     }
 }
 
+impl UsageResponse {
+    /// Returns whether a history can hold this. Each day of a period can become a row.
+    pub fn is_plausible(&self) -> bool {
+        let periods = self.series.iter().flat_map(UsageSeries::pairs);
+        let n_days: u64 = periods
+            .map(|[start, end]| u64::from((end - start).div_ceil(86_400)))
+            .sum();
+        self.series.len() <= 100_000 && n_days <= 1_000_000
+    }
+}
+
 impl UsageSeries {
     /// Returns the starts and ends of the periods that are not empty.
     pub fn pairs(&self) -> impl Iterator<Item = [u32; 2]> {
@@ -226,7 +237,7 @@ fn stays_text(name: &str) -> bool {
 /// For how long agents keep their history: a year, and time to report on it.
 pub const KEPT_DAYS: u64 = 400;
 /// More than an agent answers with a full history.
-pub const MAX_ANSWER_BYTES: usize = 16 << 20;
+pub const MAX_ANSWER_BYTES: usize = 6 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -46,9 +46,12 @@ impl IdleSessions {
         let mut timers = BTreeMap::<SessionId, Timer>::new();
         let is_watched =
             |session: &Session| session.state == SessionState::Running && session.is_resumable();
+        // Each display that hangs takes seconds, and one user can have many.
+        let mut paused_users = BTreeMap::new();
         loop {
             sleep(PAUSE).await;
             let snapshot = self.inventory.snapshot();
+            paused_users.retain(|_, until| Instant::now() < *until);
             timers.retain(|id, _| snapshot.sessions.get(id).is_some_and(is_watched));
             for session in snapshot
                 .sessions
@@ -58,7 +61,7 @@ impl IdleSessions {
                 // A display that has just started may not answer yet.
                 let first = || Timer::after(RETRY.min(self.limits.shortest().unwrap_or(RETRY) / 2));
                 let timer = timers.entry(session.id.clone()).or_insert_with(first);
-                if Instant::now() < timer.due {
+                if Instant::now() < timer.due || paused_users.contains_key(&session.user) {
                     continue;
                 }
                 *timer = self
@@ -66,7 +69,8 @@ impl IdleSessions {
                     .await
                     .unwrap_or_else(|error| {
                         report(session, &error);
-                        Timer::after(RETRY)
+                        paused_users.insert(session.user.clone(), Instant::now() + RETRY);
+                        Timer::after(2 * RETRY)
                     });
                 let warnings = timers.values().filter_map(|timer| timer.warning.clone());
                 self.inventory

@@ -31,6 +31,8 @@ pub(crate) struct History {
     dir: PathBuf,
     /// Up to when each was last seen.
     running: Mutex<Vec<Period>>,
+    /// By day and user.
+    n_appended: Mutex<BTreeMap<(u64, String), u32>>,
 }
 
 impl History {
@@ -38,6 +40,7 @@ impl History {
         Self {
             dir: state_directory.join("usage-history"),
             running: Mutex::default(),
+            n_appended: Mutex::default(),
         }
     }
 
@@ -46,6 +49,11 @@ impl History {
     }
 
     pub(super) fn append(&self, period: &Period) -> Result<()> {
+        ensure!(
+            self.count(period) <= MAX_OF_USER,
+            "{} has connected too often today",
+            period.user
+        );
         files::make_directory(&self.dir)?;
         let path = self.dir.join(day_of(period.end).to_string());
         let opened = OpenOptions::new()
@@ -62,6 +70,16 @@ impl History {
         // The line break comes first, so that a line that a crash has cut does not spoil this one.
         file.write_all(format!("\n{}", serde_json::to_string(period)?).as_bytes())?;
         Ok(file.sync_data()?)
+    }
+
+    fn count(&self, period: &Period) -> u32 {
+        let mut counts = locked(&self.n_appended);
+        counts.retain(|(day, _), _| *day >= day_of(period.end));
+        let count = counts
+            .entry((day_of(period.end), period.user.clone()))
+            .or_default();
+        *count = count.saturating_add(1);
+        *count
     }
 
     /// Removes the days beyond the limit of size, and one that is too old. So a wrong clock does not erase all at once.
@@ -139,5 +157,6 @@ fn day_of(time: u64) -> u64 {
 
 /// About 500,000 periods.
 const MAX_BYTES: u64 = 64 << 20;
-/// Keeps a user who suspends and resumes without a pause from displacing months.
+/// Keeps a user who suspends and resumes without a pause from displacing the periods of others.
+const MAX_OF_USER: u32 = 1000;
 const MAX_DAY_BYTES: u64 = 2 << 20;

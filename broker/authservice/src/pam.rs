@@ -210,6 +210,12 @@ fn converse(
         // An account without a password is not closed.
         return match transaction.account_management(AuthnFlags::SILENT) {
             Err(ErrorCode::AccountExpired) => Ok(PamRefusal::AccountClosed.into()),
+            Ok(()) if lacks_enrolment(&SERVICES.map(Into::into), service, &question.user) => {
+                Ok(PamAnswer {
+                    refusal: PamRefusal::NotEnrolled,
+                    ..PamVerdict::Granted.into()
+                })
+            }
             checked => checked.map(|()| PamVerdict::Granted.into()),
         };
     }

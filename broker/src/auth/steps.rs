@@ -38,15 +38,21 @@ impl Authenticator {
             }
         };
         let answer = pam.check_account(user, client, AccountCheck::Broker).await;
-        let is_closed = answer
-            .as_ref()
-            .is_ok_and(|answer| answer.refusal == PamRefusal::AccountClosed);
+        let refusal = answer.as_ref().ok().map(|answer| answer.refusal);
+        // Only a warning, since a rule may exempt the user.
+        let password = match refusal {
+            Some(PamRefusal::NotEnrolled) => Step::Password.warning(
+                Code::NotEnrolled,
+                "the user is not enrolled for the second factor",
+            ),
+            _ => password,
+        };
         let account = match answer.map(|answer| answer.verdict) {
             Ok(PamVerdict::Granted) => Step::Pam.passed("PAM's account step accepts the user"),
             Ok(PamVerdict::PasswordExpired) => {
                 Step::Pam.failed(Code::PasswordExpired, "the password has expired")
             }
-            Ok(PamVerdict::Refused) if is_closed => StepResult {
+            Ok(PamVerdict::Refused) if refusal == Some(PamRefusal::AccountClosed) => StepResult {
                 remedy: "on this broker, see: chage --list USER; passwd --status USER".to_owned(),
                 ..Step::Pam.failed(
                     Code::AccountStepRefuses,

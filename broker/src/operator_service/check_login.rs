@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pki::Role;
-use proto::operator::{BrokerCheck, CheckLoginRequest, CheckLoginResponse};
+use proto::operator::{BrokerCheck, CheckLoginRequest, CheckLoginResponse, ProfileCheck};
 use proto::{Step, StepResult, UsernameError, v1};
 use tokio::time::timeout;
 use tonic::Code;
@@ -87,6 +87,36 @@ impl Overview {
 fn differences(own: &CheckLoginResponse, theirs: CheckLoginResponse) -> Vec<v1::StepResult> {
     let mut steps = theirs.steps;
     steps.retain(|step| !own.steps.contains(step));
+    let has_open = |profiles: &[ProfileCheck]| {
+        let mut acls = profiles.iter().flat_map(|profile| profile.acl.clone());
+        acls.any(|acl| !StepResult::from(acl).has_failed())
+    };
+    if has_open(&own.profiles) && !has_open(&theirs.profiles) {
+        steps.push(
+            Step::User
+                .failed(
+                    proto::Code::AclDenies,
+                    "no session profile is open to the user",
+                )
+                .into(),
+        );
+    }
+    for ProfileCheck { profile, .. } in &own.profiles {
+        if theirs
+            .profiles
+            .iter()
+            .all(|other| other.profile != *profile)
+        {
+            steps.push(
+                Step::Acl
+                    .failed(
+                        proto::Code::ProfilesDiffer,
+                        format!("[{profile}] does not exist"),
+                    )
+                    .into(),
+            );
+        }
+    }
     for profile in theirs.profiles {
         let is_same = own
             .profiles
@@ -110,7 +140,7 @@ pub fn stopping_broker(check: &CheckLoginResponse) -> Option<(&str, String)> {
 }
 
 /// A broker waits for PAM.
-const OTHERS_TIMEOUT: Duration = Duration::from_secs(12);
+const OTHERS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A step in a table.
 #[derive(Clone, Debug)]
@@ -190,6 +220,53 @@ pub fn conclusion(check: &CheckLoginResponse) -> String {
         (0, _) => format!("A login of {user} would work on no server.{rest}"),
         (n_working, n_all) => {
             format!("No step stops {user} on {n_working} of {n_all} servers in the profiles.{rest}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::Code;
+
+    use super::{
+        BrokerCheck, CheckLoginResponse, ProfileCheck, Step, differences, stopping_broker,
+    };
+
+    #[test]
+    fn other_broker_stops_a_user_who_has_no_profile_there() {
+        // A capital letter is a profile that denies the user.
+        let with = |ids: &str| {
+            let profile = |id: char| {
+                let acl = if id.is_uppercase() {
+                    Step::Acl.failed(Code::AclDenies, "")
+                } else {
+                    Step::Acl.passed("")
+                };
+                ProfileCheck {
+                    profile: id.to_lowercase().collect(),
+                    acl: Some(acl.into()),
+                    ..ProfileCheck::default()
+                }
+            };
+            CheckLoginResponse {
+                profiles: ids.chars().map(profile).collect(),
+                ..CheckLoginResponse::default()
+            }
+        };
+        for (theirs, n_rows, stops) in [
+            ("ab", 0, false),
+            ("a", 1, false),
+            ("aB", 1, false),
+            ("A", 3, true),
+        ] {
+            let mut own = with("ab");
+            let steps = differences(&own, with(theirs));
+            assert_eq!(steps.len(), n_rows, "{theirs}");
+            own.other_brokers.push(BrokerCheck {
+                broker: "b2".to_owned(),
+                steps,
+            });
+            assert_eq!(stopping_broker(&own).is_some(), stops, "{theirs}");
         }
     }
 }

@@ -131,14 +131,11 @@ impl Overview {
         all
     }
 
-    /// Returns the events of this replica. Attempts under a name without an account are left out, since that name is often
-    /// a password.
+    /// Returns the events of this replica.
     pub(crate) async fn own_events(&self, mut wanted: EventsRequest) -> EventsResponse {
-        let mut attempts = Vec::new();
-        if let Some(account) = self.account_name(&wanted.user).await {
-            attempts = self.audit.attempts_of([&wanted.user, &account]);
-            wanted.user = account;
-        }
+        let account = self.account_name(&wanted.user).await;
+        let attempts = self.audit.attempts_of(&wanted.user, account.as_deref());
+        wanted.user = account.unwrap_or(wanted.user);
         EventsResponse {
             events: self.feed.history().find(&wanted),
             attempts,

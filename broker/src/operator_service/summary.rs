@@ -14,9 +14,7 @@ pub fn summary(problems: &[Problem]) -> Vec<(String, &Problem)> {
     let mut similar = BTreeMap::<_, Vec<&Problem>>::new();
     for problem in problems {
         let shape = problem.to_string().replace(&problem.host, "");
-        let words = shape
-            .split(' ')
-            .filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
+        let words = shape.split(' ').filter(|word| !is_number_or_address(word));
         let key = (problem.severity, &problem.code, String::from_iter(words));
         similar.entry(key).or_default().push(problem);
     }
@@ -44,6 +42,11 @@ pub fn summary(problems: &[Problem]) -> Vec<(String, &Problem)> {
     lines.extend(by_hosts(others).into_iter().map(|line| (0, line)));
     lines.sort_by_key(|(n_hosts, (_, problem))| (problem.severity, Reverse(*n_hosts)));
     lines.into_iter().map(|(_, line)| line).collect()
+}
+
+fn is_number_or_address(word: &str) -> bool {
+    let word = word.trim_matches(|c: char| c.is_ascii_punctuation());
+    word.starts_with(|c: char| c.is_ascii_digit()) || word.contains("]:")
 }
 
 /// A name that sorts by the last number in its first label.

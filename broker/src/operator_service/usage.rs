@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use proto::operator::Server;
 use proto::v1::UsageResponse;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::server_state::ServerState;
 use crate::farm::names::first_names;
@@ -22,8 +22,12 @@ pub async fn collect<F: Future<Output = Result<UsageResponse, String>>>(
         .partition(|server| ServerState::of(server).is_live());
     let mut missing =
         BTreeMap::from_iter(others.into_iter().map(|server| (server.node, server.state)));
+    let end = Instant::now() + TOTAL_TIMEOUT;
     let calls = stream::iter(live).map(|server| {
-        let (node, answer) = (server.node.clone(), timeout(TIMEOUT, ask(server)));
+        let (node, answer) = (
+            server.node.clone(),
+            timeout_at(end.min(Instant::now() + TIMEOUT), ask(server)),
+        );
         async move {
             (
                 node,
@@ -36,7 +40,8 @@ pub async fn collect<F: Future<Output = Result<UsageResponse, String>>>(
     let mut answers = calls.buffer_unordered(AT_ONCE);
     while let Some((node, answer)) = answers.next().await {
         match answer {
-            Ok(answer) => add(&node, answer),
+            Ok(answer) if answer.is_plausible() => add(&node, answer),
+            Ok(_) => drop(missing.insert(node, "its answer is too large".to_owned())),
             Err(why) => drop(missing.insert(node, why)),
         }
     }
@@ -50,6 +55,7 @@ pub fn describe_missing(missing: &BTreeMap<String, String>) -> Option<String> {
     Some(format!("The usage of {names} is missing ({first}: {why})"))
 }
 
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(90);
 const AT_ONCE: usize = 32;
 /// An agent reads a full history within a second or two.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);

@@ -67,11 +67,11 @@ impl Audit {
         Self(None)
     }
 
-    /// Returns the last logins and refusals under these names, which must be those of an account.
-    pub(crate) fn attempts_of(&self, names: [&str; 2]) -> Vec<Event> {
+    /// Returns the last logins and refusals of a user.
+    pub(crate) fn attempts_of(&self, user: &str, account: Option<&str>) -> Vec<Event> {
         self.0
             .as_ref()
-            .map(|queue| locked(&queue.attempts).of_account(names))
+            .map(|queue| locked(&queue.attempts).of_user(user, account))
             .unwrap_or_default()
     }
 

@@ -99,7 +99,7 @@ async fn host_with_desktop<'p>(
         }
         if batches.peek().is_some() && until <= Instant::now() {
             history.searched_up_to(user, &batch.last()?.1.node);
-            return None;
+            break;
         }
     }
     with_own

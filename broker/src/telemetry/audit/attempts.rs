@@ -45,14 +45,17 @@ impl Attempts {
         list.push_back((time, attempt));
     }
 
-    /// Returns the last ones of each kind under any of these spellings of an account.
-    pub(super) fn of_account(&self, names: [&str; 2]) -> Vec<Event> {
-        let names = names.map(normal_form);
+    /// Returns the last ones of each kind. A name that has neither an account nor a login has none: it is often a password.
+    pub(super) fn of_user(&self, user: &str, account: Option<&str>) -> Vec<Event> {
+        let names = [user, account.unwrap_or(user)].map(normal_form);
         let is_wanted = |(_, attempt): &&(u64, Attempt)| {
             names
                 .iter()
                 .any(|name| has_normal_form(&attempt.user, name))
         };
+        if account.is_none() && !self.logins.iter().any(|login| is_wanted(&login)) {
+            return Vec::new();
+        }
         let found = [&self.logins, &self.refusals]
             .map(|list| list.iter().rev().filter(is_wanted).take(MAX_SHOWN));
         let event = |(
@@ -96,19 +99,19 @@ mod tests {
                     access,
                 },
                 0,
-            )
+            );
         };
         add("Ann", Access::LoggedIn);
         let guessed = (0..MAX_OF_KIND).map(|number| format!("u{number}"));
         for user in guessed.chain(["ann"; 3].map(str::to_owned)) {
             add(&user, Access::Refused("wrong".to_owned()));
         }
-        let texts = Vec::from_iter(
-            all.of_account(["ann"; 2])
-                .into_iter()
-                .map(|event| event.text),
-        );
+        let texts = Vec::from_iter(all.of_user("ann", None).into_iter().map(|event| event.text));
         assert_eq!(texts, ["logged in from ::1", "was refused from ::1: wrong"]);
+        assert_eq!(
+            [None, Some("u9")].map(|account| all.of_user("u9", account).len()),
+            [0, 1]
+        );
         assert_eq!(all.refusals.len(), MAX_OF_KIND);
     }
 }
