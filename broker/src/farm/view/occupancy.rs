@@ -205,11 +205,10 @@ impl Occupancy {
         let n_new = changes.upserted.len() + changes.reserved.len();
         let n_free_for_reservations = n_free.saturating_sub(changes.upserted.len());
         for session in changes.upserted.into_iter().take(n_free) {
-            users
-                .entry(session.user.clone())
-                .or_default()
-                .sessions
-                .push(session);
+            let sessions = &mut users.entry(session.user.clone()).or_default().sessions;
+            // Most users have one session, and `push` would allocate four.
+            sessions.reserve_exact(usize::from(sessions.is_empty()));
+            sessions.push(session);
         }
         for user in changes.reserved.into_iter().take(n_free_for_reservations) {
             let reservation = reservation(&user);
