@@ -16,7 +16,7 @@ use super::commands::user_command;
 use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::relay::Relay;
 use super::runtime_dir::RuntimeDir;
-use super::session::own_sessions;
+use super::session::{is_ending, own_sessions};
 
 /// Returns when the session is suspended or has ended, or the browser is gone.
 pub(super) async fn run(stop: CancellationToken) -> Result<()> {
@@ -66,7 +66,7 @@ fn uncounted_sessions(request: &ScreenRequest) -> Vec<SessionId> {
         return Vec::new();
     };
     let mut sessions = own_sessions();
-    sessions.retain(|session| !known.contains(session));
+    sessions.retain(|session| !known.contains(session) && !is_ending(session));
     sessions
 }
 

@@ -247,6 +247,11 @@ fn read_state(id: &SessionId) -> String {
     state.unwrap_or_default().trim().to_owned()
 }
 
+/// Returns whether x2goagent is about to exit. Its processes outlive the session's record by seconds.
+pub(super) fn is_ending(id: &SessionId) -> bool {
+    matches!(read_state(id).as_str(), "TERMINATING" | "TERMINATED")
+}
+
 /// Returns the sessions for which the user has an x2goagent, except those that show the desktop to others.
 pub(super) fn own_sessions() -> Vec<SessionId> {
     let sessions = own_processes().filter_map(|process| session_of(&process));

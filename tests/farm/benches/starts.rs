@@ -72,11 +72,11 @@ fn desktop_is_usable_sooner_than_in_x2go_client() {
     }
     let ratios = times.into_iter().map(|(name, [browser, client])| {
         println!("FIGURE {name}: browser {browser:.1?}, X2Go Client {client:.1?}");
+        assert!(browser.iter().max() < client.iter().min());
         median(browser).div_duration_f64(median(client))
     });
     let ratios = Vec::from_iter(ratios);
     println!("FIGURE ratios of the medians: {ratios:.2?}");
-    assert!(ratios.iter().all(|ratio| *ratio < 1.0));
 }
 
 #[test]
