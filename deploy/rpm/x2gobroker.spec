@@ -105,6 +105,7 @@ recognise each other. One host of the farm needs it.
 %prep
 
 %build
+sed -i -e '/#UNDO_TUNING#/{r undo-tuning.sh' -e 'd}' rpm/connect-agent
 
 %install
 sh -e install.sh %{buildroot} "$PWD/programs" >/dev/null
