@@ -1,7 +1,8 @@
-# Starts each shipped program with the glibc of Enterprise Linux 8: check-programs.sh CPU PROGRAMS
+# Starts each shipped program with the glibc of Enterprise Linux 8: check-programs.sh CPU PROGRAMS NAME...
 # Runs in the system of create-system.sh.
 
 cpu=$1 programs=$2
+shift 2
 libraries=/opt/toolchain/$cpu-conda-linux-gnu/sysroot
 [ "$cpu" = "$(uname -m)" ] || emulator=qemu-$cpu
 start() {
@@ -13,7 +14,7 @@ fail() {
     exit 1
 }
 
-for name in $(sed -n 's|^x2go.* programs/\([^ ]*\) .*|\1|p' "$(dirname "$0")/../files.txt" | sort -u); do
+for name in "$@"; do
     if readelf --dynamic "$programs/$name" | grep -E 'RPATH|RUNPATH'; then fail 'it has its own path for libraries'; fi
     # Some programs have no --version, but their errors begin with their names, too. The loader's errors don't.
     printed=$(start "$programs/$name" --version 2>&1) || :

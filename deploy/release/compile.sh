@@ -1,5 +1,8 @@
-# Compiles the programs for the CPU $1 (x86_64 or aarch64). Runs in the system of create-system.sh.
+# Compiles programs for x86_64 or aarch64: compile.sh CPU NAME...
+# Runs in the system of create-system.sh.
 
+target=$1-unknown-linux-gnu
+shift
 for cpu in x86_64 aarch64; do
     tools=$cpu-conda-linux-gnu
     export "CC_${cpu}_unknown_linux_gnu=$tools-gcc" "AR_${cpu}_unknown_linux_gnu=$tools-ar"
@@ -8,7 +11,7 @@ done
 # Any fixed time, instead of that of the commit. Cargo compiles all C libraries again when it changes.
 export SOURCE_DATE_EPOCH=1798674396
 cd /build/source
-packaged=$(sed -n 's|^x2go.* programs/\([^ ]*\) .*|--bin=\1|p' deploy/files.txt | sort -u)
+packaged=$(printf ' --bin=%s' "$@")
 exec cargo build --frozen --release --workspace --exclude tests --exclude fuzz --exclude xtask $packaged \
-    --target "$1-unknown-linux-gnu" --target-dir /build/target \
+    --target "$target" --target-dir /build/target \
     --config 'source.crates-io.replace-with = "vendor"' --config 'source.vendor.directory = "/build/vendor"'

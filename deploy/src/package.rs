@@ -131,16 +131,21 @@ pub(crate) fn build(profile: &str) -> Result<PathBuf> {
         "libpam is missing; install it first (Debian: libpam0g-dev, Enterprise Linux: pam-devel)"
     );
     let mut build = cargo::cargo(&["build", "--workspace", "--profile", profile]);
-    let sources = include_str!("../files.txt").split(' ');
-    let packaged =
-        BTreeSet::from_iter(sources.filter_map(|source| source.strip_prefix("programs/")));
-    build.args(packaged.into_iter().flat_map(|program| ["--bin", program]));
+    build.args(program_names().into_iter().flat_map(|name| ["--bin", name]));
     // A source archive has no commit, but its builder can set the variable.
     if let Some(commit) = git::commit(&steps::root()) {
         build.env("X2GOBROKER_COMMIT", commit);
     }
     run("build", &build)?;
     output_folder(profile)
+}
+
+/// Returns the names of the programs in the packages.
+pub(crate) fn program_names() -> BTreeSet<&'static str> {
+    let sources = include_str!("../files.txt").split(' ');
+    sources
+        .filter_map(|source| source.strip_prefix("programs/"))
+        .collect()
 }
 
 fn output_folder(profile: &str) -> Result<PathBuf> {

@@ -13,7 +13,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{cargo, programs, without_crate_variables};
-use crate::package::Format;
+use crate::package::{Format, fetch_novnc, program_names};
 use crate::repository::{Signer, Signing};
 use crate::steps::{empty_folder, root, run, say};
 use crate::{git, machine, test};
@@ -77,7 +77,8 @@ pub(crate) fn release(options: &Options) -> Result<()> {
         if options.skip.contains(&Check::Repeats) {
             passed = passed.with_other_commits();
         }
-        test::before_release(&repository, passed).context(
+        let shipped = build.folder().join(programs_for(std::env::consts::ARCH));
+        test::before_release(&repository, &shipped, passed).context(
             "to continue, run the command again; after a new commit, add --skip repeats to keep the tests that have passed",
         )?;
     }
@@ -241,13 +242,14 @@ impl Build {
             shell.args(["-e", &format!("source/{script}"), cpu]);
             run(&format!("{name} for {cpu}"), shell.args(arguments))
         };
-        let programs = format!("target/{cpu}-unknown-linux-gnu/release");
-        crate::package::fetch_novnc(&self.folder().join(&programs))?;
-        step("programs", "deploy/release/compile.sh", &[])?;
+        let programs = programs_for(cpu);
+        let names = Vec::from_iter(program_names());
+        fetch_novnc(&self.folder().join(&programs))?;
+        step("programs", "deploy/release/compile.sh", &names)?;
         step(
             "start with glibc 2.28",
             "deploy/release/check-programs.sh",
-            &[&programs],
+            &[&[programs.as_str()], names.as_slice()].concat(),
         )?;
         for format in [Format::Deb, Format::Rpm] {
             step(
@@ -279,7 +281,7 @@ impl Build {
         let write = |name: &str, text: String| {
             fs::write(repository.join(name), text).with_context(|| format!("can't write {name}"))
         };
-        let novnc = format!("target/{}-unknown-linux-gnu/release/novnc/VERSION", CPUS[0]);
+        let novnc = format!("{}/novnc/VERSION", programs_for(CPUS[0]));
         let novnc = fs::read_to_string(self.folder().join(novnc)).context("noVNC is missing")?;
         write(
             "x2gobroker.cdx.json",
@@ -299,6 +301,11 @@ impl Build {
     fn sign(&self, signer: &Signer) -> Result<()> {
         signer.create_repository(self.shell(), Path::new("source"), Path::new(REPOSITORY))
     }
+}
+
+/// Returns where the compiled programs are, below [`Build::folder`].
+fn programs_for(cpu: &str) -> String {
+    format!("target/{cpu}-unknown-linux-gnu/release")
 }
 
 /// As `uname -m` prints them.

@@ -88,13 +88,15 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs all tests that have not passed yet, also the long ones. Some of them install from this repository.
-pub(crate) fn before_release(repository: &Path, passed: Passed) -> Result<()> {
+/// Runs all tests that have not passed yet, also the long ones. Some of them install from this repository, whose
+/// programs are in the folder `shipped`.
+pub(crate) fn before_release(repository: &Path, shipped: &Path, passed: Passed) -> Result<()> {
     let mut simulation = cargo(&["test", "--release", "-p", "tests", "--test", "sim"]);
     simulation.args(runner(passed.runner()));
     simulation.args(["--", "--ignored", LARGE_SIMULATION]);
     let mut memory = cargo(&["test", "--release", "-p", "tests", "--test", "robust"]);
     memory
+        .env("X2GOBROKER_BIN_DIR", shipped)
         .args(runner(passed.runner()))
         .arg("compromised_server::");
     let options = Options {
@@ -112,7 +114,7 @@ pub(crate) fn before_release(repository: &Path, passed: Passed) -> Result<()> {
         tests.args(["--skip", LARGE_SIMULATION, ON_REQUEST])
     })?;
     run("simulation of 5,000 servers", &simulation)?;
-    run("memory of an optimised agent", &memory)?;
+    run("memory of the shipped agent", &memory)?;
     test(&options)
 }
 
