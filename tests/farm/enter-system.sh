@@ -29,10 +29,10 @@ exec unshare --mount --propagation private sh -ec '
         mkdir -p "$system$shared"
         mount --bind "$shared" "$system$shared"
     done
-    # Cargo may download crates through a proxy that only this machine trusts.
+    # Cargo and curl may download through a proxy that only this machine trusts.
     trusted=${CARGO_HTTP_CAINFO:-/etc/ssl/certs/ca-certificates.crt}
     if [ -f "$trusted" ]; then
-        export CARGO_HTTP_CAINFO=/run/cargo-ca.crt
+        export CARGO_HTTP_CAINFO=/run/machine-ca.crt
         cp "$trusted" "$system$CARGO_HTTP_CAINFO"
     fi
     shift 4

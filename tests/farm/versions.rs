@@ -76,7 +76,6 @@ pub(crate) fn released() -> Vec<PathBuf> {
         let mut build = command("sh");
         without_crate_variables(&mut build);
         build.args(["-ec", BUILD, "build", RELEASED]).arg(&folder);
-        build.arg(own_folder().unwrap().join("novnc"));
         build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
         run(&mut build).unwrap();
     }
@@ -114,13 +113,12 @@ const UNPACK: &str = r#"
     cp "$(find unpacked/usr/sbin unpacked/usr/lib -type f -name "$1")" ."#;
 
 /// The sources get the current time, so that cargo never takes programs of this version for theirs.
-/// Our copy of noVNC saves a download in the test system, which does not trust this machine's private CAs.
+/// To download noVNC, curl trusts the same CAs as cargo, see `enter-system.sh`.
 const BUILD: &str = r#"
     mkdir -p "$2"
     git archive "$1" | tar --extract --touch --directory "$2"
     cd "$2"
-    mkdir -p target/debug
-    cp -r "$3" target/debug
+    [ -z "$CARGO_HTTP_CAINFO" ] || export CURL_CA_BUNDLE="$CARGO_HTTP_CAINFO"
     export CARGO_TARGET_DIR=target
     "${CARGO:-cargo}" build --quiet --workspace --bins
     target/debug/xtask package --programs target/debug
