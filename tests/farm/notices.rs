@@ -135,9 +135,10 @@ pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &s
     );
     let wait_for_window = |class: &str| {
         wait_until(|| {
-            let windows = server
-                .exec(&["sh", "-exc", &on_display])
-                .unwrap_or_else(|error| format!("{error:#}"));
+            let windows = match server.exec(&["sh", "-exc", &on_display]) {
+                Ok(windows) => windows,
+                Err(error) => return Progress::NotYet(format!("{error:#}")),
+            };
             // Programs also have small windows that are never shown.
             let is_shown = |line: &str| {
                 line.contains(class) && !line.contains(" 10x10+") && !line.contains(" 1x1+")
