@@ -75,6 +75,11 @@ impl Booted<'_> {
 
 impl Drop for Booted<'_> {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let lines = self.exec(&["sh", "-c", LAST_LINES]);
+            let lines = lines.unwrap_or_else(|error| format!("{error:#}\n"));
+            println!("--- journal of {} ---\n{lines}---", self.host);
+        }
         let _ = self.systemd.kill();
         let argv = ["bash", "-c", CLEAN, "clean", &self.group];
         let _ = self.lab.exec(self.host, "root", &argv);
@@ -119,6 +124,10 @@ const ENTER: &str = r#"
     systemd=$(pgrep -o -x systemd)
     exec nsenter --target "$systemd" --mount --pid --cgroup "$@"
 "#;
+
+/// The journal ends with its host, so a test that fails prints what our services have logged.
+const LAST_LINES: &str =
+    "timeout 20 journalctl --no-pager --no-hostname --unit 'x2go*' --lines 400";
 
 /// Kills all processes in the control group, then removes it, which works only when it is empty.
 const CLEAN: &str = r#"
