@@ -53,7 +53,10 @@ fn desktops_go_on_during_an_update_of_a_host_that_is_ca_broker_and_server() {
     let first = &farm.hosts[&B1];
     let [_, released] = &farm.packages;
     install(first, released, ON_SERVER);
-    shell(first, &join_command(first, "--role agent --node broker1"));
+    for role in ["agent", "operator"] {
+        let options = format!("--role {role} --node broker1");
+        shell(first, &join_command(first, &options));
+    }
     wait_until_ready(first, "broker1");
     let browsers = Browsers::start(&lab, &farm.hosts, "broker1");
     let steps: [&[HostName]; 4] = [&[B1], &[B2], &[S1], &[S2]];
