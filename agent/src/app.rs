@@ -22,6 +22,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 use tokio_stream::Stream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -58,6 +59,7 @@ use crate::{host, keys};
 pub struct App {
     mesh: Mesh,
     inventory: Inventory,
+    keys: Keys,
     /// The tasks that answer others.
     serving: Parts,
     /// All other tasks.
@@ -227,7 +229,7 @@ impl App {
             operations,
             desktops,
             limited_profiles: config.suspended_limits.profiles(),
-            keys,
+            keys: keys.clone(),
             browser_sshd,
             members: mesh.members.clone(),
             board,
@@ -273,6 +275,7 @@ impl App {
         Ok(Self {
             mesh,
             inventory,
+            keys,
             serving,
             rest,
         })
@@ -281,9 +284,9 @@ impl App {
     /// Runs until `stop`, then shuts down gracefully within 5 s.
     pub async fn run(mut self, stop: CancellationToken) -> anyhow::Result<()> {
         self.rest.start();
-        // Replicas can connect already, but are answered only after this: their first snapshot must have
-        // the sessions.
-        self.inventory.refresh().await;
+        // Replicas can connect already, but are answered only after this.
+        stop.run_until_cancelled(timeout(WARM_UP, self.warm_up()))
+            .await;
         self.serving.start();
         tracing::info!(
             node = %self.mesh.node,
@@ -305,6 +308,13 @@ impl App {
             );
         }
         Ok(())
+    }
+
+    /// Waits for what the first snapshot should have. Replicas would tell users that their desktops can't be resumed.
+    async fn warm_up(&self) {
+        let mut snapshots = self.inventory.snapshots();
+        drop(snapshots.wait_for(|it| !it.lacks_x2go_sessions).await);
+        self.keys.first_check().await;
     }
 
     /// Announces the end to the replicas, finishes running requests, then stops the rest.
@@ -429,6 +439,8 @@ const REQUEST_TIMEOUT: Duration = ACT_TIMEOUT.saturating_add(Duration::from_secs
 const REQUESTS_PER_CONNECTION: usize = 128;
 /// [`REQUESTS_PER_CONNECTION`], and the streams of Watch and gossip.
 const STREAMS_PER_CONNECTION: u32 = 256;
+/// After this time, an agent answers anyway, so that operators learn of its problems.
+const WARM_UP: Duration = Duration::from_secs(5);
 /// Limit for running requests.
 const FINISH_REQUESTS: Duration = Duration::from_millis(500);
 /// Limit for the rest of the shutdown. Both take at most 5 s.

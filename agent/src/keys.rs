@@ -98,6 +98,8 @@ struct Shared {
     clock: Clock,
     list: Mutex<List>,
     state: watch::Sender<KeysState>,
+    /// Notified after each check of the setuid program.
+    checked: Notify,
     journal: Journal,
     /// The permit to write the journal.
     writing: Arc<Semaphore>,
@@ -166,6 +168,7 @@ impl Keys {
             list: Mutex::default(),
             state: watch::Sender::default(),
             journal,
+            checked: Notify::new(),
             writing: Arc::new(Semaphore::new(1)),
             tasks: TaskTracker::new(),
             stop,
@@ -246,6 +249,13 @@ impl Keys {
         self.0.state.subscribe()
     }
 
+    /// Waits until it is known whether keys can be installed. Only for the start of the agent.
+    pub(crate) async fn first_check(&self) {
+        if self.0.setup.mode == KeysMode::Files {
+            self.0.checked.notified().await;
+        }
+    }
+
     /// Notes whether keys can be installed: the setuid program must work, and the journal must be writable.
     /// Returns a problem with the journal.
     pub(crate) async fn note_program(&self, works: bool) -> Option<Problem> {
@@ -254,6 +264,7 @@ impl Keys {
         }
         let saved = self.save().await;
         self.with_list(|list| list.can_install = works && saved.is_ok());
+        self.0.checked.notify_one();
         let error = saved.err()?;
         let text = format!(
             "users must type their passwords, since no temporary key can be stored: {error}"

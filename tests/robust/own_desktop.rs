@@ -93,6 +93,32 @@ fn login_waits_for_an_agent_that_restarts() {
 }
 
 #[test]
+fn sessions_stay_known_until_a_new_agent_has_read_the_database() {
+    let (mut farm, s1) = up(TWO_SERVERS);
+    let wait_until_listed = |farm: &SmallFarm, id: &str, is_listed| {
+        wait_until(|| {
+            let table = ctl(farm, &["sessions"]);
+            Progress::when(table.contains(id) == is_listed, || table.clone())
+        });
+    };
+    let of_bob = s1.run("bob", 51).unwrap();
+    wait_until_listed(&farm, &of_bob, true);
+    farm.agents[0].terminate().unwrap();
+    farm.agents[0].wait_exit().unwrap();
+    s1.delete(&of_bob).unwrap();
+    s1.execute("ALTER TABLE sessions RENAME TO hidden").unwrap();
+    farm.start_agent("s1");
+    wait_until(|| {
+        let found = ctl(&farm, &["status"]);
+        Progress::when(found.contains("has no table sessions"), || found.clone())
+    });
+    assert_resumed_after(&mut farm, |_| {
+        s1.execute("ALTER TABLE hidden RENAME TO sessions").unwrap();
+    });
+    wait_until_listed(&farm, &of_bob, false);
+}
+
+#[test]
 fn only_the_owner_of_a_desktop_is_told_to_wait_for_its_server() {
     let (mut farm, _s1) = up(Plan {
         broker: |config, _| config.set("global", "other-server-after", "never"),

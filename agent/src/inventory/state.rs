@@ -125,6 +125,8 @@ pub struct Snapshot {
     pub profiles: BTreeMap<SessionProfileId, u32>,
     /// The sessions of X2Go and xpra.
     pub sessions: BTreeMap<SessionId, Session>,
+    /// Whether the session database has never been read.
+    pub lacks_x2go_sessions: bool,
     /// Users with a reservation.
     pub reserved: BTreeSet<Username>,
     /// What has become of the users who were admitted.
@@ -414,6 +416,7 @@ impl State {
                 .chain(xpra)
                 .map(|session| (session.id.clone(), session))
                 .collect(),
+            lacks_x2go_sessions: !self.was_read,
             reserved: self.reservations.keys().cloned().collect(),
             starts: self.starts.report(),
             blame: self.starts.blame(now.instant),

@@ -56,6 +56,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
         let current_problems = Arc::clone(&problems.borrow_and_update());
         let has_new_problems = current_problems != sent_problems;
         let snapshot = Arc::clone(&snapshots.borrow_and_update());
+        last.take_if(|last| last.lacks_x2go_sessions != snapshot.lacks_x2go_sessions);
         let installs_keys = keys.borrow().installs;
         let for_browsers = BrowserSshd::to_wire(&browser_sshd.borrow_and_update());
         let event = v1::WatchEvent {
@@ -65,6 +66,7 @@ async fn send_all(sources: Sources, to_subscriber: &mpsc::Sender<Result<v1::Watc
                 None => What::Snapshot(v1::Snapshot {
                     sessions: sessions_to_wire(snapshot.sessions.values()),
                     reserved_users: users_to_wire(&snapshot.reserved),
+                    lacks_x2go_sessions: snapshot.lacks_x2go_sessions,
                 }),
             }),
             profiles: profiles_to_wire(&snapshot),
@@ -225,6 +227,7 @@ mod tests {
             readiness: Readiness::Ready,
         };
         Arc::new(Snapshot {
+            lacks_x2go_sessions: false,
             state,
             profiles: BTreeMap::new(),
             sessions: BTreeMap::new(),

@@ -259,3 +259,13 @@ async fn agent_is_not_ready_while_x2goserver_uses_another_session_database() {
     let is_ready = |state: &NodeState| state.readiness.is_ready() && state.counts.active == 1;
     server.wait_for(is_ready).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn first_event_of_a_slow_server_says_that_it_installs_keys() {
+    let site = LoopbackSite::create();
+    let slow = "#!/bin/sh\nsleep 1\nprintf 'OK\\naddauthkey\\ndelauthkey\\n'\n";
+    let server = site.start_server("s1", &with_program(&site, slow).set("keys", "files"));
+    let events = server.client(Role::Broker).watch(v1::WatchRequest {}).await;
+    let first = events.unwrap().into_inner().message().await.unwrap();
+    assert!(first.unwrap().installs_keys);
+}

@@ -59,6 +59,7 @@ pub(super) fn write_snapshot(server: &NodeView) -> v1::WatchEvent {
         what: Some(What::Snapshot(v1::Snapshot {
             sessions: occupancy.sessions().cloned().map(Into::into).collect(),
             reserved_users: reserved.map(ToString::to_string).collect(),
+            lacks_x2go_sessions: false,
         })),
         profiles: profiles.collect(),
         max_sessions: server.max_sessions,

@@ -108,6 +108,8 @@ pub(crate) struct WatchUpdate {
     pub(crate) clock_difference: u64,
     /// Whether `changes` has all sessions and reservations of the server.
     pub(crate) is_snapshot: bool,
+    /// Whether the snapshot is of an agent that has not read its session database yet.
+    pub(crate) lacks_x2go_sessions: bool,
     pub(crate) changes: Changes,
     /// Those since the last event.
     pub(crate) failed_starts: Vec<FailedStart>,

@@ -123,6 +123,8 @@ pub(in crate::farm) fn read_event(
     event: WatchEvent,
 ) -> (Option<WatchUpdate>, usize) {
     let browser_sshd = BrowserSshd::from_wire(&event);
+    let lacks_x2go_sessions =
+        matches!(&event.what, Some(WireWhat::Snapshot(all)) if all.lacks_x2go_sessions);
     let (is_snapshot, changes) = match event.what {
         None => (false, v1::Changes::default()),
         Some(WireWhat::Changes(changes)) => (false, changes),
@@ -185,6 +187,7 @@ pub(in crate::farm) fn read_event(
             time => time.abs_diff(milliseconds(Clock::system().since_epoch())),
         },
         is_snapshot,
+        lacks_x2go_sessions,
         changes,
         failed_starts,
         starts: event.starts.map(Into::into),
@@ -260,6 +263,7 @@ mod tests {
         let snapshot = v1::Snapshot {
             sessions: malformed.into_iter().chain([good]).collect(),
             reserved_users: vec!["bob".to_owned(), String::new()],
+            ..v1::Snapshot::default()
         };
         let event = v1::WatchEvent {
             state: Some(state(1, 1, 0).into()),
@@ -282,7 +286,7 @@ mod tests {
         let snapshot = |n_sessions| v1::WatchEvent {
             what: Some(v1::watch_event::What::Snapshot(v1::Snapshot {
                 sessions: vec![v1::Session::default(); n_sessions],
-                reserved_users: vec![],
+                ..v1::Snapshot::default()
             })),
             ..v1::WatchEvent::default()
         };

@@ -127,6 +127,7 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
         notices: NoticeChanges::default(),
         clock_difference: 0,
         is_snapshot: true,
+        lacks_x2go_sessions: false,
         changes: Changes {
             upserted: sessions,
             ..Changes::default()

@@ -172,6 +172,7 @@ impl SimulatedAgent {
                 .map(Into::into)
                 .collect(),
             reserved_users: Vec::new(),
+            lacks_x2go_sessions: false,
         }))
     }
 

@@ -39,6 +39,11 @@ impl FarmState {
             // higher one, the reports of this server would otherwise be ignored.
             next.state.generation = Generation::default();
         }
+        if update.lacks_x2go_sessions {
+            // Without their last known sessions, users would get second desktops.
+            let known = next.occupancy.sessions().filter(|it| !it.id.is_xpra());
+            update.changes.upserted.extend(known.cloned());
+        }
         let has_notices = self.apply_notices(&mut next, &mut update, now);
         let has_news = has_notices || has_news(&next, &update);
         next.reachability.apply(Event::Reported, now);
