@@ -72,7 +72,13 @@ fn update_of_all_hosts_at_once_interrupts_logins_only_for_seconds() {
 }
 
 fn update_farm(steps: &[&[HostName]]) -> Seen {
-    Farm::of_released_version(&up(2, 2)).update_and_go_back(steps, &mut || {})
+    Farm::of_released_version(&up(2, 2)).update_and_go_back(steps, &mut |_| {})
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    Update,
+    Downgrade,
 }
 
 struct Farm<'a> {
@@ -100,15 +106,23 @@ impl<'a> Farm<'a> {
     }
 
     /// Updates the hosts of each step at once. Then goes back, in the same order.
-    fn update_and_go_back(&self, steps: &[&[HostName]], after_step: &mut dyn FnMut()) -> Seen {
-        let mut install_everywhere = |packages: &str| {
+    fn update_and_go_back(
+        &self,
+        steps: &[&[HostName]],
+        after_step: &mut dyn FnMut(Direction),
+    ) -> Seen {
+        let install_everywhere = |direction| {
             for step in steps {
                 let begun = now();
                 let updated = Vec::from_iter(step.iter().map(|name| &self.hosts[name]));
-                on_all(&updated, |host| self.replace_packages(host, packages));
-                println!("{}: {packages} after {:.0?}", names(step), begun.elapsed());
+                on_all(&updated, |host| self.replace_packages(host, direction));
+                println!(
+                    "{}: {direction:?} after {:.0?}",
+                    names(step),
+                    begun.elapsed()
+                );
                 self.users.work_for(BETWEEN_STEPS);
-                after_step();
+                after_step(direction);
             }
             let versions = self.hosts.values().map(|host| {
                 let found = shell(host, "x2gobrokerctl doctor || :");
@@ -119,7 +133,7 @@ impl<'a> Farm<'a> {
             Vec::from_iter(versions)
         };
         let seen = self.users.log_in_during(|| {
-            let [new, old] = self.packages.each_ref().map(|it| install_everywhere(it));
+            let [new, old] = [Direction::Update, Direction::Downgrade].map(install_everywhere);
             let is_new = |version: &String| version.contains(env!("CARGO_PKG_VERSION"));
             assert!(new.iter().all(is_new), "{new:?}");
             assert!(!old.iter().any(is_new), "{old:?}");
@@ -130,18 +144,25 @@ impl<'a> Farm<'a> {
     }
 
     /// Includes what docs/upgrading.md asks for on a broker that is also a server.
-    fn replace_packages(&self, host: &Booted<'_>, packages: &str) {
+    fn replace_packages(&self, host: &Booted<'_>, direction: Direction) {
         let has_both_roles = host
             .exec(&["ls", "/etc/x2go/pki/agent", "/etc/x2go/pki/broker"])
             .is_ok();
         let [new, released] = &self.packages;
-        if has_both_roles && packages == released {
-            shell(host, "x2gobroker-setup --share-account");
-        }
-        update(host, packages);
-        if has_both_roles && packages == new {
-            shell(host, "x2gobroker-setup --separate-accounts");
-            assert_separate(host);
+        match direction {
+            Direction::Update => {
+                update(host, new);
+                if has_both_roles {
+                    shell(host, "x2gobroker-setup --separate-accounts");
+                    assert_separate(host);
+                }
+            }
+            Direction::Downgrade => {
+                if has_both_roles {
+                    shell(host, "x2gobroker-setup --share-account");
+                }
+                update(host, released);
+            }
         }
     }
 }

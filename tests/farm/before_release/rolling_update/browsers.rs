@@ -6,6 +6,7 @@ use std::thread;
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, WebCa};
 use tests::wait::{Progress, wait_until};
 
+use super::Direction;
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{DESK, FRONT_DOOR};
 use crate::packaged_hosts::{shell, wait_until_placing};
@@ -57,15 +58,20 @@ impl<'a> Browsers<'a> {
     }
 
     /// Lets erin log in until `act` returns. It gets a function that lets dave type.
-    pub(super) fn log_in_during<T>(&self, act: impl FnOnce(&mut dyn FnMut()) -> T) -> T {
+    pub(super) fn log_in_during<T>(&self, act: impl FnOnce(&mut dyn FnMut(Direction)) -> T) -> T {
         let done = StopFlag::default();
         let mut n_lines = 0;
-        let mut work = || {
+        let mut work = |direction| {
+            // An agent of version 0.3.0 answers before it knows its sessions and keys, see docs/upgrading.md.
+            if direction == Direction::Downgrade && self.dave.does("failure()") == SEEMS_ENDED {
+                println!("dave clicks after \"{SEEMS_ENDED}\"");
+                self.dave.does(CLICK_AGAIN);
+            }
             n_lines += 1;
             self.type_line(&self.dave, "dave", n_lines);
             assert_eq!(self.dave.does("js('return window.isFirstPage')"), "True");
         };
-        work();
+        work(Direction::Update);
         thread::scope(|scope| {
             let logins = scope.spawn(|| self.log_in_until(&done));
             let guard = done.guard();
@@ -136,6 +142,7 @@ impl<'a> Browsers<'a> {
     }
 }
 
+const SEEMS_ENDED: &str = "This desktop has ended, or only X2Go Client can resume it.";
 const CLICK_AGAIN: &str = "js('document.querySelector(`#again`).click()')";
 
 const ADD_USERS: &str = "
