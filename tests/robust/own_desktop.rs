@@ -22,11 +22,15 @@ fn up(plan: Plan) -> (SmallFarm, SessionDatabase) {
     let s1 = SessionDatabase::open(&farm.site.session_database("s1"), "s1").unwrap();
     let id = s1.run("alice", 50).unwrap();
     s1.suspend(&id).unwrap();
-    wait_until(|| {
-        let table = ctl(&farm, &["sessions"]);
-        Progress::when(table.contains(&id), || table.clone())
-    });
+    wait_until_listed(&farm, &id, true);
     (farm, s1)
+}
+
+fn wait_until_listed(farm: &SmallFarm, id: &str, is_listed: bool) {
+    wait_until(|| {
+        let table = ctl(farm, &["sessions"]);
+        Progress::when(table.contains(id) == is_listed, || table.clone())
+    });
 }
 
 fn ctl(farm: &SmallFarm, args: &[&str]) -> String {
@@ -95,12 +99,6 @@ fn login_waits_for_an_agent_that_restarts() {
 #[test]
 fn sessions_stay_known_until_a_new_agent_has_read_the_database() {
     let (mut farm, s1) = up(TWO_SERVERS);
-    let wait_until_listed = |farm: &SmallFarm, id: &str, is_listed| {
-        wait_until(|| {
-            let table = ctl(farm, &["sessions"]);
-            Progress::when(table.contains(id) == is_listed, || table.clone())
-        });
-    };
     let of_bob = s1.run("bob", 51).unwrap();
     wait_until_listed(&farm, &of_bob, true);
     farm.agents[0].terminate().unwrap();
