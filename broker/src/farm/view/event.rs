@@ -106,16 +106,30 @@ pub(crate) struct WatchUpdate {
     pub(crate) problems: Option<Arc<[Problem]>>,
     /// The difference between the clocks of the server and of this broker, in milliseconds.
     pub(crate) clock_difference: u64,
-    /// Whether `changes` has all sessions and reservations of the server.
-    pub(crate) is_snapshot: bool,
-    /// Whether the snapshot is of an agent that has not read its session database yet.
-    pub(crate) lacks_x2go_sessions: bool,
+    pub(crate) kind: UpdateKind,
     pub(crate) changes: Changes,
     /// Those since the last event.
     pub(crate) failed_starts: Vec<FailedStart>,
     /// None if it has not changed.
     pub(crate) starts: Option<StartReport>,
     pub(crate) notices: NoticeChanges,
+}
+
+/// What [`WatchUpdate::changes`] contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UpdateKind {
+    /// What has changed since the last event.
+    Changes,
+    /// All sessions and reservations of the server.
+    Snapshot,
+    /// A snapshot without X2Go's sessions, from an agent that has not read its session database yet.
+    PartialSnapshot,
+}
+
+impl UpdateKind {
+    pub(crate) fn is_snapshot(self) -> bool {
+        self != Self::Changes
+    }
 }
 
 /// Changes of the notices of a server. With a snapshot, `upserted` has all.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 use tracing::warn;
 
-use super::event::{Changes, FailedStart, FarmEvent, NoticeChanges, WatchUpdate};
+use super::event::{Changes, FailedStart, FarmEvent, NoticeChanges, UpdateKind, WatchUpdate};
 use crate::farm::network::Endpoint;
 
 /// Reads until the stream ends, and returns the reason. So that no server sends too much, each message costs
@@ -123,18 +123,20 @@ pub(in crate::farm) fn read_event(
     event: WatchEvent,
 ) -> (Option<WatchUpdate>, usize) {
     let browser_sshd = BrowserSshd::from_wire(&event);
-    let lacks_x2go_sessions =
-        matches!(&event.what, Some(WireWhat::Snapshot(all)) if all.lacks_x2go_sessions);
-    let (is_snapshot, changes) = match event.what {
-        None => (false, v1::Changes::default()),
-        Some(WireWhat::Changes(changes)) => (false, changes),
+    let (kind, changes) = match event.what {
+        None => (UpdateKind::Changes, v1::Changes::default()),
+        Some(WireWhat::Changes(changes)) => (UpdateKind::Changes, changes),
         Some(WireWhat::Snapshot(all)) => {
             let changes = v1::Changes {
                 upserted: all.sessions,
                 reserved_users: all.reserved_users,
                 ..v1::Changes::default()
             };
-            (true, changes)
+            if all.lacks_x2go_sessions {
+                (UpdateKind::PartialSnapshot, changes)
+            } else {
+                (UpdateKind::Snapshot, changes)
+            }
         }
     };
     let mut n_invalid = 0;
@@ -186,8 +188,7 @@ pub(in crate::farm) fn read_event(
             0 => 0,
             time => time.abs_diff(milliseconds(Clock::system().since_epoch())),
         },
-        is_snapshot,
-        lacks_x2go_sessions,
+        kind,
         changes,
         failed_starts,
         starts: event.starts.map(Into::into),
@@ -235,7 +236,7 @@ mod tests {
     use proto::v1;
     use tokio::time::Instant;
 
-    use super::{WatchUpdate, cost_of, read_event, wait_for_turn};
+    use super::{UpdateKind, WatchUpdate, cost_of, read_event, wait_for_turn};
     use crate::farm::view::testing::{node, state};
 
     #[test]
@@ -272,12 +273,8 @@ mod tests {
         };
         let (update, n_invalid) = read_event(&node("s1"), event);
         assert_eq!(n_invalid, 4);
-        let WatchUpdate {
-            is_snapshot,
-            changes,
-            ..
-        } = update.unwrap();
-        assert!(is_snapshot);
+        let WatchUpdate { kind, changes, .. } = update.unwrap();
+        assert_eq!(kind, UpdateKind::Snapshot);
         assert_eq!((changes.upserted.len(), changes.reserved.len()), (1, 1));
     }
 

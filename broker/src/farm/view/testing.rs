@@ -18,7 +18,7 @@ use runtime::Clock;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::event::{Changes, NoticeChanges, WatchUpdate};
+use super::event::{Changes, NoticeChanges, UpdateKind, WatchUpdate};
 use super::reachability::RECONNECT_TIMEOUT;
 use super::state::FarmState;
 use super::{FarmView, State};
@@ -126,8 +126,7 @@ pub(crate) fn snapshot(generation: u64, version: u64, sessions: Vec<Session>) ->
         starts: None,
         notices: NoticeChanges::default(),
         clock_difference: 0,
-        is_snapshot: true,
-        lacks_x2go_sessions: false,
+        kind: UpdateKind::Snapshot,
         changes: Changes {
             upserted: sessions,
             ..Changes::default()

@@ -25,12 +25,12 @@ impl FarmState {
         if upserted.is_empty() {
             self.report_forgotten(server, update, now);
         }
-        if upserted.is_empty() && withdrawn.is_empty() && !update.is_snapshot {
+        if upserted.is_empty() && withdrawn.is_empty() && !update.kind.is_snapshot() {
             return false;
         }
         let known = Arc::clone(&server.notices);
         let notices = Arc::make_mut(&mut server.notices);
-        if update.is_snapshot {
+        if update.kind.is_snapshot() {
             notices.clear();
         }
         for id in withdrawn {
@@ -46,7 +46,7 @@ impl FarmState {
             .saturating_sub(running_for.unwrap_or_default() + BEFORE_START);
         for notice in upserted {
             let is_new = !known.contains_key(&notice.id)
-                && (!update.is_snapshot || notice.time >= reported_since.as_secs());
+                && (!update.kind.is_snapshot() || notice.time >= reported_since.as_secs());
             if is_new && notice.is_outcome() && self.record(&server.node).claim_ended_session(now) {
                 self.history.session_changed(&server.node, &notice);
             }

@@ -7,7 +7,9 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{FarmState, NodeView};
-use crate::farm::view::event::{Admitted, Changes, FailedStart, PeerReport, WatchUpdate};
+use crate::farm::view::event::{
+    Admitted, Changes, FailedStart, PeerReport, UpdateKind, WatchUpdate,
+};
 use crate::farm::view::occupancy::{Origin, Report, ReportKind};
 use crate::farm::view::reachability::Event;
 
@@ -26,12 +28,12 @@ impl FarmState {
         if !next.reachability.is_live() {
             // Only a new stream, which begins with a snapshot, proves that a server is back. Its agent must not
             // be stopping.
-            if !update.is_snapshot || update.state.readiness == Readiness::Leaving {
+            if !update.kind.is_snapshot() || update.state.readiness == Readiness::Leaving {
                 return false;
             }
             self.record(node).is_joining = true;
         }
-        if update.is_snapshot {
+        if update.kind.is_snapshot() {
             next.reachability.apply(Event::Opened(next.route()), now);
             next.problems = Arc::default();
             next.starts = Arc::default();
@@ -39,7 +41,7 @@ impl FarmState {
             // higher one, the reports of this server would otherwise be ignored.
             next.state.generation = Generation::default();
         }
-        if update.lacks_x2go_sessions {
+        if update.kind == UpdateKind::PartialSnapshot {
             // Without their last known sessions, users would get second desktops.
             let known = next.occupancy.sessions().filter(|it| !it.id.is_xpra());
             update.changes.upserted.extend(known.cloned());
@@ -66,7 +68,7 @@ impl FarmState {
             next.problems = problems;
         }
         let report = Report {
-            kind: if update.is_snapshot {
+            kind: if update.kind.is_snapshot() {
                 ReportKind::Snapshot
             } else {
                 ReportKind::Changes
@@ -233,7 +235,7 @@ impl FarmState {
 
 /// Returns whether requests have to see an update at once, apart from its notices.
 fn has_news(server: &NodeView, update: &WatchUpdate) -> bool {
-    update.is_snapshot
+    update.kind.is_snapshot()
         || update.changes != Changes::default()
         || update.problems.is_some()
         || server.occupancy.has_pending()

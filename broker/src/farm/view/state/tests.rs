@@ -17,7 +17,7 @@ use super::record::PLACED_FOR;
 use super::{FarmState, NodeView};
 use crate::farm::history::History;
 use crate::farm::view::STILL_COUNTED;
-use crate::farm::view::event::{Changes, RememberedServer, WatchUpdate};
+use crate::farm::view::event::{Changes, RememberedServer, UpdateKind, WatchUpdate};
 use crate::farm::view::occupancy::MAX_ENTRIES;
 use crate::farm::view::reachability::{FAILURE_KEPT, RECONNECT_TIMEOUT, STREAM_CHECKED, SUSPICION};
 use crate::farm::view::testing::{empty_farm, member, node, session, snapshot, state, user};
@@ -29,7 +29,7 @@ fn update(version: u64, changes: Changes) -> WatchUpdate {
     WatchUpdate {
         state: state(1, version, 7),
         profiles: [(cad(), 7)].into(),
-        is_snapshot: false,
+        kind: UpdateKind::Changes,
         changes,
         ..snapshot(1, version, vec![])
     }
