@@ -103,9 +103,9 @@ fn seen(view: &FarmView, server: &NodeView, now: Moment) -> Option<Problem> {
         let down = Problem::new(Code::ServerDown, "this server went down without notice");
         return lasting(down, since, patience, now);
     }
+    let names_cause = |it: &Problem| matches!(it.code, Code::SessionsUnreadable | Code::NoRoom);
     if let Readiness::NotReady { reason } = readiness
-        // These say already why it is not ready.
-        && !server.problems.iter().any(Problem::is_error)
+        && !server.problems.iter().any(names_cause)
     {
         let not_ready = Problem::new(Code::ServerNotReady, format!("not ready: {reason}"));
         let remedy = "see: journalctl -eu x2gobroker-agentd";
@@ -182,10 +182,10 @@ mod tests {
     use std::time::Duration;
 
     use gossip::Members;
-    use proto::{NodeState, Problem, Readiness};
+    use proto::{Code, NodeState, Problem, Readiness};
     use tokio::time::Instant;
 
-    use super::of_servers;
+    use super::{NodeView, START, of_servers, seen};
     use crate::farm::view::testing::{member, node, state, view_of};
     use crate::operator_service::report::Moment;
 
@@ -228,5 +228,30 @@ mod tests {
             let found: Vec<String> = found.iter().map(place).collect();
             assert_eq!(found, expected, "after {seconds} s");
         }
+    }
+
+    #[test]
+    fn unrelated_error_does_not_hide_why_a_server_is_not_ready() {
+        let reason = "/etc/nologin exists".to_owned();
+        let not_ready = NodeState {
+            readiness: Readiness::NotReady { reason },
+            ..state(1, 1, 0)
+        };
+        let gossip = [Members::from_iter([member("s1", true)])];
+        let begun = Instant::now();
+        let view = view_of(&gossip, vec![("s1", not_ready, vec![])], begun);
+        let now = Moment {
+            instant: begun + START,
+            unix: 1_000_000,
+        };
+        let beside = |code| {
+            let mut server = NodeView::clone(view.node(&node("s1")).unwrap());
+            let error = Problem::new(code, "broken");
+            assert!(error.is_error());
+            server.problems = [error].into();
+            seen(&view, &server, now).map(|problem| problem.code)
+        };
+        assert_eq!(beside(Code::DuplicateName), Some(Code::ServerNotReady));
+        assert_eq!(beside(Code::SessionsUnreadable), None);
     }
 }
