@@ -73,7 +73,16 @@ pub(crate) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a>
     let _none = lab.exec(name, "root", &["pkill", "sshd"]);
     let host = lab.boot_system(name, system).unwrap();
     shell(&host, ADD_USERS);
+    if name.is_server() {
+        start_x2goserver(&host);
+    }
     host
+}
+
+/// Starts the service of x2goserver, if it is installed. [`boot`] does not do so on broker hosts, which have it only
+/// because all hosts share a system: it needs up to a fifth of a core, also without sessions.
+pub(crate) fn start_x2goserver(host: &Booted<'_>) {
+    shell(host, START_X2GOSERVER);
 }
 
 /// Installs the packages in a folder on new hosts, and makes them a farm with commands that all versions know. The
@@ -189,7 +198,12 @@ const ADD_USERS: &str = "
         echo $user:pw-$user | chpasswd
     done
     systemctl start systemd-user-sessions
-    for unit in ssh sshd x2goserver x2gocleansessions; do
+    for unit in ssh sshd; do
+        if [ -e /lib/systemd/system/$unit.service ]; then systemctl start $unit; fi
+    done";
+
+const START_X2GOSERVER: &str = "
+    for unit in x2goserver x2gocleansessions; do
         if [ -e /lib/systemd/system/$unit.service ]; then systemctl start $unit; fi
     done";
 

@@ -4,7 +4,7 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::notices::assert_notified;
-use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
+use crate::packaged_hosts::{boot, debian, shell, start_x2goserver, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
 use crate::{keys_and_tokens, second_broker, separate_accounts};
 
@@ -33,6 +33,7 @@ pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
     };
     let system = debian(name, "trixie", &NEW_SYSTEM.replace("DESKTOP", desktop));
     let first = boot(lab, HostName::broker(1), &system);
+    start_x2goserver(&first);
     if mate == Mate::Small {
         shell(&first, &format!("apt-get install --yes {SMALL_MATE}"));
     }

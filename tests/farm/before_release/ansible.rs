@@ -9,7 +9,9 @@ use tests::wait::{Progress, now, wait_until};
 
 use super::enterprise_linux;
 use super::logins::Users;
-use crate::packaged_hosts::{boot, ready_system, share, shell, up, wait_until_ready};
+use crate::packaged_hosts::{
+    boot, ready_system, share, shell, start_x2goserver, up, wait_until_ready,
+};
 use crate::repository::{self, EXAMPLE_URL, URL};
 use crate::versions::released;
 
@@ -92,6 +94,7 @@ fn brokers_of_both_families_are_servers_too_and_a_check_changes_nothing() {
         boot(&lab, HostName::broker(1), &enterprise_linux::system()),
         boot(&lab, HostName::broker(2), &ready_system()),
     ];
+    hosts.iter().for_each(start_x2goserver);
     allow_ssh(&lab, &hosts);
     write_playbook(&lab, &[("s[1:300]", "broker[1:2]")]);
     let traces = || {

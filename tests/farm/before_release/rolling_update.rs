@@ -12,7 +12,7 @@ use self::browsers::Browsers;
 use super::logins::{Seen, Users};
 use crate::packaged_hosts::{
     ON_SERVER, boot, install, join_command, on_all, ready_system_for_browsers, set_up, share,
-    shell, up, update, wait_until_ready,
+    shell, start_x2goserver, up, update, wait_until_ready,
 };
 use crate::separate_accounts::assert_separate;
 use crate::versions::{released, share_new};
@@ -52,6 +52,7 @@ fn desktops_go_on_during_an_update_of_a_host_that_is_ca_broker_and_server() {
     let farm = Farm::of_released_version(&lab);
     let first = &farm.hosts[&B1];
     let [_, released] = &farm.packages;
+    start_x2goserver(first);
     install(first, released, ON_SERVER);
     for role in ["agent", "operator"] {
         let options = format!("--role {role} --node broker1");

@@ -8,7 +8,7 @@ use tests::wait::{Progress, wait_until};
 
 use super::table::{Home, Row, When};
 use crate::browser_desktop::tab::Tab;
-use crate::packaged_hosts::{boot, install, shell, wait_until_ready};
+use crate::packaged_hosts::{boot, install, shell, start_x2goserver, wait_until_ready};
 use crate::site::BROKER;
 use crate::versions::share_new;
 
@@ -25,6 +25,7 @@ impl<'a> Host<'a> {
     pub(super) fn set_up(lab: &'a Lab, rows: &'static [Row]) -> Self {
         let packages = share_new(lab);
         let system = boot(lab, BROKER, &lab.system_folder());
+        start_x2goserver(&system);
         install(
             &system,
             &packages,

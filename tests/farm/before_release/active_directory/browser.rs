@@ -5,7 +5,7 @@ use tests::wait::{Progress, wait_until};
 
 use super::{CONTROLLER, REMEDY, create_domain, system};
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, install, shell, up, wait_until_ready};
+use crate::packaged_hosts::{boot, install, shell, start_x2goserver, up, wait_until_ready};
 use crate::versions::share_new;
 
 #[test]
@@ -17,6 +17,7 @@ fn directory_user_without_a_home_gets_a_desktop_in_a_browser() {
     create_domain(controller, &[host]);
     shell(controller, "samba-tool user add dora pw-Dora@corp.example");
 
+    start_x2goserver(host);
     let packages = share_new(&lab);
     install(host, &packages, &["common", "ca", "daemon", "agent"]);
     shell(host, USE_A_TERMINAL_AS_DESKTOP);
