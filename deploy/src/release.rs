@@ -28,6 +28,11 @@ pub(crate) struct Options {
     /// Leave out checks, for example to compare the bytes of a published release.
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     skip: Vec<Check>,
+    /// Go on with the tests, using the packages of the last run. Use it while you correct tests.
+    ///
+    /// This gives no release. For that, run the command again with --skip repeats.
+    #[arg(long, conflicts_with = "skip")]
+    tests_only: bool,
 }
 
 /// A check that can be left out.
@@ -47,6 +52,13 @@ pub(crate) fn release(options: &Options) -> Result<()> {
     check_machine()?;
     let signer = options.signing.read()?;
     let build = Build::of_last_commit()?;
+    if options.tests_only {
+        // A record of its own, since the packages can be those of another commit.
+        let record = format!("{}-tests-only", build.commit);
+        build.test(build.passed(&record)?.with_other_commits())?;
+        say("All tests have passed. For the release, replace --tests-only with --skip repeats.");
+        return Ok(());
+    }
     build.create_system()?;
     build.check_dependencies("licenses")?;
     if !options.skip.contains(&Check::Advisories) {
@@ -73,12 +85,11 @@ pub(crate) fn release(options: &Options) -> Result<()> {
         build.compile_with_oldest_rust()?;
     }
     if !options.skip.contains(&Check::Tests) {
-        let mut passed = build.passed()?;
+        let mut passed = build.passed(&build.commit)?;
         if options.skip.contains(&Check::Repeats) {
             passed = passed.with_other_commits();
         }
-        let shipped = build.folder().join(programs_for(std::env::consts::ARCH));
-        test::before_release(&repository, &shipped, passed).context(
+        build.test(passed).context(
             "to continue, run the command again; after a new commit, add --skip repeats to keep the tests that have passed",
         )?;
     }
@@ -270,9 +281,19 @@ impl Build {
         run(&format!("programs with Rust {version}"), &compile)
     }
 
-    fn passed(&self) -> Result<Passed> {
+    fn test(&self, passed: Passed) -> Result<()> {
+        let repository = self.folder().join(REPOSITORY);
+        ensure!(
+            repository.join("x2gobroker.tar.gz").exists(),
+            "no unfinished release has left packages; run the command without --tests-only"
+        );
+        let shipped = self.folder().join(programs_for(std::env::consts::ARCH));
+        test::before_release(&repository, &shipped, passed)
+    }
+
+    fn passed(&self, record: &str) -> Result<Passed> {
         let folder = self.dist.join("passed").join(env!("CARGO_PKG_VERSION"));
-        Passed::open(&folder, &self.commit)
+        Passed::open(&folder, record)
     }
 
     /// Adds the sources, the bill of materials, and the licences of the dependencies.
