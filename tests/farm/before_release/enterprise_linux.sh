@@ -55,7 +55,7 @@ mkdir -p /etc/rpm
 echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros
 {
     printf '%s\n' 'Name: base' 'Version: 8' 'Release: 1' 'Summary: -' 'License: -'
-    echo 'Provides: system-release, system-release(releasever) = 8, systemd, x2goserver, /bin/sh, rtld(GNU_HASH)'
+    echo 'Provides: system-release, system-release(releasever) = 8, systemd, x2goserver, /bin/sh, /bin/bash, rtld(GNU_HASH)'
     for library in libc.so.6 libm.so.6 libdl.so.2 libpthread.so.0 librt.so.1 ld-linux-x86-64.so.2; do
         for version in '' GLIBC_2.2.5 $(seq -f GLIBC_2.3.%g 2 4) $(seq -f GLIBC_2.%g 3 28); do
             echo "Provides: $library($version)(64bit)"
