@@ -32,13 +32,14 @@ const FIRST_HOSTS: &[Step] = &[
     (Ca, "init --farm", PLAIN),
     (Ca, "--uses 30", PLAIN),
     (Ca, "--node broker2", PLAIN),
-    (Ca, "--role auth", PLAIN),
     (Ca, "revoke", "x2gobroker-ca issue --role agent --node s2; example"),
     (Ca, "x2gobroker-daemon-debug", "keeps_running"),
     (Ca, "--daemonize", "example; test -s $PID_FILE; ! example 2>error; grep -q 'running daemon' error; kill $(cat $PID_FILE)"),
     (Ca, "--code-separator", "systemctl stop x2gobroker-authservice; keeps_running"),
     (Ca, "--deadline 60", "keeps_running; systemctl start x2gobroker-authservice"),
     (Ca, "--name desktops", PLAIN),
+    // After the set-up, which refuses to add a host with the packaged profile to other brokers.
+    (Ca, "--role auth", PLAIN),
     (Broker, "x2gobroker-setup\n", PLAIN),
     (Broker, "--certificate broker.crt", "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=broker1 \
         -addext subjectAltName=DNS:broker1 -keyout broker.key -out broker.crt; example"),
