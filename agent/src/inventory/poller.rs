@@ -157,9 +157,9 @@ fn reason(error: &dyn std::error::Error) -> String {
     reason_line(&runtime::chain_text(error))
 }
 
-/// Changes must be visible within 250 ms, also under load. A poll without a change takes
-/// about 10 µs.
-const INTERVAL: Duration = Duration::from_millis(50);
+/// Changes must be visible within 250 ms, also under load. Logins do not wait for this, since they request a poll.
+/// With cold caches, a poll takes 0.25 ms, which is much of an idle agent's CPU time.
+const INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two looks at the files that concern logins.
 const HOST_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time between warnings, so that a user who keeps writing invalid rows can't fill
