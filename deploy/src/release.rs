@@ -21,10 +21,10 @@ use passed::Passed;
 
 /// The options of the command.
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("key", |key| key.required(true)))]
+#[command(mut_arg("key", |key| key.required_unless_present("tests_only")))]
 pub(crate) struct Options {
     #[command(flatten)]
-    signing: Signing,
+    signing: Option<Signing>,
     /// Leave out checks, for example to compare the bytes of a published release.
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     skip: Vec<Check>,
@@ -50,7 +50,6 @@ enum Check {
 
 pub(crate) fn release(options: &Options) -> Result<()> {
     check_machine()?;
-    let signer = options.signing.read()?;
     let build = Build::of_last_commit()?;
     if options.tests_only {
         // A record of its own, since the packages can be those of another commit.
@@ -59,6 +58,8 @@ pub(crate) fn release(options: &Options) -> Result<()> {
         say("All tests have passed. For the release, replace --tests-only with --skip repeats.");
         return Ok(());
     }
+    let signing = options.signing.as_ref();
+    let signer = signing.context("a release needs --key and --url")?.read()?;
     build.create_system()?;
     build.check_dependencies("licenses")?;
     if !options.skip.contains(&Check::Advisories) {
@@ -333,3 +334,25 @@ fn programs_for(cpu: &str) -> String {
 const CPUS: [&str; 2] = ["x86_64", "aarch64"];
 /// The folder of the release until it has passed its checks.
 const REPOSITORY: &str = "repository";
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use clap::error::ErrorKind::{ArgumentConflict, MissingRequiredArgument};
+
+    use crate::Cli;
+
+    #[test]
+    fn only_the_tests_run_without_a_key() {
+        for (options, error) in [
+            ("--tests-only", None),
+            ("--tests-only --key k --url https://example.org", None),
+            ("--tests-only --skip tests", Some(ArgumentConflict)),
+            ("--skip tests", Some(MissingRequiredArgument)),
+            ("--key k", Some(MissingRequiredArgument)),
+        ] {
+            let parsed = Cli::try_parse_from(format!("xtask release {options}").split(' '));
+            assert_eq!(parsed.err().map(|it| it.kind()), error, "{options}");
+        }
+    }
+}
