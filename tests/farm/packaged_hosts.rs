@@ -73,6 +73,7 @@ pub(crate) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a>
     let _none = lab.exec(name, "root", &["pkill", "sshd"]);
     let host = lab.boot_system(name, system).unwrap();
     shell(&host, ADD_USERS);
+    start_installed(&host, "ssh sshd");
     if name.is_server() {
         start_x2goserver(&host);
     }
@@ -82,7 +83,17 @@ pub(crate) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a>
 /// Starts the service of x2goserver, if it is installed. [`boot`] does not do so on broker hosts, which have it only
 /// because all hosts share a system: it needs up to a fifth of a core, also without sessions.
 pub(crate) fn start_x2goserver(host: &Booted<'_>) {
-    shell(host, START_X2GOSERVER);
+    start_installed(host, "x2goserver x2gocleansessions");
+}
+
+/// Starts a service by those of its names that the distribution uses.
+fn start_installed(host: &Booted<'_>, names: &str) {
+    let script = format!(
+        "for unit in {names}; do
+            if [ -e /lib/systemd/system/$unit.service ]; then systemctl start $unit; fi
+        done"
+    );
+    shell(host, &script);
 }
 
 /// Installs the packages in a folder on new hosts, and makes them a farm with commands that all versions know. The
@@ -191,21 +202,13 @@ const CONFIGURE_BROKER: &str = "
     printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
     sed -i 's/^command=MATE/command=TERMINAL/' x2gobroker-sessionprofiles.conf";
 
-/// The first service lets users log in. The names of the others depend on the distribution.
+/// The service lets users log in.
 const ADD_USERS: &str = "
     for user in alice bob carol; do
         useradd --create-home --shell /bin/bash $user
         echo $user:pw-$user | chpasswd
     done
-    systemctl start systemd-user-sessions
-    for unit in ssh sshd; do
-        if [ -e /lib/systemd/system/$unit.service ]; then systemctl start $unit; fi
-    done";
-
-const START_X2GOSERVER: &str = "
-    for unit in x2goserver x2gocleansessions; do
-        if [ -e /lib/systemd/system/$unit.service ]; then systemctl start $unit; fi
-    done";
+    systemctl start systemd-user-sessions";
 
 /// Ansible needs Python there.
 const READY_SYSTEM: &str = r#"
