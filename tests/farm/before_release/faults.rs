@@ -99,7 +99,7 @@ fn false_alarms(hosts: &Hosts<'_>) -> String {
         runs.into_iter().map(|runs| runs.join().unwrap()).collect()
     });
     println!("a thousand runs took {:.0?}", begun.elapsed());
-    if found.trim() == "1000 No problems found." {
+    if without_advice_on_spare(&found).trim() == "1000 No problems found." {
         return String::new();
     }
     format!("false alarms: {found}")
@@ -187,7 +187,15 @@ fn until_healthy(hosts: &Hosts<'_>) -> String {
 }
 
 fn doctor(host: &Booted<'_>) -> String {
-    shell(host, "x2gobrokerctl doctor || :")
+    without_advice_on_spare(&shell(host, "x2gobrokerctl doctor || :"))
+}
+
+/// This farm has two brokers and no spare CA, which is worth a note.
+fn without_advice_on_spare(printed: &str) -> String {
+    let lines = printed.split_inclusive('\n');
+    lines
+        .filter(|line| !line.contains("note: no broker has a spare CA"))
+        .collect()
 }
 
 fn run(host: &Booted<'_>, script: &str) {
