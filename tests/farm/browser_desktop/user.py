@@ -201,7 +201,8 @@ def desktop():
 
 def failure():
     """Waits until a page has opened its desktop, or has given up. Returns its reason then."""
-    reason = "return document.querySelector('#again').checkVisibility() && document.querySelector('#text').innerText"
+    reason = """const hasGivenUp = !document.querySelector('#busy') || document.querySelector('#again').checkVisibility();
+                return document.readyState != 'loading' && hasGivenUp && document.querySelector('#text').innerText"""
     wait(lambda: js(reason) or desktop_size(), "a desktop or a reason")
     return js(reason) or ""
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::thread;
+use std::time::Duration;
 
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, WebCa};
 use tests::wait::{Progress, wait_until};
@@ -100,9 +101,13 @@ impl<'a> Browsers<'a> {
     /// A restart can interrupt the opening. erin has to click if her server has said so.
     fn open_desktop(&self) {
         let erin = &self.erin;
-        let mut failure = erin.does(&format!(
-            "visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure()"
-        ));
+        let open = format!("visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure()");
+        let mut failure = erin.does(&open);
+        if failure.starts_with(RELEASED_LOADER_GAVE_UP) {
+            println!("erin reloads later after \"{failure}\"");
+            thread::sleep(PAUSE_BEFORE_RELOAD);
+            failure = erin.does(&open);
+        }
         wait_until(|| {
             if !failure.is_empty() {
                 println!("erin clicks after \"{failure}\"");
@@ -142,6 +147,10 @@ impl<'a> Browsers<'a> {
     }
 }
 
+/// The loader of this version makes the pause by itself, and gives up with other words.
+const RELEASED_LOADER_GAVE_UP: &str = "This page can't be loaded (";
+/// What docs/upgrading.md asks of the user.
+const PAUSE_BEFORE_RELOAD: Duration = Duration::from_secs(80);
 const SEEMS_ENDED: &str = "This desktop has ended, or only X2Go Client can resume it.";
 const CLICK_AGAIN: &str = "js('document.querySelector(`#again`).click()')";
 
