@@ -115,6 +115,8 @@ impl<'a> Browsers<'a> {
                     .iter()
                     .any(|text| failure.contains(text));
                 assert!(!is_about_broker, "{failure}");
+                // A page whose loader has given up has no button.
+                assert!(!failure.contains("still can't be loaded"), "{failure}");
                 failure = erin.does(&format!("{CLICK_AGAIN}, failure()"));
             }
             Progress::when(failure.is_empty(), || failure.clone())
