@@ -102,10 +102,8 @@ impl BrowserUsers {
             self.second_tab_resumes_nothing(name);
         }
         wait_until(|| {
-            let n_left = self.n_processes(name, "Xtigervnc|nxproxy|x2gobroker-scre");
-            Progress::when(n_left == 0, || {
-                format!("{n_left} processes of {name} are left")
-            })
+            let left = self.leftovers(name);
+            Progress::when(left.is_empty(), || format!("{name} still has {left:#?}"))
         });
         println!("{name} has come {n_visits} times");
     }
@@ -216,9 +214,7 @@ impl BrowserUsers {
 
     /// Returns their command lines. A child that x2goagent has just forked has the same.
     fn desktops(&self, name: &str) -> BTreeSet<String> {
-        let list = ["pgrep", "--list-full", "-u", name, "-x", "x2goagent"];
-        let found = run(&mut self.server.command("root", &list).unwrap());
-        let found = found.unwrap_or_default();
+        let found = self.processes(name, "x2goagent");
         let commands = found
             .lines()
             .filter_map(|line| Some(line.split_once(' ')?.1));
@@ -229,12 +225,26 @@ impl BrowserUsers {
             .collect()
     }
 
+    /// Returns the processes that should have ended with the user's last tab. A sound server stays as long as its desktop.
+    fn leftovers(&self, name: &str) -> Vec<String> {
+        let desktops = self.desktops(name);
+        let serves_desktop = |line: &str| {
+            line.split_once(" --serve-sound ")
+                .is_some_and(|(_, session)| desktops.iter().any(|it| it.contains(session)))
+        };
+        self.processes(name, "Xtigervnc|nxproxy|x2gobroker-scre")
+            .lines()
+            .filter(|line| !serves_desktop(line))
+            .map(str::to_owned)
+            .collect()
+    }
+
     fn n_processes(&self, name: &str, pattern: &str) -> usize {
         self.processes(name, pattern).lines().count()
     }
 
     fn processes(&self, name: &str, pattern: &str) -> String {
-        let list = ["pgrep", "-u", name, "-x", pattern];
+        let list = ["pgrep", "--list-full", "-u", name, "-x", pattern];
         let found = run(&mut self.server.command("root", &list).unwrap());
         found.unwrap_or_default()
     }
