@@ -316,7 +316,11 @@ impl Farm {
                 self.exclude(&node, None);
             }
             13 | 14 => self.leave(&holder),
-            15 if random.bool() => drop(rotate(self.ca(), &self.clock)?),
+            15 if random.bool() => {
+                // The host of the spare is never off for a whole rotation, after which it would need a token.
+                self.follow();
+                rotate(self.ca(), &self.clock)?;
+            }
             16 => self.copy(),
             17 | 18 => self.promote(days),
             19 if self.cas.len() > 1 => {
