@@ -91,10 +91,7 @@ fn shortcuts_change_neither_record_nor_environment_nor_log() {
 #[ignore = "needs root and X2Go software"]
 fn thirty_simultaneous_starts_get_displays_and_ports() {
     let site = without_cleaner(PROFILES);
-    site.script(
-        SERVER,
-        &format!("{} --tune-x2goserver", program("x2gobroker-agentd")),
-    );
+    tune(&site);
     let starts = (1..=30).map(|number| {
         site.lab
             .start(SERVER, &farm_user(number), "start", &["sh", "-c", START])
@@ -113,6 +110,22 @@ fn thirty_simultaneous_starts_get_displays_and_ports() {
     let count =
         "sqlite3 /var/lib/x2go/x2go_sessions 'SELECT count(DISTINCT gr_port) FROM sessions'";
     assert_eq!(site.script(SERVER, count), "30\n");
+}
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn starts_avoid_the_ports_of_outgoing_connections() {
+    let site = without_cleaner(PROFILES);
+    tune(&site);
+    let argv = ["python3", "-uc", TAKE_EPHEMERAL_PORTS];
+    let mut taker = site.lab.start(SERVER, "root", "ports", &argv).unwrap();
+    taker.wait_for_log(&["taken"]).unwrap();
+    // Without the tuning, six of seven starts get such a port.
+    for user in (1..=4).map(farm_user) {
+        site.lab.exec(SERVER, &user, &["sh", "-c", START]).unwrap();
+        let listens = format!("grep 'Waiting for connection' /tmp/.x2go-{user}/*/session.log");
+        wait_for(&site, &listens);
+    }
 }
 
 #[test]
@@ -154,6 +167,11 @@ fn without_cleaner(profiles: &str) -> LabSite {
     site
 }
 
+fn tune(site: &LabSite) {
+    let agentd = program("x2gobroker-agentd");
+    site.script(SERVER, &format!("{agentd} --tune-x2goserver"));
+}
+
 #[track_caller]
 fn wait_for(site: &LabSite, script: &str) -> String {
     wait_until(|| Progress::retry(site.lab.exec(SERVER, "root", &["sh", "-ec", script])))
@@ -183,6 +201,21 @@ const SITE_FILES: &str = r#"
     ln -s /bin/false /usr/lib/x2go/extensions/pre-start.d/100_fails
     install -m 666 /dev/null /tmp/perls
     echo 'if (sysopen(my $f, "/tmp/perls", 1025)) { print $f "\n" } 1;' >>/usr/share/perl5/X2Go/Log.pm"#;
+
+/// Like outgoing connections, these sockets do not listen. Children hold them, because of the limit of open files.
+const TAKE_EPHEMERAL_PORTS: &str = "
+import contextlib, os, signal, socket
+low, high = map(int, open('/proc/sys/net/ipv4/ip_local_port_range').read().split())
+for first in range(low, high, 500):
+    held = {port: socket.socket() for port in range(first, min(first + 500, high + 1))}
+    for port, it in held.items():
+        with contextlib.suppress(OSError):
+            it.bind(('', port))
+    if os.fork() == 0:
+        signal.pause()
+print('taken')
+signal.pause()
+";
 
 const SYSLOG: &str = "
 import os, socket

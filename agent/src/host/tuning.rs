@@ -4,6 +4,9 @@
 //! collisions. It reads `x2goagent.options` after it has chosen both starting points, so a line there can make them random.
 //! Symptom: simultaneous starts fail with "Unable to find free display port". Affects x2goserver 4.1.0.3 and 4.1.0.6.
 //!
+//! It also mistakes the port of an outgoing connection for a free one. So that line chooses from the part of its range
+//! below Linux's ephemeral ports. Symptom: a start fails with "X2Go Agent terminated unexpectedly". Affects both versions.
+//!
 //! x2gocleansessions removes the record of a start that takes over ten seconds. In 4.1.0.6, that time is a setting.
 //! Symptom: X2Go Client shows a desktop that is missing from x2golistsessions, and that can never be resumed.
 
@@ -144,7 +147,7 @@ type Lines = Vec<Vec<u8>>;
 const AGENT_OPTIONS: &str = "/etc/x2go/x2goagent.options";
 const SERVER_SETTINGS: &str = "/etc/x2go/x2goserver.conf";
 /// bash has `SRANDOM` only from version 5.1.
-const RANDOM_PORTS: &str = r"X2GO_PORT=$((50 + RANDOM % 900)); grep -qs '^\s*port_randomization.*host-based' /etc/x2go/x2goserver.conf || SSH_PORT=$((30000 + RANDOM))";
+const RANDOM_PORTS: &str = r"X2GO_PORT=$((50 + RANDOM % 900)); grep -qs '^\s*port_randomization.*host-based' /etc/x2go/x2goserver.conf || SSH_PORT=$((30000 + RANDOM % 2700))";
 const ADDED: &str = "# Added by x2gobroker-agentd --tune-x2goserver";
 const RAISED: &str = "# Raised by x2gobroker-agentd --tune-x2goserver";
 const DEFAULT_TIME: &str = "agent-startup-time=10";
