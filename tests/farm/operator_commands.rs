@@ -129,12 +129,14 @@ pub(crate) fn masked(line: &str) -> String {
     let columns = columns.filter(|column| !column.is_empty()).map(|column| {
         let words: Vec<&str> = column.split(' ').collect();
         let units = words.iter().skip(1).chain([&""]);
+        let units = units.map(|unit| unit.trim_end_matches(','));
         let masked = words.iter().zip(units).map(|(word, unit)| match *word {
             "second" | "seconds" | "minutes" => "seconds",
-            _ if matches!(*unit, "%" | "MB" | "second" | "seconds" | "minutes") => "N",
+            "second," | "seconds," | "minutes," => "seconds,",
+            _ if matches!(unit, "%" | "MB" | "second" | "seconds" | "minutes") => "N",
             _ if *word == runtime::version() => "V",
             _ if word.starts_with("(20") => "(DATE",
-            _ if *unit == "UTC)" => "TIME",
+            _ if unit == "UTC)" => "TIME",
             _ if word.starts_with("alice-") => "SESSION",
             _ if word.starts_with("20") && word.ends_with('Z') => "TIME",
             _ if word.starts_with("20") && word.ends_with("Z,") => "TIME,",
