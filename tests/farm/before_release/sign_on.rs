@@ -83,7 +83,7 @@ fn both_providers_lead_both_browsers_to_a_desktop_on_a_released_server() {
     );
     users[0].does("click('Log in with single sign-on'), see('does not work at the moment')");
     for problem in ["the client secret", "differ: /etc/x2go/broker/sign-on.toml"] {
-        wait_for_output(&[&first], "x2gobrokerctl doctor 2>&1 || true", problem);
+        wait_for_output(&[&first], DOCTOR, problem);
     }
     shell(
         &first,
@@ -92,6 +92,21 @@ fn both_providers_lead_both_browsers_to_a_desktop_on_a_released_server() {
     copy(&first, &second);
     wait_for_output(&[&first, &second], LOGIN_PAGE, "Password");
     shell(&second, "! grep issuer /etc/x2go/broker/sign-on.toml");
+    check_access_file(&first, &second);
+}
+
+/// Setup copies the rules that refuse passwords from outside, and doctor notices if a broker has other ones.
+fn check_access_file(first: &Booted<'_>, second: &Booted<'_>) {
+    let rules = "/etc/x2go/broker/passwords.access";
+    let line = format!("auth requisite pam_access.so accessfile={rules}");
+    shell(
+        first,
+        &format!("echo -:bob:ALL >{rules}; sed -i '1i {line}' /etc/pam.d/x2gobroker"),
+    );
+    copy(first, second);
+    assert_eq!(shell(second, &format!("cat {rules}")), "-:bob:ALL\n");
+    shell(second, &format!("echo +:ALL:ALL >{rules}"));
+    wait_for_output(&[first], DOCTOR, &format!("differ: {rules}"));
 }
 
 fn copy(first: &Booted<'_>, second: &Booted<'_>) {
@@ -129,6 +144,7 @@ fn start_node_provider(lab: &Lab) -> Process {
     provider
 }
 
+const DOCTOR: &str = "x2gobrokerctl doctor 2>&1 || true";
 const NODE: &str = "https://node.test";
 const LOGIN_PAGE: &str = "curl -s http://localhost:8080/sessions/ || true";
 
