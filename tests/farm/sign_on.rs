@@ -2,13 +2,13 @@
 
 pub(crate) mod provider;
 
-use tests::lab::{CLIENT_HOST, HostName, Lab, SERVICE, password};
+use tests::lab::{CLIENT_HOST, HostName, Lab, password};
 use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{PROFILES, up_with_settings, wait_until_typed};
-use crate::mesh::{OPERATOR, STATE, operate_farm, program};
-use crate::second_factor::at_sshd::set_sshd;
+use crate::mesh::{STATE, operate_farm};
+use crate::second_factor::at_sshd::{set_sshd, wait_for_ctl};
 use crate::site::{BROKER, CONFIG, LabSite};
 use provider::{LEMONLDAP, PAGE, SECRET, add_names, setup_command, sign_on};
 
@@ -106,35 +106,19 @@ fn doctor_names_the_ways_around_the_factor_of_a_provider() {
         "KbdInteractiveAuthentication yes",
         "auth required pam_duo.so",
     );
-    wait_for_doctor(site, skipped, true);
+    wait_for_ctl(site, "doctor", skipped, true);
     on_brokers(&format!(
         "{} --acr loa-4 --hide-password-form",
         setup_command(LEMONLDAP)
     ));
-    wait_for_doctor(site, skipped, false);
+    wait_for_ctl(site, "doctor", skipped, false);
     // With either of these, a password is enough to get a key.
     for (key, safe) in [("sign-on", "only"), ("default-session-autologin", "no")] {
         set(key, "yes");
-        wait_for_doctor(site, skipped, true);
+        wait_for_ctl(site, "doctor", skipped, true);
         set(key, safe);
-        wait_for_doctor(site, skipped, false);
+        wait_for_ctl(site, "doctor", skipped, false);
     }
-}
-
-#[track_caller]
-fn wait_for_doctor(site: &LabSite, text: &str, is_expected: bool) {
-    let program = program("x2gobrokerctl");
-    let script = format!("{program} --identity {OPERATOR} --replica broker1:7465 doctor || true");
-    wait_until(|| {
-        let said = site
-            .lab
-            .exec(BROKER, SERVICE, &["sh", "-c", &script])
-            .unwrap();
-        Progress::when(
-            !said.is_empty() && said.contains(text) == is_expected,
-            || said,
-        )
-    });
 }
 
 fn set_up(site: &LabSite) {

@@ -22,18 +22,8 @@ fn desktop_page_asks_for_codes_pushes_and_the_password_for_kerberos() {
 fn operators_learn_where_keys_skip_a_factor_or_are_not_enough() {
     let site = up_with(1, PROFILES, |_| {});
     let wait_for = |text: &str, is_expected: bool| {
-        for command in ["doctor", "check-login alice"] {
-            let program = program("x2gobrokerctl");
-            let script = format!(
-                "{program} --identity {OPERATOR} --replica broker1:7465 {command} 2>&1 || true"
-            );
-            wait_until(|| {
-                let said = site
-                    .lab
-                    .exec(BROKER, SERVICE, &["sh", "-c", &script])
-                    .unwrap();
-                Progress::when(said.contains(text) == is_expected, || said)
-            });
+        for command in ["doctor 2>&1", "check-login alice 2>&1"] {
+            wait_for_ctl(&site, command, text, is_expected);
         }
     };
     let skipped =
@@ -166,6 +156,24 @@ fn with_kerberos(site: &LabSite, user: &User<'_>) {
 }
 
 /// Gives sshd these settings, and these lines in place of its auth stack.
+/// Waits until the output of a command of x2gobrokerctl has this text, or lacks it.
+#[track_caller]
+pub(crate) fn wait_for_ctl(site: &LabSite, command: &str, text: &str, is_expected: bool) {
+    let program = program("x2gobrokerctl");
+    let script =
+        format!("{program} --identity {OPERATOR} --replica broker1:7465 {command} || true");
+    wait_until(|| {
+        let said = site
+            .lab
+            .exec(BROKER, SERVICE, &["sh", "-c", &script])
+            .unwrap();
+        Progress::when(
+            !said.is_empty() && said.contains(text) == is_expected,
+            || said,
+        )
+    });
+}
+
 pub(crate) fn set_sshd(site: &LabSite, settings: &str, stack: &str) {
     let (general, block) = settings.split_at(settings.find("Match").unwrap_or(settings.len()));
     let argv = ["sh", "-ec", SET_SSHD, "sh", general, block, stack];
