@@ -38,7 +38,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-use workarounds::hook;
+use workarounds::{defer, focus, hook};
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
@@ -61,6 +61,12 @@ struct Options {
     /// Keep a resume from waiting for its keyboard layout. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     defer_keymap: Option<SessionId>,
+    /// Keep a resume from using the setting that can crash x2goagent. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    raise_defer_level: Option<SessionId>,
+    /// Give the input focus back to the active window after a resume. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    restore_focus: Option<SessionId>,
     /// Run the sound server of a session. The program starts itself with this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     serve_sound: Option<SessionId>,
@@ -89,6 +95,14 @@ fn main() -> ExitCode {
             keep_resumed: Some(session),
             ..
         } => runtime::process::block_on(hook::keep_resumed(&session)),
+        Options {
+            raise_defer_level: Some(session),
+            ..
+        } => defer::raise_level(&session),
+        Options {
+            restore_focus: Some(session),
+            ..
+        } => focus::restore(&session),
         Options {
             serve_sound: Some(session),
             ..

@@ -4,8 +4,11 @@
 //! and x2goagent 3.5.99. `docs/x2goserver.md` lists them for operators. Some are not in this program: the scripts in
 //! `deploy/x2goserver`, and the settings that `agent/src/host/tuning.rs` changes as root.
 
+pub(crate) mod defer;
+pub(crate) mod focus;
 pub(crate) mod hook;
 pub(crate) mod long_copy;
+mod nx_options;
 pub(crate) mod resize;
 pub(crate) mod resume;
 pub(crate) mod selections;

@@ -5,6 +5,9 @@
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use agent::host::display::socket_of;
 use anyhow::{Context as _, Result};
@@ -24,6 +27,20 @@ pub(crate) struct Display {
     pub(crate) cookie: Vec<u8>,
     /// The file in which programs find the cookie.
     pub(crate) authority: PathBuf,
+}
+
+/// Runs `task` with a connection to a display of the user. After a timeout, its thread stays until the process ends.
+pub(super) fn with_display<T: Send + 'static>(
+    name: String,
+    timeout: Duration,
+    task: fn(&RustConnection) -> Result<T>,
+) -> Result<T> {
+    let (sender, answer) = mpsc::channel();
+    let run = move || task(&Display::of_user(&name)?.connect()?);
+    thread::spawn(move || sender.send(run()));
+    answer
+        .recv_timeout(timeout)
+        .context("the display does not answer")?
 }
 
 impl Display {

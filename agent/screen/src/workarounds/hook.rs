@@ -13,6 +13,7 @@ use nix::unistd::{Pid, getppid, getuid};
 use proto::SessionId;
 use tokio::time::{Instant, sleep};
 
+use super::nx_options::NxOptions;
 use crate::commands::{RUN_TIMEOUT, command, internal_command, run};
 use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes_of};
 use crate::session::folder_of;
@@ -96,9 +97,8 @@ fn is_in_unit_of_cleaner() -> bool {
 ///
 /// Symptom: "Connection refused" at a start or a resume. Affects x2goagent 3.5.99.
 pub(crate) async fn wake(session: &SessionId) -> Result<()> {
-    let options = fs::read_to_string(folder_of(session).join("options")).unwrap_or_default();
     // Other X servers than x2goagent have other options.
-    let Some((display, port)) = display_and_port(&options) else {
+    let Some((display, port)) = display_and_port(session) else {
         return Ok(());
     };
     let until = Instant::now() + TIMEOUT;
@@ -139,9 +139,8 @@ pub(crate) async fn defer_keymap(session: &SessionId) -> Result<()> {
                     .any(|script| Some(script.pid) == parent_of(process.pid))
         };
         if let Some(awaited) = others.iter().find(is_awaited) {
-            let options = fs::read_to_string(folder_of(session).join("options"))?;
             // KDrive has other options, and answers without a client.
-            let Some((display, _port)) = display_and_port(&options) else {
+            let Some((display, _port)) = display_and_port(session) else {
                 break;
             };
             kill(awaited.pid, Signal::SIGTERM)?;
@@ -160,13 +159,9 @@ pub(crate) async fn defer_keymap(session: &SessionId) -> Result<()> {
     Ok(())
 }
 
-/// Parses the options of x2goagent, see nxagent(1).
-fn display_and_port(options: &str) -> Option<(u32, u16)> {
-    let (list, display) = options.trim_end().rsplit_once(':')?;
-    let port = list
-        .split(',')
-        .find_map(|option| option.strip_prefix("listen="))?;
-    Some((display.parse().ok()?, port.parse().ok()?))
+fn display_and_port(session: &SessionId) -> Option<(u32, u16)> {
+    let options = NxOptions::read(&folder_of(session))?;
+    Some((options.display, options.port()?))
 }
 
 /// The commands that x2gocleansessions runs for a session that it finds suspended.
@@ -174,23 +169,3 @@ const CLEANING: [&str; 3] = ["x2gochangestatus", "x2goumount-session", "x2gormfo
 /// These commands need a second. x2goagent needs a tenth of that, unless its memory was swapped out.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
-
-#[cfg(test)]
-mod tests {
-    use super::display_and_port;
-
-    #[test]
-    fn options_name_the_display_and_the_port() {
-        for (options, expected) in [
-            (
-                "nx/nx,link=lan,listen=51214,clipboard=both:50\n",
-                Some((50, 51214)),
-            ),
-            ("nx/nx,listen=51214:50", Some((50, 51214))),
-            ("nx/nx,link=lan:50", None),
-            ("", None),
-        ] {
-            assert_eq!(display_and_port(options), expected, "{options}");
-        }
-    }
-}

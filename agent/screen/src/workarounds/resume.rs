@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use super::nx_options::NxOptions;
+
 /// The keyboard arguments of x2goresume-session.
 ///
 /// The script misspells the type "auto" for x2goagent, which then converts key codes. "clone" is x2goagent's own name for
@@ -18,16 +20,12 @@ pub(crate) const WITHOUT_SETXKBMAP: &str = "setxkbmap() { :; }; export -f setxkb
 ///
 /// Symptom: a desktop can't move between X2Go Client and a browser. Affects x2goagent 3.5.99.
 pub(crate) fn allow_other_displays(folder: &Path) {
-    let path = folder.join("options");
-    let options = fs::read_to_string(&path).unwrap_or_default();
-    // At the end, because x2goresume-session fails if the other options move.
-    if let Some((list, display)) = options.rsplit_once(':')
-        && !list.contains("tolerancechecks=")
+    if let Some(mut options) = NxOptions::read(folder)
+        && options.get("tolerancechecks").is_none()
     {
-        // In place, a full disk would destroy the options. Without the change, similar displays still work.
-        let new = path.with_extension("new");
-        let written = fs::write(&new, format!("{list},tolerancechecks=risky:{display}"));
-        let _unchanged = written.and_then(|()| fs::rename(new, path));
+        options.push("tolerancechecks=risky");
+        // Without the change, similar displays still work.
+        let _unchanged = options.write(folder);
     }
 }
 
