@@ -39,6 +39,7 @@ use crate::host::load::{self, LoadReader};
 use crate::inventory::{Inventory, SessionDatabase};
 use crate::keys::socket::answer_sshd;
 use crate::keys::{Keys, KeysMode, KeysSetup, LineRules, sshd_knows_utc_expiry};
+use crate::notices::crashes;
 use crate::notices::desktops::Desktops;
 use crate::notices::file::NoticeFile;
 use crate::notices::program::NoticeProgram;
@@ -328,7 +329,7 @@ impl App {
     }
 }
 
-/// Adds the tasks that warn users of drains, and deliver and store all notices.
+/// Adds the tasks that tell users of drains and crashes, and deliver and store all notices.
 fn add_notices(
     parts: &mut Parts,
     config: &Config,
@@ -347,6 +348,11 @@ fn add_notices(
         passed_on,
     };
     parts.add("notice program", program.run(parts.stop_token()));
+    let reporting = crashes::report(inventory.clone(), shim.clone());
+    let stop = parts.stop_token();
+    parts.add("crashed sessions", async move {
+        stop.run_until_cancelled(reporting).await;
+    });
     let warning = drain_warnings::run(inventory.clone(), clock.clone(), parts.stop_token());
     parts.add("warnings of drains", warning);
     let desktops = Desktops::new(

@@ -4,6 +4,7 @@
 //! [`file`](mod@file) keeps them across restarts. Replicas get them with the sessions, and show them on the page for users and
 //! in the list of profiles.
 
+pub(crate) mod crashes;
 pub mod desktops;
 pub mod file;
 pub mod program;

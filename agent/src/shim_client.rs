@@ -197,6 +197,17 @@ impl ShimClient {
             .ok_or(ShimError::InvalidAnswer)
     }
 
+    /// Returns whether a session of `user` has crashed. Its display is then freed.
+    pub(crate) async fn check_crash(
+        &self,
+        user: &Username,
+        session: &SessionId,
+    ) -> Result<bool, ShimError> {
+        let operands = [user.as_str(), "checkcrash", session.as_str()];
+        let answer = self.run(&self.listings, Kind::Probe, &operands).await?;
+        Ok(answer == b"OK\ncrashed\n")
+    }
+
     /// Shows a text in a running session of `user`, and returns once it is visible. The run for a window lasts while
     /// that is open, and confirms it on its standard input.
     pub async fn show_message(

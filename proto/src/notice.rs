@@ -73,6 +73,7 @@ impl Notice {
             Cause::Idle => ", because you had not used the keyboard or the mouse for a while",
             Cause::User => " at your request",
             Cause::TakeOver => ", because you logged in with another client",
+            Cause::Crash => ", because its X server crashed or was killed",
             Cause::Unspecified => "",
         };
         let text = match (self.kind, self.cause) {
@@ -114,6 +115,7 @@ impl Notice {
             Cause::Idle => "it was idle for too long",
             Cause::User => "ordered by the user",
             Cause::TakeOver => "another client of the user has taken it over",
+            Cause::Crash => "x2goagent has crashed or was killed",
             Cause::Unspecified => "unknown",
         }
         .to_owned()

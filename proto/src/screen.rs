@@ -190,6 +190,8 @@ pub enum Report {
     Found(Vec<SessionId>),
     /// The session does not respond. On standard error, since it can follow VNC.
     Hangs,
+    /// x2goagent has gone without shutting down. On standard error, too.
+    Crashed,
     /// VNC begins.
     Shows(SessionId),
     /// Frames begin. Only for a request with a [`Tab`].
@@ -298,6 +300,7 @@ impl Report {
         match verb {
             "in-use" => Some(Self::InUse),
             "found" => Some(Self::Found(rest.split(' ').map(id).collect::<Option<_>>()?)),
+            "crashed" => Some(Self::Crashed),
             "hangs" => Some(Self::Hangs),
             "shows" => Some(Self::Shows(id(rest)?)),
             "frames" => Some(Self::Frames(id(rest)?)),
@@ -318,6 +321,7 @@ impl fmt::Display for Report {
                 f.write_str("found")?;
                 ids.iter().try_for_each(|id| write!(f, " {id}"))
             }
+            Self::Crashed => f.write_str("crashed"),
             Self::Hangs => f.write_str("hangs"),
             Self::Shows(id) => write!(f, "shows {id}"),
             Self::Frames(id) => write!(f, "frames {id}"),
@@ -439,6 +443,7 @@ mod tests {
         let simple = [
             Report::InUse,
             Report::Hangs,
+            Report::Crashed,
             Report::Replaced,
             Report::Started,
             Report::Taken,

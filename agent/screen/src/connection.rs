@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::commands::user_command;
+use super::crash::has_crashed;
 use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::relay::Relay;
 use super::runtime_dir::RuntimeDir;
@@ -21,17 +22,29 @@ use super::session::{is_ending, own_sessions};
 /// Returns when the session is suspended or has ended, or the browser is gone.
 pub(super) async fn run(stop: CancellationToken) -> Result<()> {
     let mut owner = None;
-    let shown = stop.run_until_cancelled(Box::pin(show(&mut owner))).await;
+    let mut session = None;
+    let shown = stop
+        .run_until_cancelled(Box::pin(show(&mut owner, &mut session)))
+        .await;
     if let (None, Some(owner)) = (&shown, &mut owner) {
         owner.send(&OwnerCommand::Suspend).await;
+    }
+    // Any step can be the first to fail after a crash.
+    if session.as_ref().is_some_and(has_crashed) {
+        writeln!(io::stderr(), "{}", Report::Crashed)?;
+        bail!("x2goagent has crashed or was killed");
     }
     shown.context("the connection was stopped on the server")?
 }
 
-async fn show(owner: &mut Option<OwnerLink>) -> Result<()> {
+/// Sets `owner` and `session` as soon as they are known.
+async fn show(owner: &mut Option<OwnerLink>, session: &mut Option<SessionId>) -> Result<()> {
     let bytes = timeout(SILENCE_TIMEOUT, spawn_blocking(read_request)).await;
     let bytes = bytes.context("no request has arrived")???;
     let request = ScreenRequest::from_bytes(&bytes)?;
+    if let ScreenSession::Resume(record) = &request.session {
+        *session = Some(record.id.clone());
+    }
     let runtime_dir = RuntimeDir::open()?;
     for _ in 0..MAX_OWNERS {
         let lock = runtime_dir.lock().await?;
@@ -42,7 +55,10 @@ async fn show(owner: &mut Option<OwnerLink>) -> Result<()> {
         let owner = owner.insert(find_owner(&runtime_dir, &request, lock).await?);
         owner.send(&OwnerCommand::Show(bytes.clone())).await;
         match wait_for_answer(owner).await? {
-            Some(OwnerStatus::Ready(endpoints)) => return serve(owner, endpoints, request).await,
+            Some(OwnerStatus::Ready(endpoints)) => {
+                *session = SessionId::parse(&endpoints.session).ok();
+                return serve(owner, endpoints, request).await;
+            }
             Some(OwnerStatus::Taken) => return report(&Report::Taken),
             // Unless that fails, the owner was just leaving.
             last => finish(last)?,

@@ -8,6 +8,7 @@
 mod clipboard;
 mod commands;
 mod connection;
+mod crash;
 mod files;
 mod frames;
 mod idle;
@@ -76,6 +77,9 @@ struct Options {
     /// Print the milliseconds since the last input at a display. The agent uses this option for its idle limit.
     #[arg(long, value_name = "DISPLAY")]
     idle_time: Option<String>,
+    /// Print "crashed" if a session's x2goagent has crashed, and free its display. The agent uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    check_crash: Option<SessionId>,
     /// Check that a sound server for browsers starts on this host, and print its log if it does not.
     #[arg(long)]
     check_sound: bool,
@@ -122,6 +126,10 @@ fn main() -> ExitCode {
             idle_time: Some(display),
             ..
         } => return runtime::process::finish(NAME, idle::time(display)),
+        Options {
+            check_crash: Some(session),
+            ..
+        } => return runtime::process::finish(NAME, Ok(crash::clean_up(&session))),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };

@@ -281,6 +281,7 @@ async fn resume(
     fit: &mut watch::Receiver<Fit>,
 ) -> Result<Child> {
     let hung = session.wait_until_hung();
+    let gone = session.wait_until_gone();
     let resumed = async {
         session.resume(request, vnc.folder()).await?;
         attach(session, vnc, fit).await
@@ -288,6 +289,7 @@ async fn resume(
     tokio::select! {
         proxy = resumed => proxy,
         hangs = hung => Err(hangs.into()),
+        () = gone => bail!("the session has ended"),
     }
 }
 

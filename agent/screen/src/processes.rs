@@ -45,6 +45,12 @@ pub(super) fn own_processes() -> impl Iterator<Item = Process> {
     processes_of(|uid| uid == getuid().as_raw())
 }
 
+/// A process loses its command line before its sockets close, and before its parent collects it.
+pub(super) fn is_running(pid: u32) -> bool {
+    let command_line = fs::File::open(format!("/proc/{pid}/cmdline"));
+    command_line.is_ok_and(|mut file| file.read_exact(&mut [0]).is_ok())
+}
+
 pub(super) fn parent_of(process: Pid) -> Option<Pid> {
     status_field(process, "PPid:")?
         .parse()

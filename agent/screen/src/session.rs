@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::commands::{SYSTEM_PATH, command, internal_command, last_log_line, run};
 use super::login::{self, quote};
-use super::processes::{Process, own_processes};
+use super::processes::{Process, is_running, own_processes};
 use super::vnc_server::VncServer;
 use super::x11::Display;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
@@ -198,6 +198,16 @@ impl Session {
         run(record, &[]).await.map(drop)
     }
 
+    /// Returns when x2goagent no longer runs.
+    pub(super) fn wait_until_gone(&self) -> impl Future<Output = ()> + use<> {
+        let pid = self.agent_pid;
+        async move {
+            while is_running(pid) {
+                sleep(END_PAUSE).await;
+            }
+        }
+    }
+
     /// Greets the display, and returns only if it does not answer.
     pub(super) fn wait_until_hung(&self) -> impl Future<Output = Hangs> + use<> {
         let id = self.id.clone();
@@ -242,7 +252,8 @@ fn display_in(folder: &Path, number: u32, cookie: &str) -> Option<Display> {
     })
 }
 
-fn read_state(id: &SessionId) -> String {
+/// Returns the state that x2goagent has last recorded; empty if the session has no folder.
+pub(super) fn read_state(id: &SessionId) -> String {
     let state = fs::read_to_string(folder_of(id).join("state"));
     state.unwrap_or_default().trim().to_owned()
 }
@@ -315,7 +326,7 @@ fn name_of(command: &str) -> &str {
 
 /// In the session's folder. Programs read it whenever they connect to a sound server.
 pub(super) const SOUND_SETTINGS: &str = ".pulse-client.conf";
-/// Both ends are on one host, so compression would only cost time.
+/// Both ends are on one host, so compression would only cost time. A resume needs [`crate::workarounds::defer`] with it.
 const LINK: &str = "lan nopack";
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: &str = "us auto 0";

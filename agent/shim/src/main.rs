@@ -148,6 +148,7 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
             hung::kill_session(dropped, id)?;
             print(&[OK])
         }
+        Task::CheckCrash(id) => run(Program::Screen, &["--check-crash", id.as_str()]),
         Task::IdleTime(display) => run(
             Program::Screen,
             &["--idle-time", &display.number().to_string()],

@@ -46,6 +46,8 @@ pub enum Task {
     TerminateSession(SessionId),
     /// Kills the processes of a session of the user that hangs. x2gobroker does not have this task.
     KillSession(SessionId),
+    /// Prints whether a session of the user has crashed, and frees its display. x2gobroker does not have this task.
+    CheckCrash(SessionId),
     /// Ends an xpra session of the user. x2gobroker does not have this task.
     TerminateXpra(Display),
     /// Shows a text in a session of the user. x2gobroker does not have this task.
@@ -141,6 +143,10 @@ impl Task {
             b"killsession" => {
                 let [id] = exactly(rest)?;
                 Ok(Self::KillSession(SessionId::parse(user, id)?))
+            }
+            b"checkcrash" => {
+                let [id] = exactly(rest)?;
+                Ok(Self::CheckCrash(SessionId::parse(user, id)?))
             }
             b"showmessage" => {
                 let [id, text] = exactly(rest)?;

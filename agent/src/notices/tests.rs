@@ -1,6 +1,6 @@
 use std::fs;
 
-use proto::notice::{Cause, Kind};
+use proto::notice::{Cause, Kind, Notice};
 use proto::{NodeId, Username};
 use runtime::{Board, Clock};
 use shim::request::Message;
@@ -169,4 +169,44 @@ async fn reason_of_an_end_survives_a_restart_and_reaches_the_program_once() {
         mails,
         "alice message operator Grüße\nalice ended drain Your session on s1 was ended\n"
     );
+}
+
+#[tokio::test]
+async fn only_a_session_without_an_ordered_or_normal_end_has_crashed() {
+    let script = r#"echo "$1 $2" >>"${0%/*}/ran"; echo OK; [ $1 = bob ] || echo crashed"#;
+    let server = Server::start(Clock::system(), script).await;
+    let mut tasks = JoinSet::new();
+    tasks.spawn(super::crashes::report(
+        server.inventory.clone(),
+        server.shim.clone(),
+    ));
+    let [ordered, ..] = ["alice", "bob", "carol", "dora"].map(|user| server.session(user, "R"));
+    let mut snapshots = server.inventory.snapshots();
+    let known = snapshots.wait_for(|now| now.sessions.len() == 4);
+    let ordered = timeout(TIMEOUT, known).await.unwrap().unwrap().sessions[&ordered].clone();
+    server.inventory.expect(
+        Notice::new(&ordered, Kind::Ended, Cause::Operator, 0),
+        TIMEOUT,
+    );
+    server.assert_ran(&[]).await;
+
+    for user in ["alice", "bob", "carol"] {
+        server.set(user, "F");
+    }
+    let told = snapshots.wait_for(|now| now.notices.len() == 2);
+    let notices = timeout(TIMEOUT, told)
+        .await
+        .unwrap()
+        .unwrap()
+        .notices
+        .clone();
+    let causes: Vec<_> = notices
+        .values()
+        .map(|notice| (notice.user.as_str(), notice.cause))
+        .collect();
+    assert_eq!(
+        causes,
+        [("alice", Cause::Operator), ("carol", Cause::Crash)]
+    );
+    assert_eq!(server.ran(), ["bob checkcrash", "carol checkcrash"]);
 }

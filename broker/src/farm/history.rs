@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::Counter;
 use proto::notice::{Cause, Kind, Notice};
 use proto::operator::{Event, EventsRequest};
 use proto::{NodeId, Username};
@@ -18,6 +19,7 @@ pub struct History {
     clock: Clock,
     audit: Audit,
     entries: Arc<Mutex<VecDeque<Entry>>>,
+    crashes: Counter,
 }
 
 #[derive(Debug)]
@@ -44,6 +46,7 @@ impl History {
             clock,
             audit: Audit::off(),
             entries: Arc::default(),
+            crashes: Counter::default(),
         }
     }
 
@@ -55,6 +58,11 @@ impl History {
     /// Returns the time since 1970.
     pub(crate) fn now(&self) -> Duration {
         self.clock.since_epoch()
+    }
+
+    /// Returns the counter of crashed sessions.
+    pub(crate) fn crashes(&self) -> Counter {
+        self.crashes.clone()
     }
 
     #[cfg(test)]
@@ -113,8 +121,11 @@ impl History {
         self.add("", node.as_str(), change, EntryKind::Shared);
     }
 
-    /// Adds a session that an agent has suspended or ended.
+    /// Adds a session that an agent has suspended, ended, or found crashed.
     pub(crate) fn session_changed(&self, node: &NodeId, notice: &Notice) {
+        if notice.cause == Cause::Crash {
+            self.crashes.inc();
+        }
         self.add_outcome(node, notice, EntryKind::Shared);
     }
 

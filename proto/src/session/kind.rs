@@ -25,6 +25,13 @@ pub(super) struct Parts<'a> {
     pub(super) program: &'a str,
 }
 
+impl SessionId {
+    /// Returns the number of the X display, if this is a session of `user`.
+    pub fn display(&self, user: &Username) -> Option<u32> {
+        Parts::of(self, user).map(|parts| parts.display)
+    }
+}
+
 impl<'a> Parts<'a> {
     /// Parses the ID of a session of `user`. None if it does not have the form of x2goserver:
     /// USER-DISPLAY-TIME_stTYPEPROGRAM_dpDEPTH, where TYPE is D, R or S (x2gostartagent(8)).

@@ -73,7 +73,7 @@ impl Session {
 
     /// Returns the number of the X display from the ID.
     pub fn display(&self) -> Option<u32> {
-        Parts::of(&self.id, &self.user).map(|parts| parts.display)
+        self.id.display(&self.user)
     }
 
     /// Returns the start time from the ID, in seconds since 1970-01-01 UTC.

@@ -33,10 +33,11 @@ enum Input<'a> {
     Command(&'a [u8]),
 }
 
-const SESSION_TASKS: [&str; 7] = [
+const SESSION_TASKS: [&str; 8] = [
     "suspendsession",
     "terminatesession",
     "killsession",
+    "checkcrash",
     "showmessage",
     "connectxpra",
     "startxpra",
@@ -105,7 +106,10 @@ fn check_request(request: &Request, content: &[u8]) {
         "{user:?}"
     );
     match task {
-        Task::SuspendSession(id) | Task::TerminateSession(id) | Task::KillSession(id) => {
+        Task::SuspendSession(id)
+        | Task::TerminateSession(id)
+        | Task::KillSession(id)
+        | Task::CheckCrash(id) => {
             check_session(user, id);
         }
         Task::ShowMessage(id, text) => {

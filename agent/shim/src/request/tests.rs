@@ -59,6 +59,10 @@ fn command_line_matches_x2gobroker_with_additions() {
             as_alice(Task::TerminateSession(session())),
         ),
         (
+            &["alice", "checkcrash", ID],
+            as_alice(Task::CheckCrash(session())),
+        ),
+        (
             &["alice", "killsession", ID],
             as_alice(Task::KillSession(session())),
         ),

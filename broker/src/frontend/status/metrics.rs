@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pki::CaOutage;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use proto::operator::{Replica, Server};
@@ -20,6 +21,7 @@ type SessionCounts = BTreeMap<String, [i64; 2]>;
 /// What this broker says about itself.
 struct OwnState {
     ca_outage: Option<CaOutage>,
+    session_crashes: Counter,
     gossip_percent: usize,
     has_old_settings: bool,
 }
@@ -36,6 +38,7 @@ impl StatusSources {
             &self.requests,
             OwnState {
                 ca_outage: CaOutage::read(&self.identity),
+                session_crashes: farm.feed.history().crashes(),
                 gossip_percent: farm.members().list_percent(),
                 has_old_settings: self
                     .settings
@@ -79,6 +82,7 @@ fn text(
 ) -> String {
     let mut exposition = Exposition::default();
     requests.add_to(&mut exposition);
+    exposition.add(Metric::SessionCrashes, own.session_crashes);
     let gossip_percent = i64::try_from(own.gossip_percent).unwrap_or(i64::MAX);
     exposition.add(Metric::GossipPercent, ConstGauge::new(gossip_percent));
     exposition.add(
@@ -276,6 +280,7 @@ mod tests {
                     deadline: runtime::Clock::system().now(),
                     why: String::new(),
                 }),
+                session_crashes: super::Counter::default(),
                 gossip_percent: 7,
                 has_old_settings: true,
             },
@@ -294,6 +299,7 @@ mod tests {
             "x2gobroker_logins_without_key_total{reason=\"not installed\"} 1",
             "x2gobroker_logins_without_key_total{reason=\"no key pair\"} 0",
             "x2gobroker_ecdsa_fallbacks_total 1",
+            "x2gobroker_session_crashes_total 0",
             "x2gobroker_gossip_percent 7",
             r#"x2gobroker_profile_sessions{profile="CAD \"new\"",state="suspended"} 1"#,
             r#"x2gobroker_build_info{role="agent",node="s1",version="0.1.0",commit=""} 1"#,

@@ -39,7 +39,7 @@ fields! {
     Broker = "broker" in "authentication, decision";
     /// What decided: `password`, `single sign-on`, `AUTHID`, `preset AUTHID`, `the kernel` (over SSH) or `nothing`.
     By = "by" in "authentication";
-    /// `operator`, `drain`, `limit`, `full-server`, `user` or `take-over`.
+    /// `operator`, `drain`, `limit`, `full-server`, `idle`, `user`, `take-over` or `crash`.
     Cause = "cause" in "session";
     /// The client's IP address.
     Client = "client" in "authentication, decision";

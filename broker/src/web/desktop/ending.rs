@@ -153,6 +153,17 @@ impl EndReason {
             } => (!has_started && shown_for < SETTLED, failure, outcome),
         };
         match (outcome, failure) {
+            (
+                Some(SessionOutcome::Notice {
+                    cause: Cause::Crash,
+                    ..
+                }),
+                _,
+            )
+            | (
+                None | Some(SessionOutcome::Ended | SessionOutcome::Suspended),
+                Some(ScreenError::Crashed),
+            ) => Self::on_server(desktop, Symptom::Interrupted(ScreenError::Crashed), None),
             (Some(SessionOutcome::Notice { kind, cause, text }), _) => match (kind, cause) {
                 (Kind::Suspended, Cause::TakeOver) => Self::TakenOver,
                 (Kind::Suspended, _) => Self::Suspended(text),
@@ -182,6 +193,7 @@ impl EndReason {
             Self::NoDesktop(NoDesktop::LoggedOut) => NextAction::Login,
             Self::TakenOver | Self::Suspended(_) => NextAction::Open,
             Self::Finished(_) | Self::NoDesktop(NoDesktop::NoSuchSession) => NextAction::Start,
+            Self::Server(failure) if failure.symptom.is_crash() => NextAction::Start,
             _ => NextAction::Retry,
         };
         ServerMessage::End {
@@ -306,6 +318,10 @@ impl ServerFailure {
                 ScreenError::Hangs => format!(
                     "Your desktop on {server} does not respond. Try again in a minute, or end the session. {LOSS}"
                 ),
+                ScreenError::Crashed => format!(
+                    "Your desktop on {server} has crashed, and its programs have ended. If this happens again, tell your \
+                     administrator."
+                ),
                 ScreenError::Program(error) => format!("{server} can't show your desktop: {error}."),
                 ScreenError::Connection(_) | ScreenError::Refused => format!("The connection to {server} failed."),
             },
@@ -314,6 +330,13 @@ impl ServerFailure {
 }
 
 impl Symptom {
+    fn is_crash(&self) -> bool {
+        matches!(
+            self,
+            Self::Screen(ScreenError::Crashed) | Self::Interrupted(ScreenError::Crashed)
+        )
+    }
+
     fn possible_causes(&self) -> &'static [Step] {
         match self {
             Self::NoKey => &[Step::Home, Step::Keys],

@@ -338,7 +338,11 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
                 self.found.extend(sessions);
                 Err(Interruption::Outdated(turn))
             }
-            Report::InUse | Report::Hangs | Report::Replaced | Report::Started => Err(self
+            Report::InUse
+            | Report::Hangs
+            | Report::Crashed
+            | Report::Replaced
+            | Report::Started => Err(self
                 .failure(ScreenError::program("its answer makes no sense"))
                 .into()),
         }

@@ -209,6 +209,7 @@ impl Screen {
         let last = errors.lines().last().unwrap_or(NO_PROGRAMS);
         match self.output.exit_code {
             Some(0) => None,
+            Some(_) if self.has_reported(&Report::Crashed) => Some(ScreenError::Crashed),
             Some(_) if self.has_reported(&Report::Hangs) => Some(ScreenError::Hangs),
             Some(_) => Some(ScreenError::program(
                 last.trim_start_matches("x2gobroker-screen: "),

@@ -228,6 +228,31 @@ fn observation_gives_the_reason_and_the_button() {
             "open",
             false,
         ),
+        (
+            start(),
+            after(9, Some(ScreenError::Crashed), Some(Ended)),
+            "has crashed",
+            "start",
+            false,
+        ),
+        (
+            resume(),
+            after(9, lost(), notice(Kind::Ended, Cause::Crash)),
+            "has crashed",
+            "start",
+            false,
+        ),
+        (
+            resume(),
+            after(
+                9,
+                Some(ScreenError::Crashed),
+                notice(Kind::Ended, Cause::Operator),
+            ),
+            "By order.",
+            "start",
+            false,
+        ),
         (start(), after(9, None, None), "or has ended", "open", false),
     ] {
         let case = format!("{observation:?}");

@@ -1,0 +1,83 @@
+//! Distinguishes a crash of x2goagent from the end of its session. x2goserver records both in the same way.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+
+use nix::unistd::getuid;
+use proto::{SessionId, Username};
+
+use crate::processes::is_running;
+use crate::session::{agent_of, read_state};
+
+/// Returns whether the session's x2goagent has gone without shutting down.
+pub(crate) fn has_crashed(session: &SessionId) -> bool {
+    // KDrive is another X server, whose ways to end we have not examined.
+    !session.as_str().contains("_stK")
+        && agent_of(session).is_none()
+        && is_crash(&read_state(session), stale_display(session).is_some())
+}
+
+/// Returns the answer for the agent. Also frees the display, since another user's x2goagent could not remove its files.
+pub(crate) fn clean_up(session: &SessionId) -> String {
+    let answer = if has_crashed(session) {
+        "crashed\n"
+    } else {
+        ""
+    };
+    if let Some(display) = stale_display(session) {
+        let _or_gone = fs::remove_file(format!("/tmp/.X11-unix/X{display}"));
+        let _or_gone = fs::remove_file(lock_file(display));
+    }
+    answer.to_owned()
+}
+
+fn is_crash(last_state: &str, has_left_lock: bool) -> bool {
+    match last_state {
+        "RUNNING" | "SUSPENDING" | "SUSPENDED" | "RESUMING" => true,
+        // x2goserver removes the state some seconds after the end.
+        "" => has_left_lock,
+        // This includes a start for which no client has come.
+        _ => false,
+    }
+}
+
+/// Returns the session's display if a process of the user has ended without unlocking it.
+fn stale_display(session: &SessionId) -> Option<u32> {
+    let user = Username::parse(&std::env::var("USER").ok()?).ok()?;
+    let display = session.display(&user)?;
+    let lock = fs::symlink_metadata(lock_file(display)).ok()?;
+    if !lock.is_file() || lock.uid() != getuid().as_raw() {
+        return None;
+    }
+    let holder = fs::read_to_string(lock_file(display)).ok()?;
+    (!is_running(holder.trim().parse().ok()?)).then_some(display)
+}
+
+fn lock_file(display: u32) -> String {
+    format!("/tmp/.X{display}-lock")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_crash;
+
+    #[test]
+    fn only_an_end_without_a_shutdown_is_a_crash() {
+        for (last_state, has_left_lock, expected) in [
+            ("RUNNING", false, true),
+            ("SUSPENDED", true, true),
+            ("RESUMING", true, true),
+            ("", true, true),
+            ("", false, false),
+            ("STARTING", true, false),
+            ("TERMINATING", true, false),
+            ("TERMINATED", false, false),
+        ] {
+            assert_eq!(
+                is_crash(last_state, has_left_lock),
+                expected,
+                "{last_state}"
+            );
+        }
+    }
+}
