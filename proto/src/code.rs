@@ -368,6 +368,9 @@ codes! {
     /// A setting is known, but has no effect. `check-config` shows it as a note, and `doctor` omits it.
     SettingIgnored = "setting-ignored", Warning, stops_logins: false,
         General("remove the setting");
+    /// A setting can trigger a bug in other software. `check-config` shows it as a note.
+    SettingRisky = "setting-risky", Warning, stops_logins: false,
+        General("change the setting, if the note applies to your farm");
     /// A key or section is unknown.
     SettingUnknown = "setting-unknown", Warning, stops_logins: false,
         General("the man page of this file lists the known keys");

@@ -130,9 +130,9 @@ impl Problem {
         self.severity == Severity::Error
     }
 
-    /// Returns whether this is only a note about a setting that is no longer needed.
+    /// Returns whether this is only a note, which needs no action.
     pub fn is_note(&self) -> bool {
-        !self.is_error() && self.code == Code::SettingIgnored
+        !self.is_error() && matches!(self.code, Code::SettingIgnored | Code::SettingRisky)
     }
 
     /// Returns whether this can be the reason why brokers avoid a server.

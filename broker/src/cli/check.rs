@@ -130,6 +130,7 @@ pub(super) fn json(problems: &[Problem]) -> String {
                 Code::SettingUnreadable => "unreadable",
                 Code::SettingUnknown => "unknown",
                 Code::SettingIgnored => "ignored",
+                Code::SettingRisky => "risky",
                 _ => "wrong",
             };
             let line = json!({

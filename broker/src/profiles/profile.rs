@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::{LabelCondition, SessionProfileId};
+use proto::{Code, LabelCondition, SessionProfileId};
 
 use super::acl_lines::AclLines;
 use super::browser::{BrowserOptions, browser_options};
@@ -153,6 +153,7 @@ impl SessionProfile {
             None => Hosts::new(Vec::from_iter(ProfileHost::parse("localhost")), Vec::new()),
         };
         let sshport = read_sshport(reader, &options);
+        note_lan_speed(reader, &options);
         let max_sessions = broker_keys::max_sessions(reader);
         let id = match id {
             Ok(id) if !reader.is_broken() => id,
@@ -178,6 +179,21 @@ impl SessionProfile {
             options,
             values: reader.values,
         })
+    }
+}
+
+/// The hook of our agent's package prevents this crash, see `docs/x2goserver.md`.
+fn note_lan_speed(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>]) {
+    if options::number_of(options, "speed") == Some(4)
+        && !options::flag_of(options, "kdrive")
+        && let Some(entry) = reader.entry("speed")
+    {
+        reader.parse_once(entry, "note", |reader| {
+            let text = "at this speed, X2Go Client can crash a locked desktop by resuming it, unless the server has \
+                x2gobroker-agent newer than 0.4.0; speed=3 avoids that";
+            let note = reader.problem(entry, text).with_code(Code::SettingRisky);
+            reader.problems.push(note);
+        });
     }
 }
 

@@ -427,3 +427,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn lan_speed_gets_one_note_for_each_line_that_reaches_x2goagent() {
+    for (text, n_notes) in [
+        ("[a]\nspeed=4", 1),
+        ("speed=4\n[a]\n[b]", 1),
+        ("speed=4\n[a]\nspeed=3", 0),
+        ("[a]\nspeed=4\nkdrive=true", 0),
+        ("[a]", 0),
+    ] {
+        let (_, problems) =
+            SessionProfiles::parse("p", &format!("[DEFAULT]\nhost=s1\n{text}")).unwrap();
+        assert_eq!(problems.len(), n_notes, "{text}: {problems:?}");
+        assert!(problems.iter().all(Problem::is_note), "{problems:?}");
+    }
+}
