@@ -46,6 +46,11 @@ pub(crate) fn create_systems() -> Result<()> {
     for (name, script, folder) in [
         ("Debian 12 for the tests", "create-system.sh", DEBIAN_12),
         ("Debian 13 for the tests", "create-system.sh", DEBIAN_13),
+        (
+            "MATE and XFCE for the tests",
+            "create-system.sh",
+            "desktops-13",
+        ),
         ("xpra 6 for the tests", "xpra-6.sh", XPRA_6),
     ] {
         let mut create = Command::new("sh");

@@ -24,5 +24,6 @@ mod second_factor;
 mod sign_on;
 mod spare_ca;
 mod webkit;
+mod week;
 mod working_day;
 mod xpra_features;

@@ -91,6 +91,7 @@ mod units;
 mod user_page;
 mod values;
 mod versions;
+mod week;
 mod x2goclient;
 mod x2goserver_starts;
 mod xpra;

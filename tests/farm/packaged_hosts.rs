@@ -67,6 +67,15 @@ pub(crate) fn ready_system_for_browsers() -> String {
     debian("ready-browser-system", "bookworm", &create)
 }
 
+/// Returns Debian 12 or 13 with MATE and XFCE, see `desktops.txt`.
+pub(crate) fn system_with_desktops(version: u8) -> String {
+    let name = format!("desktops-{version}");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("farm/create-system.sh");
+    let root = binaries::own_folder().unwrap().join(&name);
+    run(command("sh").arg("-e").args([script, root])).unwrap();
+    format!("{}/{name}", Lab::TOOLS)
+}
+
 /// Starts a host with the system in this folder.
 pub(crate) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a> {
     // That of the lab uses the same port.

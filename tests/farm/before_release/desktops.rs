@@ -4,7 +4,7 @@ use tests::lab::{Desktop, HostName, Login};
 
 use crate::browser_desktop::tab::Tab;
 use crate::notices::{OWN_WINDOW, assert_notified, save_screen};
-use crate::packaged_hosts::{boot, debian, join_command, set_up, shell, up};
+use crate::packaged_hosts::{boot, join_command, set_up, shell, system_with_desktops, up};
 use crate::versions::share_new;
 
 #[test]
@@ -12,7 +12,7 @@ use crate::versions::share_new;
 fn messages_appear_in_xfce_and_mate() {
     let lab = up(1, 1);
     let packages = share_new(&lab);
-    let system = debian("desktops-system", "bookworm", WITH_DESKTOPS);
+    let system = system_with_desktops(12);
     let broker = boot(&lab, HostName::broker(1), &system);
     let server = boot(&lab, HostName::server(1), &system);
     set_up(&packages, &[&broker], &[&server]);
@@ -59,10 +59,3 @@ const ADD_PROFILES: &str = r#"
 /// alice keeps this choice, and carol gets our default.
 const WITH_COMPOSITOR: &str = r#"
     runuser -u alice -- dbus-run-session xfconf-query -c xfwm4 -p /general/use_compositing -n -t bool -s true"#;
-
-const WITH_DESKTOPS: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-xsession,libencode-locale-perl,x11-utils
-    packages=$packages,x2goserver-extensions,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
-    packages=$packages,xfce4,xfce4-notifyd,mate-desktop-environment-core,mate-notification-daemon,tigervnc-standalone-server,nxproxy
-    mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
-        --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

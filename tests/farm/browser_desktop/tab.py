@@ -1,6 +1,7 @@
 """What the page of a desktop does on the wire, without the cost of a browser.
 
-Arguments: the broker, the user, and the query of the desktop, or "logout". Prints each text message of the broker, "picture"
+Arguments: the broker, the user, the query of the desktop or "logout", and optionally a socket for input.
+Prints each text message of the broker, "picture"
 with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login. The
 field "answer" of the query answers the prompts of sshd. A last field "paste" is pasted into the desktop."""
 
@@ -11,9 +12,10 @@ import signal
 import socket
 import struct
 import sys
+import threading
 
 SILENCE_TIMEOUT = 60
-broker, user, query = sys.argv[1:]
+broker, user, query, *input_paths = sys.argv[1:]
 cookie_file = f"/tmp/cookie-of-{user}"
 
 
@@ -81,6 +83,13 @@ class Tab:
     def ask_for(self, side, incremental):
         self.send(struct.pack(">BBHHHH", 3, incremental, 0, 0, side, side))
 
+    def forward_input(self, path):
+        """Passes on each datagram as a message of VNC."""
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as source:
+            source.bind(path)
+            while True:
+                self.send(source.recv(125))
+
     def watch(self):
         """Speaks RFC 6143, and looks at a corner of the screen."""
         self.send(self.receive(12))
@@ -96,6 +105,8 @@ class Tab:
         self.ask_for(60, incremental=0)
         if text := query.partition("&paste=")[2].encode():
             self.send(struct.pack(">B3xI", 6, len(text)) + text)
+        for path in input_paths:
+            threading.Thread(target=self.forward_input, args=[path], daemon=True).start()
         reported = None
         while True:
             kind = self.receive(2)[0]

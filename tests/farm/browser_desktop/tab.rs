@@ -1,5 +1,6 @@
 //! A browser's tab without a browser, see `tab.py`.
 
+use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tests::lab::{CLIENT_HOST, Entrance, HostName, Lab};
 use tests::process::Process;
-use tests::wait::{Progress, TIMEOUT, wait_for};
+use tests::wait::{Progress, TIMEOUT, wait_for, wait_until};
 
 /// Opens tabs on the client host, also while something else has the lab.
 pub(crate) struct Tabs {
@@ -38,6 +39,7 @@ impl Tabs {
             &broker,
             user,
             query,
+            &format!("{}/{name}.input", Lab::SHARED),
         ];
         let mut python = self.host.command("root", &argv).unwrap();
         let started = Process::start(&name, &mut python, &self.logs.join(&name));
@@ -53,6 +55,36 @@ impl Tabs {
 impl Tab {
     pub(crate) fn open(lab: &Lab, broker: HostName, user: &str, query: &str) -> Self {
         Tabs::new(lab).open(broker, user, query)
+    }
+
+    pub(crate) fn press(&self, keysym: u32) {
+        for is_down in [1, 0] {
+            self.send(&[[KEY_EVENT, is_down, 0, 0], keysym.to_be_bytes()].concat());
+        }
+    }
+
+    /// Buttons count from 1.
+    pub(crate) fn click(&self, [x, y]: [u16; 2], button: u8) {
+        for mask in [0, 1 << (button - 1), 0] {
+            self.send(&[[POINTER_EVENT, mask], x.to_be_bytes(), y.to_be_bytes()].concat());
+        }
+    }
+
+    pub(crate) fn resize(&self, size: [u16; 2]) {
+        let size = size.map(u16::to_be_bytes).concat();
+        let monitor = [&[0; 8], size.as_slice(), &[0; 4]].concat();
+        self.send(&[&[SET_DESKTOP_SIZE, 0], size.as_slice(), &[1, 0], &monitor].concat());
+    }
+
+    /// Waits for the end of VNC's handshake first.
+    fn send(&self, message: &[u8]) {
+        let input = self
+            .0
+            .log_path()
+            .with_file_name(format!("{}.input", self.0.name()));
+        wait_until(|| Progress::when(input.exists() || self.is_closed(), || self.diagnostics()));
+        let sent = UnixDatagram::unbound().unwrap().send_to(message, input);
+        sent.with_context(|| self.diagnostics()).unwrap();
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -87,4 +119,7 @@ impl Tab {
     }
 }
 
+const KEY_EVENT: u8 = 4;
+const POINTER_EVENT: u8 = 5;
+const SET_DESKTOP_SIZE: u8 = 251;
 const CLOSED: &str = "closed: ";

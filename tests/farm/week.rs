@@ -1,0 +1,103 @@
+//! A desktop's week: real MATE and XFCE are locked, left and resumed, and must keep their programs.
+//!
+//! The host has our packages with their defaults, and x2goserver's own cleaner. x2goagent runs with glibc's
+//! `MALLOC_PERTURB_`, so that it crashes when it uses freed memory.
+
+mod client;
+mod crashes;
+mod desktop;
+pub(crate) mod host;
+pub(crate) mod plan;
+
+use tests::wait::now;
+
+use crate::packaged_hosts::up;
+use client::Client;
+use desktop::{Desktop, EDITOR};
+use host::Host;
+use plan::{ClientKind, Environment, Screen, Step};
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn locked_desktop_survives_resumes_and_crashes_are_reported() {
+    let lab = up(1, 0);
+    let host = Host::set_up(&lab, 13);
+    let steps = [
+        Step::Cover(Screen::Locked),
+        Step::Suspend,
+        Step::RestartAgent,
+        Step::Resume(ClientKind::Browser([1100, 700])),
+        Step::Resume(ClientKind::X2goLan),
+        Step::Work,
+        Step::Resume(ClientKind::Browser([900, 640])),
+        Step::Work,
+    ];
+    live(
+        &host,
+        "alice",
+        Environment::MateWithoutIcons,
+        ClientKind::Browser([800, 600]),
+        &steps,
+    );
+    crashes::assert_reported(&host, "bob");
+}
+
+/// Starts a desktop, takes it through these steps, and ends it.
+pub(crate) fn live(
+    host: &Host<'_>,
+    user: &str,
+    environment: Environment,
+    first: ClientKind,
+    steps: &[Step],
+) {
+    let begun = now();
+    host.prepare(user, environment);
+    let connect = |kind| {
+        // A browser resumes only the sessions of the profile that it opens.
+        let is_lan = matches!(
+            (kind, first),
+            (ClientKind::X2goLan, _) | (ClientKind::Browser(_), ClientKind::X2goLan)
+        );
+        let profile = environment.command().to_owned() + if is_lan { "-lan" } else { "" };
+        Client::connect(host.lab, user, &profile, kind)
+    };
+    let mut client = Some(connect(first));
+    let mut desktop = Desktop::furnish(host, user);
+    for &step in [Step::Work].iter().chain(steps) {
+        println!("{:.0?} {environment:?}: {step:?}", begun.elapsed());
+        match step {
+            Step::Work => desktop.work(client.as_ref().unwrap()),
+            Step::Cover(Screen::Menu) => {
+                client.as_ref().unwrap().click(EDITOR, 3);
+                desktop.wait_for_screen(Screen::Menu);
+            }
+            Step::Cover(screen) => desktop.start_saver(screen),
+            Step::Resize(size) => {
+                client.as_ref().unwrap().resize(size);
+                desktop.wait_for_size(size);
+            }
+            Step::Suspend => {
+                desktop.suspend();
+                client = None;
+            }
+            Step::DropConnection => {
+                // The connection of X2Go Client only falls silent, which x2goagent needs two minutes to notice.
+                let was_in_browser = matches!(client.take(), Some(Client::Browser(_)));
+                if was_in_browser {
+                    desktop.wait_for_state("SUSPENDED");
+                }
+            }
+            Step::RestartAgent => host.restart("x2gobroker-agentd"),
+            Step::RestartBroker => host.restart("x2gobroker-daemon"),
+            Step::Resume(kind) => {
+                client = Some(connect(kind));
+                desktop.wait_for_state("RUNNING");
+                if let ClientKind::Browser(size) = kind {
+                    desktop.wait_for_size(size);
+                }
+            }
+        }
+        desktop.assert_intact();
+    }
+    desktop.end();
+}

@@ -1,0 +1,68 @@
+//! The host of a week, which is both broker and server.
+
+use std::fs;
+
+use tests::lab::{Booted, Lab};
+
+use super::plan::Environment;
+use crate::packaged_hosts::{
+    boot, install, shell, start_x2goserver, system_with_desktops, wait_until_ready,
+};
+use crate::site::BROKER;
+use crate::versions::share_new;
+
+pub(crate) struct Host<'a> {
+    pub(super) lab: &'a Lab,
+    pub(super) system: Booted<'a>,
+}
+
+impl<'a> Host<'a> {
+    pub(crate) fn set_up(lab: &'a Lab, debian: u8) -> Self {
+        let packages = share_new(lab);
+        let system = boot(lab, BROKER, &system_with_desktops(debian));
+        start_x2goserver(&system);
+        install(
+            &system,
+            &packages,
+            &["common", "ca", "daemon", "agent", "browser"],
+        );
+        fs::write(lab.shared().join("inside.sh"), include_str!("inside.sh")).unwrap();
+        fs::write(lab.shared().join("editor.py"), include_str!("editor.py")).unwrap();
+        shell(&system, SET_UP);
+        let host = Self { lab, system };
+        host.restart("x2gobroker-daemon");
+        host
+    }
+
+    pub(super) fn shell(&self, script: &str) -> String {
+        shell(&self.system, script)
+    }
+
+    pub(super) fn restart(&self, unit: &str) {
+        self.shell(&format!("systemctl restart {unit}"));
+        wait_until_ready(&self.system, "broker1");
+    }
+
+    pub(super) fn prepare(&self, user: &str, environment: Environment) {
+        if environment == Environment::MateWithoutIcons {
+            self.shell(&format!(
+                "runuser -u {user} -- dbus-run-session gsettings set org.mate.background show-desktop-icons false"
+            ));
+        }
+    }
+}
+
+/// Where each desktop has its own screen saver, D-Bus must not start the other one.
+/// glibc does not overwrite the blocks in its per-thread cache. Tabs speak no TLS, and the client host has neither a
+/// printer nor an sshd for shared folders.
+const SET_UP: &str = r#"
+    if command -v xfce4-screensaver; then rm /usr/share/dbus-1/services/org.*.ScreenSaver.service; fi
+    x2gobroker-setup --browser-desktops
+    echo 'export MALLOC_PERTURB_=165 GLIBC_TUNABLES=glibc.malloc.tcache_count=0' >>/etc/x2go/x2goagent.options
+    cd /etc/x2go/broker
+    printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
+    for command in MATE XFCE xterm; do
+        common="command=$command host=@all rootless=false print=false fstunnel=false"
+        printf '%s\n' "[$command]" name=$command $common
+        printf '%s\n' "[$command-lan]" name=$command-lan $common speed=4 width=1000 height=740
+    done >>x2gobroker-sessionprofiles.conf"#;

@@ -1,0 +1,53 @@
+#!/bin/bash
+# Acts in the desktop of a user, or looks at it: inside.sh USER ACTION
+set -eu
+if [ "$(id -u)" = 0 ]; then
+    panel=$(pgrep -n -u "$1" -x 'mate-panel|xfce4-panel')
+    mapfile -d '' environment <"/proc/$panel/environ"
+    exec setpriv --reuid "$1" --regid "$1" --init-groups env -i "${environment[@]}" timeout 200 bash "$0" "$@"
+fi
+cd
+
+saver=mate-screensaver-command
+if pgrep -u "$1" xfce4-screensav >&2; then saver=xfce4-screensaver-command; fi
+
+visible() { xdotool search --onlyvisible "$@"; }
+
+is_menu_open() {
+    for window in $(visible --class mousepad); do xprop -id "$window" _NET_WM_WINDOW_TYPE; done | grep -q MENU
+}
+
+case $2 in
+session)
+    $saver --query | grep 'is inactive' >&2
+    visible --class panel >&2
+    xdotool get_num_desktops >&2
+    echo "$X2GO_SESSION"
+    ;;
+open-terminal)
+    # shellcheck disable=SC2016
+    setsid --fork xterm -geometry 30x10+560+80 -e bash -c 'while sleep 0.2; do echo $((++n)); echo >>lines; done' &>/dev/null
+    ;;
+terminal) visible --class xterm ;;
+open-editor) setsid --fork mousepad &>/dev/null ;;
+arrange) visible --name ' - Mousepad' windowsize 500 400 windowmove 20 60 windowactivate getwindowgeometry ;;
+lock | activate) $saver "--$2" ;;
+saver) $saver --query ;;
+screen)
+    if visible --class 'screensaver-dialog' >&2; then
+        echo prompt
+    elif $saver --query | grep -q 'is active'; then
+        echo saver
+    elif is_menu_open; then
+        echo menu
+    else
+        echo windows
+    fi
+    ;;
+focus) xdotool getwindowfocus getwindowname ;;
+editor) python3 /lab/editor.py ;;
+lines) wc -l <lines ;;
+size) xdpyinfo | awk '/dimensions/ { print $2 }' ;;
+state) cat ".x2go/C-$X2GO_SESSION/state" ;;
+suspend) x2gosuspend-session "$X2GO_SESSION" ;;
+esac
