@@ -27,6 +27,7 @@ fn locked_desktop_survives_resumes_and_crashes_are_reported() {
         Step::Suspend,
         Step::RestartAgent,
         Step::Resume(ClientKind::Browser([1100, 700])),
+        Step::ResizeDuringGrab([1000, 650]),
         Step::Resume(ClientKind::X2goLan),
         Step::Work,
         Step::Resume(ClientKind::Browser([900, 640])),
@@ -72,7 +73,10 @@ pub(crate) fn live(
                 desktop.wait_for_screen(Screen::Menu);
             }
             Step::Cover(screen) => desktop.start_saver(screen),
-            Step::Resize(size) => {
+            Step::Resize(size) | Step::ResizeDuringGrab(size) => {
+                if step == Step::ResizeDuringGrab(size) {
+                    desktop.grab_server();
+                }
                 client.as_ref().unwrap().resize(size);
                 desktop.wait_for_size(size);
             }

@@ -134,6 +134,11 @@ impl Desktop {
             .store_cookie(&session.display.authority)
             .await?;
         session.display.set_layout(&request.keyboard).await?;
+        window::verify_resizes(
+            vnc.screen.display.clone(),
+            session.display.clone(),
+            fit.clone(),
+        );
         Ok(Self {
             sound: Sound::new(runtime_dir, &session.id),
             request,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use proto::screen::Size;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use x11rb::connection::Connection as _;
@@ -19,7 +20,8 @@ use x11rb::protocol::xproto::{
 };
 use x11rb::rust_connection::RustConnection;
 
-use crate::workarounds::resize::announce_size;
+use crate::workarounds::resize::{announce_size, repeat_until_resized};
+use crate::x11::Display;
 
 /// How the window of the session fits the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +67,21 @@ pub(super) fn keep_fitted(x: RustConnection) -> Result<watch::Receiver<Fit>> {
         }
     });
     Ok(fits)
+}
+
+/// Starts a thread that makes sure that the desktop follows its window, until either display is closed.
+pub(super) fn verify_resizes(screen: Display, desktop: Display, mut fit: watch::Receiver<Fit>) {
+    let runtime = Handle::current();
+    thread::spawn(move || -> Result<()> {
+        let (screen, desktop) = (screen.connect()?, desktop.connect()?);
+        loop {
+            let fits = *fit.borrow_and_update() == Fit::Fits;
+            if fits {
+                repeat_until_resized(&screen, &desktop)?;
+            }
+            runtime.block_on(fit.changed())?;
+        }
+    });
 }
 
 /// Returns the size of a screen when this connection was opened.

@@ -76,6 +76,11 @@ impl<'a> Desktop<'a> {
         self.wait_for_screen(screen);
     }
 
+    /// Returns while the grab lasts.
+    pub(super) fn grab_server(&self) {
+        assert_eq!(self.run("grab").unwrap(), "grabbed");
+    }
+
     pub(super) fn suspend(&self) {
         self.run("suspend").unwrap();
         self.wait_for_state("SUSPENDED");

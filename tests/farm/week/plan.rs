@@ -35,6 +35,8 @@ pub(crate) enum Step {
     Cover(Screen),
     /// Only in a browser.
     Resize([u16; 2]),
+    /// Meanwhile, a program has grabbed the X server.
+    ResizeDuringGrab([u16; 2]),
     Suspend,
     DropConnection,
     RestartAgent,

@@ -1,5 +1,10 @@
-//! The workaround for desktops that keep their size.
+//! The workarounds for desktops that keep their size.
 
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use x11rb::connection::Connection as _;
 use x11rb::errors::ReplyError;
 use x11rb::protocol::xproto::{
     CONFIGURE_NOTIFY_EVENT, ConfigureNotifyEvent, ConnectionExt as _, EventMask, Window,
@@ -25,3 +30,34 @@ pub(crate) fn announce_size(x: &RustConnection, root: Window) -> Result<(), Repl
     x.send_event(false, root, EventMask::STRUCTURE_NOTIFY, event)?
         .check()
 }
+
+/// Announces the size of `screen` again until `desktop` has it. Blocks.
+///
+/// x2goagent drops a resize while a program has grabbed the server, as screen savers and window managers do. Our query
+/// of the desktop's size waits for the end of that grab.
+///
+/// Symptom: now and then, a resumed or resized desktop keeps its old size. Affects x2goagent 3.5.99.
+pub(crate) fn repeat_until_resized(
+    screen: &RustConnection,
+    desktop: &RustConnection,
+) -> Result<()> {
+    let geometry = |x: &RustConnection| {
+        let root = x.setup().roots.first().context("no screen")?.root;
+        anyhow::Ok(x.get_geometry(root)?.reply()?)
+    };
+    for _ in 0..MAX_REPEATS {
+        thread::sleep(RESIZE_TIME);
+        let found = geometry(desktop)?;
+        let wanted = geometry(screen)?;
+        if (found.width, found.height) == (wanted.width, wanted.height) {
+            break;
+        }
+        announce_size(screen, wanted.root)?;
+    }
+    Ok(())
+}
+
+/// x2goagent waits half a second for further changes of its window.
+const RESIZE_TIME: Duration = Duration::from_secs(1);
+/// Each repeat can meet another grab.
+const MAX_REPEATS: usize = 5;
