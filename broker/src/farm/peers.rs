@@ -10,6 +10,8 @@ mod compare;
 mod notes;
 pub mod service;
 pub(crate) mod stored;
+#[cfg(test)]
+mod tests;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,11 +21,12 @@ use gossip::Members;
 use pki::Role;
 use proto::v1::peer_client::PeerClient;
 use proto::{NodeId, SessionProfileId, Username};
+use runtime::LogLimit;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, error};
+use tracing::{error, warn};
 
 use super::network::{Endpoint, Transport};
 use super::view::feed::{FarmEvent, FeedHandle};
@@ -56,6 +59,12 @@ struct Peer {
     /// Since when all comparisons have failed.
     silent_since: Option<Instant>,
     is_comparing: bool,
+}
+
+impl Peer {
+    fn is_active(&self) -> bool {
+        self.is_heard || self.status > Some(PeerStatus::Silent)
+    }
 }
 
 impl Peers {
@@ -230,8 +239,11 @@ impl Peers {
     /// Returns the brokers that may be serving clients.
     fn active(&self) -> Vec<Peer> {
         let known = self.known();
-        let is_active = |peer: &&Peer| peer.is_heard || peer.status > Some(PeerStatus::Silent);
-        known.iter().filter(is_active).cloned().collect()
+        known
+            .iter()
+            .filter(|peer| peer.is_active())
+            .cloned()
+            .collect()
     }
 
     /// Announces a login that needs a place under a limit, and returns those that go first. Without `usage`,
@@ -242,12 +254,16 @@ impl Peers {
         profile: &SessionProfileId,
         usage: Option<Usage>,
     ) -> (Claim, Competitors) {
-        let peers = self.active();
+        self.update_known();
+        let mut peers = self.known().clone();
+        // Gossip needs some rounds to call a new broker live.
+        peers.retain(|peer| peer.is_active() || peer.status.is_none());
         let n_replicas = u32::try_from(peers.len() + 1).unwrap_or(u32::MAX);
         let allowance = usage.map_or(0, |usage| {
             claims::allowance(usage.n_sessions, usage.max, n_replicas)
         });
-        let (claim, mut competitors) = self.claims.enter(user, profile, allowance);
+        let names = peers.iter().map(|peer| peer.endpoint.node.clone());
+        let (claim, mut competitors) = self.claims.enter(user, profile, allowance, names.collect());
         if claim.must_ask() {
             let asked = peers.into_iter().map(|peer| self.compete(peer, &claim));
             for theirs in join_all(asked).await {
@@ -260,6 +276,7 @@ impl Peers {
 
     /// Returns the logins at a broker that go before this one. None if it does not answer.
     async fn compete(&self, mut peer: Peer, claim: &Claim) -> Competitors {
+        static UNANSWERED: LogLimit<NodeId> = LogLimit::new(Duration::from_secs(60));
         let replica = &peer.endpoint.node;
         let limit = match peer.status {
             Some(PeerStatus::Silent) => SILENT_TIMEOUT,
@@ -269,7 +286,13 @@ impl Peers {
         let answer = match timeout(limit, peer.client.compete(proto::v1::Claim::from(own))).await {
             Ok(Ok(answer)) => answer.into_inner(),
             failed => {
-                debug!(%replica, ?failed, "a limit is checked without another broker");
+                if let Some(n_times) = UNANSWERED.record(replica.clone()) {
+                    let why = match &failed {
+                        Ok(Err(status)) => status.message(),
+                        _ => "it has not answered in time",
+                    };
+                    warn!(node = %replica, why, n_times, "a session limit is checked without this broker, so it may be exceeded");
+                }
                 return Competitors::default();
             }
         };

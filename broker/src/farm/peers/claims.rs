@@ -4,13 +4,16 @@
 //! simultaneous logins, at least one sees the other. Tickets decide which one goes first, as in Lamport's bakery
 //! algorithm: a broker that is asked gives later logins a higher ticket than that of the caller.
 //!
+//! A new broker knows the others before they know it. Their logins that have not asked it go first, and they keep its
+//! claims for their later ones.
+//!
 //! Far from the limit of a profile, each broker has an [`allowance`] of logins that ask no other broker.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use proto::{RESERVATION_LIFE, SessionProfileId, Username};
+use proto::{NodeId, RESERVATION_LIFE, SessionProfileId, Username};
 use tokio::time::Instant;
 
 use crate::access::names::is_same_in_any_case;
@@ -23,13 +26,20 @@ pub(crate) struct Claims(Arc<Mutex<Table>>);
 #[derive(Debug, Default)]
 struct Table {
     /// By their numbers.
-    open: BTreeMap<u64, SlotRequest>,
+    open: BTreeMap<u64, OpenClaim>,
     last_number: u64,
     last_ticket: u64,
     /// The latest last.
     admitted: VecDeque<(Admitted, Instant)>,
-    /// When another broker last asked. It may then use up the allowance of this one.
-    asked_at: Option<Instant>,
+    /// The claims with which other brokers have asked, the latest last.
+    foreign: VecDeque<(NodeId, SlotRequest, Instant)>,
+}
+
+#[derive(Debug)]
+struct OpenClaim {
+    slot: SlotRequest,
+    /// The other brokers that were known when it began.
+    peers: Vec<NodeId>,
 }
 
 /// What a login claims.
@@ -75,12 +85,13 @@ pub(super) fn allowance(n: u32, max: u32, n_replicas: u32) -> u32 {
 }
 
 impl Claims {
-    /// Enters the claim of a login. Also returns the logins at this broker that go first.
+    /// Enters the claim of a login. Also returns the logins that go first, except those at `peers`.
     pub(super) fn enter(
         &self,
         user: &Username,
         profile: &SessionProfileId,
         allowance: u32,
+        peers: Vec<NodeId>,
     ) -> (Claim, Competitors) {
         let mut table = self.table();
         let mut slot = SlotRequest {
@@ -92,10 +103,17 @@ impl Claims {
             table.last_ticket = table.last_ticket.saturating_add(1);
             slot.ticket = table.last_ticket;
         }
-        let competitors = table.competitors(&slot);
+        let open = table.open.values().map(|open| open.slot.clone());
+        let competitors = table.competitors(&slot, open.chain(table.foreign_claims(&peers)));
         table.last_number += 1;
         let number = table.last_number;
-        table.open.insert(number, slot.clone());
+        table.open.insert(
+            number,
+            OpenClaim {
+                slot: slot.clone(),
+                peers,
+            },
+        );
         let claim = Claim {
             claims: self.clone(),
             number,
@@ -105,12 +123,28 @@ impl Claims {
     }
 
     /// Returns the logins that compete with one at another broker.
-    pub(super) fn answer(&self, slot: &SlotRequest) -> Competitors {
+    pub(super) fn answer(&self, broker: &NodeId, slot: &SlotRequest) -> Competitors {
         let mut table = self.table();
         let highest = table.last_ticket.saturating_add(MAX_TICKET_STEP);
         table.last_ticket = slot.ticket.clamp(table.last_ticket, highest);
-        table.asked_at = Some(Instant::now());
-        table.competitors(slot)
+        if table.foreign.len() >= MAX_FOREIGN {
+            table.foreign.pop_front();
+        }
+        table
+            .foreign
+            .push_back((broker.clone(), slot.clone(), Instant::now()));
+        let open = table
+            .open
+            .values()
+            .map(|OpenClaim { slot, peers }| SlotRequest {
+                ticket: if peers.contains(broker) {
+                    slot.ticket
+                } else {
+                    WITHOUT_ASKING
+                },
+                ..slot.clone()
+            });
+        table.competitors(slot, open)
     }
 
     /// Adds a reservation that an agent has made. The claim of its login must end only afterwards.
@@ -138,10 +172,11 @@ impl Claims {
 impl Table {
     /// Returns whether another login of this profile fits into the allowance.
     fn has_room(&self, profile: &SessionProfileId, allowance: u32) -> bool {
-        if allowance == 0 || self.asked_at.is_some_and(|at| at.elapsed() < UNDER_WAY) {
+        // A broker that has asked may use up the allowance of this one.
+        if allowance == 0 || self.foreign_claims(&[]).next().is_some() {
             return false;
         }
-        let open = self.open.values().map(|slot| &slot.profile);
+        let open = self.open.values().map(|open| &open.slot.profile);
         let admitted = self
             .admitted_within(UNDER_WAY)
             .map(|admitted| &admitted.profile);
@@ -149,16 +184,28 @@ impl Table {
         under_way.count() < allowance as usize
     }
 
-    fn competitors(&self, slot: &SlotRequest) -> Competitors {
+    /// Returns the claims that may still be open at brokers other than `peers`.
+    fn foreign_claims(&self, peers: &[NodeId]) -> impl Iterator<Item = SlotRequest> {
+        self.foreign
+            .iter()
+            .rev()
+            .take_while(|(.., at)| at.elapsed() < UNDER_WAY)
+            .filter(|(broker, ..)| !peers.contains(broker))
+            .map(|(_, slot, _)| slot.clone())
+    }
+
+    fn competitors(
+        &self,
+        slot: &SlotRequest,
+        claims: impl Iterator<Item = SlotRequest>,
+    ) -> Competitors {
         let competes = |user: &Username, profile: &SessionProfileId| {
             *profile == slot.profile || is_same_in_any_case(user.as_str(), slot.user.as_str())
         };
-        let claims = self.open.values();
         let admitted = self.admitted_within(RESERVATION_LIFE);
         Competitors {
             claims: claims
                 .filter(|other| competes(&other.user, &other.profile))
-                .cloned()
                 .collect(),
             admitted: admitted
                 .filter(|other| competes(&other.user, &other.profile))
@@ -203,6 +250,9 @@ const MAX_TICKET_STEP: u64 = 1 << 32;
 /// On a healthy network, a login is in all views after this time.
 const UNDER_WAY: Duration = Duration::from_secs(5);
 
+/// More logins than a new broker gets before all others know it.
+const MAX_FOREIGN: usize = 1000;
+
 /// More new sessions than a broker places in a minute.
 const MAX_ADMITTED: usize = 10_000;
 
@@ -212,7 +262,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::{Claims, SlotRequest, UNDER_WAY, allowance};
-    use crate::farm::view::testing::user;
+    use crate::farm::view::testing::{node, user};
 
     fn cad() -> SessionProfileId {
         SessionProfileId::parse("cad").unwrap()
@@ -231,36 +281,50 @@ mod tests {
     #[test]
     fn only_logins_beyond_the_allowance_ask_other_replicas() {
         let claims = Claims::default();
-        let all = ["a", "b", "c"].map(|name| claims.enter(&user(name), &cad(), 2));
+        let all = ["a", "b", "c"].map(|name| claims.enter(&user(name), &cad(), 2, Vec::new()));
         let must_ask = all.each_ref().map(|(claim, _)| claim.must_ask());
         assert_eq!(must_ask, [false, false, true]);
         assert_eq!(all[2].1.claims.len(), 2);
         drop(all);
-        assert!(!claims.enter(&user("d"), &cad(), 2).0.must_ask());
+        assert!(!claims.enter(&user("d"), &cad(), 2, Vec::new()).0.must_ask());
     }
 
     #[test]
     fn tickets_still_differ_after_the_highest_one() {
         let claims = Claims::default();
-        claims.answer(&SlotRequest {
-            ticket: u64::MAX,
-            user: user("a"),
-            profile: cad(),
-        });
-        let [first, second] = ["b", "c"].map(|name| claims.enter(&user(name), &cad(), 0).0);
+        claims.answer(
+            &node("b2"),
+            &SlotRequest {
+                ticket: u64::MAX,
+                user: user("a"),
+                profile: cad(),
+            },
+        );
+        let [first, second] =
+            ["b", "c"].map(|name| claims.enter(&user(name), &cad(), 0, Vec::new()).0);
         assert!(first.slot().ticket < second.slot().ticket);
     }
 
     #[tokio::test(start_paused = true)]
     async fn logins_go_after_one_that_has_asked() {
         let claims = Claims::default();
-        claims.answer(&SlotRequest {
-            ticket: 7,
-            user: user("a"),
-            profile: cad(),
-        });
-        assert_eq!(claims.enter(&user("b"), &cad(), 9).0.slot().ticket, 8);
+        claims.answer(
+            &node("b2"),
+            &SlotRequest {
+                ticket: 7,
+                user: user("a"),
+                profile: cad(),
+            },
+        );
+        assert_eq!(
+            claims
+                .enter(&user("b"), &cad(), 9, Vec::new())
+                .0
+                .slot()
+                .ticket,
+            8
+        );
         advance(UNDER_WAY).await;
-        assert!(!claims.enter(&user("b"), &cad(), 9).0.must_ask());
+        assert!(!claims.enter(&user("b"), &cad(), 9, Vec::new()).0.must_ask());
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use pki::Role;
+use pki::{PeerIdentity, Role};
 use proto::NodeId;
 use proto::v1::peer_server::{Peer, PeerServer};
 use proto::v1::{Claim, CompareRequest, CompareResponse, CompeteResponse, Relayed};
@@ -60,7 +60,10 @@ impl Peer for PeerService {
         authorise(&request, &[Role::Broker])?;
         let slot = read_claim(request.get_ref())
             .ok_or_else(|| Status::invalid_argument("the user or the profile is malformed"))?;
-        let competitors = self.peers.claims.answer(&slot);
+        let caller = request.extensions().get::<PeerIdentity>();
+        let caller =
+            caller.ok_or_else(|| Status::unauthenticated("the caller has no certificate"))?;
+        let competitors = self.peers.claims.answer(&caller.subject.node, &slot);
         Ok(Response::new(CompeteResponse {
             claims: competitors.claims.iter().map(Into::into).collect(),
             admitted: competitors.admitted.into_iter().map(Into::into).collect(),

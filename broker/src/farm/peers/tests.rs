@@ -1,0 +1,108 @@
+//! Two brokers that compete for a slot right after one has started.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use gossip::Member;
+use pki::{FarmName, Issuance, PeerIdentity, Role, Subject};
+use proto::SessionProfileId;
+use runtime::{Clock, UnixTime};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
+use tower::{ServiceBuilder, ServiceExt as _};
+
+use super::Peers;
+use super::service::PeerService;
+use crate::farm::history::History;
+use crate::farm::network::{Endpoint, Network, Transport};
+use crate::farm::view::feed::Feed;
+use crate::farm::view::testing::{member, node, user};
+use crate::placement::CapacityBounds;
+
+/// Leads from the broker `from` to the other one.
+#[derive(Debug)]
+struct Link {
+    from: &'static str,
+    to: OnceLock<Peers>,
+}
+
+impl Network for Link {
+    fn to_replica(&self, replica: &Endpoint) -> Transport {
+        let time = UnixTime::since_unix_epoch(Duration::ZERO);
+        let caller = PeerIdentity {
+            subject: Subject {
+                farm: FarmName::parse("test").unwrap(),
+                role: Role::Broker,
+                node: node(self.from),
+            },
+            serial: String::new(),
+            not_before: time,
+            not_after: time,
+            issuance: Issuance::default(),
+            address: replica.address,
+        };
+        let identify = move |mut request: http::Request<Body>| {
+            request.extensions_mut().insert(caller.clone());
+            request
+        };
+        let server = PeerService::server(self.to.get().unwrap().clone(), CancellationToken::new());
+        let service = ServiceBuilder::new().map_request(identify).service(server);
+        Transport::new(service.map_err(|never| match never {}))
+    }
+
+    fn to_agent(&self, _: &Endpoint) -> Transport {
+        unreachable!("there are no servers")
+    }
+
+    fn to_agent_through(&self, agent: &Endpoint, _: &Endpoint) -> Transport {
+        self.to_agent(agent)
+    }
+
+    fn probe(&self, _: SocketAddr) -> BoxFuture<'_, io::Result<()>> {
+        unreachable!("there are no servers")
+    }
+}
+
+/// Gossip has just listed `other`, and does not call it live yet.
+fn broker(name: &'static str, other: Option<&str>) -> (Peers, Arc<Link>) {
+    let listed = other.map(|name| Member {
+        role: Role::Broker,
+        ..Member::clone(&member(name, false))
+    });
+    let (_, members) = watch::channel(Arc::new(listed.into_iter().map(Arc::new).collect()));
+    let link = Arc::new(Link {
+        from: name,
+        to: OnceLock::new(),
+    });
+    let history = History::new(Clock::system());
+    let (_, feed) = Feed::new(
+        members.clone(),
+        Arc::<Link>::clone(&link),
+        CapacityBounds::default(),
+        history,
+    );
+    (Peers::new(node(name), feed, members), link)
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_login_counts_the_earlier_one_if_either_broker_knows_the_other() {
+    let cad = SessionProfileId::parse("cad").unwrap();
+    for known in [[Some("a"), Some("b")], [Some("a"), None], [None, Some("b")]] {
+        // With equal tickets, the name "a" would go first.
+        let (first, from_first) = broker("b", known[0]);
+        let (second, from_second) = broker("a", known[1]);
+        from_first.to.set(second.clone()).unwrap();
+        from_second.to.set(first.clone()).unwrap();
+        let (_open, ahead_of_ann) = first.claim(&user("ann"), &cad, None).await;
+        let (_, ahead_of_ben) = second.claim(&user("ben"), &cad, None).await;
+        assert_eq!(
+            [ahead_of_ann.claims.len(), ahead_of_ben.claims.len()],
+            [0, 1],
+            "{known:?}"
+        );
+    }
+}
