@@ -145,7 +145,13 @@ impl App {
             tokio::sync::watch::channel(check::browsers::access(&steps, false));
         rest.add(
             "support for browsers",
-            check::browsers::publish(steps.clone(), found, mesh.round, rest.stop_token()),
+            check::browsers::publish(
+                steps.clone(),
+                shim.clone(),
+                found,
+                mesh.round,
+                rest.stop_token(),
+            ),
         );
         let checks = check::of_agent(&server);
         let checking = checks.run(board.clone(), mesh.round, rest.stop_token());

@@ -83,3 +83,20 @@ fn programs_of_x2goserver_run_as_the_user() {
     assert!(found.stdout.starts_with(&first), "{found:?}");
     assert!(!found.stdout.contains("SSH_ORIGINAL_COMMAND"), "{found:?}");
 }
+
+#[test]
+#[ignore = "needs root"]
+fn sound_is_checked_as_the_caller_and_never_as_root() {
+    let sandbox = Sandbox::up();
+    sandbox.root_script(
+        r"printf '#!/bin/sh -p\necho $(id -ru) $(id -u) $1 >&2\n' |
+            install -D /dev/stdin /usr/lib/x2gobroker/x2gobroker-screen",
+    );
+    let found = sandbox.run(&["foo", "checksound"]);
+    assert_eq!(
+        [found.stdout, found.stderr],
+        ["OK\n", "990 990 --check-sound\n"]
+    );
+    let found = sandbox.run_as(ROOT, &["foo", "checksound"]);
+    assert!(found.is_refusal(255, "not as root"), "{found:?}");
+}

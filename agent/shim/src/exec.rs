@@ -163,13 +163,13 @@ pub(crate) fn start_xpra(
 }
 
 /// Runs the program and returns its output.
-pub(crate) fn output(_: &Dropped, program: Program) -> Result<String, Refusal> {
+pub(crate) fn output(_: &Dropped, program: Program, args: &[&str]) -> Result<String, Refusal> {
     #[expect(
         clippy::disallowed_methods,
         reason = "the shim exists to start these few programs"
     )]
     let mut command = Command::new(program.path());
-    command.env_clear().env("PATH", SEARCH_PATH);
+    command.args(args).env_clear().env("PATH", SEARCH_PATH);
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.spawn().map_err(failed)?;
     let mut bytes = Vec::new();

@@ -119,6 +119,11 @@ fn run() -> Result<(), Refusal> {
             let states = folders.iter().map(|folder| FolderState::of(folder).line());
             print(&[OK, &String::from_iter(states)])
         }
+        Request::CheckSound => {
+            let dropped = privileges::switch_to_unprivileged_caller(allowed)?;
+            exec::output(&dropped, Program::Screen, &["--check-sound"])?;
+            print(&[OK])
+        }
         Request::CheckLoad => {
             privileges::switch_to_caller(allowed)?;
             let read = |name| fs::read_to_string(name).unwrap_or_default();
@@ -155,7 +160,7 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
         ),
         Task::ShowMessage(id, text) => run(Program::ShowMessage, &[id.as_str(), text.as_str()]),
         Task::FindBusyServers => {
-            let servers = exec::output(dropped, Program::GetServers)?;
+            let servers = exec::output(dropped, Program::GetServers, &[])?;
             print(&[OK, &answer::busy_servers(&servers)])
         }
         Task::AddKey(line, file) => {

@@ -12,7 +12,7 @@ use shim::target::Target;
 
 use crate::process_state::failed;
 
-/// Proof that this process runs as the target user and can't become root again.
+/// Proof that this process runs as the target user or the caller, and can't become root again.
 #[derive(Debug)]
 pub(crate) struct Dropped {
     user: u32,
@@ -52,6 +52,20 @@ pub(crate) fn switch_to_caller(_: AllowedCaller) -> Result<(), Refusal> {
         return Ok(());
     }
     drop_privileges(user, getgid())
+}
+
+/// Like [`switch_to_caller`], for a task that starts a program. That must not run as root.
+pub(crate) fn switch_to_unprivileged_caller(_: AllowedCaller) -> Result<Dropped, Refusal> {
+    let user = getuid();
+    if user.is_root() {
+        return Err(Refusal::invalid(
+            "run this task as the agent's account, not as root",
+        ));
+    }
+    drop_privileges(user, getgid())?;
+    Ok(Dropped {
+        user: user.as_raw(),
+    })
 }
 
 fn drop_privileges(user: Uid, group: Gid) -> Result<(), Refusal> {

@@ -25,6 +25,8 @@ pub enum Request {
     CheckLoad,
     /// Prints the state of each folder, as the caller sees it. x2gobroker does not have this task.
     CheckFolders(Vec<PathBuf>),
+    /// Starts and stops a sound server for browsers, as the caller. x2gobroker does not have this task.
+    CheckSound,
     /// Does a task as a user of this server.
     AsUser(UserName, Task),
 }
@@ -109,6 +111,7 @@ impl Request {
             b"ping" => without_operands(Self::Ping, rest)?,
             b"availabletasks" => without_operands(Self::AvailableTasks, rest)?,
             b"checkload" => without_operands(Self::CheckLoad, rest)?,
+            b"checksound" => without_operands(Self::CheckSound, rest)?,
             b"checkfolders" => Self::CheckFolders(folders(rest)?),
             _ => {
                 let task = Task::parse(&user, task, rest)?;

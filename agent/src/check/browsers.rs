@@ -1,11 +1,9 @@
 //! Whether this server can show desktops in browsers.
 
-use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use proto::screen::{BrowserAccess, BrowserSshd, PROGRAM};
-use runtime::program::run;
+use proto::screen::{BrowserAccess, BrowserSshd};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -13,6 +11,7 @@ use tracing::{info, warn};
 
 use crate::host;
 use crate::host::browser_programs::{SoundSystem, missing_program};
+use crate::shim_client::{ShimClient, ShimError};
 use crate::steps::Steps;
 
 /// Returns how brokers log in for browsers, or the first thing that prevents it. Blocks briefly.
@@ -31,6 +30,7 @@ pub(crate) fn access(steps: &Steps, sound_fails: bool) -> BrowserAccess {
 /// Only brokers know whether users want browsers, so they report the problem.
 pub(crate) async fn publish(
     steps: Steps,
+    shim: ShimClient,
     published: watch::Sender<BrowserAccess>,
     round: Duration,
     stop: CancellationToken,
@@ -54,19 +54,26 @@ pub(crate) async fn publish(
             let _or_due = timeout(round * PAUSE, logins.changed()).await;
         }
     };
-    let both = async { tokio::join!(repeating, watch_sound(&steps, &sound_fails)) };
+    let both = async { tokio::join!(repeating, watch_sound(&steps, &shim, &sound_fails)) };
     let _stopped: Option<((), ())> = stop.run_until_cancelled(both).await;
 }
 
 /// Tries whether the sound server starts: after logins, and for as long as it fails.
-async fn watch_sound(steps: &Steps, fails: &AtomicBool) {
+async fn watch_sound(steps: &Steps, shim: &ShimClient, fails: &AtomicBool) {
     let mut logins = steps.logins();
     while steps.are_needed() {
         if missing_program().is_none() && SoundSystem::installed().next().is_some() {
-            let checked = run(PROGRAM, &["--check-sound"], Stdio::null(), SOUND_TIMEOUT).await;
-            let has_failed_before = fails.swap(checked.is_err(), Ordering::Relaxed);
-            if let Some(error) = checked.err().filter(|_| !has_failed_before) {
-                warn!(%error, "the sound server for browsers does not start");
+            match shim.check_sound().await {
+                Ok(()) => fails.store(false, Ordering::Relaxed),
+                Err(error @ (ShimError::Failed { .. } | ShimError::TimedOut))
+                    if !error.is_refusal() =>
+                {
+                    if !fails.swap(true, Ordering::Relaxed) {
+                        warn!(%error, "the sound server for browsers does not start");
+                    }
+                }
+                // The check has not run. Another one reports a broken helper.
+                Err(_) => {}
             }
         }
         sleep(SOUND_PAUSE).await;
@@ -80,4 +87,3 @@ async fn watch_sound(steps: &Steps, fails: &AtomicBool) {
 const PAUSE: u32 = 5;
 /// A check takes a tenth of a second of CPU time.
 const SOUND_PAUSE: Duration = Duration::from_secs(45);
-const SOUND_TIMEOUT: Duration = Duration::from_secs(60);

@@ -21,6 +21,11 @@ impl ShimClient {
             .ok_or(ShimError::InvalidAnswer)
     }
 
+    /// Fails if no sound server for browsers starts. In the agent's sandbox, PulseAudio would abort.
+    pub(crate) async fn check_sound(&self) -> Result<(), ShimError> {
+        self.probe(&["x2gobroker", "checksound"]).await.map(drop)
+    }
+
     pub(crate) async fn home(&self, user: &Username) -> Result<FolderState, ShimError> {
         let answer = self.probe(&[user.as_str(), "checkhome"]).await?;
         FolderState::parse(&answer).ok_or(ShimError::InvalidAnswer)

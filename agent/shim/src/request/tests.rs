@@ -38,6 +38,7 @@ fn command_line_matches_x2gobroker_with_additions() {
     let cases: &[(&[&str], Request)] = &[
         (&["foo", "ping"], Request::Ping),
         (&["foo", "availabletasks"], Request::AvailableTasks),
+        (&["foo", "checksound"], Request::CheckSound),
         (&["foo", "checkload"], Request::CheckLoad),
         (&["alice", "listsessions"], as_alice(Task::ListSessions)),
         (
