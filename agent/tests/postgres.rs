@@ -99,14 +99,6 @@ fn next(database: &mut PostgresDatabase) -> Reading {
     })
 }
 
-/// Returns what a new connection gets. On a busy machine, SCRAM in a debug build can exceed the agent's timeout.
-fn first_answer(fixture: &Fixture, tls: PostgresTls) -> Result<Option<Reading>, PostgresError> {
-    wait_until(|| match fixture.database(tls).poll(now(), false) {
-        Err(error @ PostgresError::Timeout { .. }) => Progress::NotYet(error.to_string()),
-        answer => Progress::Ready(answer),
-    })
-}
-
 fn sessions(reading: &Reading) -> Vec<(&str, u32, SessionState)> {
     let sessions = reading.sessions.iter();
     sessions
@@ -167,7 +159,7 @@ fn sessions_of_this_server_are_read_whenever_they_change() {
 
     let public = fs::Permissions::from_mode(0o640);
     fs::set_permissions(fixture.path("password"), public).unwrap();
-    let refused = first_answer(&fixture, PostgresTls::Off);
+    let refused = fixture.database(PostgresTls::Off).poll(now(), false);
     assert!(matches!(refused, Err(PostgresError::PublicPassword { .. })));
 }
 
@@ -182,7 +174,7 @@ fn functions_of_users_are_not_run() {
         AS 'BEGIN RAISE EXCEPTION ''run''; END'";
     fixture.postgres.run("x2gouser_bob", function).unwrap();
     fixture.add("alice", "alice", "s1", 50, 'S');
-    let read = first_answer(&fixture, PostgresTls::Off);
+    let read = fixture.database(PostgresTls::Off).poll(now(), false);
     assert_eq!(read.unwrap().unwrap().sessions.len(), 1);
 }
 
@@ -198,7 +190,7 @@ fn password_and_last_connections_are_protected() {
         (PostgresTls::Required, "t\n"),
     ] {
         let mut database = fixture.database(tls);
-        next(&mut database);
+        database.poll(now(), false).unwrap();
         let seen = fixture.postgres.run("postgres", encrypted).unwrap();
         assert_eq!(seen, expected, "{tls:?}");
         drop(database);
@@ -208,28 +200,27 @@ fn password_and_last_connections_are_protected() {
     let mut sleepers: Vec<Process> = (0..5).map(|n| sleeper(&fixture, n)).collect();
     let mut database = fixture.database(PostgresTls::Required);
     wait_until(|| {
-        let read = database.poll(now() + TIMEOUT, false);
-        Progress::when(
-            matches!(read, Ok(Some(_))) && database.shortage().is_some(),
-            || format!("{read:?}"),
-        )
+        let read = database.poll(now() + TIMEOUT, false).unwrap();
+        Progress::when(read.is_some() && database.shortage().is_some(), || {
+            format!("{read:?}")
+        })
     });
     // It keeps no connection, and returns to one when there is room.
     wait_until_free(&fixture);
     sleepers.clear();
     wait_until(|| {
-        let read = database.poll(now() + TIMEOUT, false);
-        Progress::when(read.is_ok() && database.shortage().is_none(), || {
-            format!("few are free: {read:?}")
-        })
+        database.poll(now() + TIMEOUT, false).unwrap();
+        Progress::when(database.shortage().is_none(), || "few are free".to_owned())
     });
 
     // The server asks for the plain password. The agent must not send it.
     allow(&fixture, "host all all all password");
-    let refused = wait_until(|| match first_answer(&fixture, PostgresTls::Required) {
-        Err(error) => Progress::Ready(error),
-        other => Progress::NotYet(format!("{other:?}")),
-    });
+    let refused = wait_until(
+        || match fixture.database(PostgresTls::Required).poll(now(), false) {
+            Err(error) => Progress::Ready(error),
+            other => Progress::NotYet(format!("{other:?}")),
+        },
+    );
     assert!(
         runtime::chain_text(&refused).contains("must be stored and checked with SCRAM"),
         "{refused:?}"
@@ -264,7 +255,7 @@ fn server_without_tls_for_the_agent_is_read() {
     allow(&fixture, "hostnossl all all all scram-sha-256");
     let mut database = fixture.database(PostgresTls::Preferred);
     assert_eq!(next(&mut database), Reading::default());
-    let refused = first_answer(&fixture, PostgresTls::Required);
+    let refused = fixture.database(PostgresTls::Required).poll(now(), false);
     assert!(
         matches!(refused, Err(PostgresError::Connect(_))),
         "{refused:?}"
@@ -276,7 +267,7 @@ fn server_without_tls_for_the_agent_is_read() {
 fn password_file_without_a_matching_line_is_named() {
     let fixture = Fixture::start(&[]);
     fs::write(fixture.path("password"), "other:5432:*:*:secret\n").unwrap();
-    let refused = first_answer(&fixture, PostgresTls::Off);
+    let refused = fixture.database(PostgresTls::Off).poll(now(), false);
     let error = refused.unwrap_err().to_string();
     let wanted = format!(
         "matches {}:5432:x2go_sessions:x2gobroker",

@@ -132,8 +132,9 @@ fn check_seeds(plan: fn(u64) -> Schedule, cost: u64, permille: usize) {
         "{} seeds failed:\n{shortest}",
         failures.len()
     );
+    // Fewer seeds serve to examine a failure, and one of them can have any rate.
     assert!(
-        n_seeds * cost < 100 || summary.reaches(permille),
+        n_seeds * cost < DAILY_SEEDS || summary.reaches(permille),
         "{summary}"
     );
 }

@@ -15,7 +15,7 @@ import traceback
 
 import devices
 
-LIMIT = 180
+LIMIT = 60
 
 
 class Chromium:
