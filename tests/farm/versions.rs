@@ -19,8 +19,8 @@ pub(crate) fn share_new(lab: &Lab) -> String {
         return share(lab, "new", &packages);
     }
     let programs = folder().unwrap();
-    let packages = programs.with_file_name("package");
-    let _building = lock(&packages);
+    let _building = lock(&programs.with_file_name("package"));
+    let packages = programs.with_file_name("test-packages");
     let mut build = command("sh");
     build
         .args(["-ec", PACKAGE])
@@ -101,11 +101,14 @@ fn packages_in(folder: &Path) -> Vec<PathBuf> {
 /// The commit of the last released version.
 const RELEASED: &str = "d12844eb";
 
-/// Tests share the packages for as long as their sources stay the same.
+/// Tests share the packages for as long as their sources stay the same. They have their own folder, since building a
+/// repository empties the usual one.
 const PACKAGE: &str = r#"
     state() { find deploy "$1"/x2go* "$2"/*.deb -type f -printf '%p %T@\n' 2>&1 | cksum; }
     [ "$(state "$@")" != "$(cat "$2.state" 2>&1)" ] || exit 0
     "$0" package --programs "$1"
+    rm -rf "$2"
+    mv "${1%/*}/package" "$2"
     state "$@" >"$2.state""#;
 
 const UNPACK: &str = r#"
