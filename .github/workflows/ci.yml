@@ -22,6 +22,5 @@ jobs:
         with:
           # Some checks read the history.
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: rustup component add clippy rustfmt && cargo install --locked cargo-nextest@0.9.143
+      - uses: ./.github/actions/prepare
       - run: .ci/run

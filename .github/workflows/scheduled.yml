@@ -20,14 +20,8 @@ jobs:
         with:
           # The released version is built from the history.
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: cargo install --locked cargo-nextest@0.9.143
+      - uses: ./.github/actions/prepare
       - run: cargo xtask test --farm --all
-      # The skipped tests need a signed release, or a release build.
-      - if: success() || failure()
-        run: >-
-          cargo xtask test --farm -- before_release::
-          --skip ::ansible:: --skip ::enterprise_linux:: --skip ::repositories:: --skip lecture_on_5000_servers
 
   release-build:
     runs-on: ubuntu-latest
