@@ -13,12 +13,12 @@ use crate::browser_desktop::user::User;
 use crate::browser_desktop::{
     FRONT_DOOR, PROFILES, SERVER, in_session, only_session, replace_desk, up_with,
 };
-use crate::mesh::program;
+use crate::mesh::{operate_farm, program};
 use crate::site::{BROKER, LabSite};
 use crate::versions::{share_optimised, share_released_optimised};
 
 #[test]
-#[ignore = "builds programs for a release, and measures time"]
+#[ignore = "builds programs for a release, and measures time; bench"]
 fn desktop_is_usable_sooner_than_in_x2go_client() {
     let site = up_optimised(share_optimised);
     fs::write(site.lab.shared().join("echo.py"), include_str!("echo.py")).unwrap();
@@ -70,8 +70,10 @@ fn desktop_is_usable_sooner_than_in_x2go_client() {
             site.script(CLIENT_HOST, "pkill -KILL -x x2goclient || true");
         }
     }
-    let ratios = times.into_iter().map(|(name, [browser, client])| {
+    for (name, [browser, client]) in &times {
         println!("FIGURE {name}: browser {browser:.1?}, X2Go Client {client:.1?}");
+    }
+    let ratios = times.into_values().map(|[browser, client]| {
         assert!(browser.iter().max() < client.iter().min());
         median(browser).div_duration_f64(median(client))
     });
@@ -80,7 +82,7 @@ fn desktop_is_usable_sooner_than_in_x2go_client() {
 }
 
 #[test]
-#[ignore = "builds programs for a release, and measures time"]
+#[ignore = "builds programs for a release, and measures time; bench"]
 fn class_has_its_desktops_sooner_than_with_the_last_release() {
     let time = |share| open_at_once(&up_optimised(share), 30).1;
     for _ in 0..2 {
@@ -118,6 +120,18 @@ fn finish(site: &LabSite, command: &str) {
             grep -s SUSPENDING /tmp/.x2go-alice/C-*/state || true",
         );
         Progress::when(left.is_empty(), || left)
+    });
+    if command == "x2goterminate-session" {
+        // A start would wait for the agent to report this process.
+        wait_until(|| {
+            let left = site.script(SERVER, "pgrep -a x2goagent || true");
+            Progress::when(left.is_empty(), || left)
+        });
+    }
+    // Otherwise, the list could still show the session as running.
+    wait_until(|| {
+        let listed = operate_farm(&site.lab, &["sessions"]);
+        Progress::when(!listed.contains("running"), || listed)
     });
 }
 
