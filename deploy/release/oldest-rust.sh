@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Builds the programs with an older Rust from conda-forge: oldest-rust.sh VERSION FOLDER
+# Checks that the programs compile with an older Rust from conda-forge: oldest-rust.sh VERSION FOLDER
 
 version=$1 folder=$2
 toolchain=$folder/toolchain
@@ -13,4 +13,4 @@ if [ ! -e "$toolchain" ]; then
 fi
 export RUSTC="$toolchain/bin/rustc" CARGO_INCREMENTAL=0
 "$RUSTC" --version
-"$toolchain/bin/cargo" build --locked --workspace --bins --target-dir "$folder/target"
+"$toolchain/bin/cargo" check --locked --workspace --bins --target-dir "$folder/target"

@@ -1,10 +1,10 @@
 # shellcheck shell=sh
-# Runs a test, unless it has passed before: once.sh RECORD ACCEPTED TEST-PROGRAM [ARGUMENT...]
+# Runs a test, unless it has passed before: once.sh RECORD TEST-PROGRAM [ARGUMENT...]
 #
-# A test that passes is added to the file RECORD. ACCEPTED is that file, or a folder with such files.
+# A test that passes is added to the file RECORD.
 
-record=$1 accepted=$2 program=$3
-shift 3
+record=$1 program=$2
+shift 2
 case " $* " in
 *" --list "*) exec "$program" "$@" ;;
 esac
@@ -12,6 +12,6 @@ esac
 # The name of the program ends with a hash. Crates can have programs and tests with the same names.
 name=${program##*/}
 test="${CARGO_PKG_NAME-} ${name%-*} $* ${X2GOBROKER_FARM_SYSTEM-}"
-if grep --quiet --recursive --line-regexp --fixed-strings -- "$test" "$accepted"; then exit; fi
+if grep --quiet --line-regexp --fixed-strings -- "$test" "$record"; then exit; fi
 "$program" "$@"
 echo "$test" >>"$record"

@@ -7,6 +7,7 @@
 
 mod bench;
 mod cargo;
+mod costs;
 mod demo;
 mod farm;
 mod git;
@@ -79,7 +80,7 @@ fn main() -> ExitCode {
             once,
         } => demo::with_desktops(once),
         Command::Demo { once, .. } => demo::demo(once),
-        Command::Test(options) => test::test(&options),
+        Command::Test(options) => test::test(options),
         Command::Bench { farm: None } => bench::bench(),
         Command::Bench { farm: Some(name) } => test::farm_benches(&name),
         Command::Package(options) => package::package(&options),

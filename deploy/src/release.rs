@@ -30,7 +30,7 @@ pub(crate) struct Options {
     skip: Vec<Check>,
     /// Go on with the tests, using the packages of the last run. Use it while you correct tests.
     ///
-    /// This gives no release. For that, run the command again with --skip repeats.
+    /// This gives no release. For that, run the command again without this option.
     #[arg(long, conflicts_with = "skip")]
     tests_only: bool,
 }
@@ -44,8 +44,6 @@ enum Check {
     OldestRust,
     /// All tests, which take hours.
     Tests,
-    /// The tests that have passed with an earlier commit of this version. Use it after a correction that can't affect them.
-    Repeats,
 }
 
 pub(crate) fn release(options: &Options) -> Result<()> {
@@ -54,8 +52,8 @@ pub(crate) fn release(options: &Options) -> Result<()> {
     if options.tests_only {
         // A record of its own, since the packages can be those of another commit.
         let record = format!("{}-tests-only", build.commit);
-        build.test(build.passed(&record)?.with_other_commits())?;
-        say("All tests have passed. For the release, replace --tests-only with --skip repeats.");
+        build.test(build.passed(&record)?)?;
+        say("All tests have passed. For the release, run the command without --tests-only.");
         return Ok(());
     }
     let signing = options.signing.as_ref();
@@ -86,13 +84,9 @@ pub(crate) fn release(options: &Options) -> Result<()> {
         build.compile_with_oldest_rust()?;
     }
     if !options.skip.contains(&Check::Tests) {
-        let mut passed = build.passed(&build.commit)?;
-        if options.skip.contains(&Check::Repeats) {
-            passed = passed.with_other_commits();
-        }
-        build.test(passed).context(
-            "to continue, run the command again; after a new commit, add --skip repeats to keep the tests that have passed",
-        )?;
+        build
+            .test(build.passed(&build.commit)?)
+            .context("to continue at this commit, run the command again")?;
     }
 
     // Only a release that has passed its checks gets this name.
@@ -273,7 +267,7 @@ impl Build {
         Ok(())
     }
 
-    /// Builds the programs as a user with the `rust-version` of the workspace would.
+    /// Checks that the programs compile with the `rust-version` of the workspace.
     fn compile_with_oldest_rust(&self) -> Result<()> {
         let version = env!("CARGO_PKG_RUST_VERSION");
         let mut compile = without_crate_variables(Command::new("sh"));

@@ -5,10 +5,28 @@ use std::fs;
 use std::io::Write as _;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+
+/// What a step or a test has cost.
+#[derive(Clone, Debug)]
+pub(crate) struct Cost {
+    pub(crate) name: String,
+    pub(crate) elapsed: Duration,
+    pub(crate) cpu: Duration,
+}
+
+static FINISHED: Mutex<Vec<Cost>> = Mutex::new(Vec::new());
+
+pub(crate) fn finished_steps() -> Vec<Cost> {
+    FINISHED
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone()
+}
 
 /// Prints a status line to standard error.
 pub(crate) fn say(line: &str) {
@@ -35,10 +53,22 @@ pub(crate) fn run_with_input(name: &str, command: &Command, input: &[u8]) -> Res
 fn run_from(name: &str, command: &Command, input: Stdio) -> Result<()> {
     say(&format!("==> {name}"));
     let started = Instant::now();
-    let status = tied(command)
+    let mut child = tied(command)
         .stdin(input)
-        .status()
+        .spawn()
         .with_context(|| format!("can't start {}", command.get_program().display()))?;
+    let cpu = cpu_time_at_exit(&child).unwrap_or_default();
+    let status = child
+        .wait()
+        .with_context(|| format!("can't wait for {name}"))?;
+    FINISHED
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .push(Cost {
+            name: name.to_owned(),
+            elapsed: started.elapsed(),
+            cpu,
+        });
     if !status.success() {
         let args: Vec<_> = command
             .get_args()
@@ -49,6 +79,24 @@ fn run_from(name: &str, command: &Command, input: Stdio) -> Result<()> {
     }
     say(&format!("    {name}: {} s", started.elapsed().as_secs()));
     Ok(())
+}
+
+/// Waits for the end of a process, and returns its CPU time with that of its children. /proc has these until the process
+/// is collected, see proc_pid_stat(5).
+fn cpu_time_at_exit(child: &Child) -> Option<Duration> {
+    const CLOCK_TICK: Duration = Duration::from_millis(10);
+    loop {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+        if fields.next()? == "Z" {
+            let ticks = fields
+                .skip(10)
+                .take(4)
+                .map(|field| field.parse::<u32>().ok());
+            return Some(CLOCK_TICK * ticks.sum::<Option<u32>>()?);
+        }
+        std::thread::sleep(5 * CLOCK_TICK);
+    }
 }
 
 /// Runs two sequences of steps concurrently, both to their end. Fails if either fails.

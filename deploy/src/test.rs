@@ -1,6 +1,8 @@
 //! `cargo xtask test`: the daily checks, and with `--farm` the tests with real software.
 
-use std::path::Path;
+mod tiers;
+
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
@@ -8,8 +10,9 @@ use anyhow::Result;
 
 use crate::cargo::{build, cargo, has_nextest, in_background, programs, runner};
 use crate::release::passed::Passed;
-use crate::steps::{run, say, together};
-use crate::{demo, farm, lint, machine};
+use crate::steps::{root, run, say, together};
+use crate::{costs, demo, farm, git, lint, machine};
+use tiers::{System, Tier};
 
 /// The options of the command.
 #[derive(Debug, Default, clap::Args)]
@@ -19,7 +22,8 @@ pub(crate) struct Options {
     /// the packages libpam0g-dev, mmdebstrap, npm and python3-venv.
     #[arg(long)]
     farm: bool,
-    /// With --farm, add the tests in tests/farm/slow.txt, more seeds of the simulation, and more tests on Debian 13.
+    /// With --farm, run all tests, which takes hours. In a clone without changes, a run that has failed or was interrupted
+    /// continues with the tests that have not passed at this commit.
     #[arg(long, requires = "farm", conflicts_with_all = ["names", "scripts"])]
     all: bool,
     /// With --farm, fail if this machine lacks a package, instead of installing it.
@@ -33,6 +37,19 @@ pub(crate) struct Options {
     names: Vec<String>,
     #[arg(skip)]
     passed: Option<Passed>,
+    /// The repository of a release, from which tests install.
+    #[arg(skip)]
+    release: Option<PathBuf>,
+}
+
+impl Options {
+    fn tier(&self) -> Tier {
+        match (&self.release, self.all) {
+            (Some(_), _) => Tier::Release,
+            (None, true) => Tier::All,
+            (None, false) => Tier::Ci,
+        }
+    }
 }
 
 /// Tests are marked as ignored if they need root or real software.
@@ -43,7 +60,17 @@ enum Kinds {
     Both,
 }
 
-pub(crate) fn test(options: &Options) -> Result<()> {
+pub(crate) fn test(mut options: Options) -> Result<()> {
+    if options.all
+        && let Some(commit) = git::commit(&root()).filter(|commit| !commit.ends_with("-dirty"))
+    {
+        options.passed = Some(Passed::open(&programs()?.join("passed"), &commit)?);
+    }
+    run_and_report(&options)?;
+    options.passed.map_or(Ok(()), Passed::remove)
+}
+
+fn run_and_report(options: &Options) -> Result<()> {
     let started = Instant::now();
     if options.farm {
         farm::prepare_machine(!options.no_install)?;
@@ -51,6 +78,21 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     if options.scripts {
         return lint::check_scripts();
     }
+    if options.passed.is_some() {
+        say("Tests that have passed in an unfinished run at this commit pass at once.");
+    }
+    costs::measure(|| run_steps(options))?;
+    if options.names.is_empty() {
+        let seconds = started.elapsed().as_secs();
+        say(&format!("PASSED in {seconds} s. Left out:"));
+        for line in left_out(options)? {
+            say(&format!("  - {line}"));
+        }
+    }
+    Ok(())
+}
+
+fn run_steps(options: &Options) -> Result<()> {
     build_all(options)?;
     if !options.names.is_empty() {
         let kinds = if options.farm {
@@ -79,13 +121,7 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     if options.farm {
         farm_tests(options)?;
     }
-    demo::check()?;
-    let seconds = started.elapsed().as_secs();
-    say(&format!("PASSED in {seconds} s. Left out:"));
-    for line in left_out(options)? {
-        say(&format!("  - {line}"));
-    }
-    Ok(())
+    demo::check()
 }
 
 /// Runs all tests that have not passed yet, also the long ones. Some of them install from this repository, whose
@@ -103,19 +139,12 @@ pub(crate) fn before_release(repository: &Path, shipped: &Path, passed: Passed) 
         farm: true,
         all: true,
         passed: Some(passed),
+        release: Some(repository.to_owned()),
         ..Options::default()
     };
-    say("Tests that have passed in an earlier run pass at once.");
-    farm::prepare_machine(true)?;
-    build_all(&options)?;
-    // These come first, because CI has not run them.
-    run_tests("tests before a release", &options, Kinds::Both, |tests| {
-        tests.env("X2GOBROKER_RELEASE", repository);
-        tests.args(["--skip", LARGE_SIMULATION, ON_REQUEST])
-    })?;
+    run_and_report(&options)?;
     run("simulation of 5,000 servers", &simulation)?;
-    run("memory of the shipped agent", &memory)?;
-    test(&options)
+    run("memory of the shipped agent", &memory)
 }
 
 /// Runs the measurements that need the systems of the farm tests.
@@ -141,31 +170,30 @@ fn build_all(options: &Options) -> Result<()> {
 }
 
 fn farm_tests(options: &Options) -> Result<()> {
-    let mut skipped = vec![ON_REQUEST, FARM_BENCHES];
+    let tests = tiers::find_tests()?;
+    let on = |system| {
+        tests
+            .iter()
+            .partition::<Vec<_>, _>(|test| test.runs_in(options.tier(), system))
+    };
+    // By exclusion, so that a test that the search does not recognise still runs.
+    let (_, others) = on(System::Debian12);
+    let mut skipped: Vec<_> = others.iter().map(|test| test.name.as_str()).collect();
     if !farm::has_xpra_6()? {
         skipped.push("xpra_6::");
     }
-    if !options.all {
-        skipped.extend(SLOW.lines().filter(|line| line.contains("::")));
-        skipped.extend(MOVED_TO_DEBIAN_13);
-    }
-    let skipped = Vec::from_iter(skipped.into_iter().flat_map(|name| ["--skip", name]));
-    run_tests(
+    let first = run_tests(
         "tests with real software",
         options,
         Kinds::Ignored,
-        |tests| tests.args(&skipped),
-    )?;
-    run_tests("tests on Debian 13", options, Kinds::Ignored, |tests| {
+        |tests| tests.args(skipped.iter().flat_map(|name| ["--skip", name])),
+    );
+    let (selected, _) = on(System::Debian13);
+    let second = run_tests("tests on Debian 13", options, Kinds::Ignored, |tests| {
         tests.env("X2GOBROKER_FARM_SYSTEM", farm::DEBIAN_13);
-        tests.args(ON_DEBIAN_13).args(MOVED_TO_DEBIAN_13).args(
-            options
-                .all
-                .then_some(SLOW_ON_DEBIAN_13)
-                .into_iter()
-                .flatten(),
-        )
-    })
+        tests.args(selected.iter().map(|test| &test.name))
+    });
+    first.and(second)
 }
 
 /// Runs the tests that `select` names. It prefers `cargo nextest`, which runs each test in its own process and
@@ -180,9 +208,14 @@ fn run_tests(
         let mut tests = cargo(cargo_args);
         tests.args(["--workspace", "--no-fail-fast"]);
         tests.args(machine::unbuildable()?);
+        let mut wrappers = costs::runner()?.to_vec();
         if options.farm {
-            let once = options.passed.iter().flat_map(Passed::runner);
-            tests.args(runner(farm::runner()?.into_iter().chain(once)));
+            wrappers.extend(farm::runner()?);
+            wrappers.extend(options.passed.iter().flat_map(Passed::runner));
+        }
+        tests.args(runner(wrappers));
+        if let Some(repository) = &options.release {
+            tests.env("X2GOBROKER_RELEASE", repository);
         }
         tests.env("X2GOBROKER_BIN_DIR", programs()?);
         run(name, select(tests.arg("--").args(test_args)))
@@ -260,42 +293,18 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
         lines.push("tests with xpra 6: install micromamba".to_owned());
     }
     if !options.all {
-        lines.push("slow tests: as root, cargo xtask test --farm --all".to_owned());
+        lines.push("tests beyond those of CI: as root, cargo xtask test --farm --all".to_owned());
     }
-    lines.push("long tests for a release: as root, cargo xtask release".to_owned());
+    if options.release.is_none() {
+        lines.push("tests of the signed packages: as root, cargo xtask release".to_owned());
+    }
     lines.push("benches, which were only compiled: cargo xtask bench".to_owned());
     lines.push("fuzz targets, which were only compiled: see CONTRIBUTING.md".to_owned());
     Ok(lines)
 }
 
-/// Part of the names of ignored tests that run only on request, see `tests/farm/before_release.rs`.
-const ON_REQUEST: &str = "before_release::";
-/// One of these, which takes minutes even in a release build.
+/// It takes minutes even in a release build.
 const LARGE_SIMULATION: &str = "lecture_on_5000_servers";
 /// See `tests/farm/benches.rs`.
 const FARM_BENCHES: &str = "benches::";
-const SLOW: &str = include_str!("../../tests/farm/slow.txt");
-/// Enough to check the rate of successful logins.
 const ALL_SEEDS: &str = "100";
-/// Farm tests that run a second time, on hosts with Debian 13: sessions, browsers, temporary keys and systemd units.
-const ON_DEBIAN_13: [&str; 4] = [
-    "browser_desktop::keys::arrows_arrive_after_a_resume",
-    "sshd_settings::sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory",
-    "units::systemd_analyze_accepts_the_units_and_the_drop_in",
-    "xpra_logins::logins_follow_pam_and_report_why_they_fail",
-];
-/// Browser tests that run on Debian 13 with PipeWire, and only with `--all` on Debian 12 with PulseAudio, too.
-const MOVED_TO_DEBIAN_13: [&str; 4] = [
-    "browser_desktop::desktop_moves_between_a_browser_and_x2go_client",
-    "browser_desktop::reloads::reloads_and_further_tabs_lead_to_the_same_desktop",
-    "browser_desktop::sound::all_programs_are_heard_and_outlast_a_suspension",
-    "same_desktop::login_node_of_a_cluster",
-];
-/// Those that `--all` adds.
-const SLOW_ON_DEBIAN_13: [&str; 5] = [
-    "browser_desktop::sound::",
-    "same_desktop::",
-    "x2goserver_starts::",
-    "autologin::clients_start_and_take_over_sessions_without_a_password",
-    "units::daemon_can_run_the_setuid_agent_only_with_the_drop_in",
-];

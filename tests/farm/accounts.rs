@@ -24,7 +24,7 @@ acl-users-deny=EXAMPLE\\ann
 const SAVED: &str = include_str!("../../broker/tests/data/sessions/saved.conf");
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn sessions_start_in_accounts_of_a_directory_and_of_a_saved_session() {
     let setup = Setup {
         servers: 1,

@@ -12,7 +12,7 @@ use crate::site::{AGENT_CONFIG, BROKER, LabSite, Setup};
 const SERVER: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn members_advertise_the_network_of_the_farm_and_follow_a_new_lease() {
     let setup = Setup {
         servers: 2,
@@ -66,7 +66,7 @@ fn members_advertise_the_network_of_the_farm_and_follow_a_new_lease() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn farm_works_without_ipv4_and_the_check_of_a_server_notices_a_wrong_mtu() {
     let setup = Setup {
         brokers: 2,

@@ -38,7 +38,7 @@ sshproxysamekey=true
 );
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci, all on 13"]
 fn clients_start_and_take_over_sessions_without_a_password() {
     let setup = Setup {
         servers: 2,

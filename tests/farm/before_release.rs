@@ -1,4 +1,4 @@
-//! Tests that run only on request, because they need more than the other farm tests. CONTRIBUTING.md says how.
+//! The long tests, which `cargo xtask test --farm --all` and releases run.
 
 mod active_directory;
 mod ansible;

@@ -29,7 +29,7 @@ fn broken_links(site: &LabSite) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn replica_resumes_a_desktop_through_another_one_and_names_the_broken_link() {
     let site = LabSite::up(Setup {
         brokers: 2,
@@ -63,7 +63,7 @@ fn replica_resumes_a_desktop_through_another_one_and_names_the_broken_link() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn replica_without_servers_refuses_clients_unless_the_others_have_none_either() {
     let mut site = LabSite::up(Setup {
         brokers: 2,

@@ -28,7 +28,7 @@ pub(crate) const SERVER: HostName = HostName::server(1);
 pub(crate) const FRONT_DOOR: &str = "https://brokers:8443/";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci on 13, all"]
 fn desktop_moves_between_a_browser_and_x2go_client() {
     let site = up(2, PROFILES);
     let user = User::with_chromium(&site.lab);
@@ -99,7 +99,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn full_screen_desktop_of_x2go_client_follows_the_window_and_can_be_taken_back() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);

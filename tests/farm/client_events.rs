@@ -7,7 +7,7 @@ use crate::requests::USED_BEFORE;
 use crate::site::{BROKER, LabSite};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn x2goclient_reports_events_until_its_session_is_terminated() {
     let site = LabSite::open(&[
         ("global", "client-events", "true"),

@@ -8,7 +8,7 @@ const SERVER: HostName = HostName::server(1);
 const AGENT: &str = "/usr/lib/x2go/x2gobroker-agent";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn companion_tools_create_authorize_and_use_a_key() {
     let site = LabSite::up(Setup {
         servers: 1,

@@ -12,7 +12,7 @@ const SERVER: HostName = HostName::server(1);
 const LIMITS: &str = r#"suspended_session_limit = "3s"\nsuspended_session_notice = "3s""#;
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn forgotten_sessions_end_with_an_event() {
     let mut site = LabSite::up(Setup {
         servers: 1,

@@ -40,7 +40,7 @@ fn x2goclient_starts_a_session_over_https_with_pam_through_each_replica() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn x2goclient_trusts_the_right_broker_and_asks_again_after_a_wrong_password() {
     let (own, foreign) = (WebCa::new("Own").unwrap(), WebCa::new("Foreign").unwrap());
     let site = LabSite::up(Setup {

@@ -11,7 +11,7 @@ use crate::mesh::operate_farm;
 use crate::site::{AGENT_CONFIG, LabSite};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn idle_desktop_is_warned_and_suspended_with_both_kinds_of_client() {
     let mut site = up_with(1, PROFILES, |_| {});
     site.kill_agent(SERVER);

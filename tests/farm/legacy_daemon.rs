@@ -24,7 +24,7 @@ broker-session-autologin=true
 );
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn original_daemon_manages_sessions_and_keys_through_our_agent_program() {
     let packages = fetch(LEGACY_DAEMON).unwrap();
     let setup = Setup {

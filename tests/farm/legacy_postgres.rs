@@ -36,7 +36,7 @@ sshproxysamekey=true
 );
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn sessions_in_a_shared_database_are_offered_only_on_their_own_reachable_server() {
     let packages = fetch(LEGACY_AGENT).unwrap();
     let setup = Setup {

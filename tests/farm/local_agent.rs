@@ -22,7 +22,7 @@ host=s2
 );
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn local_agents_find_sessions_on_other_servers() {
     let packages = fetch(LEGACY_AGENT).unwrap();
     let setup = Setup {

@@ -9,7 +9,7 @@ use crate::mesh::{STATE, program};
 use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn replica_that_starts_alone_waits_for_the_agents_that_it_knows() {
     let mut site = LabSite::up(Setup {
         servers: 2,
@@ -49,7 +49,7 @@ fn replica_that_starts_alone_waits_for_the_agents_that_it_knows() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn new_broker_refuses_clients_until_it_has_reached_the_farm() {
     let mut site = LabSite::up(Setup {
         brokers: 2,

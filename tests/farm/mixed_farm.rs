@@ -56,7 +56,7 @@ broker-agent-hostkey-policy=AutoAddPolicy
 const KNOWN_HOSTS: &str = "/var/lib/x2gobroker/.ssh/known_hosts";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn sessions_and_keys_work_on_legacy_and_mesh_servers() {
     let packages = fetch(LEGACY_AGENT).unwrap();
     let setup = Setup {

@@ -11,7 +11,7 @@ use crate::mesh::{OPERATOR, program};
 use crate::site::LabSite;
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn operators_see_and_control_a_farm_with_real_sessions() {
     let site = LabSite::open(&[]);
     let mut commands = Transcript::new(&site.lab);

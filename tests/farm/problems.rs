@@ -13,7 +13,7 @@ const OTHER_BROKER: HostName = HostName::broker(2);
 const SERVER: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
     let site = LabSite::up(Setup {
         brokers: 2,
@@ -83,7 +83,7 @@ fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn doctor_on_a_server_reports_its_problem_once() {
     let site = LabSite::up(Setup {
         servers: 1,

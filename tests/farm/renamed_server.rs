@@ -9,7 +9,7 @@ use crate::site::{BROKER, LabSite, Setup};
 const RENAMED: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn users_of_a_renamed_server_resume_their_sessions() {
     let mut site = LabSite::up(Setup {
         servers: 2,

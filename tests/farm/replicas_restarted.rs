@@ -12,7 +12,7 @@ use crate::site::LabSite;
 use crate::units::{DAEMON, install_units, start};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn users_do_not_notice_restarts_of_replicas() {
     let mut mesh = LabSite::open(&[]);
     let brokers = mesh.lab.brokers();

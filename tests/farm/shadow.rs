@@ -28,7 +28,7 @@ command=SHADOW
 ";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn a_shadow_profile_leads_to_the_server_that_has_a_desktop() {
     let mut site = LabSite::up(Setup {
         servers: 2,

@@ -84,7 +84,7 @@ fn provider_lets_only_ordinary_users_reach_their_desktops() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn doctor_names_the_ways_around_the_factor_of_a_provider() {
     let site = &up_with_settings(2, PROFILES, &[], |_| {});
     let _provider = provider::start(&site.lab);

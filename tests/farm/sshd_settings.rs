@@ -9,7 +9,7 @@ use crate::units::{install_units, run};
 const SERVER: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci, ci on 13"]
 fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     let lab = &lab_with_key();
     let server = &lab.boot(SERVER).unwrap();
@@ -54,7 +54,7 @@ fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn sshd_with_closed_files_or_without_a_directory_gets_advice_that_works() {
     let lab = &lab_with_key();
     let server = &lab.boot(SERVER).unwrap();
@@ -170,7 +170,7 @@ fn socket_of_sshd_stays_open_with_one_restart_for_each_change() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn previous_settings_return_if_sshd_fails_with_the_new_ones() {
     let lab = &lab_with_key();
     install_units(lab, SERVER);
@@ -261,7 +261,7 @@ fn only_root_chooses_the_key_files_of_sshd() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn doctor_says_what_an_enforcing_selinux_is_likely_to_refuse() {
     let lab = &lab_with_key();
     let programs = Lab::PROGRAMS;

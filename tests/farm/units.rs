@@ -89,7 +89,7 @@ const EXPOSURE: [(&str, &str); 5] = [
 ];
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci, ci on 13"]
 fn systemd_analyze_accepts_the_units_and_the_drop_in() {
     let plan = Plan {
         brokers: 1,
@@ -126,7 +126,7 @@ fn systemd_analyze_accepts_the_units_and_the_drop_in() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci, all on 13"]
 fn daemon_can_run_the_setuid_agent_only_with_the_drop_in() {
     let plan = Plan {
         brokers: 1,

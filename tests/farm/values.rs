@@ -7,7 +7,7 @@ use tests::lab::{ClientRelease, Desktop, Login};
 use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn x2goclient_shows_and_starts_profiles_with_special_characters() {
     let setup = Setup {
         open: true,

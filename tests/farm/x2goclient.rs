@@ -89,7 +89,7 @@ fn session_is_taken_over_suspended_and_resumed_through_each_replica() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
     let mut site = LabSite::up(Setup {
         servers: 2,
@@ -131,7 +131,7 @@ fn user_of_a_drained_server_starts_a_new_session_on_another_one() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn clients_take_over_a_session_that_the_agent_cannot_suspend() {
     let mut site = LabSite::up(Setup {
         servers: 1,
@@ -158,7 +158,7 @@ fn clients_take_over_a_session_that_the_agent_cannot_suspend() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn cleaner_suspends_no_session_whose_resume_it_has_missed() {
     let site = LabSite::up(Setup {
         servers: 1,

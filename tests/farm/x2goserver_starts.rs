@@ -12,7 +12,7 @@ use crate::mesh::{operate, program};
 use crate::site::{BROKER, LabSite};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all, all on 13"]
 fn shortcuts_change_neither_record_nor_environment_nor_log() {
     let site = without_cleaner(PROFILES);
     replace_desk(
@@ -88,7 +88,7 @@ fn shortcuts_change_neither_record_nor_environment_nor_log() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all, all on 13"]
 fn thirty_simultaneous_starts_get_displays_and_ports() {
     let site = without_cleaner(PROFILES);
     tune(&site);
@@ -113,7 +113,7 @@ fn thirty_simultaneous_starts_get_displays_and_ports() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all, all on 13"]
 fn starts_avoid_the_ports_of_outgoing_connections() {
     let site = without_cleaner(PROFILES);
     tune(&site);
@@ -129,7 +129,7 @@ fn starts_avoid_the_ports_of_outgoing_connections() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all, all on 13"]
 fn x2go_client_resumes_with_a_fixed_keyboard_and_without_the_cleaner() {
     let site = without_cleaner(&PROFILES.replace(
         "name=Office",

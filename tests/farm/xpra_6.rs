@@ -21,7 +21,7 @@ const STARTED: Session<'_> = Session {
 };
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn clients_of_xpra_6_start_and_use_sessions_and_connect_again_after_a_drain() {
     let site = up();
     let lab = &site.lab;

@@ -26,7 +26,7 @@ pub(crate) fn up() -> LabSite {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn browsers_and_clients_use_a_session_until_its_host_is_lost() {
     let site = up();
     let lab = &site.lab;

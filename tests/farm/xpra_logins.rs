@@ -18,7 +18,7 @@ const CAROL: Session<'_> = Session {
 };
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn sessions_that_agents_start_are_logins_unless_their_unit_has_limits() {
     let mut site = up();
     site.kill_agent(SERVER);
@@ -75,7 +75,7 @@ fn sessions_that_agents_start_are_logins_unless_their_unit_has_limits() {
 
 /// With a program in place of xpra, so that it also runs on Debian 13.
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci, ci on 13"]
 fn logins_follow_pam_and_report_why_they_fail() {
     let lab = &one_server();
     lab.write(SERVER, "root", "/usr/bin/xpra", XPRA).unwrap();

@@ -42,7 +42,7 @@ fn add_user(lab: &Lab, name: &str, sessions: &str, options: &str) {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn clients_and_browsers_use_the_users_file_of_xpra() {
     let plan = Plan {
         brokers: 1,

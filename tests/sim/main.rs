@@ -217,7 +217,7 @@ mod before_release {
     use super::{Policy, Scenario, check_large_farm, compare, excess};
 
     #[test]
-    #[ignore = "takes minutes, also with a release build"]
+    #[ignore = "takes minutes, also with a release build; bench"]
     fn lecture_on_5000_servers_is_within_12_percent_of_ideal() {
         let policies = [Policy::Broker, Policy::Ideal];
         let pairs = compare(Scenario::Lecture, 5000, 1..=1, policies);

@@ -1,4 +1,4 @@
-//! The tests that have passed in earlier runs, so that an interrupted release can continue.
+//! The tests that have passed in earlier runs, so that an interrupted run can continue.
 
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -11,38 +11,28 @@ use crate::steps::root;
 #[derive(Clone, Debug)]
 pub(crate) struct Passed {
     record: PathBuf,
-    accepted: PathBuf,
 }
 
 impl Passed {
-    /// Opens the record of a commit in the folder of a version.
-    pub(super) fn open(folder: &Path, commit: &str) -> Result<Self> {
+    /// Opens the record of a commit.
+    pub(crate) fn open(folder: &Path, commit: &str) -> Result<Self> {
         let record = folder.join(commit);
         fs::create_dir_all(folder)
             .and_then(|()| OpenOptions::new().create(true).append(true).open(&record))
             .with_context(|| format!("can't write {}", record.display()))?;
-        Ok(Self {
-            accepted: record.clone(),
-            record,
-        })
+        Ok(Self { record })
     }
 
-    /// Also accepts the tests that have passed with other commits of the version.
-    pub(super) fn with_other_commits(mut self) -> Self {
-        self.accepted.pop();
-        self
+    /// Makes the next run start from the beginning.
+    pub(crate) fn remove(self) -> Result<()> {
+        fs::remove_file(&self.record)
+            .with_context(|| format!("can't remove {}", self.record.display()))
     }
 
     /// Returns the command that runs a test program, unless the test has passed.
-    pub(crate) fn runner(&self) -> [PathBuf; 5] {
+    pub(crate) fn runner(&self) -> [PathBuf; 4] {
         let script = root().join("deploy/release/once.sh");
-        [
-            "sh".into(),
-            "-e".into(),
-            script,
-            self.record.clone(),
-            self.accepted.clone(),
-        ]
+        ["sh".into(), "-e".into(), script, self.record.clone()]
     }
 }
 
@@ -82,9 +72,8 @@ mod tests {
             assert_eq!(run(&open("first"), "echo ran", variable).unwrap(), "ran\n");
         }
 
-        let second = open("second");
-        let lenient = second.clone().with_other_commits();
-        assert_eq!(run(&lenient, "echo ran", "").unwrap(), "");
-        assert_eq!(run(&second, "echo ran", "").unwrap(), "ran\n");
+        assert_eq!(run(&open("second"), "echo ran", "").unwrap(), "ran\n");
+        open("first").remove().unwrap();
+        assert_eq!(run(&open("first"), "echo ran", "").unwrap(), "ran\n");
     }
 }

@@ -19,7 +19,7 @@ struct Farm<'a> {
 }
 
 #[test]
-#[ignore = "creates a Debian system with Samba, and builds packages"]
+#[ignore = "creates a Debian system with Samba, and builds packages; all"]
 fn refusals_name_their_cause_and_directory_users_get_desktops() {
     let lab = up(2, 2);
     let farm = Farm::up(&lab);
@@ -31,7 +31,7 @@ fn refusals_name_their_cause_and_directory_users_get_desktops() {
 }
 
 #[test]
-#[ignore = "creates a Debian system with Samba, and builds packages"]
+#[ignore = "creates a Debian system with Samba, and builds packages; all"]
 fn each_fault_of_a_server_costs_at_most_one_login_and_is_named_within_30_s() {
     let lab = up(2, 2);
     let farm = Farm::up(&lab);

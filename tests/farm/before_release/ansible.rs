@@ -16,7 +16,7 @@ use crate::repository::{self, EXAMPLE_URL, URL};
 use crate::versions::released;
 
 #[test]
-#[ignore = "needs ansible-core and a release, and builds packages of the released version"]
+#[ignore = "needs ansible-core and a release, and builds packages of the released version; release"]
 fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
     let lab = up(2, 3);
     let _web_server = repository::serve_release(&lab);
@@ -66,7 +66,7 @@ fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
 }
 
 #[test]
-#[ignore = "needs ansible-core"]
+#[ignore = "needs ansible-core; release"]
 fn example_gives_two_brokers_with_https_and_a_server() {
     let lab = up(2, 1);
     let _web_server = repository::serve(&lab);
@@ -86,7 +86,7 @@ fn example_gives_two_brokers_with_https_and_a_server() {
 }
 
 #[test]
-#[ignore = "needs ansible-core and a release"]
+#[ignore = "needs ansible-core and a release; release"]
 fn brokers_of_both_families_are_servers_too_and_a_check_changes_nothing() {
     let lab = up(2, 0);
     let _web_server = repository::serve_release(&lab);

@@ -25,7 +25,7 @@ broker-session-autologin=true
 ";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn broken_servers_get_users_only_until_they_fail_and_again_after_the_repair() {
     let mut site = LabSite::up(Setup {
         servers: 3,

@@ -18,7 +18,7 @@ const DAEMON: &str = "x2gobroker-daemon";
 const AGENT: &str = "x2gobroker-agentd";
 
 #[test]
-#[ignore = "builds the released version"]
+#[ignore = "builds the released version; all"]
 fn desktop_is_shown_in_every_mix_of_versions() {
     let site = &up_with(1, PROFILES, |lab| {
         for name in [DAEMON, AGENT, "x2gobroker-screen"] {

@@ -5,19 +5,19 @@ use crate::browser_desktop::take_overs::take_over_in_turns;
 use crate::faults::{plan, run};
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; all"]
 fn thirty_browsers_at_once_get_thirty_desktops() {
     class_gets_its_desktops(30);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; all"]
 fn fifty_take_overs_by_each_kind_of_client_succeed() {
     take_over_in_turns(50);
 }
 
 #[test]
-#[ignore = "needs both cores, or its agents miss their deadlines"]
+#[ignore = "needs both cores, or its agents miss their deadlines; all"]
 fn promises_hold_whatever_people_do() {
     run(&plan(4).with_people());
 }

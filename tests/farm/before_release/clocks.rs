@@ -10,7 +10,7 @@ use crate::site::libfaketime;
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "builds packages"]
+#[ignore = "builds packages; all"]
 fn farm_comes_back_without_a_command_after_its_certificates_have_expired() {
     let lab = up(1, 2);
     let packages = share_new(&lab);

@@ -8,7 +8,7 @@ use crate::packaged_hosts::{boot, join_command, set_up, shell, system_with_deskt
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with two desktops"]
+#[ignore = "creates a Debian system with two desktops; all"]
 fn messages_appear_in_xfce_and_mate() {
     let lab = up(1, 1);
     let packages = share_new(&lab);

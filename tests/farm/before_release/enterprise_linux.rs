@@ -7,7 +7,7 @@ use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
 
 #[test]
-#[ignore = "needs a release, and creates a system"]
+#[ignore = "needs a release, and creates a system; release"]
 fn rpms_serve_a_login_with_a_temporary_key_and_survive_an_update() {
     let lab = &up(1, 1);
     let _web_server = repository::serve_release(lab);

@@ -18,7 +18,7 @@ use table::{B1, B2, FAULTS, Fault, Repair, S1, S2, S3};
 type Hosts<'a> = BTreeMap<HostName, Booted<'a>>;
 
 #[test]
-#[ignore = "creates a Debian system and builds packages"]
+#[ignore = "creates a Debian system and builds packages; all"]
 fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
     let lab = up(2, 3);
     let hosts = farm(&lab);

@@ -8,7 +8,7 @@ use crate::packaged_hosts::{boot, debian, set_up, shell, up};
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with MATE and Firefox"]
+#[ignore = "creates a Debian system with MATE and Firefox; all"]
 fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     let lab = up(1, 1);
     let packages = share_new(&lab);

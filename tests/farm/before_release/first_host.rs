@@ -9,7 +9,7 @@ use crate::packaged_hosts::{
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system"]
+#[ignore = "creates a Debian system; all"]
 fn one_host_becomes_a_farm_and_further_runs_change_only_what_is_asked() {
     let lab = &up(1, 2);
     let packages = share_new(lab);

@@ -12,7 +12,7 @@ use crate::packaged_hosts::{boot, install, join_command, shell, up, wait_until_r
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with MATE and Firefox"]
+#[ignore = "creates a Debian system with MATE and Firefox; all"]
 fn farm_grows_without_an_editor_and_outlives_its_first_broker() {
     let lab = up(2, 2);
     let packages = share_new(&lab);

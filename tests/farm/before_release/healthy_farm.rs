@@ -10,7 +10,7 @@ use crate::packaged_hosts::{boot, join_command, on_all, ready_system, set_up, sh
 use crate::versions::{share_new, share_optimised};
 
 #[test]
-#[ignore = "creates a Debian system, builds packages, and takes half an hour"]
+#[ignore = "creates a Debian system, builds packages, and takes half an hour; all"]
 fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent() {
     let lab = up(1, 3);
     let packages = share_new(&lab);

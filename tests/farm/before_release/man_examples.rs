@@ -114,7 +114,7 @@ fn each_example_has_a_step() {
 }
 
 #[test]
-#[ignore = "creates a Debian system"]
+#[ignore = "creates a Debian system; all"]
 fn each_example_works() {
     let lab = up(2, 1);
     let packages = share_new(&lab);

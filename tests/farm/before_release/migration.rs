@@ -9,7 +9,7 @@ use crate::packaged_hosts::{
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system"]
+#[ignore = "creates a Debian system; all"]
 fn suspended_session_resumes_after_each_step() {
     let lab = up(1, 1);
     let packages = share_new(&lab);
@@ -56,7 +56,7 @@ fn suspended_session_resumes_after_each_step() {
 
 /// Has the transitional packages replace those of 0.0.4.3, as `apt upgrade` does with our repository.
 #[test]
-#[ignore = "creates a Debian system"]
+#[ignore = "creates a Debian system; all"]
 fn packages_with_the_old_names_keep_the_new_broker() {
     let lab = up(1, 0);
     let packages = share_new(&lab);

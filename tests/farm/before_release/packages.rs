@@ -16,7 +16,7 @@ const BROKER: HostName = HostName::broker(1);
 
 /// Prints how long it takes from nothing to a login, without downloads.
 #[test]
-#[ignore = "creates Debian systems"]
+#[ignore = "creates Debian systems; all"]
 fn farm_works_after_few_commands_on_new_systems_and_purge_leaves_nothing() {
     for suite in ["bookworm", "trixie"] {
         let lab = up(1, 2);
@@ -72,7 +72,7 @@ fn suggested_command_works(host: &Booted<'_>, break_it: &str) {
 }
 
 #[test]
-#[ignore = "builds packages"]
+#[ignore = "builds packages; all"]
 fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
     let lab = up(1, 0);
     let host = lab.boot(BROKER).unwrap();
@@ -101,7 +101,7 @@ fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
 }
 
 #[test]
-#[ignore = "builds packages"]
+#[ignore = "builds packages; all"]
 fn ca_of_the_first_version_moves_with_the_command_in_the_log_of_its_service() {
     let lab = up(1, 0);
     let host = boot(&lab, BROKER, &ready_system());

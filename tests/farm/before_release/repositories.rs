@@ -10,13 +10,13 @@ use crate::readme::{Mate, follow_the_readme};
 use crate::repository::{self, URL, from_the_lab};
 
 #[test]
-#[ignore = "creates a Debian system with a desktop"]
+#[ignore = "creates a Debian system with a desktop; release"]
 fn commands_of_the_readme_install_a_complete_desktop() {
     follow_the_readme(&up(1, 1), Mate::Complete);
 }
 
 #[test]
-#[ignore = "needs a release, and creates systems"]
+#[ignore = "needs a release, and creates systems; release"]
 fn signatures_cover_all_files_and_changed_lists_of_packages_are_refused() {
     let lab = &up(1, 1);
     let _web_server = repository::serve_release(lab);

@@ -23,19 +23,19 @@ const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
 
 #[test]
-#[ignore = "builds the released version"]
+#[ignore = "builds the released version; all"]
 fn users_do_not_notice_an_update_of_the_brokers_and_then_the_servers() {
     update_farm(&[&[B1], &[B2], &[S1], &[S2]]).assert_unnoticed();
 }
 
 #[test]
-#[ignore = "builds the released version"]
+#[ignore = "builds the released version; all"]
 fn users_do_not_notice_an_update_of_the_servers_and_then_the_brokers() {
     update_farm(&[&[S1], &[S2], &[B1], &[B2]]).assert_unnoticed();
 }
 
 #[test]
-#[ignore = "builds the released version"]
+#[ignore = "builds the released version; all"]
 fn clients_and_browsers_go_on_during_an_update_of_brokers_and_servers_in_turn() {
     let lab = up(2, 2);
     let farm = Farm::of_released_version(&lab);
@@ -46,7 +46,7 @@ fn clients_and_browsers_go_on_during_an_update_of_brokers_and_servers_in_turn() 
 }
 
 #[test]
-#[ignore = "builds the released version"]
+#[ignore = "builds the released version; all"]
 fn desktops_go_on_during_an_update_of_a_host_that_is_ca_broker_and_server() {
     let lab = up(2, 2);
     let farm = Farm::of_released_version(&lab);
@@ -66,7 +66,7 @@ fn desktops_go_on_during_an_update_of_a_host_that_is_ca_broker_and_server() {
 }
 
 #[test]
-#[ignore = "builds the released version"]
+#[ignore = "builds the released version; all"]
 fn update_of_all_hosts_at_once_interrupts_logins_only_for_seconds() {
     let seen = update_farm(&[&[B1, B2, S1, S2]]);
     assert!(seen.longest_gap < LONGEST_GAP, "{seen:#?}");

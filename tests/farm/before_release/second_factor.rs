@@ -16,7 +16,7 @@ use crate::second_factor::{at_broker, at_sshd, start_duo};
 use crate::site::{BROKER, LabSite};
 
 #[test]
-#[ignore = "creates a Debian system with MATE and Firefox"]
+#[ignore = "creates a Debian system with MATE and Firefox; all"]
 fn firefox_carries_the_prompts_of_brokers_and_of_sshd() {
     std::thread::scope(|scope| {
         let system = system();
@@ -42,7 +42,7 @@ fn in_firefox(site: &LabSite, system: &str, log_in: fn(&LabSite, &User<'_>)) {
 
 /// With sshd's defaults. The five who walk away are first in line.
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes; all"]
 fn class_waits_for_pushes_at_sshd_and_five_walk_away() {
     let site = at_sshd::up();
     give_passwords(&site, 30);

@@ -14,7 +14,7 @@ use crate::sign_on::provider::{self, LEMONLDAP, PAGE, SECRET, add_names, setup_c
 use crate::versions::{released, share_new};
 
 #[test]
-#[ignore = "creates Debian systems with Firefox and Node.js, and builds the released version"]
+#[ignore = "creates Debian systems with Firefox and Node.js, and builds the released version; all"]
 fn both_providers_lead_both_browsers_to_a_desktop_on_a_released_server() {
     let lab = up(2, 1);
     let packages = share_new(&lab);

@@ -15,7 +15,7 @@ use crate::packaged_hosts::{
 use crate::versions::{released, share_new};
 
 #[test]
-#[ignore = "builds the released version, and waits for renewals"]
+#[ignore = "builds the released version, and waits for renewals; all"]
 fn farm_outlives_the_host_of_its_ca() {
     let lab = up(2, 4);
     let (packages, system) = (share_new(&lab), ready_system());

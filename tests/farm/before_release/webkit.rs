@@ -8,7 +8,7 @@ use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, up_with};
 use crate::packaged_hosts::debian;
 
 #[test]
-#[ignore = "creates a Debian system with WebKitGTK"]
+#[ignore = "creates a Debian system with WebKitGTK; all"]
 fn files_go_up_and_down_unchanged_in_webkit() {
     let system = debian("webkit-system", "trixie", WITH_WEBKIT);
     let profiles = PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both");

@@ -6,13 +6,13 @@ use crate::week::live;
 use crate::week::plan::{Environment, random_client, random_steps};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn desktops_survive_on_debian_12() {
     live_weeks(12);
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn desktops_survive_on_debian_13() {
     live_weeks(13);
 }

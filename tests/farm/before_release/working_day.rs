@@ -19,7 +19,7 @@ use crate::site::{BROKER, LabSite};
 const FILES: &str = "name=Office\nbroker-browser-files=both";
 
 #[test]
-#[ignore = "takes eleven minutes"]
+#[ignore = "takes eleven minutes; all"]
 fn sound_of_pipewire_is_on_time_in_chromium() {
     let site = up_with(1, &with_sound(), replace_pulseaudio);
     let speaker = Speaker::start(&site.lab);
@@ -27,7 +27,7 @@ fn sound_of_pipewire_is_on_time_in_chromium() {
 }
 
 #[test]
-#[ignore = "takes eleven minutes"]
+#[ignore = "takes eleven minutes; all"]
 fn sound_of_pulseaudio_is_on_time_in_firefox() {
     let system = system();
     let site = up_with(1, &with_sound().replace("name=Office", FILES), |_| {});
@@ -105,7 +105,7 @@ fn download_in_firefox(site: &LabSite, client: &Booted<'_>, user: &User<'_>) {
 }
 
 #[test]
-#[ignore = "takes minutes, and 7 GB of memory"]
+#[ignore = "takes minutes, and 7 GB of memory; all"]
 fn two_gigabytes_go_up_and_down_while_the_user_types() {
     let site = &up_with(1, &PROFILES.replace("name=Office", FILES), |lab| {
         for (host, folder) in [(SERVER, "/home/alice/Desktop"), (CLIENT_HOST, "/tmp")] {

@@ -15,7 +15,7 @@ const LOCKED: Session<'_> = Session {
 };
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn entries_protocols_and_commands_work_as_with_the_proxy_server() {
     let site = up();
     let lab = &site.lab;
@@ -69,7 +69,7 @@ fn entries_protocols_and_commands_work_as_with_the_proxy_server() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn started_session_has_its_name_and_ends_with_its_child() {
     let site = up();
     let lab = &site.lab;

@@ -13,7 +13,7 @@ use crate::site::{BROKER, LabSite};
 use crate::versions::share_optimised;
 
 #[test]
-#[ignore = "builds the daemon for a release, and measures time"]
+#[ignore = "builds the daemon for a release, and measures time; bench"]
 fn desktop_is_back_within_five_seconds_after_its_replica_was_killed() {
     let site = up(2);
     let user = User::with_chromium(&site.lab);
@@ -29,7 +29,7 @@ fn desktop_is_back_within_five_seconds_after_its_replica_was_killed() {
 }
 
 #[test]
-#[ignore = "measures time"]
+#[ignore = "measures time; bench"]
 fn desktop_is_back_within_a_second_after_a_reload() {
     let site = up_with(1, PROFILES, |_| {});
     let user = User::with_chromium(&site.lab);
@@ -49,7 +49,7 @@ fn desktop_is_back_within_a_second_after_a_reload() {
 }
 
 #[test]
-#[ignore = "builds the daemon for a release, and measures time"]
+#[ignore = "builds the daemon for a release, and measures time; bench"]
 fn relay_is_cheaper_than_websockify() {
     let site = up(1);
     let lab = &site.lab;

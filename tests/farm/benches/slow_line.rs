@@ -19,7 +19,7 @@ struct Figures {
 }
 
 #[test]
-#[ignore = "measures time"]
+#[ignore = "measures time; bench"]
 fn slow_line_echoes_sooner_and_shows_more_pictures_than_plain_novnc() {
     let terminal = debian::fetch(&["sakura", "libvte-2.91-0", "libvte-2.91-common"]).unwrap();
     let site = &up_with(1, PROFILES, |lab| lab.unpack(SERVER, &terminal).unwrap());

@@ -10,7 +10,7 @@ use crate::site::BROKER;
 const ELSEWHERE: &str = "You have opened this desktop in another browser window or in X2Go Client.";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn page_that_reconnects_takes_nothing_and_each_end_has_its_button() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);

@@ -12,7 +12,7 @@ use crate::faults::links::Links;
 use crate::site::{BROKER, LabSite};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn folder_goes_up_across_a_restart_of_the_broker_and_comes_down_equal() {
     let site = up(1, &profiles_with_files());
     site.script(CLIENT_HOST, LOCAL_FOLDERS);
@@ -64,7 +64,7 @@ fn folder_goes_up_across_a_restart_of_the_broker_and_comes_down_equal() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn large_folder_with_a_growing_log_needs_little_memory_and_names_what_it_lacks() {
     let site = up(1, &profiles_with_files());
     let user = User::with_chromium(&site.lab);

@@ -52,7 +52,7 @@ impl<'a> Terminal<'a> {
 
 /// Unlike letters, arrows get other key codes if x2goagent converts them.
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci on 13, all"]
 fn arrows_arrive_after_a_resume() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);
@@ -67,7 +67,7 @@ fn arrows_arrive_after_a_resume() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn what_is_typed_arrives_from_each_platform_and_after_interruptions() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);
@@ -112,7 +112,7 @@ fn what_is_typed_arrives_from_each_platform_and_after_interruptions() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn phones_and_fine_screens_get_a_usable_desktop() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);
@@ -148,7 +148,7 @@ fn phones_and_fine_screens_get_a_usable_desktop() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn page_works_without_a_mouse_and_a_quick_logout_is_no_failure() {
     let site = up(1, &profiles_with_files());
     let user = User::with_chromium(&site.lab);

@@ -11,7 +11,7 @@ const OTHER_BROKER: HostName = HostName::broker(2);
 const OFFICE: &str = "profile=office";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; ci on 13, all"]
 fn reloads_and_further_tabs_lead_to_the_same_desktop() {
     let one_each = [("global", "max-sessions-per-user", "1")];
     let site = up_with_settings(2, PROFILES, &one_each, |_| {});
@@ -72,7 +72,7 @@ fn reloads_and_further_tabs_lead_to_the_same_desktop() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn start_that_x2gocleansessions_removes_is_repeated() {
     let site = up(1, PROFILES);
     site.script(SERVER, super::IMPATIENT_CLEANER);

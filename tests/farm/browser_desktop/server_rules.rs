@@ -7,7 +7,7 @@ use super::user::User;
 use super::{FRONT_DOOR, PROFILES, SERVER, in_session, only_session, up, wait_until_typed};
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn browser_follows_the_umask_and_the_clipboard_rule_of_the_server() {
     let profiles = PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both");
     let site = up(1, &profiles);

@@ -7,7 +7,7 @@ use super::{PROFILES, SERVER, only_session, up, wait_until_typed};
 use crate::site::BROKER;
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn session_resumes_although_it_draws_just_before_the_signal() {
     take_over_in_turns(1);
 }

@@ -9,7 +9,7 @@ use crate::site::BROKER;
 const OFFICE: &str = "profile=office";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn hung_session_is_named_and_can_be_ended_without_a_trace() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);
@@ -59,7 +59,7 @@ fn hung_session_is_named_and_can_be_ended_without_a_trace() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn users_learn_what_is_wrong_with_their_accounts() {
     let site = up_with(1, PROFILES, |lab| {
         lab.exec(SERVER, "root", &["sh", "-ec", ACCOUNTS]).unwrap();

@@ -18,7 +18,7 @@ fn desktop_page_asks_for_codes_pushes_and_the_password_for_kerberos() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn operators_learn_where_keys_skip_a_factor_or_are_not_enough() {
     let site = up_with(1, PROFILES, |_| {});
     let wait_for = |text: &str, is_expected: bool| {
@@ -68,7 +68,7 @@ fn operators_learn_where_keys_skip_a_factor_or_are_not_enough() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn page_tells_wrong_answers_from_late_ones_when_sshd_hangs_up() {
     let site = up();
     let user = User::with_chromium(&site.lab);

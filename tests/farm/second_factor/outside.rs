@@ -23,7 +23,7 @@ sshproxyhost=s2
 ";
 
 #[test]
-#[ignore = "needs root and X2Go software"]
+#[ignore = "needs root and X2Go software; all"]
 fn doctor_warns_until_exposed_hosts_refuse_passwords_from_outside() {
     let site = &LabSite::up(Setup {
         servers: 3,

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::os::unix::fs::MetadataExt as _;
 
 use pki::{CaCopy, Role, SpareCa, certificate_problem};
 use proto::Code;
@@ -25,6 +26,8 @@ fn expired_farm_says_why_and_comes_back_with_its_spare() {
     spare
         .store(&CaCopy::parse(&ca.run("export", &[])).unwrap())
         .unwrap();
+    let copy = fs::metadata(spare.directory().join("ca.pem")).unwrap();
+    assert_eq!(copy.mode() & 0o077, 0, "others can read the CA's key");
     let program = |name: &str, dir: &str| {
         let mut program = command(binary("x2gobroker-ca").unwrap());
         program.args([name, "--dir"]).arg(folder.join(dir));

@@ -9,7 +9,7 @@ use crate::packaged_hosts::{boot, install, shell, start_x2goserver, up, wait_unt
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with Samba"]
+#[ignore = "creates a Debian system with Samba; all"]
 fn directory_user_without_a_home_gets_a_desktop_in_a_browser() {
     let lab = up(2, 0);
     let [controller, host] =
