@@ -1,7 +1,8 @@
 //! Distinguishes a crash of x2goagent from the end of its session. x2goserver records both in the same way.
 
-use std::fs;
 use std::os::unix::fs::MetadataExt as _;
+use std::time::Duration;
+use std::{fs, thread};
 
 use nix::unistd::getuid;
 use proto::{SessionId, Username};
@@ -11,10 +12,12 @@ use crate::session::{agent_of, read_state};
 
 /// Returns whether the session's x2goagent has gone without shutting down.
 pub(crate) fn has_crashed(session: &SessionId) -> bool {
+    // The lock names the main process. Its children have the same command line, and can outlive it.
+    let has_left_lock = stale_display(session).is_some();
     // KDrive is another X server, whose ways to end we have not examined.
     !session.as_str().contains("_stK")
-        && agent_of(session).is_none()
-        && is_crash(&read_state(session), stale_display(session).is_some())
+        && (has_left_lock || agent_of(session).is_none())
+        && is_crash(&read_state(session), has_left_lock)
 }
 
 /// Returns the answer for the agent. Also frees the display, since another user's x2goagent could not remove its files.
@@ -24,6 +27,13 @@ pub(crate) fn clean_up(session: &SessionId) -> String {
     } else {
         ""
     };
+    // While children are left, a browser's connection needs the lock to recognise the crash.
+    for _ in 0..MAX_PAUSES {
+        if answer.is_empty() || agent_of(session).is_none() {
+            break;
+        }
+        thread::sleep(PAUSE);
+    }
     if let Some(display) = stale_display(session) {
         let _or_gone = fs::remove_file(format!("/tmp/.X11-unix/X{display}"));
         let _or_gone = fs::remove_file(lock_file(display));
@@ -56,6 +66,10 @@ fn stale_display(session: &SessionId) -> Option<u32> {
 fn lock_file(display: u32) -> String {
     format!("/tmp/.X{display}-lock")
 }
+
+const PAUSE: Duration = Duration::from_millis(100);
+/// A connection looks within a second.
+const MAX_PAUSES: usize = 50;
 
 #[cfg(test)]
 mod tests {
