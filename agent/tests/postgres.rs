@@ -198,6 +198,12 @@ fn password_and_last_connections_are_protected() {
     }
 
     let mut sleepers: Vec<Process> = (0..5).map(|n| sleeper(&fixture, n)).collect();
+    // The agent counts the free connections only when it connects.
+    let count = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'x2gouser_bob'";
+    wait_until(|| {
+        let connected = fixture.postgres.run("postgres", count).unwrap();
+        Progress::when(connected == "5\n", || connected)
+    });
     let mut database = fixture.database(PostgresTls::Required);
     wait_until(|| {
         let read = database.poll(now() + TIMEOUT, false).unwrap();
