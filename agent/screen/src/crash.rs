@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 use std::{fs, thread};
 
+use agent::host::display::socket_of;
 use nix::unistd::getuid;
 use proto::{SessionId, Username};
 
@@ -35,7 +36,7 @@ pub(crate) fn clean_up(session: &SessionId) -> String {
         thread::sleep(PAUSE);
     }
     if let Some(display) = stale_display(session) {
-        let _or_gone = fs::remove_file(format!("/tmp/.X11-unix/X{display}"));
+        let _or_gone = fs::remove_file(socket_of(display));
         let _or_gone = fs::remove_file(lock_file(display));
     }
     answer.to_owned()
