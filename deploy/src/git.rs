@@ -15,6 +15,23 @@ pub(crate) fn commit(sources: &Path) -> Option<String> {
     git(sources, &describe)
 }
 
+/// Returns the ID of the last commit that has changed more than tests and documents, with `-dirty` as in [`commit`].
+/// The programs contain this ID, so other commits leave them as they are.
+pub(crate) fn commit_of_programs(sources: &Path) -> Option<String> {
+    let log = ["log", "-1", "--abbrev=8", "--format=%h", "--"];
+    let ignored = [
+        ":!tests",
+        ":!docs",
+        ":!*.md",
+        ":!.ci",
+        ":!.config",
+        ":!.github",
+    ];
+    let id = git(sources, &[&log[..], &ignored].concat())?;
+    let is_dirty = commit(sources)?.ends_with("-dirty");
+    Some(if is_dirty { id + "-dirty" } else { id })
+}
+
 /// Returns time and ID of the last commit, for the version of packages. Without them, apt and dnf would not replace
 /// the packages of an earlier build.
 pub(crate) fn build_id(sources: &Path) -> Option<String> {
@@ -51,7 +68,46 @@ fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
 mod tests {
     use std::fs;
 
-    use super::{commit, git};
+    use super::{commit, commit_of_programs, git};
+
+    #[test]
+    #[ignore = "needs git"]
+    fn tests_and_documents_do_not_change_the_commit_of_the_programs() {
+        let folder = tempfile::tempdir().unwrap();
+        let sources = folder.path();
+        fs::create_dir(sources.join(".git")).unwrap();
+        git(sources, &["init"]).unwrap();
+        let mut expected = None;
+        for (path, is_compiled) in [
+            ("agent/main.rs", true),
+            ("tests/farm.rs", false),
+            ("docs/page.png", false),
+            ("README.md", false),
+            ("Cargo.lock", true),
+        ] {
+            let file = sources.join(path);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "").unwrap();
+            git(sources, &["add", path]).unwrap();
+            git(
+                sources,
+                &[
+                    "-c",
+                    "user.name=a",
+                    "-c",
+                    "user.email=a@b",
+                    "commit",
+                    "-m",
+                    path,
+                ],
+            )
+            .unwrap();
+            if is_compiled {
+                expected = commit(sources);
+            }
+            assert_eq!(commit_of_programs(sources), expected, "{path}");
+        }
+    }
 
     #[test]
     #[ignore = "needs git"]

@@ -133,7 +133,7 @@ pub(crate) fn build(profile: &str) -> Result<PathBuf> {
     let mut build = cargo::cargo(&["build", "--workspace", "--profile", profile]);
     build.args(program_names().into_iter().flat_map(|name| ["--bin", name]));
     // A source archive has no commit, but its builder can set the variable.
-    if let Some(commit) = git::commit(&steps::root()) {
+    if let Some(commit) = git::commit_of_programs(&steps::root()) {
         build.env("X2GOBROKER_COMMIT", commit);
     }
     run("build", &build)?;

@@ -124,6 +124,7 @@ struct Build {
     /// `target/dist`.
     dist: PathBuf,
     commit: String,
+    commit_of_programs: String,
     commit_time: String,
     id: String,
 }
@@ -139,6 +140,7 @@ impl Build {
         Ok(Self {
             dist: programs()?.with_file_name("dist"),
             commit,
+            commit_of_programs: git::commit_of_programs(&root()).context(no_clone)?,
             commit_time: git::commit_time(&root()).context(no_clone)?,
             id: git::build_id(&root()).context(no_clone)?,
         })
@@ -167,7 +169,7 @@ impl Build {
         shell.args(["-e", "deploy/release/enter-system.sh"]);
         shell.args([self.system(), self.folder()]);
         shell.arg(format!("SOURCE_DATE_EPOCH={}", self.commit_time));
-        shell.arg(format!("X2GOBROKER_COMMIT={}", self.commit));
+        shell.arg(format!("X2GOBROKER_COMMIT={}", self.commit_of_programs));
         shell.arg("sh");
         shell
     }
@@ -226,20 +228,11 @@ impl Build {
     /// Keeps the crates of an earlier run with the same `Cargo.lock`. New copies would be compiled again.
     fn copy_dependencies(&self) -> Result<()> {
         let wanted = fs::read(root().join("Cargo.lock")).context("can't read Cargo.lock")?;
-        let copied = self.folder().join("vendor.lock");
-        if fs::read(&copied).is_ok_and(|it| it == wanted) {
-            return Ok(());
-        }
-        let record = |lock: &[u8]| {
-            fs::write(&copied, lock).with_context(|| format!("can't write {}", copied.display()))
-        };
-        record(b"")?;
         let mut vendor = cargo(&["vendor", "--quiet", "--locked", "--versioned-dirs"]);
-        run(
-            "sources of the dependencies",
-            vendor.arg(self.folder().join("vendor")),
-        )?;
-        record(&wanted)
+        vendor.arg(self.folder().join("vendor"));
+        unless_recorded(&self.folder().join("vendor.lock"), &wanted, || {
+            run("sources of the dependencies", &vendor)
+        })
     }
 
     fn compile_and_package(&self, cpu: &str) -> Result<()> {
@@ -251,7 +244,10 @@ impl Build {
         let programs = programs_for(cpu);
         let names = Vec::from_iter(program_names());
         fetch_novnc(&self.folder().join(&programs))?;
-        step("programs", "deploy/release/compile.sh", &names)?;
+        let record = self.folder().join(&programs).join("commit");
+        unless_recorded(&record, self.commit_of_programs.as_bytes(), || {
+            step("programs", "deploy/release/compile.sh", &names)
+        })?;
         step(
             "start with glibc 2.28",
             "deploy/release/check-programs.sh",
@@ -319,6 +315,18 @@ impl Build {
     }
 }
 
+/// Runs a step, unless its last run has succeeded with the same input.
+fn unless_recorded(record: &Path, input: &[u8], step: impl FnOnce() -> Result<()>) -> Result<()> {
+    if fs::read(record).is_ok_and(|recorded| recorded == input) {
+        return Ok(());
+    }
+    let write =
+        |text| fs::write(record, text).with_context(|| format!("can't write {}", record.display()));
+    write(&[][..])?;
+    step()?;
+    write(input)
+}
+
 /// Returns where the compiled programs are, below [`Build::folder`].
 fn programs_for(cpu: &str) -> String {
     format!("target/{cpu}-unknown-linux-gnu/release")
@@ -334,7 +342,20 @@ mod tests {
     use clap::Parser;
     use clap::error::ErrorKind::{ArgumentConflict, MissingRequiredArgument};
 
+    use super::unless_recorded;
     use crate::Cli;
+
+    #[test]
+    fn step_runs_again_for_another_input_and_after_a_failure() {
+        let record = tempfile::NamedTempFile::new().unwrap();
+        let is_skipped =
+            |input| unless_recorded(record.path(), input, || anyhow::bail!("ran")).is_ok();
+        unless_recorded(record.path(), b"a", || Ok(())).unwrap();
+        assert_eq!(
+            [&b"a"[..], b"b", b"b", b"a"].map(is_skipped),
+            [true, false, false, false]
+        );
+    }
 
     #[test]
     fn only_the_tests_run_without_a_key() {
