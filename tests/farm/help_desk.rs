@@ -8,7 +8,7 @@ use crate::operator_page::{install_scripts, save_pictures};
 use crate::site::{BROKER, LabSite, PROFILES, Setup};
 
 #[test]
-#[ignore = "needs root and X2Go software; all"]
+#[ignore = "needs root and X2Go software"]
 fn page_tells_why_users_are_refused_or_slow() {
     let site = LabSite::up(Setup {
         brokers: 2,

@@ -116,7 +116,7 @@ fn logged(command: &str) -> String {
 }
 
 #[track_caller]
-fn assert_no_leak(host: &Booted<'_>, stage: &str) {
+pub(crate) fn assert_no_leak(host: &Booted<'_>, stage: &str) {
     assert_eq!(shell(host, FIND_LEAKS), "", "after {stage}");
 }
 

@@ -3,6 +3,7 @@
 use tests::lab::{Booted, WebCa};
 use tests::wait::{Progress, wait_until};
 
+use crate::keys_and_tokens::assert_no_leak;
 use crate::packaged_hosts::{shell, wait_until_ready};
 
 /// Continues with the first host of a farm, and a new one that has the packages of a broker and a CA.
@@ -12,7 +13,7 @@ pub(crate) fn check_copy(first: &Booted<'_>, second: &Booted<'_>) {
     shell(first, &format!("{ASK_FOR_CODES}; {ENROL}; {SET_SEPARATOR}"));
     shell(
         first,
-        "umask 77; x2gobroker-setup --export --with-tokens >/lab/bundle",
+        "umask 77; x2gobroker-setup --export --with-tokens --spare-ca >/lab/bundle",
     );
 
     let files = || {
@@ -28,7 +29,12 @@ pub(crate) fn check_copy(first: &Booted<'_>, second: &Booted<'_>) {
         "{said}"
     );
     assert_eq!(files(), before);
-    shell(second, &format!("{COPY} --allow-fewer-factors"));
+    shell(second, &format!("{COPY} --allow-fewer-factors --spare-ca"));
+    shell(
+        second,
+        "cd /var/lib/x2gobroker-spare-ca; grep -q 'PRIVATE KEY' ca.pem; ! runuser -u x2gobroker cat ca.pem",
+    );
+    assert_no_leak(second, "the copy of a broker with a spare CA");
     wait_until_ready(second, "broker1");
     let weaker = "broker2 lets users in without a second factor that broker1 asks for";
     let doctor = || shell(second, "x2gobrokerctl doctor 2>&1 || true");

@@ -46,6 +46,7 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
 
     user.does("devices.reload(), see('Files')");
     user.does("click('Files'), see('/home/alice'), see('Desktop/')");
+    user.does("click('private'), see('Permission denied')");
     user.does("click('caf\\ufffd.html')");
     wait_until_equal(&site, "/tmp/downloads/caf*", "caf*");
     user.does("click('Desktop/'), see('notes')");
@@ -87,7 +88,7 @@ pub(crate) fn wait_until_equal(site: &LabSite, local: &str, remote: &str) {
     });
 }
 
-/// The shell prints text, the desktop has little space, and a name is not UTF-8.
+/// The shell prints text, the desktop has little space, a name is not UTF-8, and a file is only for root.
 const HOME: &str = r#"
 cd /home/alice
 echo 'echo Welcome' >.bashrc
@@ -95,7 +96,8 @@ mkdir Desktop
 mount -t tmpfs -o size=20m,mode=700,uid=2001,gid=2001 desktop Desktop
 printf old >Desktop/notes
 echo '<script>alert(1)</script>' >"$(printf 'caf\351.html')"
-chown -R alice: ."#;
+chown -R alice: .
+install -m 600 /etc/hostname private"#;
 
 /// The large file is too large for the page's memory.
 const LOCAL_FILES: &str = r#"

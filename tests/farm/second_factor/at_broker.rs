@@ -10,7 +10,7 @@ use crate::mesh::program;
 use crate::site::{BROKER, CONFIG, LabSite, Setup};
 
 #[test]
-#[ignore = "needs root and X2Go software; all"]
+#[ignore = "needs root and X2Go software"]
 fn pages_ask_for_codes_pushes_and_new_passwords() {
     let site = up();
     log_in(&site, &User::with_chromium(&site.lab));

@@ -62,9 +62,6 @@ fn operators_learn_where_keys_skip_a_factor_or_are_not_enough() {
         "\"AuthenticationMethods publickey,keyboard-interactive\"",
         true,
     );
-    let tab = Tab::open(&site.lab, BROKER, "alice", "profile=office");
-    tab.wait_for("s1 asks for a password or a code");
-    assert!(!tab.has_seen("\"prompt\""));
 }
 
 #[test]
@@ -107,6 +104,11 @@ pub(crate) fn log_in(site: &LabSite, user: &User<'_>) {
         enrol(site)
     );
     set_sshd(site, KEY_AND_CODE, &module);
+    // This profile allows no prompts.
+    let tab = Tab::open(&site.lab, BROKER, "carol", "profile=office");
+    tab.wait_for("s1 asks for a password or a code");
+    assert!(!tab.has_seen("\"prompt\""));
+
     let code = Phone::default().code(site);
     user.does("click('With code'), asked('Verification code'), see('From the server s1')");
     user.pictures("sshd-code");

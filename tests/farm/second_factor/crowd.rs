@@ -9,7 +9,7 @@ use crate::requests::give_passwords;
 use crate::site::{BROKER, LabSite, Setup};
 
 #[test]
-#[ignore = "needs root and X2Go software; all"]
+#[ignore = "needs root and X2Go software"]
 fn class_waits_for_pushes_and_abandoned_logins_keep_nobody_out() {
     let site = LabSite::up(Setup {
         settings: &[("http", "user-page", "yes")],
