@@ -9,7 +9,7 @@ arguments=" $* "
 [[ $arguments != *" --list "* ]] || exec "$@"
 # Without nextest, a whole test program is measured.
 [[ $arguments =~ --exact\ ([^ ]+) || $arguments =~ /deps/([^ ]+) ]]
-name="${CARGO_PKG_NAME-} ${BASH_REMATCH[1]}${X2GOBROKER_FARM_SYSTEM:+ on $X2GOBROKER_FARM_SYSTEM}"
+name="${CARGO_PKG_NAME-} ${BASH_REMATCH[1]}${X2GOBROKER_SWAP_SYSTEMS+ swapped}"
 
 # Nobody waits for the services of a test host, so only a control group has their CPU time. In its namespace, the groups
 # of booted hosts are created below it.

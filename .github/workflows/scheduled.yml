@@ -21,7 +21,7 @@ jobs:
           # The released version is built from the history.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
-      - run: cargo xtask test --farm --all
+      - run: X2GOBROKER_FULL_SOAK=1 cargo xtask test --farm --all
 
   release-build:
     runs-on: ubuntu-latest

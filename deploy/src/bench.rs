@@ -15,5 +15,8 @@ pub(crate) fn bench() -> Result<()> {
     build(&[&["--release", "--bins", "--bench", "*"], exclude].concat())?;
     let mut benches = cargo(&["bench", "--workspace", "--bench", "*", "--no-fail-fast"]);
     benches.env("X2GOBROKER_BIN_DIR", programs()?.with_file_name("release"));
-    run("benches", benches.args(exclude))
+    let measured = run("benches", benches.args(exclude));
+    let mut simulation = cargo(&["test", "--workspace", "--release", "--test", "sim"]);
+    simulation.args(exclude).args(["--", "--ignored"]);
+    measured.and(run("simulation of 5,000 servers", &simulation))
 }

@@ -1,14 +1,24 @@
-//! The systems with real software for `cargo xtask test --farm`: root folders below `target`.
+//! What `cargo xtask test --farm` prepares below `target`: systems with real software, and other builds of the programs.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cargo::programs;
+use crate::cargo::{build, programs, without_crate_variables};
 use crate::machine;
 use crate::package::fetch_novnc;
 use crate::steps::{root, run};
+
+/// Which command runs a test. Up to [`Self::Release`], each command also runs the tiers before its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tier {
+    Ci,
+    All,
+    /// Needs a signed release.
+    Release,
+    Bench,
+}
 
 /// Checks that this machine can build everything, create the systems and install the linters. Installs the packages that
 /// this needs, if allowed. None has a service.
@@ -41,23 +51,51 @@ pub(crate) fn provide(needed: &[(&str, bool)], may_install: bool) -> Result<()> 
     machine::install(&missing)
 }
 
-/// Creates the systems, unless they are up to date.
-pub(crate) fn create_systems() -> Result<()> {
-    for (name, script, folder) in [
-        ("Debian 12 for the tests", "create-system.sh", DEBIAN_12),
-        ("Debian 13 for the tests", "create-system.sh", DEBIAN_13),
-        (
-            "MATE and XFCE for the tests",
-            "create-system.sh",
-            "desktops-13",
-        ),
-        ("xpra 6 for the tests", "xpra-6.sh", XPRA_6),
-    ] {
+/// Creates the systems of a tier, unless they are up to date.
+pub(crate) fn create_systems(tier: Tier) -> Result<()> {
+    let create = |script: &str, folder: &str| {
         let mut create = Command::new("sh");
         create.args(["-e", &format!("tests/farm/{script}")]);
-        run(name, create.arg(programs()?.join(folder)))?;
+        run(
+            &format!("{folder} for the tests"),
+            create.arg(programs()?.join(folder)),
+        )
+    };
+    let highest = if tier == Tier::Bench { Tier::Ci } else { tier };
+    for (name, _) in SYSTEMS.iter().filter(|(_, lowest)| *lowest <= highest) {
+        create("create-system.sh", name)?;
     }
+    create("xpra-6.sh", XPRA_6)?;
     fetch_novnc(&programs()?)
+}
+
+/// Builds the released version and the optimised programs, as far as a tier needs them. See `tests/farm/versions.rs`.
+pub(crate) fn build_other_programs(tier: Tier) -> Result<()> {
+    let agent = "--bin=x2gobroker-agentd";
+    let released_profile = match tier {
+        Tier::Ci => return Ok(()),
+        Tier::All => {
+            build(&["--release", agent])?;
+            "dev"
+        }
+        Tier::Release => "dev",
+        Tier::Bench => {
+            build(&[
+                "--release",
+                agent,
+                "--bin=x2gobroker-daemon",
+                "--bin=x2gobroker-screen",
+            ])?;
+            "release"
+        }
+    };
+    let [shell, enter @ ..] = runner()?;
+    let mut released = without_crate_variables(Command::new(shell));
+    released
+        .args(enter)
+        .args(["sh", "-e", "tests/farm/build-released.sh"]);
+    released.arg(programs()?.with_file_name("released"));
+    run("released version", released.arg(released_profile))
 }
 
 /// Checks that programs built on this machine start in the system of the tests.
@@ -92,7 +130,20 @@ pub(crate) fn has_xpra_6() -> Result<bool> {
 
 /// The system in which the tests run.
 const DEBIAN_12: &str = "debian-12";
-/// The other system for hosts of a lab, see `tests/src/lab/system.rs`.
-pub(crate) const DEBIAN_13: &str = "debian-13";
+/// The recipes in `tests/farm/systems`, each with the lowest tier that needs it.
+const SYSTEMS: [(&str, Tier); 12] = [
+    (DEBIAN_12, Tier::Ci),
+    ("debian-13", Tier::Ci),
+    ("desktops-13", Tier::Ci),
+    ("readme-13", Tier::Ci),
+    ("bare-12", Tier::All),
+    ("bare-13", Tier::All),
+    ("browsers-13", Tier::All),
+    ("desktops-12", Tier::All),
+    ("directory-12", Tier::All),
+    ("legacy-12", Tier::All),
+    ("ready-12", Tier::All),
+    ("enterprise-linux", Tier::Release),
+];
 /// The name of the folder with xpra 6, see `tests/farm/xpra_6.rs`.
 const XPRA_6: &str = "xpra-6";

@@ -2,6 +2,7 @@
 
 mod tiers;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -9,10 +10,11 @@ use std::time::Instant;
 use anyhow::Result;
 
 use crate::cargo::{build, cargo, has_nextest, in_background, programs, runner};
+use crate::farm::Tier;
 use crate::release::passed::Passed;
 use crate::steps::{root, run, say, together};
 use crate::{costs, demo, farm, git, lint, machine};
-use tiers::{System, Tier};
+use tiers::Systems;
 
 /// The options of the command.
 #[derive(Debug, Default, clap::Args)]
@@ -49,6 +51,21 @@ impl Options {
             (None, true) => Tier::All,
             (None, false) => Tier::Ci,
         }
+    }
+
+    /// Only long tests and benches need more than CI does.
+    fn tiers_to_prepare(&self) -> Result<BTreeSet<Tier>> {
+        let tests = tiers::find_tests()?;
+        let named = tests.iter().filter(|test| {
+            [LONG_TESTS, FARM_BENCHES]
+                .iter()
+                .any(|module| test.name.starts_with(module))
+                && self.names.iter().any(|name| test.name.contains(name))
+        });
+        Ok(named
+            .map(tiers::TestFunction::lowest_tier)
+            .chain([self.tier()])
+            .collect())
     }
 }
 
@@ -127,14 +144,6 @@ fn run_steps(options: &Options) -> Result<()> {
 /// Runs all tests that have not passed yet, also the long ones. Some of them install from this repository, whose
 /// programs are in the folder `shipped`.
 pub(crate) fn before_release(repository: &Path, shipped: &Path, passed: Passed) -> Result<()> {
-    let mut simulation = cargo(&["test", "--release", "-p", "tests", "--test", "sim"]);
-    simulation.args(runner(passed.runner()));
-    simulation.args(["--", "--ignored", LARGE_SIMULATION]);
-    let mut memory = cargo(&["test", "--release", "-p", "tests", "--test", "robust"]);
-    memory
-        .env("X2GOBROKER_BIN_DIR", shipped)
-        .args(runner(passed.runner()))
-        .arg("compromised_server::");
     let options = Options {
         farm: true,
         all: true,
@@ -143,20 +152,29 @@ pub(crate) fn before_release(repository: &Path, shipped: &Path, passed: Passed) 
         ..Options::default()
     };
     run_and_report(&options)?;
-    run("simulation of 5,000 servers", &simulation)?;
-    run("memory of the shipped agent", &memory)
+    run_tests(
+        "memory of the shipped agent",
+        &options,
+        Kinds::Ordinary,
+        |tests| {
+            tests
+                .env("X2GOBROKER_BIN_DIR", shipped)
+                .arg("compromised_server::")
+        },
+    )
 }
 
 /// Runs the measurements that need the systems of the farm tests.
 pub(crate) fn farm_benches(name: &str) -> Result<()> {
     let options = Options {
         farm: true,
+        names: vec![format!("{FARM_BENCHES}{name}")],
         ..Options::default()
     };
     farm::prepare_machine(true)?;
     build_all(&options)?;
     run_tests("benches", &options, Kinds::Ignored, |benches| {
-        benches.args(["--nocapture", &format!("{FARM_BENCHES}{name}")])
+        benches.arg("--nocapture").args(&options.names)
     })
 }
 
@@ -165,19 +183,24 @@ fn build_all(options: &Options) -> Result<()> {
     if !options.farm {
         return build(&targets);
     }
-    together(|| build(&targets), farm::create_systems)?;
-    farm::check_c_library()
+    let tiers = options.tiers_to_prepare()?;
+    together(
+        || build(&targets),
+        || tiers.iter().copied().try_for_each(farm::create_systems),
+    )?;
+    farm::check_c_library()?;
+    tiers.into_iter().try_for_each(farm::build_other_programs)
 }
 
 fn farm_tests(options: &Options) -> Result<()> {
     let tests = tiers::find_tests()?;
-    let on = |system| {
+    let on = |systems| {
         tests
             .iter()
-            .partition::<Vec<_>, _>(|test| test.runs_in(options.tier(), system))
+            .partition::<Vec<_>, _>(|test| test.runs_in(options.tier(), systems))
     };
     // By exclusion, so that a test that the search does not recognise still runs.
-    let (_, others) = on(System::Debian12);
+    let (_, others) = on(Systems::Planned);
     let mut skipped: Vec<_> = others.iter().map(|test| test.name.as_str()).collect();
     if !farm::has_xpra_6()? {
         skipped.push("xpra_6::");
@@ -188,11 +211,16 @@ fn farm_tests(options: &Options) -> Result<()> {
         Kinds::Ignored,
         |tests| tests.args(skipped.iter().flat_map(|name| ["--skip", name])),
     );
-    let (selected, _) = on(System::Debian13);
-    let second = run_tests("tests on Debian 13", options, Kinds::Ignored, |tests| {
-        tests.env("X2GOBROKER_FARM_SYSTEM", farm::DEBIAN_13);
-        tests.args(selected.iter().map(|test| &test.name))
-    });
+    let (selected, _) = on(Systems::Swapped);
+    let second = run_tests(
+        "tests with swapped systems",
+        options,
+        Kinds::Ignored,
+        |tests| {
+            tests.env("X2GOBROKER_SWAP_SYSTEMS", "1");
+            tests.args(selected.iter().map(|test| &test.name))
+        },
+    );
     first.and(second)
 }
 
@@ -303,8 +331,7 @@ fn left_out(options: &Options) -> Result<Vec<String>> {
     Ok(lines)
 }
 
-/// It takes minutes even in a release build.
-const LARGE_SIMULATION: &str = "lecture_on_5000_servers";
+const LONG_TESTS: &str = "before_release::";
 /// See `tests/farm/benches.rs`.
 const FARM_BENCHES: &str = "benches::";
 const ALL_SEEDS: &str = "100";

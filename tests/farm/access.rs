@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use tests::lab::{HostName, Lab, farm_user, password};
+use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::PROFILES_PATH;
@@ -43,18 +44,19 @@ acl-groups-deny=guests contractors
 );
 
 /// Installs the directory service on a host.
-const INSTALL: &str = r#"
-cc "$@" -shared -fPIC -o /usr/lib/libnss_lab.so.2 /lab/shared/directory.c
+const INSTALL: &str = r"
+cp /lab/libnss_lab.so.2 /usr/lib
 sed -i -E 's/^(passwd|group):.*/\1: files lab/' /etc/nsswitch.conf
-getent group CONTRACTORS"#;
+getent group CONTRACTORS";
 
 fn install_directory(lab: &Lab, host: HostName, options: &[&str]) {
-    let module = include_str!("directory.c");
-    lab.write(host, "root", "/lab/shared/directory.c", module)
-        .unwrap();
-    let install = ["sh", "-ec", INSTALL, "install"];
-    lab.exec(host, "root", &[&install, options].concat())
-        .unwrap();
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/farm/directory.c");
+    let mut compile = command("cc");
+    compile
+        .args(options)
+        .args([source, "-shared", "-fPIC", "-o"]);
+    run(compile.arg(lab.shared().join("libnss_lab.so.2"))).unwrap();
+    lab.exec(host, "root", &["sh", "-ec", INSTALL]).unwrap();
 }
 
 #[test]

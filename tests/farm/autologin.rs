@@ -7,7 +7,7 @@ use tests::lab::{CLIENT_HOST, ClientRelease, Desktop, HostName, Lab, Login, Pyho
 use tests::wait::{Progress, now, wait_until};
 
 use crate::requests::give_passwords;
-use crate::site::{BROKER, LabSite, Setup};
+use crate::site::{BROKER, LabSite, ServerSettings, Setup};
 
 const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
@@ -38,7 +38,7 @@ sshproxysamekey=true
 );
 
 #[test]
-#[ignore = "needs root and X2Go software; ci, all on 13"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn clients_start_and_take_over_sessions_without_a_password() {
     let setup = Setup {
         servers: 2,
@@ -48,6 +48,7 @@ fn clients_start_and_take_over_sessions_without_a_password() {
             ("global", "autologin-key-type", "ecdsa"),
         ],
         profiles: PROFILES,
+        server_settings: ServerSettings::UntunedWithKeyFiles,
         ..Setup::default()
     };
     let mut site = LabSite::up(setup);
@@ -203,13 +204,12 @@ fn log_in_with_own_key(lab: &Lab, user: &str) -> anyhow::Result<String> {
     lab.exec(CLIENT_HOST, "desk", &argv)
 }
 
-/// Configures sshd to refuse passwords and to read the key file of the broker, too.
+/// Configures sshd to refuse passwords.
 pub(crate) fn take_keys_only(lab: &Lab, server: HostName) {
     // The first value of a setting counts.
-    let change = "sed -i -e '1i PasswordAuthentication no' \
-                  -e '1i AuthorizedKeysFile .ssh/authorized_keys .x2go/authorized_keys' \
-                  /etc/ssh/sshd_config && kill -HUP \"$(cat /run/sshd.pid)\"";
+    let change = "sed -i '1i PasswordAuthentication no' /etc/ssh/sshd_config";
     lab.exec(server, "root", &["sh", "-ec", change]).unwrap();
+    lab.reload_sshd(server).unwrap();
     let address = server.to_string();
     let options = ["StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null"];
     let mut ask = vec!["ssh", "-o", "PreferredAuthentications=none"];

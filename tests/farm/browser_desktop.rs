@@ -16,7 +16,7 @@ mod troubles;
 pub(crate) mod user;
 
 use tests::config::Setting;
-use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa, password};
+use tests::lab::{CLIENT_HOST, Desktop, HostName, Lab, Login, System, WebCa, password};
 use tests::wait::{Progress, wait_until};
 
 use crate::autologin::take_keys_only;
@@ -28,7 +28,7 @@ pub(crate) const SERVER: HostName = HostName::server(1);
 pub(crate) const FRONT_DOOR: &str = "https://brokers:8443/";
 
 #[test]
-#[ignore = "needs root and X2Go software; ci on 13, all"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn desktop_moves_between_a_browser_and_x2go_client() {
     let site = up(2, PROFILES);
     let user = User::with_chromium(&site.lab);
@@ -186,12 +186,37 @@ pub(crate) fn up_with(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> La
     up_with_settings(brokers, profiles, &[], prepare)
 }
 
+/// Like [`up_with`], for a server with PulseAudio, whose cleaner can't be tuned.
+pub(crate) fn up_on_debian_12(brokers: u8, profiles: &str, prepare: impl Fn(&Lab)) -> LabSite {
+    start(
+        Setup {
+            brokers,
+            profiles,
+            system: System::Debian12,
+            ..Setup::default()
+        },
+        prepare,
+    )
+}
+
 pub(crate) fn up_with_settings(
     brokers: u8,
     profiles: &str,
     settings: &[Setting<'_>],
     prepare: impl Fn(&Lab),
 ) -> LabSite {
+    start(
+        Setup {
+            brokers,
+            profiles,
+            settings,
+            ..Setup::default()
+        },
+        prepare,
+    )
+}
+
+fn start(setup: Setup<'_>, prepare: impl Fn(&Lab)) -> LabSite {
     let ca = WebCa::new("Own web CA").unwrap();
     let novnc = format!("{}/novnc", Lab::TOOLS);
     let for_browsers = [
@@ -199,14 +224,14 @@ pub(crate) fn up_with_settings(
         ("http", "browser-desktops", "yes"),
         ("http", "novnc-directory", &novnc),
         ("global", "default-session-autologin", "true"),
+        // Each broker would spend ten seconds of CPU time on its stock of RSA keys. `autologin` tests those.
+        ("global", "autologin-key-type", "ecdsa"),
     ];
     let setup = Setup {
-        brokers,
         servers: 1,
-        settings: &[&for_browsers, settings].concat(),
+        settings: &[&for_browsers, setup.settings].concat(),
         web: Some(&ca),
-        profiles,
-        ..Setup::default()
+        ..setup
     };
     let lab = setup.hosts();
     prepare(&lab);
@@ -338,10 +363,9 @@ export -p | grep -E 'PULSE_CLIENTCONFIG|PIPEWIRE_REMOTE' >~/sound-settings
 LANG=C.UTF-8 exec xterm -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'
 "#;
 
-/// Replaces the lab's x2gocleansessions by the usual one, which removes a start after ten seconds.
+/// Replaces the patient x2gocleansessions of a server with Debian 12 by the usual one, which removes a start after ten seconds.
 pub(crate) const IMPATIENT_CLEANER: &str = "
-pkill -x x2gocleansessio
-while pgrep -x x2gocleansessio; do sleep 0.1; done
+while pkill -KILL -x x2gocleansessio; do sleep 0.1; done
 x2gocleansessions </dev/null >/dev/null 2>&1";
 
 pub(crate) const PROFILES: &str = "\

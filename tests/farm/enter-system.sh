@@ -2,13 +2,14 @@
 #
 # Ignored tests run with the root folder SYSTEM, which has the software that they need, so this machine
 # does not need it. They keep the machine's network and /tmp, the sources, the build, and the Rust toolchain.
-# Other tests run directly, as they do without --farm. The demo with desktops also runs in a system.
+# Other tests run directly, as they do without --farm. The demo with desktops and the build of the released version also run
+# in a system.
 
 system=$1
 shift
 case " $* " in
 *" --list "*) exec "$@" ;;
-*" --ignored "* | *" --desktop "*) ;;
+*" --ignored "* | *" --desktop "* | */build-released.sh*) ;;
 *) exec "$@" ;;
 esac
 

@@ -3,7 +3,7 @@
 use std::{fs, thread};
 
 use broker::auth::WhyDenied;
-use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, farm_user, password};
+use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, System, farm_user, password};
 use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
@@ -21,6 +21,7 @@ fn jail_of_the_filter_bans_a_client_that_guesses_passwords_but_not_a_class() {
     let plan = Plan {
         brokers: 1,
         servers: 0,
+        system: System::Debian12,
     };
     let lab = &Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
     install_units(lab, BROKER);

@@ -161,7 +161,7 @@ fn prepare(lab: &Lab, host: HostName, schedule: &Schedule) {
         script += &format!("echo '{}' | chpasswd -c MD5", lines.join("\n"));
     } else {
         // It polls another database, which takes as much CPU time as the programs under test.
-        script += "pkill -x x2gocleansessio || true";
+        lab.stop_session_cleaner(host).unwrap();
         for name in names_with(schedule, Account::Denied) {
             script += &format!("\nsed -i '1i DenyUsers {name}' /etc/ssh/sshd_config");
         }

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use tests::config::Setting;
-use tests::lab::{HostName, SERVICE, WebCa};
+use tests::lab::{HostName, SERVICE, System, WebCa};
 use tests::process::Process;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
@@ -243,6 +243,7 @@ fn credentials_serve_one_purpose_until_an_operator_ends_them() {
 fn cookie_of_operators_is_secure_behind_a_proxy_with_tls() {
     let site = LabSite::up(Setup {
         settings: &[("operators", "group", "x2gobroker-operators")],
+        system: System::Debian12,
         ..Setup::default()
     });
     for (origin, is_secure) in [
@@ -286,6 +287,7 @@ fn setup<'a>(ca: &'a WebCa, settings: &'a [Setting<'a>], profiles: &'a str) -> S
         profiles,
         web: Some(ca),
         ssh: true,
+        system: System::Debian12,
         ..Setup::default()
     }
 }

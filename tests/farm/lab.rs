@@ -5,13 +5,14 @@ use std::fs;
 use std::path::PathBuf;
 
 use tests::binaries::own_folder;
-use tests::lab::{CLIENT_HOST, HostName, Lab, Plan};
+use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, System};
 use tests::process::{Process, command};
 use tests::wait::{Progress, wait_until};
 
 const SMALL: Plan = Plan {
     brokers: 1,
     servers: 1,
+    system: System::Debian12,
 };
 const S1: HostName = HostName::server(1);
 

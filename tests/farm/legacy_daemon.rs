@@ -1,13 +1,13 @@
 //! Debian's x2gobroker-daemon 0.0.4.3 with our agent program, called over SSH.
 
 use tests::lab::debian::{LEGACY_DAEMON, fetch};
-use tests::lab::{CLIENT_HOST, HostName, Lab, SERVICE};
+use tests::lab::{CLIENT_HOST, HostName, Lab, SERVICE, System};
 use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
 use crate::legacy::{check_temporary_key, wait_until_key_is_gone};
 use crate::mesh::{PROFILES_PATH, install_shim};
-use crate::site::{BROKER, Setup, start_session};
+use crate::site::{BROKER, ServerSettings, Setup, start_session};
 
 const SERVER: HostName = HostName::server(1);
 const PROFILES: &str = terminal_profiles!(
@@ -30,6 +30,8 @@ fn original_daemon_manages_sessions_and_keys_through_our_agent_program() {
     let setup = Setup {
         servers: 1,
         open: true,
+        system: System::Debian12,
+        server_settings: ServerSettings::UntunedWithKeyFiles,
         ..Setup::default()
     };
     let lab = setup.hosts();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tests::lab::debian::{AGENT, LEGACY_AGENT, fetch};
-use tests::lab::{Caller, DATABASE_HOST, HostName, Lab, SERVICE};
+use tests::lab::{Caller, DATABASE_HOST, HostName, Lab, SERVICE, System};
 use tests::wait::{Progress, wait_until};
 
 use crate::legacy::{check_temporary_key, wait_until_key_is_gone};
@@ -46,6 +46,7 @@ fn sessions_in_a_shared_database_are_offered_only_on_their_own_reachable_server(
         open: true,
         settings: &[("global", "default-agent-query-mode", "SSH")],
         profiles: PROFILES,
+        system: System::Debian12,
         ..Setup::default()
     };
     let lab = setup.hosts();

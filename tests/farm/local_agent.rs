@@ -1,8 +1,8 @@
 //! `agent-query-mode = LOCAL`: the daemon finds sessions through the agent on its own host, in
 //! farms with a shared PostgreSQL session database.
 
-use tests::lab::HostName;
 use tests::lab::debian::{LEGACY_AGENT, fetch};
+use tests::lab::{HostName, System};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::install_shim;
@@ -32,6 +32,7 @@ fn local_agents_find_sessions_on_other_servers() {
         open: true,
         settings: &[("global", "default-agent-query-mode", "LOCAL")],
         profiles: PROFILES,
+        system: System::Debian12,
         ..Setup::default()
     };
     let lab = setup.hosts();

@@ -1,6 +1,6 @@
 //! End-to-end tests of whole farms: real programs on hosts that are network namespaces.
 //!
-//! They need root and the Debian packages in `packages.txt`, which `cargo xtask test --farm` provides.
+//! They need root and the Debian packages in `systems/packages.txt`, which `cargo xtask test --farm` provides.
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,

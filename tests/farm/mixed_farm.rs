@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tests::lab::debian::{LEGACY_AGENT, fetch};
-use tests::lab::{HostName, SERVICE, farm_user};
+use tests::lab::{HostName, SERVICE, System, farm_user};
 use tests::wait::{Progress, now, wait_until};
 
 use crate::legacy::{check_temporary_key, wait_until_key_is_gone};
 use crate::mesh::PROFILES_PATH;
-use crate::site::{BROKER, LabSite, Setup};
+use crate::site::{BROKER, LabSite, ServerSettings, Setup};
 
 const LEGACY: HostName = HostName::server(1);
 const MESH_SERVERS: [HostName; 2] = [HostName::server(2), HostName::server(3)];
@@ -68,6 +68,8 @@ fn sessions_and_keys_work_on_legacy_and_mesh_servers() {
             ("global", "autologin-key-type", "ecdsa"),
         ],
         profiles: PROFILES,
+        system: System::Debian12,
+        server_settings: ServerSettings::UntunedWithKeyFiles,
         ..Setup::default()
     };
     let lab = setup.hosts();

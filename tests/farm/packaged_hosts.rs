@@ -1,11 +1,13 @@
 //! Hosts with a Debian system and a systemd of their own, on which packages are installed.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::thread;
 
 use tests::binaries;
-use tests::lab::{Booted, HostName, Lab, Plan, password};
+use tests::lab::{
+    Booted, HostName, Lab, PAUSE_IDLE_CLEANER, Plan, System, password, prepared_system,
+};
 use tests::process::{command, run};
 use tests::wait::{Progress, wait_until};
 
@@ -14,7 +16,19 @@ pub(crate) const ON_SERVER: &[&str] = &["common", "agent"];
 
 /// Starts a lab for hosts with a system of their own.
 pub(crate) fn up(brokers: u8, servers: u8) -> Lab {
-    Lab::up(Plan { brokers, servers }, &binaries::folder().unwrap()).unwrap()
+    up_with_system(brokers, servers, System::Debian12)
+}
+
+pub(crate) fn up_with_system(brokers: u8, servers: u8, system: System) -> Lab {
+    Lab::up(
+        Plan {
+            brokers,
+            servers,
+            system,
+        },
+        &binaries::folder().unwrap(),
+    )
+    .unwrap()
 }
 
 /// Copies package files to a new folder that all hosts see. Returns its path there.
@@ -25,54 +39,9 @@ pub(crate) fn share(lab: &Lab, name: &str, packages: &[PathBuf]) -> String {
     format!("{}/{name}", Lab::SHARED)
 }
 
-/// Keeps other tests from creating a folder at the same time, until the result is dropped.
-pub(crate) fn lock(folder: &Path) -> File {
-    fs::create_dir_all(folder.parent().unwrap()).unwrap();
-    let file = File::create(folder.with_extension("lock")).unwrap();
-    file.lock().unwrap();
-    file
-}
-
-/// Creates a Debian system, unless the same script has created it before. Returns its path in the hosts of a lab.
-/// The script `create` gets the name of the release and the new folder.
-pub(crate) fn debian(name: &str, release: &str, create: &str) -> String {
-    let root = binaries::own_folder().unwrap().join(name);
-    let recipe = root.with_extension("recipe");
-    let _creating = lock(&root);
-    if !root.exists() || fs::read_to_string(&recipe).ok().as_deref() != Some(create) {
-        let new = root.with_extension("new");
-        run(command("rm")
-            .args(["-rf", "--one-file-system"])
-            .args([&root, &new]))
-        .unwrap();
-        run(command("sh")
-            .args(["-ec", create, "create", release])
-            .arg(&new))
-        .unwrap();
-        fs::rename(&new, &root).unwrap();
-        fs::write(recipe, create).unwrap();
-    }
-    format!("{}/{name}", Lab::TOOLS)
-}
-
-/// Returns a Debian 12 where the packages that ours need are installed.
-pub(crate) fn ready_system() -> String {
-    debian("ready-system", "bookworm", READY_SYSTEM)
-}
-
-/// Like [`ready_system`], with what browsers need. Brokers of version 0.2.0 use the noVNC of their system.
-pub(crate) fn ready_system_for_browsers() -> String {
-    let more = "packages=tigervnc-standalone-server,nxproxy,novnc,pulseaudio,pulseaudio-utils,openssh-server";
-    let create = READY_SYSTEM.replace("packages=openssh-server", more);
-    debian("ready-browser-system", "bookworm", &create)
-}
-
-/// Returns Debian 12 or 13 with MATE and XFCE, see `desktops.txt`.
-pub(crate) fn system_with_desktops(version: u8) -> String {
-    let name = format!("desktops-{version}");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("farm/create-system.sh");
-    let root = binaries::own_folder().unwrap().join(&name);
-    run(command("sh").arg("-e").args([script, root])).unwrap();
+/// Returns where the hosts of a lab find a system that has a recipe in `systems`.
+pub(crate) fn system(name: &str) -> String {
+    prepared_system(name).unwrap();
     format!("{}/{name}", Lab::TOOLS)
 }
 
@@ -85,6 +54,7 @@ pub(crate) fn boot<'a>(lab: &'a Lab, name: HostName, system: &str) -> Booted<'a>
     start_installed(&host, "ssh sshd");
     if name.is_server() {
         start_x2goserver(&host);
+        shell(&host, PAUSE_IDLE_CLEANER);
     }
     host
 }
@@ -218,9 +188,3 @@ const ADD_USERS: &str = "
         echo $user:pw-$user | chpasswd
     done
     systemctl start systemd-user-sessions";
-
-/// Ansible needs Python there.
-const READY_SYSTEM: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-extensions,python3,libencode-locale-perl,libnotify-bin
-    packages=$packages,x11-utils,nftables,postgresql,libdbd-pg-perl
-    mmdebstrap --quiet --variant=important --aptopt='Acquire::Retries "0"' --include=$packages "$1" "$2""#;

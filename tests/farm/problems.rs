@@ -1,7 +1,7 @@
 //! Problems of a server and of a replica, as operators on another host see them.
 
 use serde_json::Value;
-use tests::lab::{HostName, Lab, SERVICE};
+use tests::lab::{HostName, Lab, SERVICE, System};
 use tests::wait::{Progress, wait_for};
 
 use std::time::Duration;
@@ -19,6 +19,7 @@ fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
         brokers: 2,
         servers: 1,
         open: true,
+        system: System::Debian12,
         ..Setup::default()
     });
     let lab = &site.lab;
@@ -50,6 +51,7 @@ fn doctor_names_the_problems_of_other_hosts_until_they_are_solved() {
 fn check_by_root_finds_what_the_account_of_the_agent_lacks() {
     let site = LabSite::up(Setup {
         servers: 1,
+        system: System::Debian12,
         ..Setup::default()
     });
     let run = |script: &str| site.script(SERVER, script);
@@ -89,6 +91,7 @@ fn doctor_on_a_server_reports_its_problem_once() {
         servers: 1,
         open: true,
         agent: &|config, _| config.set("operators", "wardens"),
+        system: System::Debian12,
         ..Setup::default()
     });
     enrol(&site.lab, SERVER, "operator", "s1");

@@ -1,6 +1,6 @@
 //! pyhoca-cli through `/json/`: lists profiles, starts and suspends a session.
 
-use tests::lab::Pyhoca;
+use tests::lab::{CLIENT_HOST, Pyhoca, System};
 use tests::wait::{Progress, now, wait_until};
 
 use crate::site::{BROKER, LabSite, Setup};
@@ -15,9 +15,7 @@ fn pyhoca_lists_profiles_and_starts_a_session_on_the_chosen_server() {
     });
     let pyhoca = Pyhoca::new(&site.lab, "http://broker1:8080/json/", "alice").unwrap();
     // Debian 13 has a Python in which the program does not even start.
-    let is_debian_12 =
-        std::env::var_os("X2GOBROKER_FARM_SYSTEM").is_none_or(|it| it == "debian-12");
-    let pyhoca = if is_debian_12 {
+    let pyhoca = if site.lab.system(CLIENT_HOST) == System::Debian12 {
         pyhoca.unpatched()
     } else {
         pyhoca

@@ -4,12 +4,12 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::notices::assert_notified;
-use crate::packaged_hosts::{boot, debian, shell, start_x2goserver, up, wait_until_ready};
+use crate::packaged_hosts::{boot, shell, start_x2goserver, system, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
 use crate::{keys_and_tokens, second_broker, separate_accounts};
 
 #[test]
-#[ignore = "creates a Debian system with a desktop"]
+#[ignore = "needs root and X2Go software"]
 fn commands_of_the_readme_give_a_user_a_desktop() {
     follow_the_readme(&up(2, 1), Mate::Small);
 }
@@ -27,11 +27,7 @@ pub(crate) enum Mate {
 /// up to a purge.
 pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
     let _web_server = repository::serve(lab);
-    let (name, desktop) = match mate {
-        Mate::Complete => ("readme-system", "mate-desktop-environment"),
-        Mate::Small => ("small-readme-system", SMALL_MATE),
-    };
-    let system = debian(name, "trixie", &NEW_SYSTEM.replace("DESKTOP", desktop));
+    let system = system("readme-13");
     let first = boot(lab, HostName::broker(1), &system);
     start_x2goserver(&first);
     if mate == Mate::Small {
@@ -228,16 +224,3 @@ const MAKE_KEY: &str = r"
     printf 'Host broker1\nUser alice\nIdentityFile ~/key\nStrictHostKeyChecking no\n' >.ssh/config
     ssh-keygen -q -t ed25519 -N '' -f key
     cat key.pub";
-
-/// Hosts of a lab can't reach Debian's mirrors. Without manuals and translations, the desktop is installed faster.
-const NEW_SYSTEM: &str = r#"
-    mmdebstrap --quiet --variant=important --include=libpam-google-authenticator,openssh-server,wget --dpkgopt=force-unsafe-io \
-        --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/help/*' \
-        --dpkgopt='path-exclude=/usr/share/locale/*' --dpkgopt='path-exclude=/usr/share/man/*' "$1" "$2"
-    cp /etc/resolv.conf "$2/etc"
-    echo 'Acquire::Retries "0";' >"$2/etc/apt/apt.conf.d/lab"
-    chroot "$2" apt-get update
-    servers='x2goserver x2goserver-extensions openssh-client libencode-locale-perl libnotify-bin x11-utils xterm zutty'
-    chroot "$2" apt-get install --yes --download-only $servers
-    chroot "$2" apt-get install --yes --download-only $servers DESKTOP
-"#;

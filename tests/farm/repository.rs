@@ -2,11 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use tests::binaries::{binary, folder};
+use tests::binaries::folder;
 use tests::lab::{CLIENT_HOST, Lab};
 use tests::process::{Process, command, run};
-
-use crate::packaged_hosts::lock;
 
 /// The address of the repository in a lab.
 pub(crate) const URL: &str = "http://client:8000";
@@ -30,18 +28,8 @@ pub(crate) fn serve_release(lab: &Lab) -> Process {
 /// Serves a copy of the release under test at [`URL`], until the result is dropped. Without one, it serves Debian
 /// packages of the programs under test. All hosts see the copy in `/lab/repository`.
 pub(crate) fn serve(lab: &Lab) -> Process {
-    let copy = |repository: &Path| {
-        let to = lab.shared().join("repository");
-        run(command("cp").arg("-r").arg(repository).arg(to)).unwrap();
-    };
-    if let Some(release) = release_under_test() {
-        copy(&release);
-    } else {
-        let repository = folder().unwrap().with_file_name("package");
-        let _building = lock(&repository);
-        build();
-        copy(&repository);
-    }
+    let copy = lab.shared().join("repository");
+    run(command("cp").arg("-r").args([under_test(), copy])).unwrap();
     let serve = format!(
         "cd {}/repository; exec python3 -u -m http.server --bind :: 8000",
         Lab::SHARED
@@ -53,22 +41,19 @@ pub(crate) fn serve(lab: &Lab) -> Process {
     server
 }
 
-/// Builds a repository beside the programs under test, and signs it with a new key.
-fn build() {
-    let keys = tempfile::tempdir().unwrap();
-    let mut create = command("sh");
-    create.args(["-ec", CREATE_KEY]).current_dir(&keys);
-    run(create.env("GNUPGHOME", keys.path())).unwrap();
-    let mut build = command(binary("xtask").unwrap());
-    build.args([
-        "package",
-        "--url",
-        URL,
-        "--key=key",
-        "--passphrase-file=passphrase",
-    ]);
-    build.arg("--programs").arg(folder().unwrap());
-    run(build.current_dir(&keys)).unwrap();
+/// Returns the release under test, or else a repository with Debian packages of the programs under test.
+pub(crate) fn under_test() -> PathBuf {
+    release_under_test().unwrap_or_else(|| {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("farm/build-repository.sh");
+        let programs = folder().unwrap();
+        let repository = programs.with_file_name("test-repository");
+        run(command("sh")
+            .arg("-e")
+            .args([&script, &programs, &repository])
+            .arg(URL))
+        .unwrap();
+        repository
+    })
 }
 
 /// Points commands from the documents at the repository of the lab. A release can be built for any address.
@@ -78,10 +63,3 @@ pub(crate) fn from_the_lab(commands: &str) -> String {
         commands.replace(EXAMPLE_URL, URL)
     )
 }
-
-const CREATE_KEY: &str = "
-    trap 'gpgconf --kill all' EXIT
-    echo 'two words' >passphrase
-    gpg='gpg --batch --pinentry-mode loopback --passphrase-file passphrase'
-    $gpg --quick-generate-key 'Test repository' rsa3072 sign never
-    $gpg --armor --export-secret-keys >key";

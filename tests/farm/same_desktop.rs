@@ -5,29 +5,29 @@
 mod host;
 mod table;
 
-use tests::lab::{Desktop, Login};
+use tests::lab::{Desktop, Login, System};
 use tests::wait::{Progress, wait_until};
 
-use crate::packaged_hosts::up;
+use crate::packaged_hosts::{up, up_with_system};
 use host::Host;
 use table::{CLUSTER, CLUSTER_HOME, HARDENED, HOMES, PRIVATE_TMP, REFUSED, SHARED_HOME};
 
 #[test]
-#[ignore = "needs root and X2Go software; ci, all on 13"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn hardened_host() {
     let lab = up(1, 0);
     Host::set_up(&lab, HARDENED).compare(&SHARED_HOME);
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; ci on 13, all"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn login_node_of_a_cluster() {
-    let lab = up(1, 0);
+    let lab = up_with_system(1, 0, System::Debian13);
     Host::set_up(&lab, CLUSTER).compare(&CLUSTER_HOME);
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn unusual_accounts() {
     let lab = up(1, 0);
     let host = Host::set_up(&lab, &[]);
@@ -37,14 +37,14 @@ fn unusual_accounts() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn host_with_a_tmp_for_each_user() {
     let lab = up(1, 0);
     Host::set_up(&lab, PRIVATE_TMP).compare(&table::NEW_HOME);
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn causes_are_named_where_there_is_no_desktop() {
     let lab = up(1, 0);
     let host = Host::set_up(&lab, &[]);

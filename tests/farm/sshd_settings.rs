@@ -1,6 +1,6 @@
 //! `x2gobroker-agentd --set-up-sshd` and the checks of sshd, with a real sshd and its settings.
 
-use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan, SERVICE};
+use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, Plan, SERVICE, System};
 
 use tests::wait::{Progress, wait_until};
 
@@ -9,7 +9,7 @@ use crate::units::{install_units, run};
 const SERVER: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and X2Go software; ci, ci on 13"]
+#[ignore = "needs root and X2Go software; ci, ci swapped"]
 fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     let lab = &lab_with_key();
     let server = &lab.boot(SERVER).unwrap();
@@ -290,6 +290,7 @@ fn lab_with_key() -> Lab {
     let plan = Plan {
         brokers: 0,
         servers: 1,
+        system: System::Debian12,
     };
     let lab = Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
     let create_key = "ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; cat ~/.ssh/*.pub";

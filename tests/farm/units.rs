@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use tests::config::{AgentConfig, BrokerConfig};
-use tests::lab::{Booted, HostName, Lab, Plan, SERVICE, password};
+use tests::lab::{Booted, HostName, Lab, Plan, SERVICE, System, password};
 use tests::wait::{Progress, TIMEOUT, wait_for, wait_until};
 
 use crate::mesh::{IDENTITY, PROFILES_PATH, enrol_all, install_shim, operate, program};
@@ -89,11 +89,12 @@ const EXPOSURE: [(&str, &str); 5] = [
 ];
 
 #[test]
-#[ignore = "needs root and X2Go software; ci, ci on 13"]
+#[ignore = "needs root and X2Go software; ci, ci swapped"]
 fn systemd_analyze_accepts_the_units_and_the_drop_in() {
     let plan = Plan {
         brokers: 1,
         servers: 0,
+        system: System::Debian12,
     };
     let lab = Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
     install_units(&lab, BROKER);
@@ -126,11 +127,12 @@ fn systemd_analyze_accepts_the_units_and_the_drop_in() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; ci, all on 13"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn daemon_can_run_the_setuid_agent_only_with_the_drop_in() {
     let plan = Plan {
         brokers: 1,
         servers: 2,
+        system: System::Debian12,
     };
     let lab = &Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
     enrol_all(lab);

@@ -186,7 +186,7 @@ fn cleaner_suspends_no_session_whose_resume_it_has_missed() {
 
     // A legacy agent still suspends through the record. A new cleaner counts its looks from the start.
     script("rm /usr/lib/x2go/extensions/pre-suspend.d/000_late");
-    script("pkill -x x2gocleansessio; while pgrep -x x2gocleansessio; do sleep 0.1; done");
+    site.lab.stop_session_cleaner(session.server).unwrap();
     record_suspension();
     site.lab.start_session_cleaner(session.server).unwrap();
     wait_until(|| {

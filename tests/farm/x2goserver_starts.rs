@@ -8,11 +8,11 @@ use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::tab::Tab;
 use crate::browser_desktop::{PROFILES, SERVER, in_session, only_session, replace_desk, up_with};
-use crate::mesh::{operate, program};
+use crate::mesh::operate;
 use crate::site::{BROKER, LabSite};
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn shortcuts_change_neither_record_nor_environment_nor_log() {
     let site = without_cleaner(PROFILES);
     replace_desk(
@@ -88,10 +88,9 @@ fn shortcuts_change_neither_record_nor_environment_nor_log() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn thirty_simultaneous_starts_get_displays_and_ports() {
     let site = without_cleaner(PROFILES);
-    tune(&site);
     let starts = (1..=30).map(|number| {
         site.lab
             .start(SERVER, &farm_user(number), "start", &["sh", "-c", START])
@@ -113,10 +112,9 @@ fn thirty_simultaneous_starts_get_displays_and_ports() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn starts_avoid_the_ports_of_outgoing_connections() {
     let site = without_cleaner(PROFILES);
-    tune(&site);
     let argv = ["python3", "-uc", TAKE_EPHEMERAL_PORTS];
     let mut taker = site.lab.start(SERVER, "root", "ports", &argv).unwrap();
     taker.wait_for_log(&["taken"]).unwrap();
@@ -129,7 +127,7 @@ fn starts_avoid_the_ports_of_outgoing_connections() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn x2go_client_resumes_with_a_fixed_keyboard_and_without_the_cleaner() {
     let site = without_cleaner(&PROFILES.replace(
         "name=Office",
@@ -163,13 +161,8 @@ fn x2go_client_resumes_with_a_fixed_keyboard_and_without_the_cleaner() {
 
 fn without_cleaner(profiles: &str) -> LabSite {
     let site = up_with(1, profiles, |_| {});
-    site.script(SERVER, "pkill -x 'x2gocleansessio|x2golistsession'");
+    site.lab.stop_session_cleaner(SERVER).unwrap();
     site
-}
-
-fn tune(site: &LabSite) {
-    let agentd = program("x2gobroker-agentd");
-    site.script(SERVER, &format!("{agentd} --tune-x2goserver"));
 }
 
 #[track_caller]

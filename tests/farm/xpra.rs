@@ -1,6 +1,6 @@
 //! Real xpra clients that reach sessions on X2Go servers through the gateway.
 
-use tests::lab::{CLIENT_HOST, HostName, SERVICE, password};
+use tests::lab::{CLIENT_HOST, HostName, SERVICE, System, password};
 use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
@@ -37,6 +37,7 @@ const CAROL: Session<'_> = Session {
 fn users_reach_only_their_own_xpra_sessions_on_another_host() {
     let site = LabSite::up(Setup {
         servers: 2,
+        system: System::Debian12,
         ..Setup::default()
     });
     let lab = &site.lab;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tests::config::Setting;
-use tests::lab::{CLIENT_HOST, HostName, SERVICE, password};
+use tests::lab::{CLIENT_HOST, HostName, SERVICE, System, password};
 use tests::wait::now;
 
 use crate::site::{BROKER, LabSite, Setup};
@@ -21,6 +21,7 @@ pub(crate) const SESSION: Session<'_> = Session {
 pub(crate) fn up() -> LabSite {
     LabSite::up(Setup {
         servers: 1,
+        system: System::Debian12,
         ..Setup::default()
     })
 }

@@ -1,6 +1,6 @@
 //! xpra sessions as logins of their users, with systemd, logind and PAM.
 
-use tests::lab::{Booted, HostName, Lab, Plan, SERVICE};
+use tests::lab::{Booted, HostName, Lab, Plan, SERVICE, System};
 use tests::wait::{Progress, wait_until};
 
 use crate::mesh::install_shim;
@@ -75,7 +75,7 @@ fn sessions_that_agents_start_are_logins_unless_their_unit_has_limits() {
 
 /// With a program in place of xpra, so that it also runs on Debian 13.
 #[test]
-#[ignore = "needs root and X2Go software; ci, ci on 13"]
+#[ignore = "needs root and X2Go software; ci, ci swapped"]
 fn logins_follow_pam_and_report_why_they_fail() {
     let lab = &one_server();
     lab.write(SERVER, "root", "/usr/bin/xpra", XPRA).unwrap();
@@ -138,6 +138,7 @@ pub(crate) fn one_server() -> Lab {
     let plan = Plan {
         brokers: 0,
         servers: 1,
+        system: System::Debian12,
     };
     let lab = Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
     install_units(&lab, SERVER);

@@ -1,6 +1,6 @@
 //! A single host with xpra sessions: the shipped units of the gateway and the authservice, and no farm.
 
-use tests::lab::{HostName, Lab, Plan, WebCa, password};
+use tests::lab::{HostName, Lab, Plan, System, WebCa, password};
 
 use crate::site::BROKER;
 use crate::units::{install_units, run, start};
@@ -35,6 +35,7 @@ fn users_reach_and_start_only_their_own_xpra_sessions_on_a_host_without_a_farm()
     let plan = Plan {
         brokers: 1,
         servers: 0,
+        system: System::Debian12,
     };
     let lab = &Lab::up(plan, &tests::binaries::folder().unwrap()).unwrap();
     configure(lab);

@@ -3,7 +3,7 @@
 //! The commands are those of xpra's documentation.
 
 use tests::binaries;
-use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, WebCa, password};
+use tests::lab::{CLIENT_HOST, HostName, Lab, Plan, System, WebCa, password};
 use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
@@ -47,6 +47,7 @@ fn clients_and_browsers_use_the_users_file_of_xpra() {
     let plan = Plan {
         brokers: 1,
         servers: 1,
+        system: System::Debian12,
     };
     let lab = &Lab::up(plan, &binaries::folder().unwrap()).unwrap();
     let authority = WebCa::new("sessions").unwrap();

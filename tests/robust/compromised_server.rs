@@ -95,7 +95,8 @@ fn root_on_one_server_gains_little_on_others() {
          the broker {growth} KB more than before"
     );
     assert!(highest < agents_before + MAX_AGENT_GROWTH_KB);
-    assert!(cfg!(debug_assertions) || highest < MAX_AGENT_KB);
+    let is_optimised = tests::binaries::folder().unwrap().ends_with("release");
+    assert!(!is_optimised || highest < MAX_AGENT_KB);
     assert!(growth < MAX_GROWTH_KB);
     let refused = ["dropped invalid gossip messages", "/agent/s2"];
     let restarted = ["the gossip has failed"];

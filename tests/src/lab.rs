@@ -45,11 +45,12 @@ pub use caller::{Call, Caller};
 pub use client_release::ClientRelease;
 pub use host::{CLIENT_HOST, DATABASE_HOST, Entrance, HostName};
 pub use pyhoca::Pyhoca;
+pub use system::{System, prepared_system};
 pub use systemd::Booted;
 pub use web_ca::{WebCa, WebCertificate};
 pub use x2goclient::{Desktop, Login};
 
-pub use x2goserver::{ListedSession, PERL_WITHOUT_CHECKS};
+pub use x2goserver::{ListedSession, PAUSE_IDLE_CLEANER, PERL_WITHOUT_CHECKS};
 
 use crate::process::{Process, run};
 use crate::wait::now;
@@ -63,6 +64,8 @@ pub struct Plan {
     pub brokers: u8,
     /// X2Go servers: `s1`, `s2`, …
     pub servers: u8,
+    /// The system of the X2Go servers. All other hosts have Debian 12.
+    pub system: System,
 }
 
 /// A running lab. Dropping it stops all hosts.
@@ -77,12 +80,6 @@ pub struct Lab {
 }
 
 impl Plan {
-    /// Two broker hosts and three X2Go servers.
-    pub const FARM: Self = Self {
-        brokers: 2,
-        servers: 3,
-    };
-
     fn host_names(self) -> Vec<HostName> {
         let brokers = (1..=self.brokers).map(HostName::broker);
         let servers = (1..=self.servers).map(HostName::server);
@@ -95,7 +92,7 @@ impl Lab {
     ///
     /// The folder `programs` is mounted in every host as [`Self::PROGRAMS`].
     pub fn up(plan: Plan, programs: &Path) -> anyhow::Result<Self> {
-        Self::build(&plan.host_names(), programs)
+        Self::build(&plan.host_names(), plan.system, programs)
     }
 
     /// Like [`Self::up`], with an additional host for a PostgreSQL session database that all X2Go
@@ -103,13 +100,13 @@ impl Lab {
     pub fn up_with_shared_database(plan: Plan, programs: &Path) -> anyhow::Result<Self> {
         let mut names = plan.host_names();
         names.push(DATABASE_HOST);
-        Self::build(&names, programs)
+        Self::build(&names, plan.system, programs)
     }
 
-    fn build(names: &[HostName], programs: &Path) -> anyhow::Result<Self> {
+    fn build(names: &[HostName], system: System, programs: &Path) -> anyhow::Result<Self> {
         requirements::check()?;
         let begun = now();
-        let root = LabRoot::create(names)?;
+        let root = LabRoot::create(names, system)?;
         // The hosts start concurrently.
         let starting: anyhow::Result<Vec<Host>> = names
             .iter()
@@ -146,14 +143,9 @@ impl Lab {
     /// The path of [`Self::shared`] inside the hosts.
     pub const SHARED: &str = "/lab";
 
-    /// Returns where hosts find an unchanged copy of their system, for [`Self::boot_system`].
-    pub fn system_folder(&self) -> String {
-        let name = self
-            .root
-            .system()
-            .file_name()
-            .unwrap_or("debian-12".as_ref());
-        format!("{}/{}", Self::TOOLS, name.display())
+    /// Returns the system of a host.
+    pub fn system(&self, host: HostName) -> System {
+        self.root.system(host)
     }
 
     /// Returns how long the lab took to start.

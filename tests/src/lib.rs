@@ -1,6 +1,6 @@
 //! Test harness: runs and controls the real programs for tests, benches and the demo.
 //!
-//! * [`wait`]: polling with a time limit and a status text;
+//! * [`wait`]: polling with a time limit and a status text; [`soak`]: the size of soak tests;
 //! * [`process`]: child processes that are killed with their owner; [`binaries`]: paths of the
 //!   programs under test;
 //! * [`site`]: a farm of these programs on the loopback interface; [`config`]: their configuration files;
@@ -29,4 +29,5 @@ pub mod process;
 pub mod session_db;
 pub mod session_process;
 pub mod site;
+pub mod soak;
 pub mod wait;

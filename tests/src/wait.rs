@@ -88,7 +88,10 @@ pub fn wait_for<T>(
                 return Err(WaitError::TimedOut { limit, last });
             }
             Progress::NotYet(_) => {
-                let rest = (probed.elapsed() * 3).clamp(pause, LONGEST_REST);
+                let cost = probed.elapsed();
+                // The longer a wait has lasted, the less a late probe adds to it.
+                let late_rest = (cost * 20).min(after / 20);
+                let rest = (cost * 3).clamp(pause, LONGEST_REST).max(late_rest);
                 std::thread::sleep(rest.min(limit.saturating_sub(after)));
                 pause = (pause * 2).min(LONGEST_PAUSE);
             }
@@ -113,7 +116,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(2);
 /// Long, so that waiting uses almost no CPU.
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 /// After a slow probe, such as one that starts programs, the pause is three times as long as the probe, up to
-/// this limit. Otherwise waiting tests would take the CPU from what they wait for.
+/// this limit at first. Otherwise waiting tests would take the CPU from what they wait for.
 const LONGEST_REST: Duration = Duration::from_millis(500);
 
 #[cfg(test)]

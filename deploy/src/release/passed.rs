@@ -68,7 +68,11 @@ mod tests {
         assert_eq!(run(&open("first"), "echo ran", "").unwrap(), "ran\n");
         assert_eq!(run(&open("first"), "echo ran", "").unwrap(), "");
         assert_eq!(run(&open("first"), "echo ra", "").unwrap(), "ra\n");
-        for variable in ["X2GOBROKER_FARM_SYSTEM", "CARGO_PKG_NAME"] {
+        for variable in [
+            "X2GOBROKER_SWAP_SYSTEMS",
+            "X2GOBROKER_BIN_DIR",
+            "CARGO_PKG_NAME",
+        ] {
             assert_eq!(run(&open("first"), "echo ran", variable).unwrap(), "ran\n");
         }
 

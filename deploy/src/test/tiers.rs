@@ -1,41 +1,40 @@
-//! Which command runs a test, and on which system. Each test states that in its `#[ignore]`, see CONTRIBUTING.md.
+//! Which command runs a test, and on which systems. Each test states that in its `#[ignore]`, see CONTRIBUTING.md.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
+use crate::farm::Tier;
 use crate::steps::root;
 
-/// Up to [`Self::Release`], each command also runs the tiers before its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Tier {
-    Ci,
-    All,
-    /// Needs a signed release, or optimised programs.
-    Release,
-    Bench,
-}
-
-/// The system of a lab's hosts.
+/// The systems of a lab's hosts, see `tests/src/lab/system.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum System {
-    Debian12,
-    Debian13,
+pub(super) enum Systems {
+    Planned,
+    Swapped,
 }
 
 #[derive(Debug)]
 pub(super) struct TestFunction {
     /// For farm tests, with their modules.
     pub(super) name: String,
-    runs: Vec<(Tier, System)>,
+    runs: Vec<(Tier, Systems)>,
 }
 
 impl TestFunction {
-    pub(super) fn runs_in(&self, highest: Tier, wanted: System) -> bool {
+    pub(super) fn lowest_tier(&self) -> Tier {
         self.runs
             .iter()
-            .any(|&(tier, system)| tier <= highest && system == wanted)
+            .map(|&(tier, _)| tier)
+            .min()
+            .unwrap_or(Tier::Ci)
+    }
+
+    pub(super) fn runs_in(&self, highest: Tier, wanted: Systems) -> bool {
+        self.runs
+            .iter()
+            .any(|&(tier, systems)| tier <= highest && systems == wanted)
     }
 }
 
@@ -101,10 +100,10 @@ fn parse_source(module: &str, source: &str) -> Result<Vec<TestFunction>> {
     Ok(tests)
 }
 
-fn parse_run(text: &str) -> Result<(Tier, System)> {
-    let (tier, system) = match text.strip_suffix(" on 13") {
-        Some(tier) => (tier, System::Debian13),
-        None => (text, System::Debian12),
+fn parse_run(text: &str) -> Result<(Tier, Systems)> {
+    let (tier, systems) = match text.strip_suffix(" swapped") {
+        Some(tier) => (tier, Systems::Swapped),
+        None => (text, Systems::Planned),
     };
     let tier = match tier.trim() {
         "ci" => Tier::Ci,
@@ -112,31 +111,33 @@ fn parse_run(text: &str) -> Result<(Tier, System)> {
         "release" => Tier::Release,
         "bench" => Tier::Bench,
         other => {
-            bail!("{other:?} is no tier; write ci, all, release or bench, and optionally \"on 13\"")
+            bail!(
+                "{other:?} is no tier; write ci, all, release or bench, and optionally \"swapped\""
+            )
         }
     };
-    Ok((tier, system))
+    Ok((tier, systems))
 }
 
 const SOURCES: [&str; 6] = ["agent", "broker", "deploy", "pki", "proto", "tests"];
 
 #[cfg(test)]
 mod tests {
-    use super::System::{Debian12, Debian13};
+    use super::Systems::{Planned, Swapped};
     use super::Tier::{All, Ci};
     use super::{TestFunction, find_tests, parse_source, root};
 
     #[test]
     fn reason_of_a_test_ends_with_its_tiers() {
         for (attribute, expected) in [
-            ("", Some(vec![(Ci, Debian12)])),
+            ("", Some(vec![(Ci, Planned)])),
             (
                 r#"#[ignore = "needs root, and all"]"#,
-                Some(vec![(Ci, Debian12)]),
+                Some(vec![(Ci, Planned)]),
             ),
             (
-                r#"#[ignore = "root; ci on 13, all"]"#,
-                Some(vec![(Ci, Debian13), (All, Debian12)]),
+                r#"#[ignore = "root; ci swapped, all"]"#,
+                Some(vec![(Ci, Swapped), (All, Planned)]),
             ),
             (r#"#[ignore = "root; weekly"]"#, None),
         ] {
@@ -150,7 +151,7 @@ mod tests {
                     .map(|test| (test.name, test.runs))
                     .collect()
             });
-            let second = ("m::b".to_owned(), vec![(Ci, Debian12)]);
+            let second = ("m::b".to_owned(), vec![(Ci, Planned)]);
             assert_eq!(
                 found,
                 expected.map(|runs| vec![("m::a".to_owned(), runs), second])
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn no_name_with_a_tier_is_part_of_another() {
         let tests = find_tests().unwrap();
-        for test in tests.iter().filter(|test| test.runs != [(Ci, Debian12)]) {
+        for test in tests.iter().filter(|test| test.runs != [(Ci, Planned)]) {
             for other in tests.iter().filter(|other| other.name.contains(&test.name)) {
                 assert_eq!(other.runs, test.runs, "{} and {}", other.name, test.name);
             }
@@ -189,7 +190,7 @@ mod tests {
                 let is_named = |test: &&TestFunction| test.name.rsplit("::").next() == Some(name);
                 let named: Vec<_> = tests.iter().filter(is_named).collect();
                 let is_in_ci =
-                    |test: &&TestFunction| test.runs_in(Ci, Debian12) || test.runs_in(Ci, Debian13);
+                    |test: &&TestFunction| test.runs_in(Ci, Planned) || test.runs_in(Ci, Swapped);
                 assert!(!named.is_empty(), "{name:?} is no test function: {row}");
                 assert!(named.iter().all(is_in_ci), "CI skips {name}: {row}");
             }

@@ -6,7 +6,7 @@ mod faults;
 use tests::lab::{Booted, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, now, wait_until};
 
-use crate::packaged_hosts::{boot, debian, join_command, on_all, set_up, shell, up};
+use crate::packaged_hosts::{boot, join_command, on_all, set_up, shell, system, up};
 use crate::versions::share_new;
 
 /// The hosts. Their files and services are those of the packages.
@@ -19,7 +19,7 @@ struct Farm<'a> {
 }
 
 #[test]
-#[ignore = "creates a Debian system with Samba, and builds packages; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn refusals_name_their_cause_and_directory_users_get_desktops() {
     let lab = up(2, 2);
     let farm = Farm::up(&lab);
@@ -31,7 +31,7 @@ fn refusals_name_their_cause_and_directory_users_get_desktops() {
 }
 
 #[test]
-#[ignore = "creates a Debian system with Samba, and builds packages; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn each_fault_of_a_server_costs_at_most_one_login_and_is_named_within_30_s() {
     let lab = up(2, 2);
     let farm = Farm::up(&lab);
@@ -149,7 +149,7 @@ fn check_outage(farm: &Farm<'_>) {
 impl<'a> Farm<'a> {
     fn up(lab: &'a Lab) -> Self {
         let packages = share_new(lab);
-        let system = system();
+        let system = system("directory-12");
         let boot = |host| boot(lab, host, &system);
         let farm = Self {
             lab,
@@ -194,10 +194,6 @@ impl<'a> Farm<'a> {
             Progress::when(found.contains(part), || found)
         });
     }
-}
-
-fn system() -> String {
-    debian("directory-system", "bookworm", WITH_DIRECTORY)
 }
 
 fn create_domain(controller: &Booted<'_>, members: &[&Booted<'_>]) {
@@ -276,10 +272,3 @@ const USE_KEYS: &str = "
     sed -i 's/^usebrokerpass=.*/broker-session-autologin=true/' /etc/x2go/broker/x2gobroker-sessionprofiles.conf
     sed -i '/^\\[global\\]/a autologin-key-life = 120' /etc/x2go/x2gobroker.conf
     systemctl restart x2gobroker-daemon";
-
-const WITH_DIRECTORY: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,libencode-locale-perl,libnotify-bin,x11-utils,nftables
-    packages=$packages,libpam-systemd,samba,samba-ad-provision,samba-dsdb-modules,samba-vfs-modules,winbind,sssd-ad
-    packages=$packages,libnss-sss,libpam-sss,adcli,x2goserver-extensions,tigervnc-standalone-server,nxproxy
-    packages=$packages,pulseaudio,pulseaudio-utils
-    mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io "$1" "$2""#;

@@ -7,21 +7,18 @@ use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, WebCa};
 use tests::process::{command, run};
 use tests::wait::{Progress, now, wait_until};
 
-use super::enterprise_linux;
 use super::logins::Users;
-use crate::packaged_hosts::{
-    boot, ready_system, share, shell, start_x2goserver, up, wait_until_ready,
-};
+use crate::packaged_hosts::{boot, shell, start_x2goserver, system, up, wait_until_ready};
 use crate::repository::{self, EXAMPLE_URL, URL};
-use crate::versions::released;
+use crate::versions::{RELEASED, share_released};
 
 #[test]
-#[ignore = "needs ansible-core and a release, and builds packages of the released version; release"]
+#[ignore = "needs ansible-core and a release; release"]
 fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
     let lab = up(2, 3);
     let _web_server = repository::serve_release(&lab);
-    let released = share(&lab, "released", &released());
-    let system = ready_system();
+    let released = share_released(&lab);
+    let system = system("ready-12");
     let hosts = [lab.brokers(), lab.servers()].concat();
     let hosts = Vec::from_iter(hosts.iter().map(|name| boot(&lab, *name, &system)));
     shell(&hosts[0], "! python3 -c 'import apt'");
@@ -56,6 +53,7 @@ fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
         hosts.len(),
         "{status}"
     );
+    assert!(!status.contains(RELEASED), "{status}");
     assert_eq!(n_unchanged(&lab, ""), hosts.len());
 
     let wrong = "--limit servers -e '{x2gobroker_files: {x2gobroker-agentd.toml: wrong}}'";
@@ -70,7 +68,7 @@ fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
 fn example_gives_two_brokers_with_https_and_a_server() {
     let lab = up(2, 1);
     let _web_server = repository::serve(&lab);
-    let system = ready_system();
+    let system = system("ready-12");
     let hosts = [lab.brokers(), lab.servers()].concat();
     let hosts = Vec::from_iter(hosts.iter().map(|name| boot(&lab, *name, &system)));
     allow_ssh(&lab, &hosts);
@@ -91,8 +89,8 @@ fn brokers_of_both_families_are_servers_too_and_a_check_changes_nothing() {
     let lab = up(2, 0);
     let _web_server = repository::serve_release(&lab);
     let hosts = [
-        boot(&lab, HostName::broker(1), &enterprise_linux::system()),
-        boot(&lab, HostName::broker(2), &ready_system()),
+        boot(&lab, HostName::broker(1), &system("enterprise-linux")),
+        boot(&lab, HostName::broker(2), &system("ready-12")),
     ];
     hosts.iter().for_each(start_x2goserver);
     allow_ssh(&lab, &hosts);

@@ -1,7 +1,5 @@
 //! Pages, brokers and servers of the released version and of this one, in every mix.
 
-use std::fs;
-
 use proto::screen::PROGRAM;
 use tests::lab::{HostName, Lab};
 use tests::wait::{Progress, wait_until};
@@ -10,7 +8,7 @@ use crate::browser_desktop::user::User;
 use crate::browser_desktop::{PROFILES, SERVER, open_office, up_with, wait_until_typed};
 use crate::mesh::program;
 use crate::site::{BROKER, LabSite};
-use crate::versions::released_program;
+use crate::versions::{RELEASED, share_released_program};
 
 /// The folders with the programs of each version.
 const VERSIONS: [&str; 2] = [Lab::SHARED, Lab::TOOLS];
@@ -18,11 +16,11 @@ const DAEMON: &str = "x2gobroker-daemon";
 const AGENT: &str = "x2gobroker-agentd";
 
 #[test]
-#[ignore = "builds the released version; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn desktop_is_shown_in_every_mix_of_versions() {
     let site = &up_with(1, PROFILES, |lab| {
         for name in [DAEMON, AGENT, "x2gobroker-screen"] {
-            fs::copy(released_program(name), lab.shared().join(name)).unwrap();
+            share_released_program(lab, name);
         }
         for (host, name) in [(BROKER, DAEMON), (SERVER, AGENT)] {
             let argv = ["sh", "-ec", SUPERVISE, "sh", &program(name), Lab::TOOLS];
@@ -39,8 +37,8 @@ fn desktop_is_shown_in_every_mix_of_versions() {
         run(site, BROKER, page);
         wait_until(|| Progress::when(n_shown() > before, String::new));
         user.does("desktop(), devices.reload()");
-        let is_new = user.does("js('return !!document.querySelector(`#paste-hint`)')");
-        assert_eq!(is_new == "True", page == Lab::TOOLS);
+        let version = site.script(BROKER, "/proc/$(pgrep -of ^/run/version/)/exe --version");
+        assert_eq!(version.contains(RELEASED), page == Lab::SHARED, "{version}");
         for server in VERSIONS {
             site.script(
                 SERVER,
@@ -66,9 +64,9 @@ fn run(site: &LabSite, host: HostName, folder: &str) {
     site.script(host, &format!("ln -sfn {folder} /run/version; {restart}"));
 }
 
-/// Replaces the program $1 by a script that runs it from /run/version again and again.
+/// Replaces the program $1 by a script that runs it from /run/version, and again whenever it is killed.
 const SUPERVISE: &str = r#"
 ln -s "$2" /run/version
-printf '#!/bin/sh\nwhile :; do /run/version/%s "$@"; done\n' "${1##*/}" >/tmp/supervisor
+printf '#!/bin/sh\nwhile /run/version/%s "$@"; status=$?; [ $status = 137 ]; do :; done\nexit $status\n' "${1##*/}" >/tmp/supervisor
 chmod 755 /tmp/supervisor
 mount --bind /tmp/supervisor "$1""#;

@@ -1,19 +1,21 @@
-//! The tests of a class, of take-overs and of people under faults, at full size.
+//! The tests of a class, of take-overs and of people under faults.
+
+use tests::soak;
 
 use crate::browser_desktop::class::class_gets_its_desktops;
 use crate::browser_desktop::take_overs::take_over_in_turns;
 use crate::faults::{plan, run};
 
 #[test]
-#[ignore = "takes minutes; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn thirty_browsers_at_once_get_thirty_desktops() {
     class_gets_its_desktops(30);
 }
 
 #[test]
-#[ignore = "takes minutes; all"]
-fn fifty_take_overs_by_each_kind_of_client_succeed() {
-    take_over_in_turns(50);
+#[ignore = "needs root and X2Go software; all"]
+fn many_take_overs_by_each_kind_of_client_succeed() {
+    take_over_in_turns(soak::size(5, 50));
 }
 
 #[test]

@@ -3,19 +3,17 @@
 use tests::lab::HostName;
 use tests::wait::{Progress, now, wait_until};
 
-use crate::packaged_hosts::{
-    boot, on_all, ready_system, set_up, share, shell, up, wait_until_placing,
-};
+use crate::packaged_hosts::{boot, on_all, set_up, share, shell, system, up, wait_until_placing};
 use crate::site::libfaketime;
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "builds packages; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn farm_comes_back_without_a_command_after_its_certificates_have_expired() {
     let lab = up(1, 2);
     let packages = share_new(&lab);
     let clock = share(&lab, "clock", &[libfaketime().into()]);
-    let system = ready_system();
+    let system = system("ready-12");
     let names = [
         HostName::broker(1),
         HostName::server(1),

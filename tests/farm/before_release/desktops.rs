@@ -4,15 +4,15 @@ use tests::lab::{Desktop, HostName, Login};
 
 use crate::browser_desktop::tab::Tab;
 use crate::notices::{OWN_WINDOW, assert_notified, save_screen};
-use crate::packaged_hosts::{boot, join_command, set_up, shell, system_with_desktops, up};
+use crate::packaged_hosts::{boot, join_command, set_up, shell, system, up};
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with two desktops; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn messages_appear_in_xfce_and_mate() {
     let lab = up(1, 1);
     let packages = share_new(&lab);
-    let system = system_with_desktops(12);
+    let system = system("desktops-12");
     let broker = boot(&lab, HostName::broker(1), &system);
     let server = boot(&lab, HostName::server(1), &system);
     set_up(&packages, &[&broker], &[&server]);

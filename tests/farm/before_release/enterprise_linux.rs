@@ -3,16 +3,16 @@
 use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Login};
 use tests::wait::{Progress, wait_until};
 
-use crate::packaged_hosts::{boot, debian, shell, up, wait_until_ready};
+use crate::packaged_hosts::{boot, shell, system, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
 
 #[test]
-#[ignore = "needs a release, and creates a system; release"]
+#[ignore = "needs a release; release"]
 fn rpms_serve_a_login_with_a_temporary_key_and_survive_an_update() {
     let lab = &up(1, 1);
     let _web_server = repository::serve_release(lab);
-    let [broker, server] =
-        &[HostName::broker(1), HostName::server(1)].map(|name| boot(lab, name, &system()));
+    let [broker, server] = &[HostName::broker(1), HostName::server(1)]
+        .map(|name| boot(lab, name, &system("enterprise-linux")));
     assert_eq!(
         shell(server, CALL_CLOSE_RANGE),
         "Function not implemented\n"
@@ -87,11 +87,6 @@ fn rpms_serve_a_login_with_a_temporary_key_and_survive_an_update() {
     }
     // The keys of the farm are the administrator's.
     shell(broker, "test -e /var/lib/x2gobroker-ca/issuing.crt");
-}
-
-/// Returns the folder of the system in the hosts of a lab.
-pub(super) fn system() -> String {
-    debian("el-system", "bookworm", include_str!("enterprise_linux.sh"))
 }
 
 fn install(host: &Booted<'_>, packages: &str) {

@@ -7,9 +7,10 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use tests::lab::{Booted, HostName, Lab};
+use tests::soak;
 use tests::wait::{Progress, now, wait_for};
 
-use crate::packaged_hosts::{boot, join_command, ready_system, set_up, share, shell, up};
+use crate::packaged_hosts::{boot, join_command, set_up, share, shell, system, up};
 use crate::site::libfaketime;
 use crate::versions::share_new;
 use table::{B1, B2, FAULTS, Fault, Repair, S1, S2, S3};
@@ -18,7 +19,7 @@ use table::{B1, B2, FAULTS, Fault, Repair, S1, S2, S3};
 type Hosts<'a> = BTreeMap<HostName, Booted<'a>>;
 
 #[test]
-#[ignore = "creates a Debian system and builds packages; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
     let lab = up(2, 3);
     let hosts = farm(&lab);
@@ -45,7 +46,7 @@ fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
 fn farm(lab: &Lab) -> Hosts<'_> {
     let packages = share_new(lab);
     share(lab, "clock", &[libfaketime().into()]);
-    let system = ready_system();
+    let system = system("ready-12");
     let hosts = [B1, B2, S1, S2, S3].map(|name| (name, boot(lab, name, &system)));
     let hosts = BTreeMap::from(hosts);
     shell(&hosts[&S3], USE_POSTGRESQL);
@@ -81,12 +82,15 @@ fn stopped_socket(server: &Booted<'_>) -> String {
     format!("the stopped socket is not named: {found}")
 }
 
-/// Does all checks a thousand times, while members restart. Returns what they find.
+/// Does all checks many times, while members restart. Returns what they find.
 fn false_alarms(hosts: &Hosts<'_>) -> String {
     let begun = now();
+    let n_runs = soak::size(100, 1000);
     let found: String = thread::scope(|scope| {
         let runs = [(B2, RUNS_OF_DOCTOR), (S2, RUNS_OF_AGENT)];
-        let runs = runs.map(|(host, script)| scope.spawn(move || shell(&hosts[&host], script)));
+        let runs = runs.map(|(host, script)| {
+            scope.spawn(move || shell(&hosts[&host], &format!("n_runs={n_runs}{script}")))
+        });
         for (host, unit) in [(S1, "agentd"), (B1, "daemon")].into_iter().cycle() {
             if runs.iter().all(ScopedJoinHandle::is_finished) {
                 break;
@@ -98,8 +102,8 @@ fn false_alarms(hosts: &Hosts<'_>) -> String {
         }
         runs.into_iter().map(|runs| runs.join().unwrap()).collect()
     });
-    println!("a thousand runs took {:.0?}", begun.elapsed());
-    if without_advice_on_spare(&found).trim() == "1000 No problems found." {
+    println!("{n_runs} runs took {:.0?}", begun.elapsed());
+    if without_advice_on_spare(&found).trim() == format!("{n_runs} No problems found.") {
         return String::new();
     }
     format!("false alarms: {found}")
@@ -209,12 +213,12 @@ const OBSERVERS: [HostName; 2] = [B2, S2];
 const PATIENCE: Duration = Duration::from_secs(800);
 
 const RUNS_OF_DOCTOR: &str = "
-    for run in $(seq 1000); do
+    for run in $(seq $n_runs); do
         x2gobrokerctl doctor 2>/run/errors || { echo exit status $?; cat /run/errors; }
     done | sort | uniq --count";
 
 const RUNS_OF_AGENT: &str = "
-    { x2gobroker-agentd --check --times 1000 2>&1 || echo exit status $?; } | sort | uniq --count";
+    { x2gobroker-agentd --check --times $n_runs 2>&1 || echo exit status $?; } | sort | uniq --count";
 
 /// Members that restart more often are ignored for a while.
 const PAUSE: &str = "sleep 20";

@@ -4,15 +4,15 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, debian, set_up, shell, up};
+use crate::packaged_hosts::{boot, set_up, shell, system, up};
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with MATE and Firefox; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     let lab = up(1, 1);
     let packages = share_new(&lab);
-    let system = system();
+    let system = system("browsers-13");
     let broker = boot(&lab, HostName::broker(1), &system);
     let server = boot(&lab, HostName::server(1), &system);
     let client = lab.boot_system(CLIENT_HOST, &system).unwrap();
@@ -60,11 +60,6 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     user.picture("phone-desktop");
 }
 
-/// Returns a Debian 13 with MATE and Firefox, and with what our packages need.
-pub(super) fn system() -> String {
-    debian("firefox-system", "trixie", WITH_MATE_AND_FIREFOX)
-}
-
 #[track_caller]
 fn wait_until_typed(server: &Booted<'_>, expected: &str) {
     wait_until(|| {
@@ -91,11 +86,3 @@ const OPEN_A_TERMINAL_AT_THE_START: &str = r#"
     echo LANG=C.UTF-8 >/etc/default/locale
     printf '[Desktop Entry]\nType=Application\nName=Terminal\nExec=mate-terminal --geometry 72x16+200+150 -x sh -c "cat >typed"\n' \
         >/etc/xdg/autostart/terminal.desktop"#;
-
-const WITH_MATE_AND_FIREFOX: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-extensions,x2goserver-xsession,libencode-locale-perl,x11-utils
-    packages=$packages,libnotify-bin,libpam-systemd,dbus-user-session,fonts-dejavu-core,librsvg2-common
-    packages=$packages,mate-desktop-environment-core,tigervnc-standalone-server,nxproxy,nginx-light,openssl
-    packages=$packages,firefox-esr,xvfb,xdotool,xclip,python3,certbot,pebble,jq,pulseaudio,pulseaudio-utils
-    mmdebstrap --quiet --variant=important --include=$packages --dpkgopt=force-unsafe-io \
-        --dpkgopt='path-exclude=/usr/share/help/*' --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

@@ -4,16 +4,16 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login, WebCa, pass
 use tests::wait::{Progress, wait_until};
 
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, install, ready_system, shell, up, wait_until_ready,
+    ON_BROKER, ON_SERVER, boot, install, shell, system, up, wait_until_ready,
 };
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn one_host_becomes_a_farm_and_further_runs_change_only_what_is_asked() {
     let lab = &up(1, 2);
     let packages = share_new(lab);
-    let system = ready_system();
+    let system = system("ready-12");
     let [first, second] = &[1, 2].map(|n| boot(lab, HostName::server(n), &system));
 
     install(first, &packages, &["common", "daemon"]);

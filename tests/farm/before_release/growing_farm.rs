@@ -6,17 +6,16 @@ use std::thread;
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab};
 use tests::wait::{Progress, wait_until};
 
-use super::firefox::system;
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, install, join_command, shell, up, wait_until_ready};
+use crate::packaged_hosts::{boot, install, join_command, shell, system, up, wait_until_ready};
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with MATE and Firefox; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn farm_grows_without_an_editor_and_outlives_its_first_broker() {
     let lab = up(2, 2);
     let packages = share_new(&lab);
-    let system = system();
+    let system = system("browsers-13");
     let names = [lab.brokers(), lab.servers()].concat();
     let hosts = Vec::from_iter(names.iter().map(|name| boot(&lab, *name, &system)));
     let [first, second, s1, s2] = hosts.try_into().unwrap();

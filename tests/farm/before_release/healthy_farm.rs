@@ -4,18 +4,19 @@ use std::thread;
 use std::time::Duration;
 
 use tests::lab::{Booted, CLIENT_HOST, HostName};
+use tests::soak;
 use tests::wait::{Progress, now, wait_until};
 
-use crate::packaged_hosts::{boot, join_command, on_all, ready_system, set_up, shell, up};
+use crate::packaged_hosts::{boot, join_command, on_all, set_up, shell, system, up};
 use crate::versions::{share_new, share_optimised};
 
 #[test]
-#[ignore = "creates a Debian system, builds packages, and takes half an hour; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent() {
     let lab = up(1, 3);
     let packages = share_new(&lab);
-    let optimised = share_optimised(&lab, "agent", "x2gobroker-agentd");
-    let system = ready_system();
+    let optimised = share_optimised(&lab, "x2gobroker-agentd");
+    let system = system("ready-12");
     let broker = boot(&lab, HostName::broker(1), &system);
     let [s1, s2, idle] = [1, 2, 3].map(|number| boot(&lab, HostName::server(number), &system));
     on_all(&[&broker, &s1, &s2], |host| drop(shell(host, ADD_USERS)));
@@ -30,7 +31,8 @@ fn users_who_cancel_raise_no_alarm_and_an_idle_agent_needs_at_most_one_percent()
     );
     shell(&broker, PREPARE_BROKER);
 
-    let seconds = std::env::var("X2GOBROKER_SECONDS").map_or(1800, |it| it.parse().unwrap());
+    // Some problems are reported only after ten minutes.
+    let seconds = soak::size(720, 1800);
     // While the farm had no server yet, its profile had a real problem.
     wait_until(|| Progress::retry(broker.exec(&["x2gobrokerctl", "doctor"])));
     let solved = || [&broker, &s1, &s2, &idle].map(|host| shell(host, SOLVED));

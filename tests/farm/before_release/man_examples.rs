@@ -8,9 +8,8 @@ use tests::lab::{Booted, Desktop, HostName, Lab};
 use tests::wait::{Progress, wait_until};
 
 use self::Host::{Broker, Ca, Server};
-use super::migration::legacy_system;
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, install, join_command, shell, up, wait_until_ready,
+    ON_BROKER, ON_SERVER, boot, install, join_command, shell, system, up, wait_until_ready,
 };
 use crate::versions::share_new;
 
@@ -114,11 +113,11 @@ fn each_example_has_a_step() {
 }
 
 #[test]
-#[ignore = "creates a Debian system; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn each_example_works() {
     let lab = up(2, 1);
     let packages = share_new(&lab);
-    let system = legacy_system();
+    let system = system("legacy-12");
     let names = [
         HostName::broker(1),
         HostName::server(1),

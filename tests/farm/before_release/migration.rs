@@ -4,16 +4,16 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
 use crate::packaged_hosts::{
-    boot, debian, install, join_command, list_sessions, shell, up, wait_until_ready,
+    boot, install, join_command, list_sessions, shell, system, up, wait_until_ready,
 };
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn suspended_session_resumes_after_each_step() {
     let lab = up(1, 1);
     let packages = share_new(&lab);
-    let system = legacy_system();
+    let system = system("legacy-12");
     let (broker, server) = (HostName::broker(1), HostName::server(1));
     // Only the client has a route to this address.
     let route = format!("ip route add 192.0.2.1 via {}", Lab::address(server));
@@ -56,11 +56,11 @@ fn suspended_session_resumes_after_each_step() {
 
 /// Has the transitional packages replace those of 0.0.4.3, as `apt upgrade` does with our repository.
 #[test]
-#[ignore = "creates a Debian system; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn packages_with_the_old_names_keep_the_new_broker() {
     let lab = up(1, 0);
     let packages = share_new(&lab);
-    let broker = boot(&lab, HostName::broker(1), &legacy_system());
+    let broker = boot(&lab, HostName::broker(1), &system("legacy-12"));
     shell(&broker, ORIGINAL_BROKER);
     shell(
         &broker,
@@ -110,21 +110,6 @@ fn use_and_suspend(lab: &Lab, server: &Booted<'_>) -> String {
     wait_until(|| Progress::when(list().contains("|S|"), list));
     session
 }
-
-pub(super) fn legacy_system() -> String {
-    debian("legacy-system", "bookworm", LEGACY_SYSTEM)
-}
-
-/// The packages of 0.0.4.3 are only downloaded. Their agent lists no sessions without sudo, but does not depend on it.
-const LEGACY_SYSTEM: &str = r#"
-    packages=openssh-server,openssh-client,xterm,curl,x2goserver,x2goserver-extensions,libencode-locale-perl,openssl,sudo
-    mmdebstrap --quiet --variant=important --dpkgopt=force-unsafe-io --aptopt='APT::Install-Recommends "false"' \
-        --include=$packages,python3-paramiko,python3-setuptools "$1" "$2"
-    cp /etc/resolv.conf "$2/etc"
-    chroot "$2" apt-get update
-    chroot "$2" apt-get install --yes --download-only x2gobroker-daemon x2gobroker-authservice x2gobroker-agent \
-        x2gobroker-ssh x2gobroker-loadchecker x2gobroker-wsgi
-"#;
 
 const ORIGINAL_BROKER: &str = r"
     apt-get install --yes x2gobroker-daemon x2gobroker-authservice

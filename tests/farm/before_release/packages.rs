@@ -7,8 +7,7 @@ use tests::lab::{Booted, Desktop, HostName, Lab, Login};
 use tests::wait::{Progress, now, wait_until};
 
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, debian, install, list_sessions, ready_system, set_up, share, shell,
-    up,
+    ON_BROKER, ON_SERVER, boot, install, list_sessions, set_up, share, shell, system, up,
 };
 use crate::versions::share_new;
 
@@ -16,12 +15,12 @@ const BROKER: HostName = HostName::broker(1);
 
 /// Prints how long it takes from nothing to a login, without downloads.
 #[test]
-#[ignore = "creates Debian systems; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn farm_works_after_few_commands_on_new_systems_and_purge_leaves_nothing() {
-    for suite in ["bookworm", "trixie"] {
+    for name in ["bare-12", "bare-13"] {
         let lab = up(1, 2);
         let packages = share_new(&lab);
-        let system = debian(&format!("bare-{suite}"), suite, NEW_SYSTEM);
+        let system = system(name);
         let names = [BROKER, HostName::server(1), HostName::server(2)];
         let hosts = names.map(|name| boot(&lab, name, &system));
         let [broker, servers @ ..] = &hosts;
@@ -31,7 +30,7 @@ fn farm_works_after_few_commands_on_new_systems_and_purge_leaves_nothing() {
         set_up(&packages, &[broker], &servers.each_ref());
         log_in(&lab);
         println!(
-            "{suite}: alice sees her session after {:.0?}",
+            "{name}: alice sees her session after {:.0?}",
             begun.elapsed()
         );
         for (host, packages) in hosts.iter().zip([ON_BROKER, ON_SERVER, ON_SERVER]) {
@@ -72,7 +71,7 @@ fn suggested_command_works(host: &Booted<'_>, break_it: &str) {
 }
 
 #[test]
-#[ignore = "builds packages; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
     let lab = up(1, 0);
     let host = lab.boot(BROKER).unwrap();
@@ -101,10 +100,10 @@ fn update_from_the_original_keeps_the_configuration_and_serves_at_once() {
 }
 
 #[test]
-#[ignore = "builds packages; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn ca_of_the_first_version_moves_with_the_command_in_the_log_of_its_service() {
     let lab = up(1, 0);
-    let host = boot(&lab, BROKER, &ready_system());
+    let host = boot(&lab, BROKER, &system("ready-12"));
     install(&host, &share_new(&lab), &["ca"]);
     shell(&host, "x2gobroker-ca init --farm office --dir /etc/x2go/ca");
     shell(&host, "! systemctl start x2gobroker-ca");
@@ -134,15 +133,6 @@ fn files_have_their_owners_and_modes(host: &Booted<'_>, packages: &[&str]) {
     let found = shell(host, &format!("stat --format='%04a %U %G %n' {paths}"));
     assert_eq!(found, wanted);
 }
-
-/// The packages that ours need are only downloaded.
-const NEW_SYSTEM: &str = r#"
-    mmdebstrap --quiet --variant=important --include=openssh-server,xterm,curl "$1" "$2"
-    cp /etc/resolv.conf "$2/etc"
-    chroot "$2" apt-get update
-    chroot "$2" apt-get install --yes --download-only x2goserver x2goserver-extensions openssh-client \
-        libencode-locale-perl libnotify-bin
-"#;
 
 /// Hosts of a lab can't download them.
 const NO_RECOMMENDED_PACKAGES: &str =

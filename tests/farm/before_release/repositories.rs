@@ -4,24 +4,16 @@ use std::fs;
 
 use tests::lab::HostName;
 
-use super::enterprise_linux;
-use crate::packaged_hosts::{boot, ready_system, shell, up};
-use crate::readme::{Mate, follow_the_readme};
+use crate::packaged_hosts::{boot, shell, system, up};
 use crate::repository::{self, URL, from_the_lab};
 
 #[test]
-#[ignore = "creates a Debian system with a desktop; release"]
-fn commands_of_the_readme_install_a_complete_desktop() {
-    follow_the_readme(&up(1, 1), Mate::Complete);
-}
-
-#[test]
-#[ignore = "needs a release, and creates systems; release"]
+#[ignore = "needs a release; release"]
 fn signatures_cover_all_files_and_changed_lists_of_packages_are_refused() {
     let lab = &up(1, 1);
     let _web_server = repository::serve_release(lab);
-    let debian = boot(lab, HostName::broker(1), &ready_system());
-    let el = boot(lab, HostName::server(1), &enterprise_linux::system());
+    let debian = boot(lab, HostName::broker(1), &system("ready-12"));
+    let el = boot(lab, HostName::server(1), &system("enterprise-linux"));
     shell(&el, VERIFY);
 
     let install = from_the_lab(&format!(

@@ -11,11 +11,11 @@ use tests::wait::now;
 use self::browsers::Browsers;
 use super::logins::{Seen, Users};
 use crate::packaged_hosts::{
-    ON_SERVER, boot, install, join_command, on_all, ready_system_for_browsers, set_up, share,
-    shell, start_x2goserver, up, update, wait_until_ready,
+    ON_SERVER, boot, install, join_command, on_all, set_up, shell, start_x2goserver, system, up,
+    update, wait_until_ready,
 };
 use crate::separate_accounts::assert_separate;
-use crate::versions::{released, share_new};
+use crate::versions::{RELEASED, share_new, share_released};
 
 const B1: HostName = HostName::broker(1);
 const B2: HostName = HostName::broker(2);
@@ -23,30 +23,18 @@ const S1: HostName = HostName::server(1);
 const S2: HostName = HostName::server(2);
 
 #[test]
-#[ignore = "builds the released version; all"]
-fn users_do_not_notice_an_update_of_the_brokers_and_then_the_servers() {
-    update_farm(&[&[B1], &[B2], &[S1], &[S2]]).assert_unnoticed();
-}
-
-#[test]
-#[ignore = "builds the released version; all"]
-fn users_do_not_notice_an_update_of_the_servers_and_then_the_brokers() {
-    update_farm(&[&[S1], &[S2], &[B1], &[B2]]).assert_unnoticed();
-}
-
-#[test]
-#[ignore = "builds the released version; all"]
-fn clients_and_browsers_go_on_during_an_update_of_brokers_and_servers_in_turn() {
+#[ignore = "needs root and X2Go software; all"]
+fn clients_and_browsers_go_on_during_an_update_of_servers_and_brokers_in_turn() {
     let lab = up(2, 2);
     let farm = Farm::of_released_version(&lab);
     let browsers = Browsers::start(&lab, &farm.hosts, "@all");
-    let steps: [&[HostName]; 4] = [&[B1], &[S1], &[B2], &[S2]];
+    let steps: [&[HostName]; 4] = [&[S1], &[B1], &[S2], &[B2]];
     let seen = browsers.log_in_during(|worker| farm.update_and_go_back(&steps, worker));
     seen.assert_unnoticed();
 }
 
 #[test]
-#[ignore = "builds the released version; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn desktops_go_on_during_an_update_of_a_host_that_is_ca_broker_and_server() {
     let lab = up(2, 2);
     let farm = Farm::of_released_version(&lab);
@@ -66,14 +54,11 @@ fn desktops_go_on_during_an_update_of_a_host_that_is_ca_broker_and_server() {
 }
 
 #[test]
-#[ignore = "builds the released version; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn update_of_all_hosts_at_once_interrupts_logins_only_for_seconds() {
-    let seen = update_farm(&[&[B1, B2, S1, S2]]);
+    let seen =
+        Farm::of_released_version(&up(2, 2)).update_and_go_back(&[&[B1, B2, S1, S2]], &mut || {});
     assert!(seen.longest_gap < LONGEST_GAP, "{seen:#?}");
-}
-
-fn update_farm(steps: &[&[HostName]]) -> Seen {
-    Farm::of_released_version(&up(2, 2)).update_and_go_back(steps, &mut |_| {})
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,8 +76,8 @@ struct Farm<'a> {
 
 impl<'a> Farm<'a> {
     fn of_released_version(lab: &'a Lab) -> Self {
-        let released = share(lab, "released", &released());
-        let system = ready_system_for_browsers();
+        let released = share_released(lab);
+        let system = system("ready-12");
         let hosts = BTreeMap::from([B1, B2, S1, S2].map(|name| (name, boot(lab, name, &system))));
         set_up(
             &released,
@@ -107,11 +92,7 @@ impl<'a> Farm<'a> {
     }
 
     /// Updates the hosts of each step at once. Then goes back, in the same order.
-    fn update_and_go_back(
-        &self,
-        steps: &[&[HostName]],
-        after_step: &mut dyn FnMut(Direction),
-    ) -> Seen {
+    fn update_and_go_back(&self, steps: &[&[HostName]], after_step: &mut dyn FnMut()) -> Seen {
         let install_everywhere = |direction| {
             for step in steps {
                 let begun = now();
@@ -123,7 +104,7 @@ impl<'a> Farm<'a> {
                     begun.elapsed()
                 );
                 self.users.work_for(BETWEEN_STEPS);
-                after_step(direction);
+                after_step();
             }
             let versions = self.hosts.values().map(|host| {
                 let found = shell(host, "x2gobrokerctl doctor || :");
@@ -135,7 +116,7 @@ impl<'a> Farm<'a> {
         };
         let seen = self.users.log_in_during(|| {
             let [new, old] = [Direction::Update, Direction::Downgrade].map(install_everywhere);
-            let is_new = |version: &String| version.contains(env!("CARGO_PKG_VERSION"));
+            let is_new = |version: &String| !version.contains(RELEASED);
             assert!(new.iter().all(is_new), "{new:?}");
             assert!(!old.iter().any(is_new), "{old:?}");
         });
@@ -158,12 +139,7 @@ impl<'a> Farm<'a> {
                     assert_separate(host);
                 }
             }
-            Direction::Downgrade => {
-                if has_both_roles {
-                    shell(host, "x2gobroker-setup --share-account");
-                }
-                update(host, released);
-            }
+            Direction::Downgrade => update(host, released),
         }
     }
 }

@@ -5,21 +5,20 @@ use std::time::Duration;
 use tests::lab::{CLIENT_HOST, Lab, farm_user};
 use tests::wait::now;
 
-use super::firefox::system;
 use crate::browser_desktop::SERVER;
 use crate::browser_desktop::tab::Tab;
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::shell;
+use crate::packaged_hosts::{shell, system};
 use crate::requests::give_passwords;
 use crate::second_factor::at_sshd::{KEY_AND_CODE, set_sshd};
 use crate::second_factor::{at_broker, at_sshd, start_duo};
 use crate::site::{BROKER, LabSite};
 
 #[test]
-#[ignore = "creates a Debian system with MATE and Firefox; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn firefox_carries_the_prompts_of_brokers_and_of_sshd() {
     std::thread::scope(|scope| {
-        let system = system();
+        let system = system("browsers-13");
         let other = system.clone();
         scope.spawn(move || in_firefox(&at_broker::up(), &system, at_broker::log_in));
         scope.spawn(move || in_firefox(&at_sshd::up(), &other, at_sshd::log_in));
@@ -42,7 +41,7 @@ fn in_firefox(site: &LabSite, system: &str, log_in: fn(&LabSite, &User<'_>)) {
 
 /// With sshd's defaults. The five who walk away are first in line.
 #[test]
-#[ignore = "takes minutes; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn class_waits_for_pushes_at_sshd_and_five_walk_away() {
     let site = at_sshd::up();
     give_passwords(&site, 30);

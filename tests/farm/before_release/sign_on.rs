@@ -5,20 +5,19 @@ use tests::lab::{Booted, CLIENT_HOST, HostName, Lab};
 use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
-use super::firefox;
 use crate::browser_desktop::user::User;
 use crate::packaged_hosts::{
-    ON_SERVER, boot, debian, install, join_command, share, shell, up, wait_until_ready,
+    ON_SERVER, boot, install, join_command, shell, system, up, wait_until_ready,
 };
 use crate::sign_on::provider::{self, LEMONLDAP, PAGE, SECRET, add_names, setup_command, sign_on};
-use crate::versions::{released, share_new};
+use crate::versions::{share_new, share_released};
 
 #[test]
-#[ignore = "creates Debian systems with Firefox and Node.js, and builds the released version; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn both_providers_lead_both_browsers_to_a_desktop_on_a_released_server() {
     let lab = up(2, 1);
     let packages = share_new(&lab);
-    let system = firefox::system();
+    let system = system("browsers-13");
     let _providers = [provider::start(&lab), start_node_provider(&lab)];
     let [first, second, server] = [
         HostName::broker(1),
@@ -32,7 +31,7 @@ fn both_providers_lead_both_browsers_to_a_desktop_on_a_released_server() {
     }
     install(&first, &packages, &["common", "ca", "daemon"]);
     install(&second, &packages, &["common", "daemon"]);
-    install(&server, &share(&lab, "released", &released()), ON_SERVER);
+    install(&server, &share_released(&lab), ON_SERVER);
     shell(&first, SET_UP);
     shell(&server, &join_command(&first, "--role agent --node s1"));
     shell(&server, "x2gobroker-agentd --set-up-sshd");
@@ -128,7 +127,7 @@ fn wait_for_output(hosts: &[&Booted<'_>], command: &str, expected: &str) {
 }
 
 fn start_node_provider(lab: &Lab) -> Process {
-    let system = debian("oidc-provider-system", "trixie", WITH_OIDC_PROVIDER);
+    let system = system("browsers-13");
     let argv = [
         "chroot",
         &system,
@@ -168,11 +167,3 @@ const NODE_PROVIDER: &str = r#"
     });
     provider.proxy = true;
     provider.listen(9001, "127.0.0.1", () => console.log("listening"));"#;
-
-/// The Node.js of Debian 12 is too old. npm trusts the same certificates as cargo.
-const WITH_OIDC_PROVIDER: &str = r#"
-    mmdebstrap --quiet --variant=apt --include=nodejs,npm --dpkgopt=force-unsafe-io "$1" "$2"
-    cp "${CARGO_HTTP_CAINFO:-/etc/ssl/certs/ca-certificates.crt}" "$2/trusted.crt"
-    cp /etc/hosts "$2/etc"
-    chroot "$2" npm install --cafile=/trusted.crt --ignore-scripts --no-audit --no-fund --prefix=/provider oidc-provider@9.16.1
-    mv "$2/provider/node_modules" "$2""#;

@@ -9,16 +9,15 @@ use tests::wait::{Progress, wait_for};
 
 use super::growing_farm::{SetOnDrop, allow_ssh};
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, install, join_command, ready_system, share, shell, up,
-    wait_until_ready,
+    ON_BROKER, ON_SERVER, boot, install, join_command, shell, system, up, wait_until_ready,
 };
-use crate::versions::{released, share_new};
+use crate::versions::{share_new, share_released};
 
 #[test]
-#[ignore = "builds the released version, and waits for renewals; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn farm_outlives_the_host_of_its_ca() {
     let lab = up(2, 4);
-    let (packages, system) = (share_new(&lab), ready_system());
+    let (packages, system) = (share_new(&lab), system("ready-12"));
     let new_host = |name, folder: &str, parts| {
         let host = boot(&lab, name, &system);
         install(&host, folder, parts);
@@ -28,11 +27,7 @@ fn farm_outlives_the_host_of_its_ca() {
         [1, 2].map(|number| new_host(HostName::broker(number), &packages, ON_BROKER));
     let [s1, s2, s3] =
         [1, 2, 3].map(|number| new_host(HostName::server(number), &packages, ON_SERVER));
-    let older = new_host(
-        HostName::server(4),
-        &share(&lab, "released", &released()),
-        ON_SERVER,
-    );
+    let older = new_host(HostName::server(4), &share_released(&lab), ON_SERVER);
     shell(&first, SET_UP);
     allow_ssh(&second, &first);
     shell(&second, "x2gobroker-setup --from broker1");
@@ -57,7 +52,7 @@ fn farm_outlives_the_host_of_its_ca() {
         let _done = SetOnDrop(&is_done);
         scope.spawn(|| log_in_until(&second, &is_done));
         drop(first);
-        let said = wait_for_output(&second, DOCTOR, "broker2, s1, s2: ");
+        let said = wait_for_output(&second, DOCTOR, "broker2, s1, s2, s4: ");
         println!("{said}");
         assert_eq!(said.matches("logins fail from").count(), 1);
         shell(

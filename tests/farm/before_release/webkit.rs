@@ -5,12 +5,12 @@ use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::files::wait_until_equal;
 use crate::browser_desktop::{FRONT_DOOR, PROFILES, SERVER, up_with};
-use crate::packaged_hosts::debian;
+use crate::packaged_hosts::system;
 
 #[test]
-#[ignore = "creates a Debian system with WebKitGTK; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn files_go_up_and_down_unchanged_in_webkit() {
-    let system = debian("webkit-system", "trixie", WITH_WEBKIT);
+    let system = system("browsers-13");
     let profiles = PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both");
     let site = up_with(1, &profiles, |_| {});
     let mount = ["sh", "-ec", MOUNT_DESKTOP, "mount", &system];
@@ -58,8 +58,3 @@ const MOUNT_DESKTOP: &str = "
     mkdir /home/alice/Desktop /tmp/cloud
     mknod /dev/fuse c 10 229
     exec $1/usr/bin/rclone mount --allow-other --uid 2001 --gid 2001 /tmp/cloud /home/alice/Desktop";
-
-const WITH_WEBKIT: &str = r#"
-    packages=systemd,gir1.2-webkit2-4.1,python3-gi,gstreamer1.0-plugins-base,xvfb,xauth,rclone
-    mmdebstrap --quiet --variant=apt --include=$packages --dpkgopt=force-unsafe-io \
-        --dpkgopt='path-exclude=/usr/share/locale/*' "$1" "$2""#;

@@ -1,5 +1,7 @@
 //! Random weeks of desktops. `X2GOBROKER_SEED` selects them, and `X2GOBROKER_DAYS` is the number of resumes in each.
 
+use tests::soak;
+
 use crate::packaged_hosts::up;
 use crate::week::host::Host;
 use crate::week::live;
@@ -29,7 +31,7 @@ fn live_weeks(debian: u8) {
         ("bob", Environment::MateWithoutIcons),
         ("carol", Environment::Mate),
     ] {
-        let steps = random_steps(&mut rng, setting("X2GOBROKER_DAYS", 10));
+        let steps = random_steps(&mut rng, setting("X2GOBROKER_DAYS", soak::size(2, 10)));
         live(&host, user, environment, random_client(&mut rng), &steps);
     }
 }

@@ -1,36 +1,36 @@
-//! Sound for ten minutes in Chromium and Firefox, and a large file. The figures need an idle machine.
+//! Long sound in Chromium and Firefox, and a large file. The figures need an idle machine.
 
 use std::thread;
 use std::time::Duration;
 
 use tests::lab::{Booted, CLIENT_HOST, Desktop, Lab, Login, debian};
+use tests::soak;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
-use super::firefox::system;
 use crate::browser_desktop::files::wait_until_equal;
 use crate::browser_desktop::sound::{Speaker, USE_SPEAKER, play, with_sound};
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{
-    PROFILES, SERVER, in_session, open_office, up_with, wait_until_typed,
+    PROFILES, SERVER, in_session, open_office, up_on_debian_12, up_with, wait_until_typed,
 };
-use crate::packaged_hosts::shell;
+use crate::packaged_hosts::{shell, system};
 use crate::site::{BROKER, LabSite};
 
 const FILES: &str = "name=Office\nbroker-browser-files=both";
 
 #[test]
-#[ignore = "takes eleven minutes; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn sound_of_pipewire_is_on_time_in_chromium() {
-    let site = up_with(1, &with_sound(), replace_pulseaudio);
+    let site = up_on_debian_12(1, &with_sound(), replace_pulseaudio);
     let speaker = Speaker::start(&site.lab);
     listen(&site, speaker, &User::with_chromium(&site.lab), "Chromium");
 }
 
 #[test]
-#[ignore = "takes eleven minutes; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn sound_of_pulseaudio_is_on_time_in_firefox() {
-    let system = system();
-    let site = up_with(1, &with_sound().replace("name=Office", FILES), |_| {});
+    let system = system("browsers-13");
+    let site = up_on_debian_12(1, &with_sound().replace("name=Office", FILES), |_| {});
     let speaker = Speaker::start(&site.lab);
     let client = site.lab.boot_system(CLIENT_HOST, &system).unwrap();
     let hosts = format!("echo {} brokers >>/etc/hosts", Lab::address(BROKER));
@@ -80,7 +80,7 @@ fn listen(site: &LabSite, mut speaker: Speaker, user: &User<'_>, browser: &str) 
         });
         measure("after stalls of a second", 1320, 20);
     });
-    assert!(measure("after ten minutes", 1100, 600) < 400.0);
+    assert!(measure("after a long tone", 1100, soak::size(60, 600)) < 400.0);
 }
 
 fn replace_pulseaudio(lab: &Lab) {
@@ -105,15 +105,20 @@ fn download_in_firefox(site: &LabSite, client: &Booted<'_>, user: &User<'_>) {
 }
 
 #[test]
-#[ignore = "takes minutes, and 7 GB of memory; all"]
-fn two_gigabytes_go_up_and_down_while_the_user_types() {
+#[ignore = "needs root and X2Go software, and up to 7 GB of memory; all"]
+fn large_file_goes_up_and_down_while_the_user_types() {
     let site = &up_with(1, &PROFILES.replace("name=Office", FILES), |lab| {
         for (host, folder) in [(SERVER, "/home/alice/Desktop"), (CLIENT_HOST, "/tmp")] {
             let mount = format!("mkdir -p {folder}; mount -t tmpfs -o size=9g large {folder}");
             lab.exec(host, "root", &["sh", "-ec", &mount]).unwrap();
         }
     });
-    site.script(CLIENT_HOST, "head -c 2000000000 /dev/urandom >/tmp/large");
+    // Far more than the browser may grow.
+    let size = soak::size("600MB", "2GB");
+    site.script(
+        CLIENT_HOST,
+        &format!("head -c {size} /dev/urandom >/tmp/large"),
+    );
     let user = User::with_chromium(&site.lab);
     open_office(&user);
     wait_until_typed(site, "");

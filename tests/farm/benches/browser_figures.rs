@@ -13,7 +13,7 @@ use crate::site::{BROKER, LabSite};
 use crate::versions::share_optimised;
 
 #[test]
-#[ignore = "builds the daemon for a release, and measures time; bench"]
+#[ignore = "needs root and X2Go software; bench"]
 fn desktop_is_back_within_five_seconds_after_its_replica_was_killed() {
     let site = up(2);
     let user = User::with_chromium(&site.lab);
@@ -49,7 +49,7 @@ fn desktop_is_back_within_a_second_after_a_reload() {
 }
 
 #[test]
-#[ignore = "builds the daemon for a release, and measures time; bench"]
+#[ignore = "needs root and X2Go software; bench"]
 fn relay_is_cheaper_than_websockify() {
     let site = up(1);
     let lab = &site.lab;
@@ -87,7 +87,7 @@ fn relay_is_cheaper_than_websockify() {
 
 fn up(brokers: u8) -> LabSite {
     up_with(brokers, PROFILES, |lab| {
-        let from = share_optimised(lab, "broker", "x2gobroker-daemon");
+        let from = share_optimised(lab, "x2gobroker-daemon");
         let to = program("x2gobroker-daemon");
         for broker in lab.brokers() {
             lab.exec(broker, "root", &["mount", "--bind", &from, &to])

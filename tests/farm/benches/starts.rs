@@ -18,7 +18,7 @@ use crate::site::{BROKER, LabSite};
 use crate::versions::{share_optimised, share_released_optimised};
 
 #[test]
-#[ignore = "builds programs for a release, and measures time; bench"]
+#[ignore = "needs root and X2Go software; bench"]
 fn desktop_is_usable_sooner_than_in_x2go_client() {
     let site = up_optimised(share_optimised);
     fs::write(site.lab.shared().join("echo.py"), include_str!("echo.py")).unwrap();
@@ -82,7 +82,7 @@ fn desktop_is_usable_sooner_than_in_x2go_client() {
 }
 
 #[test]
-#[ignore = "builds programs for a release, and measures time; bench"]
+#[ignore = "needs root and X2Go software; bench"]
 fn class_has_its_desktops_sooner_than_with_the_last_release() {
     let time = |share| open_at_once(&up_optimised(share), 30).1;
     for _ in 0..2 {
@@ -92,17 +92,17 @@ fn class_has_its_desktops_sooner_than_with_the_last_release() {
     }
 }
 
-type Share = fn(&Lab, &str, &str) -> String;
+type Share = fn(&Lab, &str) -> String;
 
 /// Starts a farm in which `share` provides the programs that take part in a start.
 fn up_optimised(share: Share) -> LabSite {
     up_with(1, PROFILES, |lab| {
-        for (host, of_crate, name) in [
-            (BROKER, "broker", "x2gobroker-daemon"),
-            (SERVER, "agent", "x2gobroker-agentd"),
-            (SERVER, "screen", "x2gobroker-screen"),
+        for (host, name) in [
+            (BROKER, "x2gobroker-daemon"),
+            (SERVER, "x2gobroker-agentd"),
+            (SERVER, "x2gobroker-screen"),
         ] {
-            let from = share(lab, of_crate, name);
+            let from = share(lab, name);
             lab.exec(host, "root", &["mount", "--bind", &from, &program(name)])
                 .unwrap();
         }

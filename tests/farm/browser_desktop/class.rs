@@ -6,13 +6,13 @@ use tests::lab::farm_user;
 use tests::wait::now;
 
 use super::tab::Tab;
-use super::{PROFILES, SERVER, up_with};
+use super::{PROFILES, SERVER, up_on_debian_12};
 use crate::requests::give_passwords;
 use crate::site::{BROKER, LabSite};
 
 /// All click at once, on a server with sshd's defaults and a slow directory.
 pub(crate) fn class_gets_its_desktops(n_pupils: u32) {
-    let site = up_with(2, PROFILES, |lab| {
+    let site = up_on_debian_12(2, PROFILES, |lab| {
         for script in [SLOW_DIRECTORY, super::IMPATIENT_CLEANER] {
             lab.exec(SERVER, "root", &["sh", "-ec", script]).unwrap();
         }

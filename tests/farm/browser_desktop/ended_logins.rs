@@ -149,8 +149,11 @@ fn ask(site: &LabSite, broker: HostName, form: &str) -> String {
 }
 
 fn has_key(site: &LabSite, user: &str) -> bool {
-    let keys = site.script(SERVER, &format!("cat ~{user}/.x2go/authorized_keys"));
-    keys.contains("x2gobroker-temporary")
+    let keys = site.script(
+        SERVER,
+        &format!("/usr/lib/x2go/x2gobroker-authorizedkeys {user}"),
+    );
+    keys.contains(" AAAA")
 }
 
 const PROFILES: &str = "[office]\nhost=s1\ncommand=/usr/local/bin/desk\nrootless=false\n";

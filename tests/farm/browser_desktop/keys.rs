@@ -52,7 +52,7 @@ impl<'a> Terminal<'a> {
 
 /// Unlike letters, arrows get other key codes if x2goagent converts them.
 #[test]
-#[ignore = "needs root and X2Go software; ci on 13, all"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn arrows_arrive_after_a_resume() {
     let site = up(1, PROFILES);
     let user = User::with_chromium(&site.lab);

@@ -78,7 +78,7 @@ fn browsers_get_only_what_x2go_client_would_get() {
 
     site.script(
         SERVER,
-        "sed -i '1i AuthorizedKeysFile .ssh/authorized_keys' /etc/ssh/sshd_config",
+        "sed -i '1i AuthorizedKeysCommand none' /etc/ssh/sshd_config",
     );
     let unserved = "browsers get no desktops on s1";
     site.wait_until_logged(BROKER, &[unserved, "no temporary keys"]);

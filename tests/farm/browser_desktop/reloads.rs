@@ -4,14 +4,16 @@ use tests::lab::HostName;
 use tests::wait::{Progress, wait_until};
 
 use super::tab::{Tab, Tabs};
-use super::{PROFILES, SERVER, only_session, up, up_with_settings, wait_until_nothing_is_left};
+use super::{
+    PROFILES, SERVER, only_session, up_on_debian_12, up_with_settings, wait_until_nothing_is_left,
+};
 use crate::site::{BROKER, LabSite};
 
 const OTHER_BROKER: HostName = HostName::broker(2);
 const OFFICE: &str = "profile=office";
 
 #[test]
-#[ignore = "needs root and X2Go software; ci on 13, all"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn reloads_and_further_tabs_lead_to_the_same_desktop() {
     let one_each = [("global", "max-sessions-per-user", "1")];
     let site = up_with_settings(2, PROFILES, &one_each, |_| {});
@@ -74,7 +76,7 @@ fn reloads_and_further_tabs_lead_to_the_same_desktop() {
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn start_that_x2gocleansessions_removes_is_repeated() {
-    let site = up(1, PROFILES);
+    let site = up_on_debian_12(1, PROFILES, |_| {});
     site.script(SERVER, super::IMPATIENT_CLEANER);
     let gate = Gate::before(&site, "start");
     let tab = Tab::open(&site.lab, BROKER, "alice", OFFICE);
@@ -84,7 +86,7 @@ fn start_that_x2gocleansessions_removes_is_repeated() {
         Progress::when(sessions.is_empty(), || format!("{sessions:?}"))
     });
     // The next start must not depend on the speed of this machine.
-    site.script(SERVER, "pkill -x x2gocleansessio");
+    site.lab.stop_session_cleaner(SERVER).unwrap();
     gate.open();
     tab.wait_for("picture");
     let session = only_session(&site, "R");

@@ -15,7 +15,7 @@ use super::{
 use crate::site::{BROKER, LabSite};
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn sound_follows_the_desktop_between_a_browser_and_x2go_client() {
     let site = up(1, &with_sound());
     let mut speaker = Speaker::start(&site.lab);
@@ -57,7 +57,7 @@ fn sound_follows_the_desktop_between_a_browser_and_x2go_client() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; ci on 13, all"]
+#[ignore = "needs root and X2Go software; ci, all swapped"]
 fn all_programs_are_heard_and_outlast_a_suspension() {
     let site = up(1, &with_sound());
     let mut speaker = Speaker::start(&site.lab);
@@ -109,7 +109,7 @@ fn all_programs_are_heard_and_outlast_a_suspension() {
 }
 
 #[test]
-#[ignore = "needs root and X2Go software; all, all on 13"]
+#[ignore = "needs root and X2Go software; all, all swapped"]
 fn sound_server_that_hangs_is_reported_and_holds_up_no_desktop() {
     let site = up_with(1, &with_sound(), |lab| {
         lab.exec(SERVER, "root", &["sh", "-ec", HANGING_SERVER])

@@ -2,9 +2,9 @@
 
 use super::tab::Tab;
 use super::user::User;
-use super::{FRONT_DOOR, PROFILES, SERVER, only_session, up, up_with, wait_until_nothing_is_left};
+use super::{FRONT_DOOR, PROFILES, SERVER, only_session, start, up, wait_until_nothing_is_left};
 use crate::mesh::operate_farm;
-use crate::site::BROKER;
+use crate::site::{BROKER, ServerSettings, Setup};
 
 const OFFICE: &str = "profile=office";
 
@@ -61,7 +61,13 @@ fn hung_session_is_named_and_can_be_ended_without_a_trace() {
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn users_learn_what_is_wrong_with_their_accounts() {
-    let site = up_with(1, PROFILES, |lab| {
+    // A full home stops a resume only if the key goes there.
+    let setup = Setup {
+        profiles: PROFILES,
+        server_settings: ServerSettings::UntunedWithKeyFiles,
+        ..Setup::default()
+    };
+    let site = start(setup, |lab| {
         lab.exec(SERVER, "root", &["sh", "-ec", ACCOUNTS]).unwrap();
     });
     let open = |user| Tab::open(&site.lab, BROKER, user, OFFICE);

@@ -72,9 +72,9 @@ SWITCH = "switchToWindow", "SwitchToWindow"
 CLOSE = "close", "CloseWindow"
 
 
-def wait(probe, what):
+def wait(probe, what, limit=LIMIT):
     """Returns the first true result. While a page loads, calls can fail."""
-    deadline, last = time.monotonic() + LIMIT, None
+    deadline, last = time.monotonic() + limit, None
     while time.monotonic() < deadline:
         try:
             if last := probe():
@@ -199,11 +199,11 @@ def desktop():
     return wait(desktop_size, "a desktop")
 
 
-def failure():
+def failure(limit=LIMIT):
     """Waits until a page has opened its desktop, or has given up. Returns its reason then."""
     reason = """const hasGivenUp = !document.querySelector('#busy') || document.querySelector('#again').checkVisibility();
                 return document.readyState != 'loading' && hasGivenUp && document.querySelector('#text').innerText"""
-    wait(lambda: js(reason) or desktop_size(), "a desktop or a reason")
+    wait(lambda: js(reason) or desktop_size(), "a desktop or a reason", limit)
     return js(reason) or ""
 
 

@@ -7,8 +7,9 @@ use tests::lab::{Booted, CLIENT_HOST, Desktop, Lab, Login};
 use tests::wait::{Progress, wait_until};
 
 use super::table::{Home, Row, When};
+use crate::browser_desktop::SERVER;
 use crate::browser_desktop::tab::Tab;
-use crate::packaged_hosts::{boot, install, shell, start_x2goserver, wait_until_ready};
+use crate::packaged_hosts::{boot, install, shell, start_x2goserver, system, wait_until_ready};
 use crate::site::BROKER;
 use crate::versions::share_new;
 
@@ -22,9 +23,10 @@ pub(super) struct Host<'a> {
 type View = BTreeSet<String>;
 
 impl<'a> Host<'a> {
+    /// The broker host gets the system of the lab's servers, since it is one, too.
     pub(super) fn set_up(lab: &'a Lab, rows: &'static [Row]) -> Self {
         let packages = share_new(lab);
-        let system = boot(lab, BROKER, &lab.system_folder());
+        let system = boot(lab, BROKER, &system(lab.system(SERVER).name()));
         start_x2goserver(&system);
         install(
             &system,
@@ -167,7 +169,7 @@ impl<'a> Host<'a> {
     /// Waits for the pasted text, if one must arrive.
     fn look(&self, user: &str, pasted: Option<&str>) -> View {
         let ask =
-            format!("cd /srv/probe/$(id -u '{user}'); timeout 180 sh -c 'echo >ask; cat answer'");
+            format!("cd /srv/probe/$(id -u '{user}'); timeout 60 sh -c 'echo >ask; cat answer'");
         let seen = wait_until(|| {
             let seen = self.shell(&ask);
             match pasted.map(|text| format!("clipboard [{text}]")) {

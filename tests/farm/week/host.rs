@@ -5,9 +5,7 @@ use std::fs;
 use tests::lab::{Booted, Lab};
 
 use super::plan::Environment;
-use crate::packaged_hosts::{
-    boot, install, shell, start_x2goserver, system_with_desktops, wait_until_ready,
-};
+use crate::packaged_hosts::{boot, install, shell, start_x2goserver, system, wait_until_ready};
 use crate::site::BROKER;
 use crate::versions::share_new;
 
@@ -19,7 +17,7 @@ pub(crate) struct Host<'a> {
 impl<'a> Host<'a> {
     pub(crate) fn set_up(lab: &'a Lab, debian: u8) -> Self {
         let packages = share_new(lab);
-        let system = boot(lab, BROKER, &system_with_desktops(debian));
+        let system = boot(lab, BROKER, &system(&format!("desktops-{debian}")));
         start_x2goserver(&system);
         install(
             &system,

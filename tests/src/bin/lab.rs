@@ -3,7 +3,7 @@
 
 use anyhow::Context as _;
 use tests::binaries;
-use tests::lab::{Lab, Plan};
+use tests::lab::{Lab, Plan, System};
 
 fn main() -> anyhow::Result<()> {
     let mut numbers = std::env::args()
@@ -18,6 +18,7 @@ fn main() -> anyhow::Result<()> {
     let plan = Plan {
         brokers: number(2)?,
         servers: number(3)?,
+        system: System::Debian12,
     };
     let lab = Lab::up(plan, &binaries::own_folder()?)?;
     for host in lab.hosts() {

@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use super::remove_at_the_end;
 use crate::farm::mesh::operate_farm;
 use crate::farm::site::{LabSite, Setup};
-use crate::lab::{CLIENT_HOST, Caller, HostName, Lab, password};
+use crate::lab::{CLIENT_HOST, Caller, HostName, Lab, System, password};
 use crate::process::Process;
 use crate::wait::{Progress, wait_until};
 
@@ -28,6 +28,8 @@ pub(super) fn main(once: bool) -> ExitCode {
             ("operators", "group", "x2gobroker-operators"),
             ("operators", "bind", "127.0.0.1"),
         ],
+        // That is the system in which the demo runs, whatever its release.
+        system: System::Debian12,
         profiles: PROFILES,
         agent: &|config, _| config.without("xpra_starters"),
         log: "info",
@@ -50,10 +52,6 @@ pub(super) fn main(once: bool) -> ExitCode {
         )
         .unwrap();
         lab.exec(host, "root", &["sh", "-ec", ACCOUNTS]).unwrap();
-    }
-    for server in lab.servers() {
-        lab.exec(server, "root", &["sh", "-ec", TEMPORARY_KEYS])
-            .unwrap();
     }
     println!("The hosts are up. Starting the brokers and the agents …");
     let mut site = LabSite::start(lab, setup);
@@ -207,9 +205,6 @@ chpasswd </run/password
 rm /run/password
 echo LANG=C.UTF-8 >/etc/default/locale
 install -d -o alice -g alice /home/alice/Desktop";
-const TEMPORARY_KEYS: &str = r#"
-echo 'AuthorizedKeysFile .x2go/authorized_keys' >>/etc/ssh/sshd_config
-kill -HUP "$(cat /run/sshd.pid)""#;
 const PROFILES: &str = "\
 [desktop]
 name=Desktop

@@ -8,23 +8,36 @@ use std::fmt;
 use crate::binaries;
 use crate::config::{AgentConfig, Setting};
 use crate::lab::{
-    CLIENT_HOST, Call, Caller, Desktop, HostName, Lab, ListedSession, Login, Plan, SERVICE, WebCa,
+    CLIENT_HOST, Call, Caller, Desktop, HostName, Lab, ListedSession, Login, Plan, SERVICE, System,
+    WebCa,
 };
 use crate::process::Process;
 use crate::wait::{Progress, wait_until};
 
 use crate::farm::mesh::{enrol_all, program};
 pub use configuration::libfaketime;
-use configuration::{command_line, configure, configure_agent, prepare_authservice};
+use configuration::{command_line, configure, configure_agent, prepare_authservice, tune};
 
 /// The first broker host, and the only one of most farms.
 pub const BROKER: HostName = HostName::broker(1);
+
+/// The settings of the X2Go servers that have our agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerSettings {
+    /// As a first join leaves them: x2goserver is tuned, and sshd asks the agent for temporary keys.
+    FirstJoin,
+    /// As on servers that have joined with an early version: temporary keys go into the homes of users.
+    UntunedWithKeyFiles,
+}
 
 /// Options of a test farm.
 #[derive(Clone, Copy)]
 pub struct Setup<'a> {
     pub brokers: u8,
     pub servers: u8,
+    /// The system of the servers.
+    pub system: System,
+    pub server_settings: ServerSettings,
     /// Servers without an agent of ours. The farm is up once replicas treat them as legacy servers.
     pub legacy: &'a [HostName],
     /// Whether the servers share a PostgreSQL session database.
@@ -60,6 +73,8 @@ impl Default for Setup<'_> {
         Self {
             brokers: 1,
             servers: 0,
+            system: System::Debian13,
+            server_settings: ServerSettings::FirstJoin,
             legacy: &[],
             shared_database: false,
             open: false,
@@ -76,11 +91,12 @@ impl Default for Setup<'_> {
 }
 
 impl Setup<'_> {
-    /// Starts the hosts and issues their certificates.
+    /// Starts the hosts, issues their certificates, and tunes the servers.
     pub fn hosts(self) -> Lab {
         let plan = Plan {
             brokers: self.brokers,
             servers: self.servers,
+            system: self.system,
         };
         let programs = binaries::folder().unwrap();
         if !self.open {
@@ -93,6 +109,11 @@ impl Setup<'_> {
         };
         let lab = lab.unwrap();
         enrol_all(&lab);
+        for server in lab.servers() {
+            if self.server_settings == ServerSettings::FirstJoin && !self.legacy.contains(&server) {
+                tune(&lab, server);
+            }
+        }
         lab
     }
 }

@@ -2,12 +2,11 @@
 //!
 //! The second one runs in a root folder of Debian 13, inside the client host.
 
-use std::path::Path;
 use std::process::Command;
 use std::sync::PoisonError;
 
 use super::accounts::{self, CLIENT_USER};
-use super::{CLIENT_HOST, Lab, system};
+use super::{CLIENT_HOST, Lab, System};
 
 /// A release of X2Go Client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,14 +35,14 @@ impl Lab {
     /// Selects the release that the next [`Desktop`](super::Desktop)s run. Hosts with Debian 13 have only
     /// that of Debian 13.
     pub fn use_client(&self, release: ClientRelease) -> anyhow::Result<()> {
-        let release = if self.root.system() == Path::new("/") {
+        let release = if self.system(CLIENT_HOST) == System::Debian12 {
             release
         } else {
             ClientRelease::Debian13
         };
         if release == ClientRelease::Debian13 {
-            system::debian_13()?;
-            let root = format!("{}/{}", Self::TOOLS, system::DEBIAN_13);
+            System::Debian13.root()?;
+            let root = format!("{}/{}", Self::TOOLS, System::Debian13.name());
             let mount = ["sh", "-ec", MOUNT, "mount", &root, MOUNTED];
             self.exec(CLIENT_HOST, "root", &mount)?;
         }

@@ -89,7 +89,7 @@ impl Host {
     /// Starts the first process of a host. It sets up the file system of the host.
     pub(crate) fn start(name: HostName, root: &LabRoot, programs: &Path) -> anyhow::Result<Self> {
         let tools = binaries::own_folder()?;
-        let script = format!("{}{KEEP}", build_script(name, root, programs, &tools));
+        let script = format!("{}{KEEP}", build_script(name, root, programs, &tools)?);
         let mut start = command("nsenter");
         // No --fork for nsenter: the child of this process must be the host's first process.
         start.args(["--target", &root.pid().to_string(), "--mount", "unshare"]);
@@ -193,16 +193,23 @@ impl Entrance {
 }
 
 /// Returns the script that sets up the file system and the name of a host.
-fn build_script(name: HostName, root: &LabRoot, programs: &Path, tools: &Path) -> String {
+fn build_script(
+    name: HostName,
+    root: &LabRoot,
+    programs: &Path,
+    tools: &Path,
+) -> anyhow::Result<String> {
     let lab = root.folder().display();
-    let system = root.system().display();
+    let base = root.system(name).name();
+    let system = root.system(name).root()?;
+    let system = system.display();
     let memory = format!("{lab}/memory");
     let root = format!("{memory}/{name}/root");
     let mut script = format!(
         "mount --make-rprivate /\n\
          hostname {name}\n\
          mkdir -p {memory}/{name}/upper {memory}/{name}/work {root}\n\
-         mount -t overlay overlay -o lowerdir={memory}/base:{system},\
+         mount -t overlay overlay -o lowerdir={memory}/{base}:{system},\
          upperdir={memory}/{name}/upper,workdir={memory}/{name}/work {root}\n\
          cd {root}\n\
          # A broker that ran on this machine may have left its state.\n\
@@ -241,7 +248,7 @@ fn build_script(name: HostName, root: &LabRoot, programs: &Path, tools: &Path) -
     ] {
         script += &format!("ln -s {target} dev/{link}\n");
     }
-    script
+    Ok(script)
 }
 
 /// Switches to the new root and waits until the input ends. bash reaps orphaned processes.

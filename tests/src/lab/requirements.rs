@@ -1,6 +1,6 @@
 //! Check of whether this machine can run a lab.
 
-use std::fs;
+use std::path::Path;
 
 use anyhow::ensure;
 
@@ -35,8 +35,8 @@ pub(super) fn check() -> anyhow::Result<()> {
 
 /// Without dpkg, all packages count as missing.
 fn missing_packages() -> Vec<&'static str> {
-    // The demo's system, which `create-system.sh` makes with MATE, has no clients on purpose.
-    if fs::read_to_string("/packages").is_ok_and(|list| list.contains("mate-desktop")) {
+    // `create-system.sh` has made this system. The demo's system has no clients on purpose.
+    if Path::new("/recipe-checksum").exists() {
         return Vec::new();
     }
     let query = ["-W", "-f", "${db:Status-Status} ${Package}\n"];
@@ -49,4 +49,4 @@ fn missing_packages() -> Vec<&'static str> {
     needed.filter(|name| !installed.contains(name)).collect()
 }
 
-const PACKAGES: &str = include_str!("../../farm/packages.txt");
+const PACKAGES: &str = include_str!("../../farm/systems/packages.txt");

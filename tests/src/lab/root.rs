@@ -9,7 +9,8 @@ use tempfile::TempDir;
 use super::accounts;
 use super::files;
 use super::host::HostName;
-use super::{network, system};
+use super::network;
+use super::system::System;
 use crate::process::{Process, command, run};
 
 /// The namespaces that all hosts start from, with the bridge and an in-memory file system.
@@ -18,12 +19,12 @@ pub(crate) struct LabRoot {
     // Declared first: the keeper exits before its folder is removed.
     keeper: Process,
     folder: TempDir,
-    system: PathBuf,
+    system_of_servers: System,
 }
 
 impl LabRoot {
     /// Creates the folder, the bridge and the common layer of the hosts `names`.
-    pub(crate) fn create(names: &[HostName]) -> anyhow::Result<Self> {
+    pub(crate) fn create(names: &[HostName], system_of_servers: System) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("x2golab-").tempdir();
         let folder = folder.context("creating the lab's folder")?;
         for (name, mode) in [("log", 0o755), ("shared", 0o1777), ("memory", 0o755)] {
@@ -49,10 +50,19 @@ impl LabRoot {
         let root = Self {
             keeper,
             folder,
-            system: system::root()?,
+            system_of_servers,
         };
-        root.write_base(names)
-            .context("writing the common layer of the hosts")?;
+        // All hosts share one host key. The farm tests don't depend on different ones.
+        let key = root.folder().join("host-key");
+        run(command("ssh-keygen")
+            .args(["-q", "-t", "ed25519", "-N", "", "-f"])
+            .arg(&key))?;
+        for system in [System::Debian12, System::Debian13] {
+            if names.iter().any(|name| root.system(*name) == system) {
+                root.write_base(system, names, &key)
+                    .context("writing the common layer of the hosts")?;
+            }
+        }
         Ok(root)
     }
 
@@ -67,9 +77,13 @@ impl LabRoot {
         self.folder.path()
     }
 
-    /// Returns the root folder of the system that the hosts start from.
-    pub(crate) fn system(&self) -> &Path {
-        &self.system
+    pub(crate) fn system(&self, host: HostName) -> System {
+        let planned = if host.is_server() {
+            self.system_of_servers
+        } else {
+            System::Debian12
+        };
+        planned.or_swapped()
     }
 
     /// Returns the folder that is mounted in all hosts.
@@ -87,8 +101,8 @@ impl LabRoot {
         network::ip(self.pid(), &self.folder().join("log"), batch)
     }
 
-    /// Writes the files that are the same on all hosts to the in-memory file system.
-    fn write_base(&self, names: &[HostName]) -> anyhow::Result<()> {
+    /// Writes the files that are the same on all hosts with a system to the in-memory file system.
+    fn write_base(&self, system: System, names: &[HostName], key: &Path) -> anyhow::Result<()> {
         let memory = self.folder().join("memory");
         let inside = memory
             .strip_prefix("/")
@@ -97,9 +111,10 @@ impl LabRoot {
             .join(self.pid().to_string())
             .join("root")
             .join(inside);
-        let base = base.join("base");
+        let base = base.join(system.name());
+        let system = system.root()?;
         files::folder(&base, 0o755, 0)?;
-        accounts::write(&self.system, &base)?;
+        accounts::write(&system, &base)?;
         files::write(
             &base.join("etc/hosts"),
             &network::hosts_file(names),
@@ -107,7 +122,7 @@ impl LabRoot {
             0,
         )?;
         files::write(&base.join("etc/resolv.conf"), "", 0o644, 0)?;
-        files::amend(&self.system, &base, "etc/nsswitch.conf", |text| {
+        files::amend(&system, &base, "etc/nsswitch.conf", |text| {
             let files_only = |line: &str| line.starts_with("hosts:").then_some("hosts: files");
             text.lines()
                 .map(|line| files_only(line).unwrap_or(line).to_owned() + "\n")
@@ -115,30 +130,24 @@ impl LabRoot {
         })?;
         files::write(
             &base.join("etc/ssh/sshd_config"),
-            &self.sshd_config()?,
+            &sshd_config(&system)?,
             0o644,
             0,
         )?;
-        // All hosts share one host key. The farm tests don't depend on different ones.
-        let key = self.folder().join("host-key");
-        run(command("ssh-keygen")
-            .args(["-q", "-t", "ed25519", "-N", "", "-f"])
-            .arg(&key))?;
         let public = fs::read_to_string(key.with_extension("pub"))?;
         let path = base.join("etc/ssh/ssh_host_ed25519_key.pub");
         files::write(&path, &public, 0o644, 0)?;
-        let text = fs::read_to_string(&key).context("reading the host key")?;
+        let text = fs::read_to_string(key).context("reading the host key")?;
         files::write(&base.join("etc/ssh/ssh_host_ed25519_key"), &text, 0o600, 0)
     }
+}
 
-    /// Returns the configuration that the package openssh-server installs, without the files that it
-    /// includes, which may be of this machine.
-    fn sshd_config(&self) -> anyhow::Result<String> {
-        let path = self.system.join("usr/share/openssh/sshd_config");
-        let packaged =
-            fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        Ok(SSHD_SETTINGS.to_owned() + &packaged.replace("\nInclude ", "\n#Include "))
-    }
+/// Returns the configuration that the package openssh-server installs.
+fn sshd_config(system: &Path) -> anyhow::Result<String> {
+    let path = system.join("usr/share/openssh/sshd_config");
+    let packaged =
+        fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+    Ok(SSHD_SETTINGS.to_owned() + &packaged)
 }
 
 impl Drop for LabRoot {

@@ -1,31 +1,54 @@
-//! The system of a lab's hosts: the one in which the test runs, or Debian 13 if the environment variable
-//! `X2GOBROKER_FARM_SYSTEM` is `debian-13`.
+//! The systems of a lab's hosts.
 
 use std::env;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::bail;
+use anyhow::ensure;
 
 use crate::binaries;
-use crate::process::{command, run};
 
-/// Returns the root folder of the hosts' system.
-pub(super) fn root() -> anyhow::Result<PathBuf> {
-    match env::var("X2GOBROKER_FARM_SYSTEM") {
-        Err(_) => Ok(PathBuf::from("/")),
-        Ok(name) if name == DEBIAN_13 => debian_13(),
-        Ok(name) => bail!("X2GOBROKER_FARM_SYSTEM must be {DEBIAN_13}, not {name}"),
+/// The system of a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum System {
+    /// The test itself runs in this system. It has xpra, PulseAudio, and the packages in `tools.txt`.
+    Debian12,
+    /// It has PipeWire, and an x2goserver that the tuning protects against slow starts.
+    Debian13,
+}
+
+impl System {
+    /// Returns the name for [`prepared_system`].
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Debian12 => "debian-12",
+            Self::Debian13 => "debian-13",
+        }
+    }
+
+    /// Returns the other system if `X2GOBROKER_SWAP_SYSTEMS` is set.
+    pub(super) fn or_swapped(self) -> Self {
+        match (self, env::var_os("X2GOBROKER_SWAP_SYSTEMS")) {
+            (_, None) => self,
+            (Self::Debian12, Some(_)) => Self::Debian13,
+            (Self::Debian13, Some(_)) => Self::Debian12,
+        }
+    }
+
+    pub(super) fn root(self) -> anyhow::Result<PathBuf> {
+        match self {
+            Self::Debian12 => Ok(PathBuf::from("/")),
+            Self::Debian13 => prepared_system(self.name()),
+        }
     }
 }
 
-/// Returns the root folder of Debian 13. The first test that needs the folder creates it, and later test
-/// runs use it again.
-pub(super) fn debian_13() -> anyhow::Result<PathBuf> {
-    let root = binaries::own_folder()?.join(DEBIAN_13);
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("farm/create-system.sh");
-    run(command("sh").arg("-e").arg(script).arg(&root))?;
+/// Returns the root folder of a system that has a recipe in `tests/farm/systems`.
+pub fn prepared_system(name: &str) -> anyhow::Result<PathBuf> {
+    let root = binaries::own_folder()?.join(name);
+    ensure!(
+        root.is_dir(),
+        "the system {name} is missing; run this test with `cargo xtask test --farm NAME`, which creates the systems that \
+         deploy/src/farm.rs lists"
+    );
     Ok(root)
 }
-
-/// The name of the root folder, which is in the folder with the programs of this crate.
-pub(super) const DEBIAN_13: &str = "debian-13";

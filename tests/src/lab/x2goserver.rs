@@ -1,7 +1,11 @@
 //! Setup of the X2Go servers of a lab, and access to their sessions.
 
+use std::fs;
+
+use anyhow::Context as _;
+
 use super::{HostName, Lab};
-use crate::wait::{Progress, wait_until};
+use crate::wait::{Progress, TIMEOUT, wait_for, wait_until};
 
 /// A session in an X2Go server's session database.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,20 +74,46 @@ impl Lab {
         });
     }
 
-    /// Starts x2gocleansessions on a server. It removes sessions from the database whose start takes more than ten
-    /// seconds, as on a busy machine. So here it gets its next list of sessions only when none is starting.
-    /// It also rests while its SQLite database is empty, since each list costs it a fifth of a second of CPU time.
+    /// Starts or restarts x2gocleansessions on a server.
+    ///
+    /// Unless the tuning has raised its limit, which Debian 12 can't, it forgets starts that take over ten seconds, as on a
+    /// busy machine. Such a cleaner gets its next list of sessions only while none is starting.
     pub fn start_session_cleaner(&self, server: HostName) -> anyhow::Result<()> {
-        let argv = [
-            "unshare",
-            "--mount",
-            "sh",
-            "-ec",
-            PATIENT_CLEANER,
-            "cleaner",
-            SESSION_DATABASE,
-        ];
-        self.exec(server, "root", &argv).map(drop)
+        self.stop_session_cleaner(server)?;
+        let settings = fs::read_to_string(self.outside_path(server, "/etc/x2go/x2goserver.conf")?)?;
+        if settings.contains("\nagent-startup-time=60") {
+            self.exec(server, "root", &["x2gocleansessions"])?;
+        } else {
+            self.exec(
+                server,
+                "root",
+                &["unshare", "--mount", "sh", "-ec", PATIENT_CLEANER],
+            )?;
+        }
+        self.exec(server, "root", &["sh", "-ec", PAUSE_IDLE_CLEANER])
+            .map(drop)
+    }
+
+    /// Makes sshd on a server read its settings, and waits until it listens again.
+    pub fn reload_sshd(&self, server: HostName) -> anyhow::Result<()> {
+        let pid_file = self.outside_path(server, "/run/sshd.pid")?;
+        let wait_for_pid = || {
+            wait_for(TIMEOUT, || {
+                let text = fs::read_to_string(&pid_file).unwrap_or_default();
+                Progress::retry(text.trim().parse::<u32>().context("sshd does not listen"))
+            })
+        };
+        let pid = wait_for_pid()?.to_string();
+        fs::remove_file(&pid_file)?;
+        self.exec(server, "root", &["kill", "-HUP", &pid])?;
+        wait_for_pid()?;
+        Ok(())
+    }
+
+    /// Ends x2gocleansessions on a server, if it runs.
+    pub fn stop_session_cleaner(&self, server: HostName) -> anyhow::Result<()> {
+        let stop = "while pkill -KILL -x x2gocleansessio; do sleep 0.05; done";
+        self.exec(server, "root", &["sh", "-ec", stop]).map(drop)
     }
 }
 
@@ -132,13 +162,24 @@ pub const PERL_WITHOUT_CHECKS: &str = r#"#!/bin/sh
 [ "$1" = -c ] || exec /usr/bin/perl "$@"
 "#;
 
+/// A script that pauses x2gocleansessions until the first session appears in its SQLite database. Even without sessions,
+/// the cleaner needs up to a fifth of a core.
+pub const PAUSE_IDLE_CLEANER: &str = "
+    database=/var/lib/x2go/x2go_sessions
+    if grep -qsx backend=sqlite /etc/x2go/x2gosql/sql && ! grep -q '_dp[0-9]' $database && cleaner=$(pgrep -ox x2gocleansessio); then
+        touch --reference $database /run/cleaner-paused
+        kill -STOP $cleaner
+        {
+            while kill -0 $cleaner && [ ! $database -nt /run/cleaner-paused ]; do sleep 1; done
+            kill -CONT $cleaner
+        } </dev/null >/dev/null 2>&1 &
+    fi";
+
 /// Runs in a mount namespace of its own, so all other programs get the list as usual.
 const PATIENT_CLEANER: &str = r#"
     list=$(x2gopath libexec)/x2golistsessions_sql
     cp "$list" "$list.now"
     printf '%s\n' '#!/bin/sh' \
-        'is_empty() { [ "$(sqlite3 -readonly "$1" "SELECT count(*) FROM sessions" 2>&1)" = 0 ]; }' \
-        "while grep -qx backend=sqlite /etc/x2go/x2gosql/sql && is_empty $1; do sleep 2; done" \
         'while pgrep -x x2gostartagent >/dev/null; do sleep 1; done' \
         'exec "$0.now" "$@"' >"$list.later"
     chmod 755 "$list.later"

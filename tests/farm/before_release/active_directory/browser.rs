@@ -3,17 +3,17 @@
 use tests::lab::HostName;
 use tests::wait::{Progress, wait_until};
 
-use super::{CONTROLLER, REMEDY, create_domain, system};
+use super::{CONTROLLER, REMEDY, create_domain};
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, install, shell, start_x2goserver, up, wait_until_ready};
+use crate::packaged_hosts::{boot, install, shell, start_x2goserver, system, up, wait_until_ready};
 use crate::versions::share_new;
 
 #[test]
-#[ignore = "creates a Debian system with Samba; all"]
+#[ignore = "needs root and X2Go software; all"]
 fn directory_user_without_a_home_gets_a_desktop_in_a_browser() {
     let lab = up(2, 0);
     let [controller, host] =
-        &[CONTROLLER, HostName::broker(1)].map(|name| boot(&lab, name, &system()));
+        &[CONTROLLER, HostName::broker(1)].map(|name| boot(&lab, name, &system("directory-12")));
     create_domain(controller, &[host]);
     shell(controller, "samba-tool user add dora pw-Dora@corp.example");
 

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::thread;
-use std::time::Duration;
 
 use tests::lab::{Booted, CLIENT_HOST, HostName, Lab, WebCa};
 use tests::wait::{Progress, wait_until};
 
-use super::Direction;
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{DESK, FRONT_DOOR};
 use crate::packaged_hosts::{shell, wait_until_placing};
@@ -59,20 +57,15 @@ impl<'a> Browsers<'a> {
     }
 
     /// Lets erin log in until `act` returns. It gets a function that lets dave type.
-    pub(super) fn log_in_during<T>(&self, act: impl FnOnce(&mut dyn FnMut(Direction)) -> T) -> T {
+    pub(super) fn log_in_during<T>(&self, act: impl FnOnce(&mut dyn FnMut()) -> T) -> T {
         let done = StopFlag::default();
         let mut n_lines = 0;
-        let mut work = |direction| {
-            // An agent of version 0.3.0 answers before it knows its sessions and keys, see docs/upgrading.md.
-            if direction == Direction::Downgrade && self.dave.does("failure()") == SEEMS_ENDED {
-                println!("dave clicks after \"{SEEMS_ENDED}\"");
-                self.dave.does(CLICK_AGAIN);
-            }
+        let mut work = || {
             n_lines += 1;
             self.type_line(&self.dave, "dave", n_lines);
             assert_eq!(self.dave.does("js('return window.isFirstPage')"), "True");
         };
-        work(Direction::Update);
+        work();
         thread::scope(|scope| {
             let logins = scope.spawn(|| self.log_in_until(&done));
             let guard = done.guard();
@@ -101,13 +94,10 @@ impl<'a> Browsers<'a> {
     /// A restart can interrupt the opening. erin has to click if her server has said so.
     fn open_desktop(&self) {
         let erin = &self.erin;
-        let open = format!("visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure()");
+        let open = format!(
+            "visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure({SECONDS_TO_OPEN})"
+        );
         let mut failure = erin.does(&open);
-        if failure.starts_with(RELEASED_LOADER_GAVE_UP) {
-            println!("erin reloads later after \"{failure}\"");
-            thread::sleep(PAUSE_BEFORE_RELOAD);
-            failure = erin.does(&open);
-        }
         wait_until(|| {
             if !failure.is_empty() {
                 println!("erin clicks after \"{failure}\"");
@@ -149,11 +139,8 @@ impl<'a> Browsers<'a> {
     }
 }
 
-/// The loader of this version makes the pause by itself, and gives up with other words.
-const RELEASED_LOADER_GAVE_UP: &str = "This page can't be loaded (";
-/// What docs/upgrading.md asks of the user.
-const PAUSE_BEFORE_RELOAD: Duration = Duration::from_secs(80);
-const SEEMS_ENDED: &str = "This desktop has ended, or only X2Go Client can resume it.";
+/// While brokers have different scripts, the page can pause for 80 seconds, see docs/upgrading.md.
+const SECONDS_TO_OPEN: u32 = 80 + 60;
 const CLICK_AGAIN: &str = "js('document.querySelector(`#again`).click()')";
 
 const ADD_USERS: &str = "

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::config::{AgentConfig, BrokerConfig};
-use crate::lab::{HostName, Lab, PERL_WITHOUT_CHECKS, SERVICE};
+use crate::lab::{HostName, Lab, PERL_WITHOUT_CHECKS, SERVICE, System};
 
-use super::{AGENT_CONFIG, CONFIG, Setup};
+use super::{AGENT_CONFIG, CONFIG, ServerSettings, Setup};
 use crate::farm::mesh::{IDENTITY, PROFILES_PATH, STATE, install_shim, program};
 
 /// Writes the configuration and the session profiles of a replica.
@@ -88,9 +88,20 @@ pub(super) fn prepare_authservice(lab: &Lab, broker: HostName) {
     lab.exec(broker, "root", &folder).unwrap();
 }
 
-/// Installs the setuid program on a server, and configures the agent.
+/// Tunes x2goserver. Without systemd, the agent can't restart the cleaner.
+pub(super) fn tune(lab: &Lab, server: HostName) {
+    let argv = [&program("x2gobroker-agentd"), "--tune-x2goserver"];
+    let report = lab.exec(server, "root", &argv).unwrap();
+    if report.contains("Restart x2gocleansessions") {
+        lab.start_session_cleaner(server).unwrap();
+    }
+}
+
+/// Installs the setuid program on a server, and configures the agent and sshd.
 pub(super) fn configure_agent(lab: &Lab, server: HostName, setup: Setup<'_>) {
     install_shim(lab, server);
+    let install = ["sh", "-ec", INSTALL_KEY_COMMAND, "install", Lab::PROGRAMS];
+    lab.exec(server, "root", &install).unwrap();
     let perl = "/usr/sbin/perl";
     lab.write(server, "root", perl, PERL_WITHOUT_CHECKS)
         .unwrap();
@@ -102,13 +113,29 @@ pub(super) fn configure_agent(lab: &Lab, server: HostName, setup: Setup<'_>) {
     let mut config = AgentConfig::default()
         .set("identity", IDENTITY)
         .set("labels", BTreeMap::from([("rack", rack)]))
-        .set("xpra_starters", "team-b")
         .set("seeds", seeds)
         .set("state_directory", STATE)
         .set("require_login_proof", !setup.open);
     if !setup.finds_addresses {
         config = config.set("advertise", format!("{}:7464", Lab::address(server)));
     }
+    if lab.system(server) == System::Debian12 {
+        config = config.set("xpra_starters", "team-b");
+    }
+    if setup.server_settings == ServerSettings::FirstJoin {
+        config = config.set("keys", "command");
+    }
     let text = (setup.agent)(config, server).to_string();
     lab.write(server, SERVICE, AGENT_CONFIG, &text).unwrap();
+    let agentd = program("x2gobroker-agentd");
+    let set_up_sshd = [&agentd, "--config", AGENT_CONFIG, "--set-up-sshd"];
+    // Without systemd, the command leaves the reload to the operator.
+    if let Err(error) = lab.exec(server, "root", &set_up_sshd) {
+        assert!(format!("{error:#}").contains("do it now"), "{error:#}");
+        lab.reload_sshd(server).unwrap();
+    }
 }
+
+const INSTALL_KEY_COMMAND: &str = r#"
+    install "$1/x2gobroker-authorizedkeys" /usr/lib/x2go
+    id x2gobroker-keys || useradd --system --groups x2gobroker x2gobroker-keys"#;

@@ -1,11 +1,11 @@
-# Creates a Debian system in the folder $2 that is arranged as Enterprise Linux 8: its package manager, paths, modes,
+# shellcheck shell=sh
+# A Debian system that is arranged as Enterprise Linux 8: its package manager, paths, modes,
 # names of PAM files and units, and no close_range(2). It still has Debian's builds of all programs, and no SELinux.
 
-packages=openssh-server,openssh-client,xterm,curl,wget,x2goserver,x2goserver-extensions,libnotify-bin,x11-utils,libpam-systemd,dbus
-mmdebstrap --quiet --variant=important --dpkgopt=force-unsafe-io \
-    --include=$packages,dnf,rpm,gnupg,firewalld,python3-seccomp "$1" "$2"
+standard bookworm 'openssh-server openssh-client xterm curl wget x2goserver x2goserver-extensions libnotify-bin x11-utils
+    libpam-systemd dbus dnf rpm gnupg firewalld python3-seccomp'
 
-chroot "$2" sh -e <<'END'
+chroot "$ROOT" sh -e <<'END'
 rm /usr/bin/apt /usr/bin/apt-get /usr/bin/dpkg /etc/debian_version /etc/os-release /etc/default/locale -f
 printf 'ID=rocky\nID_LIKE="rhel centos fedora"\nVERSION_ID=8.10\nPLATFORM_ID="platform:el8"\n' >/etc/os-release
 echo 'Rocky Linux release 8.10' >/etc/redhat-release

@@ -1,0 +1,21 @@
+# shellcheck shell=sh
+# Builds the last released version, unless an earlier run has done so: build-released.sh FOLDER dev|release
+#
+# FOLDER/COMMIT/PROFILE gets its programs and Debian packages. This runs in the tests' Debian 12, see enter-system.sh.
+
+commit=$(cat tests/farm/released.txt)
+source=$1/$commit/source result=$1/$commit/$2
+[ ! -e "$result" ] || exit 0
+mkdir -p "$source"
+git archive --output "$source.tar" "$commit"
+cd "$source" || exit
+tar --extract --skip-old-files --file "$source.tar"
+export CARGO_TARGET_DIR=target CARGO_INCREMENTAL=0 X2GOBROKER_COMMIT="$commit"
+cargo build --quiet --locked --workspace --bins --profile "$2"
+programs=target/$(echo "$2" | sed s/dev/debug/)
+# To download noVNC, curl trusts the same CAs as cargo.
+[ -z "$CARGO_HTTP_CAINFO" ] || export CURL_CA_BUNDLE="$CARGO_HTTP_CAINFO"
+"$programs/xtask" package --programs "$programs"
+cp "$programs"/x2go* target/package
+mv target/package "$result"
+rm -rf "$source" "$source.tar"
