@@ -32,7 +32,7 @@ pub(crate) fn check_copy(first: &Booted<'_>, second: &Booted<'_>) {
     shell(second, &format!("{COPY} --allow-fewer-factors --spare-ca"));
     shell(
         second,
-        "cd /var/lib/x2gobroker-spare-ca; grep -q 'PRIVATE KEY' ca.pem; ! runuser -u x2gobroker cat ca.pem",
+        "cd /var/lib/x2gobroker-spare-ca; grep -q issuing.key ca.pem; ! runuser -u x2gobroker cat ca.pem",
     );
     assert_no_leak(second, "the copy of a broker with a spare CA");
     wait_until_ready(second, "broker1");
