@@ -9,10 +9,14 @@ source=$1/$commit/source result=$1/$commit/$2
 mkdir -p "$source"
 git archive --output "$source.tar" "$commit"
 cd "$source" || exit
-tar --extract --skip-old-files --file "$source.tar"
+# Most dependencies are the same as in this version. Our own crates are compiled again, because their files are newer.
+folder=$(echo "$2" | sed s/dev/debug/)
+programs=target/$folder
+mkdir -p "$programs"
+(cd "$1/../$folder" && cp --archive --parents .fingerprint build deps/lib* "$source/$programs")
+tar --extract --touch --file "$source.tar"
 export CARGO_TARGET_DIR=target CARGO_INCREMENTAL=0 X2GOBROKER_COMMIT="$commit"
 cargo build --quiet --locked --workspace --bins --profile "$2"
-programs=target/$(echo "$2" | sed s/dev/debug/)
 # To download noVNC, curl trusts the same CAs as cargo.
 [ -z "$CARGO_HTTP_CAINFO" ] || export CURL_CA_BUNDLE="$CARGO_HTTP_CAINFO"
 "$programs/xtask" package --programs "$programs"
