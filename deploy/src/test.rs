@@ -184,12 +184,16 @@ fn build_all(options: &Options) -> Result<()> {
         return build(&targets);
     }
     let tiers = options.tiers_to_prepare()?;
-    together(
-        || build(&targets),
-        || tiers.iter().copied().try_for_each(farm::create_systems),
-    )?;
+    together(|| build(&targets), || farm::create_systems(Tier::Ci))?;
     farm::check_c_library()?;
-    tiers.into_iter().try_for_each(farm::build_other_programs)
+    let for_each_tier = |prepare: fn(Tier) -> Result<()>| {
+        let higher = tiers.iter().filter(|tier| **tier != Tier::Ci);
+        higher.copied().try_for_each(prepare)
+    };
+    together(
+        || for_each_tier(farm::build_other_programs),
+        || for_each_tier(farm::create_systems),
+    )
 }
 
 fn farm_tests(options: &Options) -> Result<()> {
