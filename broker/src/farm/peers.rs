@@ -44,6 +44,8 @@ pub struct Peers {
     members: watch::Receiver<Arc<Members>>,
     claims: Claims,
     known: Arc<Mutex<Vec<Peer>>>,
+    /// Limits the warnings about brokers that do not answer a claim.
+    unanswered: Arc<LogLimit<NodeId>>,
 }
 
 #[derive(Clone, Debug)]
@@ -75,6 +77,7 @@ impl Peers {
             members,
             claims: Claims::default(),
             known: Arc::default(),
+            unanswered: Arc::new(LogLimit::new(Duration::from_secs(60))),
         }
     }
 
@@ -276,7 +279,6 @@ impl Peers {
 
     /// Returns the logins at a broker that go before this one. None if it does not answer.
     async fn compete(&self, mut peer: Peer, claim: &Claim) -> Competitors {
-        static UNANSWERED: LogLimit<NodeId> = LogLimit::new(Duration::from_secs(60));
         let replica = &peer.endpoint.node;
         let limit = match peer.status {
             Some(PeerStatus::Silent) => SILENT_TIMEOUT,
@@ -286,7 +288,7 @@ impl Peers {
         let answer = match timeout(limit, peer.client.compete(proto::v1::Claim::from(own))).await {
             Ok(Ok(answer)) => answer.into_inner(),
             failed => {
-                if let Some(n_times) = UNANSWERED.record(replica.clone()) {
+                if let Some(n_times) = self.unanswered.record(replica.clone()) {
                     let why = match &failed {
                         Ok(Err(status)) => status.message(),
                         _ => "it has not answered in time",
