@@ -75,7 +75,7 @@ fn check_hook_outside_a_farm(host: &Booted<'_>) {
     let issued = WebCa::new("Own web CA").unwrap().issue("broker2").unwrap();
     let (certificate, key) = (issued.certificate, issued.key);
     let renew = format!(
-        "cd /root; echo '{certificate}' >fullchain.pem; echo '{key}' >privkey.pem
+        "umask 77; cd /root; echo '{certificate}' >fullchain.pem; echo '{key}' >privkey.pem
         RENEWED_LINEAGE=/root /usr/lib/x2gobroker/certbot-hook
         cat /etc/x2go/broker/ssl/broker.crt"
     );
