@@ -143,7 +143,7 @@ mod tests {
         }
         assert_eq!(
             exemptions().count(),
-            36,
+            34,
             "lower this number, never raise it"
         );
     }
