@@ -50,7 +50,8 @@ fn programs() -> impl Iterator<Item = Command> {
         agent::cli::agentd::Cli::command(),
         agent::cli::move_sessions::Cli::command(),
         pki::cli::Cli::command(),
-        pki::join::cli::Cli::command(),
+        pki::provision::join::Cli::command(),
+        pki::provision::retire::Cli::command(),
         pki::renewal::cli::Cli::command(),
     ];
     let of_broker = broker::cli::commands().into_iter();

@@ -25,10 +25,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::listed_names;
 use crate::config::Config;
-use crate::host::{sockets, tuning};
+use crate::host::sockets;
 use crate::inventory::{Backend, Inventory, PostgresDatabase, PostgresError};
 use crate::keys::Keys;
 use crate::keys::sshd_settings;
+use crate::provision::tuning;
 use crate::shim_client::{ShimClient, ShimError};
 use crate::steps::Steps;
 

@@ -10,7 +10,6 @@ pub mod load;
 pub mod local_socket;
 pub(crate) mod programs;
 pub mod sockets;
-pub(crate) mod tuning;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::CString;

@@ -26,7 +26,7 @@ use proto::Generation;
 use runtime::Clock;
 
 pub use backend::{Backend, BackendError, PostgresServer, PostgresTls};
-pub(crate) use drain::end_stored_drain;
+pub(crate) use drain::FILE as DRAIN_FILE;
 pub use handle::Inventory;
 pub use poller::Poller;
 pub(crate) use postgres::Connection;

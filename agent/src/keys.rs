@@ -15,7 +15,6 @@
 mod journal;
 mod life;
 mod line;
-pub(crate) mod new_server;
 pub(crate) mod requested;
 pub mod socket;
 mod sshd;

@@ -205,7 +205,14 @@ impl Operator for OperatorService {
         self.check(&request, &[Role::Operator])?;
         let feed = &self.farm.feed;
         let view = feed.view();
-        let node = report::resolve(&view, &request.get_ref().server)?;
+        let name = request.into_inner().server;
+        let node = match report::resolve(&view, &name) {
+            // Scripts forget a server after its revocation, which may have done that already.
+            Err(_) if self.farm.was_revoked(&name) => {
+                return Ok(Response::new(ForgetResponse { node: name }));
+            }
+            found => found?,
+        };
         if let Some(server) = view
             .node(node)
             .filter(|server| server.reachability.is_live())

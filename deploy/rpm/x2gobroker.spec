@@ -31,6 +31,7 @@ if [ $1 -eq 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl stop %* || :
 fi
 }
+%define name_kept_keys %(grep -v '^#' %{_sourcedir}/name-kept-keys.sh)
 %global broker_config /etc/x2go/x2gobroker.conf
 %global new_marker /run/x2gobroker-new-profiles
 %global profiles /etc/x2go/broker/x2gobroker-sessionprofiles.conf
@@ -105,7 +106,6 @@ recognise each other. One host of the farm needs it.
 %prep
 
 %build
-sed -i -e '/#UNDO_TUNING#/{r undo-tuning.sh' -e 'd}' rpm/connect-agent
 
 %install
 sh -e install.sh %{buildroot} "$PWD/programs" >/dev/null
@@ -202,6 +202,14 @@ fi
 
 %preun ca
 %remove_units x2gobroker-ca.service
+
+%postun ca
+%name_kept_keys
+[ $1 -ne 0 ] || name_kept_keys "a key of the farm's CA" /var/lib/x2gobroker-ca* /var/lib/x2gobroker-spare-ca
+
+%postun common
+%name_kept_keys
+[ $1 -ne 0 ] || name_kept_keys "a private key" /etc/x2go /var/lib/x2gobroker-setup
 
 %files daemon -f x2gobroker-daemon.files
 %license /usr/share/licenses/x2gobroker-daemon

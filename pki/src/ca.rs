@@ -7,6 +7,7 @@ mod copy;
 mod generation;
 mod issue;
 mod issued;
+mod key_holders;
 mod lines;
 mod member_files;
 mod membership;
@@ -37,12 +38,13 @@ use trusted::write_ca;
 
 pub use absent::absent_member;
 pub(crate) use address::own_address;
-pub(crate) use address::{own_name, with_port};
+pub(crate) use address::with_port;
 pub use authority::IssueRequest;
 pub use copy::CaCopy;
 pub(crate) use generation::Superseded;
 pub use issue::{Issued, issue};
 pub(crate) use issued::IssuedLeaf;
+pub(crate) use key_holders::{KEY_HOLDERS, key_holders};
 pub use lines::MAX_ISSUED_BYTES;
 pub(crate) use member_files::{next_key, write_member};
 pub(crate) use promotion::{Knowledge, Promoted, promote};
@@ -50,7 +52,8 @@ pub(crate) use rotation::rotate;
 pub(crate) use search::{around_member, find_newest};
 pub(crate) use serve::{ServeOptions, serve};
 pub use spare::SpareCa;
-pub use this_host::{CaLocation, member_directory};
+pub use this_host::{CaLocation, StoredCa, member_directory};
+pub(crate) use this_host::{has_ca_key, place_of_farm_ca};
 pub(crate) use tokens::{StoredToken, TokenRequest, create_token, roles_of_host};
 
 /// Returns the last valid certificate of each member and role.

@@ -1,10 +1,11 @@
 //! The command line of `x2gobroker-ca`.
 
+mod location;
 mod promote;
 mod report;
 mod show;
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,10 +17,11 @@ use runtime::{Clock, DAY, OwnerGroups, become_owner, process};
 
 use crate::ca::{
     CaCopy, IssueRequest, ServeOptions, Superseded, TokenRequest, absent_members, create_token,
-    init_ca, issue, members, own_address, revoke, rotate, serve, with_port,
+    init_ca, issue, key_holders, members, own_address, revoke, rotate, serve, with_port,
 };
 use crate::join_token::parse_address;
 use crate::name::{FarmName, NodeName, Role};
+use crate::provision::{Host, RunOptions};
 use crate::store::{self, FIRST_CA_DIR, ca_dir};
 
 /// Certificate authority for an X2Go farm.
@@ -32,8 +34,17 @@ use crate::store::{self, FIRST_CA_DIR, ca_dir};
 #[command(name = "x2gobroker-ca", version = runtime::version())]
 pub struct Cli {
     /// CA directory [default: /var/lib/x2gobroker-ca].
-    #[arg(long, global = true, default_value_os_t = ca_dir().to_owned(), hide_default_value = true)]
-    dir: PathBuf,
+    #[arg(long, global = true)]
+    dir: Option<PathBuf>,
+    /// Find the host's files below this directory, for tests.
+    #[arg(
+        long,
+        global = true,
+        value_name = "DIR",
+        default_value = "/",
+        hide = true
+    )]
+    root: PathBuf,
     #[command(subcommand)]
     command: Command,
 }
@@ -88,8 +99,8 @@ enum Command {
     /// revocations. All join tokens that the host could use are deleted and listed, even if the host
     /// has left the farm; create a new token to let the host rejoin.
     ///
-    /// Revoke the certificates of a retired host, unless it has given them up with `x2gobroker-agentd
-    /// --leave`. Otherwise its key can be used to rejoin the farm for up to 90 days after the
+    /// Revoke the certificates of a retired host, unless it has given them up with x2gobroker-retire or
+    /// `x2gobroker-agentd --leave`. Otherwise its key can be used to rejoin the farm for up to 90 days after the
     /// certificate expires.
     Revoke {
         /// Host name of the member.
@@ -112,11 +123,18 @@ enum Command {
     /// all revocations that this host has received, and states their age. The other hosts find the new
     /// CA by themselves, and reject the old one from then on. Join tokens of the old CA are not valid.
     Promote(promote::Options),
-    /// Print the files of the CA, with its keys, for x2gobroker-setup --spare-ca.
-    #[command(hide = true)]
+    /// Print the files of the CA, with its keys, for store-spare on a broker.
     Export,
+    /// Store the output of export, from standard input, as the spare CA of this broker.
+    ///
+    /// Unlike `x2gobroker-setup --from BROKER --spare-ca`, this leaves the broker's configuration as it is.
+    StoreSpare {
+        /// Only show what would change.
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// List members with a valid certificate, followed by members whose expired certificate can
-    /// still be renewed.
+    /// still be renewed. The hosts that are known to have the CA's key are named on standard error.
     Members,
     /// Show the contents of certificates.
     #[command(hide = true)]
@@ -164,6 +182,27 @@ struct TokenHosts {
     any_node: bool,
 }
 
+impl Cli {
+    fn dir(&self) -> PathBuf {
+        self.dir
+            .clone()
+            .unwrap_or_else(|| ca_dir(Host::below(&self.root).root()))
+    }
+
+    /// Compares the CA with the farm of this host. Only root can read both.
+    fn check_location(&self) -> anyhow::Result<()> {
+        let host = Host::below(&self.root);
+        match self.command {
+            Command::Init { .. } => note(&location::warning_for_init(&host, &self.dir())),
+            // A promotion exports a restored backup, whose generation can be old.
+            Command::Export | Command::Show { .. } => {}
+            Command::Serve { .. } => location::refuse_missing(&host, &self.dir())?,
+            _ => process::block_on(location::refuse_inactive(&host, &self.dir()))?,
+        }
+        Ok(())
+    }
+}
+
 /// Runs the program.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
@@ -175,8 +214,10 @@ pub fn main() -> ExitCode {
     // Root must not work in this directory: the CA service faces the network, and could replace files and
     // directories with links. A promotion replaces the directory as a whole.
     let switched = match cli.command {
-        Command::Promote(_) => Ok(()),
-        _ => become_owner(&cli.dir, OwnerGroups::OfDirectory),
+        Command::Promote(_) | Command::StoreSpare { .. } => Ok(()),
+        _ => cli
+            .check_location()
+            .and_then(|()| become_owner(&cli.dir(), OwnerGroups::OfDirectory)),
     };
     let done = switched.and_then(|()| execute(cli, &Clock::system()));
     let is_superseded = done.as_ref().is_err_and(anyhow::Error::is::<Superseded>);
@@ -190,8 +231,12 @@ pub fn main() -> ExitCode {
 
 /// Runs a command with the rights of this process, and returns its output.
 pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
-    let Cli { dir, command } = cli;
-    Ok(match command {
+    let dir = cli.dir();
+    let run = RunOptions {
+        root: Some(cli.root),
+        ..RunOptions::default()
+    };
+    Ok(match cli.command {
         Command::Init { farm } => {
             init_ca(&dir, &farm, clock)?;
             report::init(&farm, &dir)
@@ -199,7 +244,7 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
         Command::Token(arguments) => {
             ensure!(
                 !arguments.reuse_names || arguments.role == Role::Agent,
-                "--reuse-names is for X2Go servers, since no other host can leave the farm"
+                "--reuse-names is for X2Go servers, since only their names stay reserved"
             );
             let address = match arguments.address {
                 Some(address) => address,
@@ -249,12 +294,19 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
         Command::Revoke { node, unknown } => {
             let revoked = revoke(&dir, &node, unknown, clock)?;
             report::revoke(&node, &revoked)
+                + &report::revoked_holder(&node, &key_holders(&dir)?, &dir)
         }
         Command::Rotate => {
             let begin = rotate(&dir, clock)?;
             report::rotate(begin, &dir)
         }
-        Command::Promote(options) => process::block_on(options.run(&dir, clock))?,
+        Command::Promote(options) => {
+            process::block_on(options.run(&dir, &run, clock)).map(|()| String::new())?
+        }
+        Command::StoreSpare { dry_run } => {
+            process::block_on(promote::store_spare(&RunOptions { dry_run, ..run }))?;
+            String::new()
+        }
         Command::Export => {
             ensure!(
                 !io::stdout().is_terminal(),
@@ -264,9 +316,18 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
         }
         Command::Show { path } => show::show(&path.unwrap_or(dir), clock.now())?,
         Command::Members => {
-            report::members(&members(&dir, clock)?) + &report::absent(&absent_members(&dir, clock)?)
+            let listed = report::members(&members(&dir, clock)?)
+                + &report::absent(&absent_members(&dir, clock)?);
+            // Scripts take each line of the output for a member.
+            note(&report::key_holders(&key_holders(&dir)?));
+            listed
         }
     })
+}
+
+/// Prints lines to standard error.
+fn note(text: &str) {
+    let _unwritten = io::stderr().write_all(text.as_bytes());
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use proto::{Code, Problem};
-use runtime::files::{self, FileError, PUBLIC};
+use runtime::files::{self, FileError};
 use runtime::{hex, sha256};
 
 use crate::store;
@@ -30,9 +30,9 @@ pub fn exposes_private_key(path: &Path) -> Result<bool, FileError> {
     Ok(is_public && contains_private_key(path)?)
 }
 
-/// Adds the keys in a certificate file to the list. The certificate's key is always among them: an encrypted key
+/// Returns the list, with the keys in a certificate file added. The certificate's key is always among them: an encrypted key
 /// does not reveal its certificate.
-pub fn record_exposed_keys(certificate: &Path, list: &Path) -> Result<(), FileError> {
+pub fn with_exposed_keys(certificate: &Path, list: &Path) -> Result<String, FileError> {
     let mut digests = Vec::from_iter(digest_of_certified_key(certificate));
     for key in store::read_any_keys(certificate) {
         let key = outside_provider().key_provider.load_private_key(key).ok();
@@ -48,7 +48,7 @@ pub fn record_exposed_keys(certificate: &Path, list: &Path) -> Result<(), FileEr
             text = format!("{}\n{digest}\n", text.trim_end());
         }
     }
-    files::write_file(list, text, PUBLIC)
+    Ok(text)
 }
 
 /// Returns a problem if a certificate file exposes a key, or if its key is in the list. Other checks report unusable

@@ -1,8 +1,9 @@
-//! Joining a farm: `x2gobroker-join TOKEN`, on the host that joins.
+//! How a host gets its first certificates with a token.
 
-pub mod cli;
+mod certificates;
 mod files;
 mod request;
-pub(crate) mod services;
 
-pub(crate) use request::{one_connection, resolve, with_name};
+pub(crate) use certificates::{get_certificates, keep_certificates};
+pub(crate) use files::MemberDir;
+pub(crate) use request::{Temporary, one_connection, resolve, with_name};

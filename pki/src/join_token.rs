@@ -10,7 +10,7 @@ use crate::name::Role;
 /// A token for new hosts. It contains the address of the CA service and the hash of the root, so
 /// that the host can check the service before it sends the secret.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct JoinToken {
+pub struct JoinToken {
     /// The main role of the host.
     pub(crate) role: Role,
     /// The address of the CA service, as `HOST:PORT`.
@@ -23,7 +23,7 @@ pub(crate) struct JoinToken {
 /// The text is not a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this is not a complete token; copy the whole output of x2gobroker-ca token")]
-pub(crate) struct TokenSyntaxError;
+pub struct TokenSyntaxError;
 
 impl FromStr for JoinToken {
     type Err = TokenSyntaxError;

@@ -26,8 +26,8 @@
 //! This is the only crate that builds rustls configurations. TLS resumption is disabled on the mesh,
 //! since a resumed connection would keep the old certificate.
 //!
-//! [`cli`] is the program of the CA, which also issues certificates over the network. [`join`] is the
-//! program of a new host, and [`renewal`] the service that renews its certificates.
+//! [`cli`] is the program of the CA, which also issues certificates over the network. [`provision`] changes
+//! hosts, from joining to retirement, and [`renewal`] is the service that renews their certificates.
 
 mod ca;
 mod certificate;
@@ -35,9 +35,10 @@ pub mod cli;
 mod contact;
 mod exposed_keys;
 mod identity;
-pub mod join;
+mod join;
 mod join_token;
 mod name;
+pub mod provision;
 pub mod renewal;
 mod renewal_schedule;
 mod revocation;
@@ -48,20 +49,20 @@ mod tls;
 mod tls_config;
 
 pub use ca::{
-    CaCopy, CaLocation, IssueRequest, Issued, MAX_ISSUED_BYTES, SpareCa, absent_member, init_ca,
-    issue, member_directory,
+    CaCopy, CaLocation, IssueRequest, Issued, MAX_ISSUED_BYTES, SpareCa, StoredCa, absent_member,
+    init_ca, issue, member_directory,
 };
 pub use certificate::create::{MEMBER_DNS_NAME, WebCertificate, requested_key};
 pub use certificate::{FactsError, Issuance};
 pub use contact::{CaOutage, certificate_end, has_joined};
 pub use exposed_keys::{
-    EXPOSED_KEYS, contains_private_key, exposed_key_problem, exposes_private_key,
-    record_exposed_keys,
+    EXPOSED_KEYS, contains_private_key, exposed_key_problem, exposes_private_key, with_exposed_keys,
 };
 pub use identity::{
     Identity, IdentityPublisher, IdentityWatch, Reloader, certificate_problem, load_identity,
     load_identity_as_root, open_member,
 };
+pub use join_token::{JoinToken, TokenSyntaxError};
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
 pub use roster::{ListedBroker, departed_servers, listed_brokers, note_seen_brokers, seen_brokers};
 pub use signature::{

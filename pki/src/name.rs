@@ -81,6 +81,11 @@ impl FarmName {
 }
 
 impl Role {
+    /// Returns whether only root can use a host's certificate with this role.
+    pub(crate) fn belongs_to_root(self) -> bool {
+        matches!(self, Self::Auth | Self::Operator)
+    }
+
     /// All roles.
     pub const ALL: [Self; 6] = [
         Self::Agent,

@@ -8,20 +8,21 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use proto::v1::certificate_authority_client::CertificateAuthorityClient;
 use proto::v1::{
-    IssuedCertificate, IssuedCertificates, LeaveRequest, RenewRequest, RevocationList,
+    IssuedCertificate, IssuedCertificates, LeaveRequest, RenewRequest, RevocationList, Roster,
     WatchRevocationsRequest,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use tokio::sync::watch;
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::ca::{around_member, find_newest, next_key, write_member};
+use crate::ca::{around_member, find_newest, has_ca_key, next_key, write_member};
 use crate::certificate::CertificateFacts;
 use crate::certificate::create::signing_request;
-use crate::contact::{CaOutage, ca_address, note_contact, set_ca_address};
+use crate::contact::{CaOutage, ca_address, has_joined, note_contact, set_ca_address};
 use crate::identity::{
     Identity, IdentityPublisher, load_identity_as_root, load_renewable_identity,
 };
@@ -32,7 +33,9 @@ use crate::renewal_schedule::{CHECK_INTERVAL, renewal_time, retry_interval};
 use crate::revocation::Revocations;
 use crate::roster::{store_departed, store_listed, store_newest_root};
 use crate::signature::RENEWAL;
-use crate::store::{CA_ADDRESS, LEAF_CERTIFICATE, LEAF_KEY};
+use crate::store::{
+    CA_ADDRESS, DEFAULT_NODE_DIR, LEAF_CERTIFICATE, LEAF_KEY, ROOTS, below, read_certificates,
+};
 use crate::tls::{Expect, connect_pinned, mesh_connect};
 use runtime::files::{self, FileError, cannot};
 use runtime::{Clock, rfc3339};
@@ -53,6 +56,66 @@ type CaClient = CertificateAuthorityClient<Channel>;
 
 /// Fails unless the member with this certificate directory reaches a CA service that lets members leave.
 pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
+    // Both came with the same version.
+    ensure!(
+        fetch_roster(dir, clock).await?.is_some(),
+        "the CA service is too old for this; update x2gobroker-ca"
+    );
+    Ok(())
+}
+
+/// What the CA service says about the certificate in a directory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CertificateStatus {
+    Missing,
+    Accepted {
+        can_leave: bool,
+    },
+    /// It was revoked, has expired, or was copied by hand.
+    Unusable,
+}
+
+/// Fails if the CA service does not answer.
+pub(crate) async fn certificate_status(
+    dir: &Path,
+    clock: &Clock,
+) -> anyhow::Result<CertificateStatus> {
+    if !files::exists(&dir.join(LEAF_CERTIFICATE))? {
+        return Ok(CertificateStatus::Missing);
+    }
+    if !has_joined(dir) {
+        return Ok(CertificateStatus::Unusable);
+    }
+    let member = Member {
+        dir: dir.to_owned(),
+        clock: clock.clone(),
+    };
+    let (roots, generation) = (
+        read_certificates(&dir.join(ROOTS))?,
+        Revocations::read(dir)?.generation,
+    );
+    // The service closes the connection of a revoked member, as it does at a restart. So that must happen twice, while it
+    // accepts connections without a certificate.
+    for _attempt in 0..2 {
+        match fetch_roster(dir, clock).await {
+            Ok(roster) => {
+                let is_agent = dir.ends_with(Role::Agent.as_str());
+                let can_leave =
+                    roster.is_some_and(|roster| is_agent || roster.lets_all_roles_leave);
+                return Ok(CertificateStatus::Accepted { can_leave });
+            }
+            Err(error) if error.is::<Elapsed>() => return Err(error),
+            Err(_) => drop(
+                member
+                    .connect_without_certificate(&roots, generation)
+                    .await?,
+            ),
+        }
+    }
+    Ok(CertificateStatus::Unusable)
+}
+
+async fn fetch_roster(dir: &Path, clock: &Clock) -> anyhow::Result<Option<Roster>> {
     let mut ca = connect_member(dir, clock).await?;
     let first_list = async {
         let lists = ca
@@ -64,16 +127,11 @@ pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
     let list = list
         .context("the CA service does not answer")?
         .map_err(call_error)?;
-    // Both came with the same version.
-    ensure!(
-        list.is_some_and(|list| list.roster.is_some()),
-        "the CA service is too old for this; update x2gobroker-ca"
-    );
-    Ok(())
+    Ok(list.and_then(|list| list.roster))
 }
 
-/// Has the certificate in a directory revoked, and removes it. The agent with this certificate leaves its farm.
-pub async fn give_up_certificate(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
+/// Has the certificate in a directory revoked, and removes it.
+pub(crate) async fn give_up_certificate(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
     let mut request = tonic::Request::new(LeaveRequest {});
     request.set_timeout(CALL_TIMEOUT);
     let mut ca = connect_member(dir, clock).await?;
@@ -273,7 +331,8 @@ impl Member {
                 .chain()
                 .first()
                 .map_or(Vec::new(), |leaf| leaf.to_vec());
-            self.connect_without_certificate(&identity).await?
+            self.connect_without_certificate(identity.roots(), identity.revocations().generation)
+                .await?
         } else {
             self.connect(identity).await?
         };
@@ -289,13 +348,18 @@ impl Member {
         let is_authservice = identity.subject().role == Role::Auth;
         let mut known = identity.revocations().clone();
         let mut ca = self.connect(identity).await?;
+        let reported = self.has_ca_key();
         let mut lists = ca
-            .watch_revocations(WatchRevocationsRequest::default())
+            .watch_revocations(WatchRevocationsRequest {
+                has_ca_key: reported,
+                secret: Vec::new(),
+            })
             .await
             .map_err(call_error)?
             .into_inner();
         let mut stored_roster = None;
-        loop {
+        // A new call reports the change.
+        while self.has_ca_key() == reported {
             if is_authservice && *is_current.borrow() {
                 stored(note_contact(&self.dir, self.clock.now()));
             }
@@ -322,6 +386,13 @@ impl Member {
             stored(CaOutage::clear(&self.dir));
             is_current.send_replace(true);
         }
+        Ok(())
+    }
+
+    /// Returns None unless the member is in the usual directory of a host.
+    fn has_ca_key(&self) -> Option<bool> {
+        let is_root = |root: &&Path| self.dir.parent() == Some(&below(root, DEFAULT_NODE_DIR));
+        self.dir.ancestors().find(is_root).map(has_ca_key)
     }
 
     /// Tries all addresses of the CA service. Returns the error of the last one.
@@ -338,18 +409,17 @@ impl Member {
         Err(last_error.context(NoConnection(ca)))
     }
 
-    /// Connects like a new host. The service must have one of the roots of `identity`.
-    async fn connect_without_certificate(&self, identity: &Identity) -> anyhow::Result<CaClient> {
+    /// Connects like a new host. The service must have one of these roots, and at least this generation.
+    async fn connect_without_certificate(
+        &self,
+        roots: &[CertificateDer<'_>],
+        generation: u64,
+    ) -> anyhow::Result<CaClient> {
         let ca = ca_address(&self.dir)?;
         let mut last_error = anyhow!("the CA service has no address");
         for address in resolve(&ca).await.context(NoConnection(ca.clone()))? {
-            for root in identity.roots() {
-                let connecting = connect_pinned(
-                    address,
-                    root_hash(root),
-                    identity.revocations().generation,
-                    &self.clock,
-                );
+            for root in roots {
+                let connecting = connect_pinned(address, root_hash(root), generation, &self.clock);
                 match timeout(CONNECT_TIMEOUT, connecting).await {
                     Ok(Ok(found)) => {
                         return Ok(CaClient::new(one_connection(found.stream).await?));

@@ -5,7 +5,7 @@ mod pem;
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use runtime::files::{FileError, cannot, read};
 use rustls_pki_types::CertificateDer;
@@ -66,14 +66,21 @@ pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, F
     Ok(read_certificates(path)?.swap_remove(0))
 }
 
+/// Moves an absolute path below `root`, which is `/` except in tests.
+pub(crate) fn below(root: &Path, path: impl AsRef<Path>) -> PathBuf {
+    let path = path.as_ref();
+    path.strip_prefix("/")
+        .map_or_else(|_| path.to_owned(), |rest| root.join(rest))
+}
+
 /// Returns the directory of the CA on this host. A CA of the first version is found where it is.
-pub(crate) fn ca_dir() -> &'static Path {
+pub(crate) fn ca_dir(root: &Path) -> PathBuf {
     let has_ca = |dir: &Path| dir.join(ISSUING_CERTIFICATE).try_exists();
-    let default = Path::new(DEFAULT_CA_DIR);
-    let first = Path::new(FIRST_CA_DIR);
+    let default = below(root, DEFAULT_CA_DIR);
+    let first = below(root, FIRST_CA_DIR);
     // A directory that can't be read is returned, too, so that the next error names it.
-    match has_ca(default) {
-        Ok(false) if has_ca(first).unwrap_or(true) => first,
+    match has_ca(&default) {
+        Ok(false) if has_ca(&first).unwrap_or(true) => first,
         _ => default,
     }
 }

@@ -19,6 +19,7 @@ mod man_examples;
 mod migration;
 mod packages;
 mod repositories;
+mod retirement;
 mod rolling_update;
 mod second_factor;
 mod sign_on;

@@ -63,7 +63,14 @@ fn check_purge(first: &Booted<'_>) {
         first,
         "install -D --group=x2gobroker-users /dev/null /etc/x2go/own/file",
     );
-    shell(first, &logged("apt-get purge --yes 'x2gobroker*'"));
+    let said = shell(first, &logged("apt-get purge --yes 'x2gobroker*'"));
+    for key in [
+        "x2gobroker-ca/issuing.key",
+        "ssl/broker.key",
+        "x2go/gateway.key",
+    ] {
+        assert!(said.contains(&format!("{key}. Delete it")), "{said}");
+    }
     assert_no_leak(first, "a purge");
     let changed = shell(
         first,

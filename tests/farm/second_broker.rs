@@ -67,8 +67,24 @@ pub(crate) fn check_copy(first: &Booted<'_>, second: &Booted<'_>) {
 
     shell(
         first,
-        "rm /lab/bundle; sed -i /pam_google/d /etc/pam.d/common-auth; x2gobroker-ca revoke broker2",
+        "rm /lab/bundle; sed -i /pam_google/d /etc/pam.d/common-auth",
     );
+    check_retirement(first, second);
+}
+
+fn check_retirement(first: &Booted<'_>, second: &Booted<'_>) {
+    let members = || shell(first, "x2gobroker-ca members 2>&1");
+    wait_until(|| Progress::when(members().contains("key: broker1, broker2"), members));
+    shell(second, "x2gobroker-retire");
+    assert_eq!(
+        shell(
+            second,
+            "pgrep -a x2gobroker || :; grep -rl --exclude-dir=standalone -e -BEGIN /etc/x2go /var/lib/x2go* || :"
+        ),
+        ""
+    );
+    let known = || members() + &shell(first, "x2gobrokerctl status");
+    wait_until(|| Progress::when(!known().contains("broker2"), known));
 }
 
 fn check_hook_outside_a_farm(host: &Booted<'_>) {

@@ -307,7 +307,7 @@ fn lab_with_key() -> Lab {
 fn check_operator_keeps_control(lab: &Lab, server: &Booted<'_>) {
     let agent = format!("{}/x2gobroker-agentd", Lab::PROGRAMS);
     let failure = |script: &str| format!("{:#}", server.exec(&["sh", "-c", script]).unwrap_err());
-    let set_up_fails = || failure(&format!("{agent} --set-up-sshd"));
+    let set_up_fails = || failure(&format!("{agent} --set-up-sshd >&2"));
     let own = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
     let before = run(server, &format!("cat {own}"));
 

@@ -309,7 +309,7 @@ fn revoked_broker_is_reported_as_down_only_if_it_has_started_again() {
     let time = runtime::Clock::system().since_epoch().as_secs();
     std::fs::write(&list, format!("broker2@{time}\n")).unwrap();
     wait_for("doctor", "this broker is down", false);
-    wait_for("status", "broker2", true);
+    wait_for("status", "broker2", false);
 }
 
 /// The brokers have ports of their own here, so the list of the CA is of no use.
@@ -378,6 +378,44 @@ fn server_leaves_and_takes_its_name_again_only_with_a_token_that_allows_it() {
         "{revoked}"
     );
     assert!(ca.refusal("s3", &image).contains("the token is unknown"));
+}
+
+#[test]
+fn revoked_server_and_retired_broker_are_not_missed() {
+    let mut joined = JoinedFarm::with_certificates(&[]);
+    let JoinedFarm { ca, farm, .. } = &mut joined;
+    run(&mut ca.join("other", &ca.token(&["--role", "broker", "--any-node"]))).unwrap();
+    let host = farm.site.path("other");
+    symlink(
+        host.join("etc/x2go/pki/broker"),
+        farm.site.path("broker-other"),
+    )
+    .unwrap();
+    let config = farm
+        .site
+        .write("other.conf", &farm.site.replica("other", &[farm.seed]));
+    let other = farm
+        .site
+        .start_replica("other", &mut farm.site.daemon(&config));
+    let wait_until_listed = |expected| {
+        wait_until(|| {
+            let status = run(farm.site.ctl(&[farm.seed]).arg("status")).unwrap();
+            let listed = ["s1 ", "s2 ", "other "]
+                .map(|name| status.lines().any(|line| line.starts_with(name)));
+            Progress::when(listed == expected, || status)
+        });
+    };
+    wait_until_listed([true; 3]);
+    drop(other);
+    farm.agents.pop().unwrap().kill().unwrap();
+    ca.run("revoke", &["s2"]);
+    wait_until_listed([true, false, true]);
+    run(command(binary("x2gobroker-retire").unwrap())
+        .arg("--root")
+        .arg(&host))
+    .unwrap();
+    wait_until_listed([true, false, false]);
+    run(farm.site.ctl(&[farm.seed]).args(["forget", "s2"])).unwrap();
 }
 
 /// The host was off, so it does not know that its certificate was revoked.

@@ -21,6 +21,7 @@ mod frozen;
 mod full_disk;
 mod gateway;
 mod gateway_users;
+mod host_changes;
 mod invalid_requests;
 mod joining;
 mod large_bodies;

@@ -7,18 +7,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use clap::Parser;
+use clap::{ArgGroup, Parser};
+use pki::provision::{AGENT_CONFIG, AgentPart, Executor, Plan, RunOptions};
 use proto::{Code, Findings, KeyFile, Problem};
 use runtime::{Clock, process};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::app::App;
 use crate::check::{self, Server};
-use crate::config::{Config, ConfigError, HostDefaults, RawConfig, with_port};
-use crate::host::tuning;
-use crate::keys::new_server::keep_keys_outside_homes;
-use crate::keys::sshd_settings::SshdSetup;
-use crate::leave::leave;
+use crate::config::{Config, ConfigError, HostDefaults, RawConfig};
+use crate::provision::tuning::{self, TuningFacts};
+use crate::provision::{self, PROGRAM, PackageEvent};
 use crate::shim_client::{self, ShimClient};
 
 /// X2Go session broker agent.
@@ -26,13 +25,15 @@ use crate::shim_client::{self, ShimClient};
 /// The agent runs on every X2Go server in a farm. It reports the server's sessions and load to the
 /// brokers, and admits new sessions.
 #[derive(Debug, Parser)]
-#[command(name = "x2gobroker-agentd", version = runtime::version())]
+#[command(name = PROGRAM, version = runtime::version())]
+#[command(group = ArgGroup::new("change").conflicts_with_all(["check", "show_config", "run_task"]))]
+#[command(group = ArgGroup::new("preview").arg("dry_run").requires("change"))]
 pub struct Cli {
     /// Configuration file.
     #[arg(
         long,
         value_name = "FILE",
-        default_value = "/etc/x2go/x2gobroker-agentd.toml"
+        default_value = AGENT_CONFIG
     )]
     config: PathBuf,
     /// Check the configuration and the agent's prerequisites on this server: certificate, session
@@ -56,7 +57,7 @@ pub struct Cli {
     /// rejects the new configuration, or does not answer after the reload, the previous files are
     /// restored and the command fails. With OpenSSH 9.8 or later, also writes
     /// 01-x2gobroker-brokers.conf, which adds the brokers to your `PerSourcePenaltyExemptList`.
-    #[arg(long, conflicts_with = "check")]
+    #[arg(long, group = "change")]
     set_up_sshd: bool,
     /// With --set-up-sshd, make sshd also read temporary keys from this file. Use the value of
     /// default-authorized-keys or broker-authorized-keys on your brokers. Can be repeated. Later runs
@@ -64,22 +65,23 @@ pub struct Cli {
     #[arg(long, value_name = "FILE", requires = "set_up_sshd", value_parser = key_file)]
     key_file: Vec<KeyFile>,
     /// Set keys = "command" and configure sshd for it, unless the configuration has this key, sshd has
-    /// another key command, or SELinux is enforcing. Used by x2gobroker-join at a server's first join.
-    #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
+    /// another key command, or SELinux is enforcing. A server's first join does the same.
+    #[arg(long, group = "change")]
     prefer_key_command: bool,
     /// Adapt the sshd drop-ins to the current sshd settings and brokers, save the settings for the agent, and
     /// exit. Used by x2gobroker-sshd-settings.service after each change.
-    #[arg(long, conflicts_with_all = ["check", "set_up_sshd"])]
+    #[arg(long, group = "change")]
     follow_sshd: bool,
     /// Prepare x2goserver for simultaneous starts, and exit. This adds a line for random displays and ports to
     /// /etc/x2go/x2goagent.options. If /etc/x2go/x2goserver.conf has the default agent-startup-time, it raises that to 60 seconds, and
     /// restarts x2gocleansessions. Sessions continue. --leave undoes both changes.
-    #[arg(long, exclusive = true)]
+    #[arg(long, group = "change")]
     tune_x2goserver: bool,
     /// Take this server out of the farm, and exit: drain it, wait until it has no running or
-    /// suspended session, have its certificate revoked, and disable the agent. Brokers then forget the
+    /// suspended session, have its certificate revoked, disable the agent, and undo the changes to sshd and
+    /// x2goserver. Other roles of the host stay; see x2gobroker-retire(8). Brokers then forget the
     /// server. Join tokens stay valid. If the command is interrupted, the server stays drained.
-    #[arg(long, conflicts_with_all = ["check", "set_up_sshd", "follow_sshd", "show_config", "run_task"])]
+    #[arg(long, group = "change")]
     leave: bool,
     /// With --leave, warn the users, and terminate the sessions that remain after this time, such
     /// as 90s, 30m or 2h [default: wait for all sessions].
@@ -95,6 +97,30 @@ pub struct Cli {
     /// Run a single task, with the connection on standard input. Used by x2gobroker-task@.service.
     #[arg(long, conflicts_with_all = ["check", "show_config", "task_socket"])]
     run_task: bool,
+    /// Print the agent's part of another program's plan, as JSON.
+    #[arg(long, hide = true, group = "change")]
+    plan: Option<AgentPart>,
+    /// Undo or restore the changes to sshd and x2goserver, for the package scripts.
+    #[arg(long, hide = true, group = "change")]
+    package: Option<PackageEvent>,
+    #[command(flatten)]
+    run: RunOptions,
+}
+
+/// What the flags ask for.
+#[derive(Clone, Copy)]
+enum Action {
+    Serve,
+    RunTask,
+    Check,
+    ShowConfig,
+    SetUpSshd,
+    PreferKeyCommand,
+    FollowSshd,
+    Tune,
+    Leave,
+    Package(PackageEvent),
+    PrintPlan(AgentPart),
 }
 
 /// Runs the program. The exit code is 0 after SIGTERM or SIGINT, and 1 after an error, which
@@ -102,61 +128,95 @@ pub struct Cli {
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     process::start_log("info");
-    process::finish("x2gobroker-agentd", run(&cli))
+    process::finish(PROGRAM, run(&cli).map(|()| String::new()))
 }
 
-/// Returns the output of the program.
-fn run(cli: &Cli) -> anyhow::Result<String> {
-    if cli.run_task {
-        return run_task(&task_program(&cli.config)).map(|()| String::new());
+impl Cli {
+    fn action(&self) -> Action {
+        match *self {
+            Self { run_task: true, .. } => Action::RunTask,
+            Self {
+                show_config: true, ..
+            } => Action::ShowConfig,
+            Self {
+                set_up_sshd: true, ..
+            } => Action::SetUpSshd,
+            Self {
+                prefer_key_command: true,
+                ..
+            } => Action::PreferKeyCommand,
+            Self {
+                follow_sshd: true, ..
+            } => Action::FollowSshd,
+            Self {
+                tune_x2goserver: true,
+                ..
+            } => Action::Tune,
+            Self { leave: true, .. } => Action::Leave,
+            Self {
+                plan: Some(part), ..
+            } => Action::PrintPlan(part),
+            Self {
+                package: Some(event),
+                ..
+            } => Action::Package(event),
+            Self { check: true, .. } => Action::Check,
+            _ => Action::Serve,
+        }
     }
-    if cli.show_config {
-        let (raw, _warnings) = RawConfig::read(&cli.config)?;
-        return toml::to_string(&raw).context("the configuration can't be written");
-    }
-    if cli.set_up_sshd {
-        return process::block_on(sshd_setup(&cli.config)?.set_up(&cli.key_file));
-    }
-    if cli.prefer_key_command {
-        return process::block_on(keep_keys_outside_homes(
-            &cli.config,
-            sshd_setup(&cli.config)?,
-        ));
-    }
-    if cli.follow_sshd {
-        return process::block_on(sshd_setup(&cli.config)?.follow());
-    }
-    if cli.tune_x2goserver {
-        return process::block_on(tuning::apply());
-    }
-    if cli.leave {
-        let (config, _warnings) = read_config(cli)?;
-        return process::block_on(leave(&config, cli.deadline, &Clock::system()));
-    }
-    if cli.json {
-        print_json(&check(cli).unwrap_or_else(|error| unchecked(&error)))?;
-    } else if cli.check {
-        print_text(&check(cli)?)?;
-    } else {
-        let (config, warnings) = read_config(cli)?;
-        with_runtime(|runtime| {
-            runtime.block_on(process::run_in_runtime(async move |stop| {
-                let app = App::build(config, warnings, Clock::system()).await?;
-                app.run(stop).await
-            }))
-        })??;
-    }
-    Ok(String::new())
 }
 
-/// Needs only a few keys, so that sshd can be set up before the others are right.
-fn sshd_setup(config: &Path) -> anyhow::Result<SshdSetup> {
-    let (raw, _warnings) = RawConfig::read(config)?;
-    Ok(SshdSetup {
-        mode: raw.keys,
-        seeds: raw.seeds.iter().flat_map(|seed| with_port(seed)).collect(),
-        state_directory: raw.state_directory,
-        identity: raw.identity,
+fn run(cli: &Cli) -> anyhow::Result<()> {
+    let (host, file) = (&cli.run.host(), &cli.config);
+    match cli.action() {
+        Action::Serve => serve(cli),
+        Action::RunTask => run_task(&task_program(file)),
+        Action::Check if cli.json => {
+            print_json(&check(cli).unwrap_or_else(|error| unchecked(&error)))
+        }
+        Action::Check => print_text(&check(cli)?),
+        Action::ShowConfig => {
+            let (raw, _warnings) = RawConfig::read(&host.path(file))?;
+            let text = toml::to_string(&raw).context("the configuration can't be written")?;
+            Ok(io::stdout().write_all(text.as_bytes())?)
+        }
+        Action::SetUpSshd => change_host(cli, provision::plan_sshd(host, file, &cli.key_file)),
+        Action::PreferKeyCommand => change_host(cli, provision::plan_key_command(host, file)),
+        Action::Tune => change_host(cli, async { tuning::plan(&TuningFacts::read(host).await?) }),
+        Action::FollowSshd => process::block_on(provision::follow_sshd(&cli.run, file)),
+        Action::Leave => process::block_on(provision::leave(
+            &cli.run,
+            file,
+            read_config(cli)?.0,
+            cli.deadline,
+        )),
+        Action::Package(event) => {
+            process::block_on(provision::handle_package_event(&cli.run, file, event))
+        }
+        Action::PrintPlan(part) => {
+            let plan = process::block_on(provision::plan_part(host, file, part))?;
+            Ok(writeln!(io::stdout(), "{}", serde_json::to_string(&plan)?)?)
+        }
+    }
+}
+
+fn serve(cli: &Cli) -> anyhow::Result<()> {
+    let (config, warnings) = read_config(cli)?;
+    with_runtime(|runtime| {
+        runtime.block_on(process::run_in_runtime(async move |stop| {
+            let app = App::build(config, warnings, Clock::system()).await?;
+            app.run(stop).await
+        }))
+    })?
+}
+
+fn change_host(
+    cli: &Cli,
+    planning: impl Future<Output = anyhow::Result<Plan>>,
+) -> anyhow::Result<()> {
+    process::block_on(async {
+        let executor = Executor::new(PROGRAM, &cli.run).await?;
+        executor.finish(planning.await?).await
     })
 }
 
@@ -174,7 +234,7 @@ fn duration(text: &str) -> Result<Duration, String> {
 
 /// Returns the configuration and its warnings.
 fn read_config(cli: &Cli) -> anyhow::Result<(Config, Vec<Problem>)> {
-    let (raw, warnings) = RawConfig::read(&cli.config)?;
+    let (raw, warnings) = RawConfig::read(&cli.run.host().path(&cli.config))?;
     let mut host = HostDefaults::of_this_host();
     if cli.files_only {
         // The file may be for another host, which has x2goserver.

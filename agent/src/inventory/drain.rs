@@ -54,11 +54,6 @@ pub(super) fn store(path: &Path, drain: Option<&Drain>) -> Result<(), FileError>
     }
 }
 
-/// Removes the drain from the state directory of an agent that has stopped. Blocks.
-pub(crate) fn end_stored_drain(state_directory: &Path) -> Result<(), FileError> {
-    store(&state_directory.join(FILE), None)
-}
-
 fn to_text(drain: &Drain) -> String {
     let mut text = format!("{}\n", drain.reason);
     if let Some(Deadline { at, action }) = drain.deadline {
@@ -95,7 +90,7 @@ fn parse(text: &str) -> Option<Drain> {
 }
 
 /// The name of the file in the state directory.
-pub(super) const FILE: &str = "drain";
+pub(crate) const FILE: &str = "drain";
 
 #[cfg(test)]
 mod tests {

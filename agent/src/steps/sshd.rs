@@ -82,7 +82,7 @@ impl Sshd {
                 password_ports.insert(port);
             }
         }
-        if !written.is_settled() {
+        if written != Revision::read() {
             return;
         }
         let known = Known {

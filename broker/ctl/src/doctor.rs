@@ -17,6 +17,8 @@ use broker::operator_service::text::{by_hosts, each_host, without_consequences};
 use broker::operator_service::{ServerState, summary};
 use clap::Args;
 use gossip::SeedCheck;
+use pki::provision::Host;
+use pki::provision::systemd::{self, AGENT_UNIT, UnitState};
 use pki::{LEAF_CERTIFICATE, ROOTS, Role, member_directory};
 use proto::operator::{Replica, Server};
 use proto::{Code, Findings, Problem, Subject};
@@ -79,9 +81,11 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
     let origin = origin(&SourceOptions::default(), None, false)?;
     let is_broker = Path::new(DAEMON).exists();
     let config = origin.read().ok().map(|(config, _)| config);
-    let has_left = has_left_as_server();
+    let host = Host::local();
+    let has_left = block_on(has_left_as_server(&host))?;
     let is_server = Path::new(AGENT).exists() && !has_left;
-    let mut problems = stopped_services();
+    let mut problems = block_on(stopped_services(&host))?
+        .unwrap_or_else(|error| vec![Problem::new(Code::ServicesUnknown, format!("{error:#}"))]);
     let mut notes = Vec::new();
     if has_left {
         notes.push(
@@ -162,12 +166,13 @@ fn examine(members: &MemberOptions) -> Result<Findings> {
 }
 
 /// `x2gobroker-agentd --leave` disables the agent, and removes its certificate, but not the roots.
-fn has_left_as_server() -> bool {
+async fn has_left_as_server(host: &Host) -> bool {
     let identity = member_directory(Role::Agent);
     identity.join(ROOTS).exists()
         && !identity.join(LEAF_CERTIFICATE).exists()
-        && systemctl(&["is-enabled", "x2gobroker-agentd"])
-            .is_ok_and(|state| matches!(state.trim(), "disabled" | "masked"))
+        && UnitState::read(host, AGENT_UNIT)
+            .await
+            .is_ok_and(|unit| unit.is_disabled())
 }
 
 /// Keeps the first report of each problem. The programs of this host also report its problems to the farm, with
@@ -187,48 +192,27 @@ fn without_duplicates(problems: &[Problem]) -> Vec<Problem> {
 }
 
 /// Returns a problem for each service of this host that is enabled, but does not run.
-fn stopped_services() -> Vec<Problem> {
-    if !Path::new("/run/systemd/system").exists() {
-        return Vec::new();
-    }
-    let enabled = match systemctl(&[
-        "list-unit-files",
-        "--state=enabled",
-        "--no-legend",
-        "x2gobroker-*.service",
-    ]) {
-        Ok(enabled) => enabled,
-        Err(error) => return vec![Problem::new(Code::ServicesUnknown, format!("{error:#}"))],
-    };
+async fn stopped_services(host: &Host) -> Result<Vec<Problem>> {
     let mut problems = Vec::new();
-    for unit in enabled.lines().filter_map(|line| line.split(' ').next()) {
-        let Some(problem) = stopped_unit(unit) else {
+    for unit in systemd::enabled_services(host).await? {
+        let Some(problem) = stopped_unit(host, &unit).await? else {
             continue;
         };
         problems.push(problem);
         // This socket is not enabled: systemd starts it for the agent, and stops the agent with it.
-        if unit == "x2gobroker-agentd.service" {
-            problems.extend(stopped_unit("x2gobroker-task.socket"));
+        if unit == AGENT_UNIT {
+            problems.extend(stopped_unit(host, "x2gobroker-task.socket").await?);
         }
     }
-    problems
+    Ok(problems)
 }
 
-fn stopped_unit(unit: &str) -> Option<Problem> {
-    let state = systemctl(&["is-active", unit]).unwrap_or_default();
-    let state = state.trim();
-    if state == "active" {
-        return None;
-    }
+async fn stopped_unit(host: &Host, unit: &str) -> Result<Option<Problem>> {
+    let found = UnitState::read(host, unit).await?;
+    let state = found.active_state();
     let text = format!("{unit} does not run ({state}); for the reason, see: journalctl -eu {unit}");
     let problem = Problem::new(Code::ServiceDown, text).about(Subject::Unit(unit.to_owned()));
-    Some(problem.with_remedy(format!("run: systemctl restart {unit}")))
-}
-
-/// Returns what systemctl prints.
-fn systemctl(arguments: &[&str]) -> Result<String> {
-    let done = run_program("systemctl", arguments)?;
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+    Ok((!found.is_active()).then(|| problem.with_remedy(format!("run: systemctl restart {unit}"))))
 }
 
 #[expect(

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use gossip::Member;
-use pki::{ConnectError, Identity, NodeName, Role};
+use pki::ConnectError;
 use proto::{Code, MAX_SKEW, NodeId, PamPolicy, Problem};
 use runtime::pam_stack::weaker_factors;
 use runtime::{Checks, Schedule, milliseconds};
@@ -43,15 +42,10 @@ impl Replicas {
     /// Returns the replicas that are down or can't be reached, and those with another time or fewer factors.
     async fn faults(&self) -> Vec<Problem> {
         let farm = &self.farm;
-        let members = farm.members();
-        let identity = Arc::clone(&farm.clients.identity.borrow());
-        let down = members
-            .iter()
-            .filter(|member| member.role == Role::Broker && !member.live)
-            .filter(|member| !is_retired(member, &identity));
+        let down = farm.replicas().into_iter().filter(|replica| !replica.live);
         let mut problems: Vec<Problem> = down
-            .map(|member| {
-                let node = member.node.as_str();
+            .map(|replica| {
+                let node = replica.node.as_str();
                 Problem::new(Code::ReplicaDown, "this broker is down")
                     .with_remedy(format!(
                         "on {node}, run: systemctl restart x2gobroker-daemon"
@@ -115,13 +109,6 @@ fn missing_factors(
     let text =
         format!("{node} lets users in without a second factor that {other} asks for: {modules}");
     (!modules.is_empty()).then(|| Problem::new(Code::FactorMissing, text).on_host(node.as_str()))
-}
-
-/// Returns whether the host of a member was revoked after the member had started. A generation is the time of a start.
-fn is_retired(member: &Member, identity: &Identity) -> bool {
-    let name = NodeName::parse(member.node.as_str()).ok();
-    let revoked = name.and_then(|name| identity.revocation_of(&name));
-    revoked.is_some_and(|time| time.as_secs() >= member.generation.0 / 1000)
 }
 
 /// Describes why a live replica does not answer. Gossip hears it, so it runs.

@@ -27,6 +27,16 @@ pub struct SourceOptions {
     pub(super) defaults_file: PathBuf,
 }
 
+impl SourceOptions {
+    /// The usual files below another root directory, for tests.
+    pub fn below(root: &Path) -> Self {
+        Self {
+            config_file: Some(root.join("etc/x2go/x2gobroker.conf")),
+            defaults_file: root.join(DEFAULTS_FILE.trim_start_matches('/')),
+        }
+    }
+}
+
 impl Default for SourceOptions {
     fn default() -> Self {
         Self {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
+use proto::Problem;
 
 use super::options::SourceOptions;
 use crate::config::Config;
@@ -40,7 +41,12 @@ pub fn origin(options: &SourceOptions, bind: Option<&str>, debug: bool) -> Resul
 
 /// Reads the configuration like the daemon.
 pub fn configuration(options: &SourceOptions) -> Result<Config> {
-    match origin(options, None, false)?.read() {
+    without_warnings(origin(options, None, false)?.read())
+}
+
+/// Converts the result of [`Origin::read`] for a program that only needs the settings.
+pub fn without_warnings(read: Result<(Config, Vec<Problem>), Vec<Problem>>) -> Result<Config> {
+    match read {
         Ok((config, _warnings)) => Ok(config),
         Err(problems) => {
             let errors: Vec<String> = problems

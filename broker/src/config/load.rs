@@ -42,6 +42,16 @@ impl Origin {
         if_usable(self.read_all())
     }
 
+    /// Like [`Self::read`], for contents that are not written yet.
+    pub fn preview(
+        &self,
+        config: &[u8],
+        defaults: &[u8],
+    ) -> Result<(Config, Vec<Problem>), Vec<Problem>> {
+        let [config, defaults] = [config, defaults].map(crate::ini::decode);
+        if_usable(Config::parse(self, &config, &defaults))
+    }
+
     /// Reads and parses the files. If a problem is an error, the configuration must not be used.
     pub(super) fn read_all(&self) -> (Config, Vec<Problem>) {
         let mut problems = Vec::new();

@@ -1,4 +1,4 @@
-//! Removes the servers that have left the farm from the view, as `x2gobrokerctl forget` would.
+//! Removes the servers that have left the farm, or were revoked, from the view, as `x2gobrokerctl forget` would.
 //!
 //! The CA lists them, so this also works for a broker that was off when a server left.
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use gossip::Members;
+use pki::{NodeName, Role};
 use proto::operator::{
     EventsRequest, EventsResponse, Replica, Server, Session, SessionsRequest, StatusRequest,
 };
@@ -51,8 +52,19 @@ impl Overview {
         report::servers(&self.feed.view(), &self.members(), wanted, self.now())
     }
 
+    /// Leaves out the replicas that have left the farm, or were revoked.
     pub(crate) fn replicas(&self) -> Vec<Replica> {
-        report::replicas(&self.members())
+        let identity = Arc::clone(&self.clients.identity.borrow());
+        report::replicas(&self.members(), |member| {
+            report::is_retired(member, &identity)
+        })
+    }
+
+    /// Returns whether a server with this name was ever revoked, or has left.
+    pub(crate) fn was_revoked(&self, server: &str) -> bool {
+        let identity = self.clients.identity.borrow();
+        NodeName::parse(server)
+            .is_ok_and(|node| identity.revocation_of(&node, Role::Agent).is_some())
     }
 
     /// Returns the sessions that fulfil all conditions, also those of servers that are down.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use gossip::{Member, Members};
-use pki::Role;
+use pki::{Identity, NodeName, Role};
 use proto::operator::{Replica, Server, Session, SessionsRequest, StatusRequest};
 use proto::v1::ClientKind;
 use proto::{LabelCondition, LabelError, Load, NodeId, Readiness, SessionState, is_same_user};
@@ -67,10 +67,10 @@ pub(super) fn servers(
 }
 
 /// Returns the replicas, which are members of the same mesh.
-pub(crate) fn replicas(members: &Members) -> Vec<Replica> {
+pub(crate) fn replicas(members: &Members, is_retired: impl Fn(&Member) -> bool) -> Vec<Replica> {
     members
         .iter()
-        .filter(|member| member.role == Role::Broker)
+        .filter(|member| member.role == Role::Broker && (member.live || !is_retired(member)))
         .map(|member| Replica {
             node: member.node.to_string(),
             address: member.address.to_string(),
@@ -79,6 +79,13 @@ pub(crate) fn replicas(members: &Members) -> Vec<Replica> {
             version: member.advert.software.clone(),
         })
         .collect()
+}
+
+/// Returns whether a member has lost its role since its start. A generation is the time of a start.
+pub(crate) fn is_retired(member: &Member, identity: &Identity) -> bool {
+    let name = NodeName::parse(member.node.as_str()).ok();
+    let revoked = name.and_then(|name| identity.revocation_of(&name, member.role));
+    revoked.is_some_and(|time| time.as_secs() >= member.generation.0 / 1000)
 }
 
 /// Returns the sessions that fulfil all conditions, also those of servers that are down.

@@ -17,7 +17,12 @@ impl AgentAccount {
     /// Does not ask whether the account exists, since a directory service could have any name. The setuid program
     /// decides in the same way.
     pub fn of_this_host() -> Self {
-        let drop_ins = Path::new("/etc/systemd/system/x2gobroker-task@.service.d");
+        Self::below(Path::new("/"))
+    }
+
+    /// `root` is `/`, except in tests.
+    pub fn below(root: &Path) -> Self {
+        let drop_ins = root.join("etc/systemd/system/x2gobroker-task@.service.d");
         if drop_ins.join(Self::DROP_IN).exists() {
             Self::Own
         } else {

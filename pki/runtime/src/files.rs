@@ -174,16 +174,27 @@ fn read_with(
 /// Files that root writes get owner and group of the replaced file, or else of the directory, so that
 /// daemons with other accounts can read them.
 pub fn write_file(path: &Path, contents: impl AsRef<[u8]>, mode: u32) -> Result<(), FileError> {
+    let model = path
+        .symlink_metadata()
+        .or_else(|_missing| directory_of(path).metadata());
+    let model = model.map_err(cannot("write", path))?;
+    write_file_as(path, contents.as_ref(), mode, (model.uid(), model.gid()))
+}
+
+/// Like [`write_file`], but root gives the file to this user and group.
+pub fn write_file_as(
+    path: &Path,
+    contents: &[u8],
+    mode: u32,
+    owner: (u32, u32),
+) -> Result<(), FileError> {
     let write = || {
         let directory = directory_of(path);
-        let same_owner_as = path
-            .symlink_metadata()
-            .or_else(|_missing| directory.metadata())?;
         let mut file = tempfile::NamedTempFile::new_in(directory)?;
         let permissions = Permissions::from_mode(mode);
         file.as_file().set_permissions(permissions)?;
-        copy_owner(&same_owner_as, file.as_file())?;
-        file.write_all(contents.as_ref())?;
+        set_owner(owner, file.as_file())?;
+        file.write_all(contents)?;
         file.as_file().sync_all()?;
         file.persist(path)?;
         File::open(directory)?.sync_all()
@@ -199,12 +210,11 @@ pub fn directory_of(path: &Path) -> &Path {
     }
 }
 
-/// Gives a new file the owner and group of another one, if root has created it.
-fn copy_owner(from: &Metadata, new_file: &File) -> io::Result<()> {
+/// Gives a new file to a user and a group, if root has created it.
+fn set_owner((user, group): (u32, u32), new_file: &File) -> io::Result<()> {
     let new = new_file.metadata()?;
-    let is_same = (new.uid(), new.gid()) == (from.uid(), from.gid());
-    if new.uid() == 0 && !is_same {
-        fchown(new_file, Some(from.uid()), Some(from.gid()))?;
+    if new.uid() == 0 && (new.uid(), new.gid()) != (user, group) {
+        fchown(new_file, Some(user), Some(group))?;
     }
     Ok(())
 }

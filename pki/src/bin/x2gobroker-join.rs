@@ -1,5 +1,5 @@
-//! Makes a host a member of a farm; see `pki::join::cli`.
+//! Makes a host a member of a farm; see `pki::provision::join`.
 
 fn main() -> std::process::ExitCode {
-    pki::join::cli::main()
+    pki::provision::join::main()
 }

@@ -1,6 +1,6 @@
 //! A CA that is open for changes: it signs leaves, and lists them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -58,7 +58,7 @@ pub(crate) struct Authority {
 pub(super) enum Cause {
     Revoked,
     Replaced(Role),
-    Left,
+    Left(Role),
 }
 
 impl IssueRequest {
@@ -120,6 +120,23 @@ impl Authority {
         last.into_values().filter(|leaf| leaf.has_left)
     }
 
+    /// Returns the hosts that were revoked as a whole, and are no X2Go servers since, each with the time.
+    pub(super) fn revoked_hosts(&self) -> impl Iterator<Item = (&NodeName, UnixTime)> {
+        let servers = self
+            .leaves
+            .iter()
+            .filter(|leaf| leaf.role == Role::Agent && !leaf.is_revoked);
+        let servers: BTreeSet<_> = servers.map(|leaf| &leaf.node).collect();
+        let exclusions = &self.published.exclusions;
+        // A later join adds an exclusion for its role, which also a promoted CA knows.
+        exclusions
+            .of_whole_hosts()
+            .filter(move |(node, stamp)| {
+                !servers.contains(node) && exclusions.of_member(node, Role::Agent) == Some(*stamp)
+            })
+            .map(|(node, stamp)| (node, stamp.time()))
+    }
+
     /// Returns the list for members, also with the revocations in lines that are not understood.
     pub(super) fn revocations(&self) -> Revocations {
         let mut serials = Vec::new();
@@ -166,7 +183,7 @@ impl Authority {
         let (role, has_left) = match cause {
             Cause::Revoked => (None, false),
             Cause::Replaced(role) => (Some(role), false),
-            Cause::Left => (Some(Role::Agent), true),
+            Cause::Left(role) => (Some(role), true),
         };
         self.leaves
             .retain(|leaf| !(leaf.is_host_revocation() && leaf.node == *node));

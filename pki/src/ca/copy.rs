@@ -29,7 +29,7 @@ pub struct CaCopy {
 
 impl CaCopy {
     /// The limit of its text.
-    pub(super) const MAX_BYTES: usize = 2 * MAX_LIST_BYTES;
+    pub(crate) const MAX_BYTES: usize = 2 * MAX_LIST_BYTES;
 
     /// Has `x2gobroker-ca` copy the CA of this host. Root must not read in the directory of that service itself.
     pub async fn export(program: &Path, dir: Option<&Path>) -> Result<Self> {

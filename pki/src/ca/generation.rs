@@ -19,6 +19,10 @@ pub(crate) struct Superseded;
 /// Returns the generation of the CA in `dir`, unless it is [`Superseded`].
 pub(super) fn of_active(dir: &Path) -> Result<u64> {
     ensure!(!is_superseded(dir)?, Superseded);
+    read(dir)
+}
+
+pub(super) fn read(dir: &Path) -> Result<u64> {
     let path = dir.join(GENERATION);
     if !files::exists(&path)? {
         return Ok(0);

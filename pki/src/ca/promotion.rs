@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use nix::unistd::geteuid;
@@ -15,9 +14,9 @@ use tokio::net::lookup_host;
 
 use super::authority::Authority;
 use super::copy::CaCopy;
-use super::generation;
 use super::issued::IssuedLeaf;
 use super::search::{around_member, find_newest};
+use super::{generation, key_holders};
 use crate::certificate::CertificateFacts;
 use crate::certificate::create::BACK_DATING;
 use crate::contact::{ca_address, last_contact};
@@ -29,6 +28,8 @@ use crate::store::{
 /// What this host has last heard from the CA.
 pub(crate) struct Knowledge {
     dir: PathBuf,
+    /// The name or address under which this host knows the CA.
+    ca_host: String,
     revocations: Revocations,
     issuing_cas: Vec<CertificateDer<'static>>,
     /// When the revocations were last known to be complete.
@@ -76,7 +77,10 @@ impl Knowledge {
         }
         let own = CertificateFacts::of_file(&leaf)?.issuance;
         revocations.generation = revocations.generation.max(own.generation);
+        let ca = ca_address(dir).unwrap_or_default();
+        let (ca_host, _port) = ca.rsplit_once(':').unwrap_or_default();
         Ok(Self {
+            ca_host: ca_host.trim_matches(['[', ']']).to_owned(),
             dir: dir.to_owned(),
             revocations,
             issuing_cas: read_certificates(&leaf)?.split_off(1),
@@ -97,6 +101,13 @@ impl Knowledge {
         let roots = copy.certificates(ROOT_CERTIFICATE);
         let found = find_newest(addresses, &roots, self.revocations.generation, clock).await;
         Ok(found.map(|found| found.address))
+    }
+
+    /// Returns whether a certificate is of the host on which the CA has run.
+    fn is_on_ca_host(&self, leaf: &IssuedLeaf) -> bool {
+        leaf.address.is_some_and(|address| {
+            address.to_string() == self.ca_host || leaf.node.as_str() == self.ca_host
+        })
     }
 
     /// Fails if a CA signs that the copy lacks. Returns whether such a CA was only announced.
@@ -138,6 +149,13 @@ pub(crate) fn promote(
         .max(authority.published.generation.saturating_add(1));
     generation::write(&draft, authority.generation)?;
     authority.save()?;
+    for leaf in authority
+        .leaves
+        .iter()
+        .filter(|leaf| known.is_on_ca_host(leaf))
+    {
+        key_holders::note(&authority, &leaf.node, true)?;
+    }
 
     let rename = |from: &Path, to: &Path| fs::rename(from, to).map_err(cannot("move", from));
     let has_files = fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
@@ -187,7 +205,7 @@ fn catch_up(
         .filter(|entry| !known.contains(entry))
     {
         // The last line of a server tells whether it has left.
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(exclusion.stamp.seconds));
+        let time = exclusion.stamp.time();
         authority.leaves.push(IssuedLeaf::unlisted_of_server(
             node,
             time,

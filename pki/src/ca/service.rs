@@ -1,6 +1,6 @@
 //! The gRPC service that issues certificates to new hosts and renews those of members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -23,11 +23,10 @@ use tonic::{Request, Response, Status};
 use super::absent::{MEMBERS_ONLY, absent_member};
 use super::address::own_name;
 use super::authority::{Authority, Cause, DEFAULT_LEAF_VALIDITY, IssueRequest};
-use super::issued::IssuedLeaf;
 use super::membership::{
     adopt, check_last, check_member, is_renewable, note_address, revoke_replaced,
 };
-use super::{generation, tokens};
+use super::{generation, key_holders, tokens};
 use crate::certificate::create::requested_key;
 use crate::identity::IdentityWatch;
 use crate::name::{NodeName, Role, Subject};
@@ -196,12 +195,19 @@ impl CaService {
     }
 
     fn publish(&self, authority: &Authority) {
-        let is_recent = |leaf: &&IssuedLeaf| authority.now <= after(leaf.not_after, ANNOUNCED_FOR);
-        let departed = authority.departed().filter(is_recent);
+        let left = authority
+            .departed()
+            .map(|leaf| (&leaf.node, leaf.not_after));
+        let departed: BTreeSet<_> = left
+            .chain(authority.revoked_hosts())
+            .filter(|(_, time)| authority.now <= after(*time, ANNOUNCED_FOR))
+            .map(|(node, _)| node.to_string())
+            .collect();
         let next = Roster {
             brokers: brokers(authority),
             newest_root: authority.cas.newest_root(),
-            departed: departed.map(|leaf| leaf.node.to_string()).collect(),
+            departed: departed.into_iter().collect(),
+            lets_all_roles_leave: true,
         };
         self.roster.send_if_modified(|roster| {
             let is_new = *roster != next;
@@ -235,6 +241,16 @@ impl CaService {
         }
         if member.subject.role == Role::Broker {
             note_address(&mut authority, member)?;
+        }
+        if let Some(has_key) = request.has_ca_key
+            && member.subject.role.belongs_to_root()
+            // A full disk must not keep revocations from the caller.
+            && let Err(error) = key_holders::note(&authority, &member.subject.node, has_key)
+        {
+            tracing::warn!(
+                error = runtime::chain_text(&error),
+                "a holder of the CA's key can't be noted"
+            );
         }
         self.publish(&authority);
         Ok(RevocationList {
@@ -299,17 +315,20 @@ impl CaService {
         self.certify(&mut authority, node, &requests, caller.address.ip())
     }
 
-    /// Revokes the certificates of the agent that calls.
+    /// Revokes the certificates of the caller, in its role.
     fn give_up(&self, caller: &Caller) -> anyhow::Result<LeaveResponse> {
         let member = caller.member()?;
         let Subject { role, node, .. } = &member.subject;
-        ensure!(*role == Role::Agent, "only X2Go servers can leave the farm");
+        ensure!(*role != Role::Ca, "the CA can't leave the farm");
         let mut authority = self.open_for(member)?;
         check_member(&mut authority, member)?;
-        authority.exclude(node, Cause::Left);
+        authority.exclude(node, Cause::Left(*role));
         authority.save()?;
+        if role.belongs_to_root() {
+            key_holders::note(&authority, node, false)?;
+        }
         self.publish(&authority);
-        tracing::info!(%node, "a server has left the farm");
+        tracing::info!(%role, %node, "a member has left the farm");
         Ok(LeaveResponse {})
     }
 

@@ -1,12 +1,10 @@
 //! The copy of the CA that a broker host keeps for a promotion.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use proto::{Code, Problem};
-use runtime::files::{self, FileError, PRIVATE, PUBLIC, cannot};
+use runtime::files::{self, PRIVATE, PUBLIC};
 
 use super::copy::CaCopy;
 use crate::roster::newest_root;
@@ -33,13 +31,12 @@ impl SpareCa {
         self.0.join(COPY).exists()
     }
 
-    /// Replaces the spare. Other accounts can see only which root it has.
-    pub fn store(&self, copy: &CaCopy) -> Result<(), FileError> {
-        files::make_directory(&self.0)?;
-        fs::set_permissions(&self.0, Permissions::from_mode(0o755))
-            .map_err(cannot("write", &self.0))?;
-        files::write_file(&self.0.join(COPY), copy.to_text(), PRIVATE)?;
-        files::write_file(&self.0.join(ROOT_ID), copy.newest_root(), PUBLIC)
+    /// Returns the path, content and mode of each file. Other accounts can see only which root a spare has.
+    pub(crate) fn files(&self, copy: &CaCopy) -> [(PathBuf, String, u32); 2] {
+        [
+            (self.0.join(COPY), copy.to_text(), PRIVATE),
+            (self.0.join(ROOT_ID), copy.newest_root(), PUBLIC),
+        ]
     }
 
     pub(crate) fn read(&self) -> Result<CaCopy> {
@@ -51,13 +48,6 @@ impl SpareCa {
         let path = self.0.join(COPY);
         CaCopy::parse(&files::read_optional_up_to(&path, CaCopy::MAX_BYTES)?)
             .with_context(|| path.display().to_string())
-    }
-
-    pub(crate) fn remove(&self) -> Result<(), FileError> {
-        if files::exists(&self.0)? {
-            fs::remove_dir_all(&self.0).map_err(cannot("remove", &self.0))?;
-        }
-        Ok(())
     }
 
     /// Returns a problem if the CA has told the broker with this certificate directory of another root.

@@ -1,34 +1,32 @@
-//! `x2gobroker-ca promote`.
+//! `x2gobroker-ca store-spare` and `x2gobroker-ca promote`.
 
-use std::path::{Path, PathBuf};
+use std::io::{self, Read as _};
+use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use runtime::{Clock, rfc3339};
+use zeroize::Zeroizing;
 
 use crate::ca::{CaCopy, Knowledge, Promoted, SpareCa, member_directory, promote};
-use crate::join::services;
 use crate::name::Role;
-use crate::store::DEFAULT_CA_DIR;
+use crate::provision::systemd::{self, CA_UNIT, UnitAction};
+use crate::provision::{Change, Executor, Plan, RunOptions, SpareFacts, plan_spare};
+use crate::store::{DEFAULT_CA_DIR, ROOTS};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
     /// Promote a backup that you have restored to the CA directory, instead of a spare.
     #[arg(long)]
     restored: bool,
-    /// Find the spare and the certificates below this directory, for tests.
-    #[arg(long, value_name = "DIR", default_value = "/", hide = true)]
-    root: PathBuf,
 }
 
 impl Options {
-    pub(super) async fn run(&self, dir: &Path, clock: &Clock) -> Result<String> {
-        let known = Knowledge::read(
-            &self
-                .root
-                .join(member_directory(Role::Auth).strip_prefix("/")?),
-        )?;
-        let spare = SpareCa::below(&self.root);
+    pub(super) async fn run(&self, dir: &Path, run: &RunOptions, clock: &Clock) -> Result<()> {
+        let host = run.host();
+        let executor = Executor::new(PROGRAM, run).await?;
+        let known = Knowledge::read(&host.path(member_directory(Role::Auth)))?;
+        let spare = SpareCa::below(host.root());
         let copy = if self.restored {
             CaCopy::export(&std::env::current_exe()?, Some(dir)).await?
         } else {
@@ -41,17 +39,39 @@ impl Options {
             );
         }
         let report = describe(&promote(&copy, &known, dir, clock)?, &known, clock);
-        spare.remove()?;
-        if dir != Path::new(DEFAULT_CA_DIR) || !services::has_systemd() {
-            return Ok(format!(
-                "{report}Start it with: x2gobroker-ca serve --dir {}\n",
+        let mut plan = Plan::default();
+        plan.say(report);
+        plan.apply([Change::Delete(host.name_of(spare.directory()))], "");
+        if dir == host.path(DEFAULT_CA_DIR) && systemd::is_booted(&host) {
+            let start = [UnitAction::Enable, UnitAction::Restart];
+            plan.apply(
+                start.map(|action| Change::units(action, &[CA_UNIT])),
+                NEXT_STEPS,
+            );
+        } else {
+            plan.say(format!(
+                "Start it with: x2gobroker-ca serve --dir {}\n",
                 dir.display()
             ));
         }
-        let started = services::start(&["x2gobroker-ca.service"], true).await;
-        started.with_context(|| format!("{report}The service does not run"))?;
-        Ok(report + NEXT_STEPS)
+        executor.finish(plan).await
     }
+}
+
+pub(super) async fn store_spare(run: &RunOptions) -> Result<()> {
+    let host = run.host();
+    ensure!(host.is_privileged(), "run this as root");
+    let roots = host.text(member_directory(Role::Auth).join(ROOTS))?;
+    ensure!(
+        !roots.is_empty(),
+        "this host is not a broker of a farm, so no host would look for a CA here"
+    );
+    let input = io::read_to_string(io::stdin().take(CaCopy::MAX_BYTES as u64));
+    let copy = CaCopy::parse(&Zeroizing::new(input.context("standard input")?))?;
+    let executor = Executor::new(PROGRAM, run).await?;
+    executor
+        .finish(plan_spare(&SpareFacts::read(&host).await?, &copy, &roots)?)
+        .await
 }
 
 fn describe(promoted: &Promoted, known: &Knowledge, clock: &Clock) -> String {
@@ -85,6 +105,7 @@ fn describe(promoted: &Promoted, known: &Knowledge, clock: &Clock) -> String {
     text
 }
 
+const PROGRAM: &str = "x2gobroker-ca";
 const NEXT_STEPS: &str = "\
 Started x2gobroker-ca.service. Hosts that reach its port, by default 7467, find it within a minute.
 To replace the lost broker and get a new spare, run on its successor:

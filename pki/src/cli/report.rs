@@ -1,11 +1,12 @@
 //! The output of the commands, with the next steps for the operator.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use runtime::{after, rfc3339};
 use rustls_pki_types::UnixTime;
 
-use crate::ca::{Issued, IssuedLeaf, Revoked, StoredToken, TokenRequest};
+use crate::ca::{Issued, IssuedLeaf, KEY_HOLDERS, Revoked, StoredToken, TokenRequest};
 use crate::join_token::JoinToken;
 use crate::name::{FarmName, NodeName, Role, Subject};
 use crate::renewal_schedule::RENEWABLE_FOR;
@@ -90,6 +91,30 @@ pub(super) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
         text += &format!(
             "The CA knows no certificate of {node}, and will refuse any that exists. Check that the \
              name is right.\n"
+        );
+    }
+    text
+}
+
+pub(super) fn key_holders(holders: &BTreeSet<String>) -> String {
+    if holders.is_empty() {
+        return String::new();
+    }
+    let names: Vec<_> = holders.iter().map(String::as_str).collect();
+    format!(
+        "Hosts that are known to have the CA's key: {}\n",
+        names.join(", ")
+    )
+}
+
+/// Returns a warning if a revoked host can still issue certificates.
+pub(super) fn revoked_holder(node: &NodeName, holders: &BTreeSet<String>, dir: &Path) -> String {
+    let mut text = key_holders(holders);
+    if holders.contains(node.as_str()) {
+        text += &format!(
+            "Warning: with that key, {node} can still issue certificates. Run x2gobroker-retire there, which deletes a spare \
+             or a superseded CA, or erase its disk. Then remove its line from {}. If the host was stolen, create a new CA.\n",
+            dir.join(KEY_HOLDERS).display()
         );
     }
     text

@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 
 use crate::certificate::create::is_key_of;
 use crate::certificate::{CertificateFacts, FactsError};
-use crate::name::{NodeName, Subject};
+use crate::name::{NodeName, Role, Subject};
 use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::revocation::Revocations;
 use crate::store::{self, KeyAccess, LEAF_CERTIFICATE, LEAF_KEY, ROOTS};
@@ -151,9 +151,10 @@ impl Identity {
         &self.roots
     }
 
-    /// Returns the last time at which the CA has revoked all certificates of a host.
-    pub fn revocation_of(&self, node: &NodeName) -> Option<UnixTime> {
-        self.revocations.of_host(node).max()
+    /// Returns when a host was last revoked or replaced in a role, or has given it up.
+    pub fn revocation_of(&self, node: &NodeName, role: Role) -> Option<UnixTime> {
+        let list = self.revocations.clone().with_exclusions_of_hosts();
+        Some(list.exclusions.of_member(node, role)?.time())
     }
 
     /// The revoked certificates of the farm.

@@ -1,4 +1,4 @@
-//! The files of a joined host: certificates, the addresses of the CA and the brokers, and the configuration of an agent.
+//! The files of a joined host: certificates, and the addresses of the CA and the brokers.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -6,11 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use nix::unistd::User;
 use proto::v1::{BrokerHost, IssuedCertificate};
 use rcgen::KeyPair;
-use runtime::files::{self, FileError, PUBLIC};
-use runtime::{AgentAccount, Clock};
+use runtime::Clock;
+use runtime::files::{self, FileError};
 
 use crate::ca::{next_key, write_member};
 use crate::contact::{ca_address, set_ca_address};
@@ -19,24 +18,22 @@ use crate::join_token::{JoinToken, root_hash};
 use crate::name::{NodeName, Role};
 use crate::revocation::Revocations;
 use crate::roster::store_listed;
-use crate::store::{DEFAULT_NODE_DIR, LEAF_CERTIFICATE, REVOCATIONS, ROOTS, read_certificates};
+use crate::store::{DEFAULT_NODE_DIR, REVOCATIONS, ROOTS, read_certificates};
 
 /// The directory with the certificate of a role on this host.
 #[derive(Debug)]
-pub(super) struct MemberDir {
+pub(crate) struct MemberDir {
     pub(super) role: Role,
     path: PathBuf,
 }
 
 impl MemberDir {
-    /// Creates the directory below `root`, and gives it to the account of the service. In tests, `root`
-    /// is not `/`, and the owner is the caller.
-    pub(super) fn create(root: &Path, role: Role) -> anyhow::Result<Self> {
-        let owner = if root == Path::new("/") {
-            Some(owner_of(role)?)
-        } else {
-            None
-        };
+    /// Creates the directory below `root`, and gives it to the user and group of the service.
+    pub(crate) fn create(
+        root: &Path,
+        role: Role,
+        owner: Option<(u32, u32)>,
+    ) -> anyhow::Result<Self> {
         let base = root.join(DEFAULT_NODE_DIR.trim_start_matches('/'));
         let path = base.join(role.as_str());
         let create = || {
@@ -92,11 +89,6 @@ impl MemberDir {
         Revocations::default().write(&self.path)
     }
 
-    /// Also counts one that has expired, or is of another farm.
-    pub(super) fn has_certificate(&self) -> bool {
-        self.path.join(LEAF_CERTIFICATE).exists()
-    }
-
     /// Returns the key for the request with this title.
     pub(super) fn key(&self, title: &str) -> anyhow::Result<KeyPair> {
         next_key(&self.path, title)
@@ -125,37 +117,12 @@ impl MemberDir {
     }
 }
 
-/// Returns the user and group ids of the service with this role.
-fn owner_of(role: Role) -> anyhow::Result<(u32, u32)> {
-    let (name, package) = match role {
-        Role::Agent => (AgentAccount::of_this_host().name(), "x2gobroker-agent"),
-        Role::Broker => ("x2gobroker", "x2gobroker-daemon"),
-        Role::Gateway => ("x2gobroker-gateway", "x2gobroker-daemon"),
-        Role::Operator | Role::Auth | Role::Ca => return Ok((0, 0)),
-    };
-    let user = User::from_name(name)
-        .with_context(|| format!("can't look up the user {name}"))?
-        .with_context(|| {
-            format!("there is no user {name} on this host; install the package {package} first")
-        })?;
-    Ok((user.uid.as_raw(), user.gid.as_raw()))
-}
-
-/// Creates the configuration of an agent, which does not start without one, unless it exists.
-pub(super) fn create_agent_config(root: &Path) -> Result<(), FileError> {
-    let path = root.join("etc/x2go/x2gobroker-agentd.toml");
-    if path.symlink_metadata().is_ok() {
-        return Ok(());
-    }
-    files::write_file(&path, "# See x2gobroker-agentd.toml(5).\n", PUBLIC)
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
 
-    use super::{DEFAULT_NODE_DIR, MemberDir, Role, create_agent_config};
+    use super::{DEFAULT_NODE_DIR, MemberDir, Role};
 
     #[test]
     fn services_reach_their_files_below_a_directory_that_a_umask_has_closed() {
@@ -163,7 +130,7 @@ mod tests {
         let base = here.path().join(DEFAULT_NODE_DIR.trim_start_matches('/'));
         fs::create_dir_all(&base).unwrap();
         fs::set_permissions(&base, fs::Permissions::from_mode(0o750)).unwrap();
-        MemberDir::create(here.path(), Role::Agent).unwrap();
+        MemberDir::create(here.path(), Role::Agent, None).unwrap();
         let mode = |path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(base.join("agent")), 0o700);
         assert_eq!(mode(base), 0o755);
@@ -172,24 +139,12 @@ mod tests {
     #[test]
     fn repeated_request_has_the_same_key() {
         let here = tempfile::tempdir().unwrap();
-        let dir = MemberDir::create(here.path(), Role::Agent).unwrap();
+        let dir = MemberDir::create(here.path(), Role::Agent, None).unwrap();
         let key = |title| dir.key(title).unwrap().serialize_pem();
         let first = key("first\n");
         assert_eq!(key("first\n"), first);
         let second = key("second\n");
         assert_ne!(second, first);
         assert_eq!(key("second\n"), second);
-    }
-
-    #[test]
-    fn agent_gets_a_configuration_only_if_it_has_none() {
-        let here = tempfile::tempdir().unwrap();
-        MemberDir::create(here.path(), Role::Agent).unwrap();
-        let file = here.path().join("etc/x2go/x2gobroker-agentd.toml");
-        create_agent_config(here.path()).unwrap();
-        assert!(file.exists());
-        fs::write(&file, "max_sessions = 3\n").unwrap();
-        create_agent_config(here.path()).unwrap();
-        assert_eq!(fs::read_to_string(file).unwrap(), "max_sessions = 3\n");
     }
 }

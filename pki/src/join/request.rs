@@ -24,7 +24,7 @@ use crate::tls::{
 /// The CA service can't be reached or did not answer. The same call can succeed later.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Temporary(String);
+pub(crate) struct Temporary(String);
 
 /// Requests the first certificates of a host from a CA of at least this generation. Returns them with the name
 /// of the farm.
@@ -101,6 +101,7 @@ async fn is_member(stream: MeshStream, token: &JoinToken) -> anyhow::Result<bool
     let mut ca = CertificateAuthorityClient::new(channel);
     let list = ca.watch_revocations(WatchRevocationsRequest {
         secret: token.secret.to_vec(),
+        has_ca_key: None,
     });
     match tokio::time::timeout(CALL_TIMEOUT, list).await {
         Ok(Ok(_list)) => Ok(true),

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
+
+use rustls_pki_types::UnixTime;
 
 use crate::name::{NodeName, Role};
 
@@ -51,6 +54,12 @@ impl Exclusions {
         let from_host = self.last.range((node.clone(), None)..);
         from_host
             .map_while(move |((name, role), last)| (name == node).then_some((*role, last.stamp)))
+    }
+
+    /// Returns the exclusions that apply to all roles.
+    pub(crate) fn of_whole_hosts(&self) -> impl Iterator<Item = (&NodeName, Stamp)> {
+        let whole = self.last.iter().filter(|((_, role), _)| role.is_none());
+        whole.map(|((node, _), last)| (node, last.stamp))
     }
 
     /// Returns those that apply to the role agent alone.
@@ -113,6 +122,10 @@ impl Exclusions {
 }
 
 impl Stamp {
+    pub(crate) fn time(self) -> UnixTime {
+        UnixTime::since_unix_epoch(Duration::from_secs(self.seconds))
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let (generation, seconds) = text.split_once('@')?;
         Some(Self {

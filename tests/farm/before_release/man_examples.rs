@@ -91,6 +91,8 @@ const IN_USE: &[Step] = &[
     (Broker, "[gateway]", "cat example >>$CONFIG; $(x2gobroker-ca token --role gateway --node broker1 | grep x2gobroker-join)"),
     (Broker, "--end 3", "! example 2>error; grep 'no connection' error"),
     (Broker, "gateway --drain", PLAIN),
+    (Server, "retire --dry-run", PLAIN),
+    (Server, "retire --deadline", "sed -i s/2h/1s/ example; example"),
 ];
 
 /// `shared_database`, `ssh_broker`, `second_broker` and `growing_farm` run these, with PostgreSQL, X2Go Client and a second broker.

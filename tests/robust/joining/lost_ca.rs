@@ -4,11 +4,11 @@ use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt as _;
 
-use pki::{CaCopy, Role, SpareCa, certificate_problem};
+use pki::{Role, SpareCa, certificate_problem};
 use proto::Code;
 use runtime::Clock;
 use tests::binaries::binary;
-use tests::process::{command, run};
+use tests::process::{command, run, run_with_input};
 use tests::site::BROKER;
 use tests::wait::{Progress, wait_until};
 
@@ -23,9 +23,13 @@ fn expired_farm_says_why_and_comes_back_with_its_spare() {
     let folder = farm.site.path("");
     let member = |role: &str, node: &str| folder.join(node).join("etc/x2go/pki").join(role);
     let spare = SpareCa::below(&host);
-    spare
-        .store(&CaCopy::parse(&ca.run("export", &[])).unwrap())
-        .unwrap();
+    let store_spare = |ca: &Ca| {
+        let mut store = command(binary("x2gobroker-ca").unwrap());
+        store.args(["store-spare", "--root"]).arg(&host);
+        let stored = run_with_input(&mut store, &ca.run("export", &[])).unwrap();
+        assert!(stored.status.success(), "{stored:?}");
+    };
+    store_spare(ca);
     let copy = fs::metadata(spare.directory().join("ca.pem")).unwrap();
     assert_eq!(copy.mode() & 0o077, 0, "others can read the CA's key");
     let program = |name: &str, dir: &str| {
@@ -105,9 +109,7 @@ fn expired_farm_says_why_and_comes_back_with_its_spare() {
         Some(78)
     );
 
-    spare
-        .store(&CaCopy::parse(&ca.run("export", &[])).unwrap())
-        .unwrap();
+    store_spare(ca);
     let outdated = || spare.problem(&member("broker", BROKER));
     assert_eq!(outdated(), None);
     ca.run("rotate", &[]);

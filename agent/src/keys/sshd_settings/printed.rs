@@ -1,8 +1,5 @@
 //! The settings of sshd that concern keys, and the lines that add temporary keys to them.
 
-use std::fs::DirBuilder;
-use std::net::SocketAddr;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
+use pki::provision::sshd;
 use proto::KeyFile;
 use runtime::files::directory_of;
 use runtime::program::run;
@@ -19,11 +17,11 @@ use crate::keys::socket::HELPER_ACCOUNT;
 
 /// The settings in force that concern keys, as `sshd -T` prints them.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Settings {
+pub(crate) struct Settings {
     /// Values of `AuthorizedKeysFile`.
     pub(super) files: Vec<String>,
     /// The words of `AuthorizedKeysCommand`.
-    pub(super) command: Vec<String>,
+    pub(crate) command: Vec<String>,
     /// The account that runs it. Empty without a command.
     pub(super) command_user: Vec<String>,
 }
@@ -39,7 +37,7 @@ pub(crate) enum Scope<'a> {
 
 /// Returns the settings of sshd. sshd needs a host key for that. Only root can read those of
 /// this host, so others name a key of their own.
-pub(super) async fn print(own_key: Option<&Path>, scope: Scope<'_>) -> anyhow::Result<String> {
+pub(super) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<String> {
     // sshd would silently leave out the files in this directory.
     let included = directory_of(Path::new(OWN_FILE));
     ensure!(
@@ -47,39 +45,25 @@ pub(super) async fn print(own_key: Option<&Path>, scope: Scope<'_>) -> anyhow::R
         "only root can read {}",
         included.display()
     );
-    let own_key = own_key.map(|path| path.display().to_string());
-    let connection = match scope {
-        Scope::General => None,
-        Scope::User(user) => Some(format!("user={user}")),
-        Scope::Outside(port) => Some(format!(
-            "user=nobody,host={OUTSIDE_ADDRESS},addr={OUTSIDE_ADDRESS},lport={port}"
-        )),
-    };
-    let mut arguments = vec!["-T"];
-    arguments.extend(own_key.iter().flat_map(|path| ["-h", path]));
+    let (own_key, connection) = (own_key.to_string_lossy(), scope.connection());
+    let mut arguments = vec!["-T", "-h", &own_key];
     arguments.extend(connection.iter().flat_map(|connection| ["-C", connection]));
-    run(SSHD, &arguments, Stdio::null(), RUN_TIMEOUT)
+    run(sshd::PROGRAM, &arguments, Stdio::null(), RUN_TIMEOUT)
         .await
-        .with_context(|| format!("\"{SSHD} {}\" failed", arguments.join(" ")))
+        .with_context(|| format!("\"{} {}\" failed", sshd::PROGRAM, arguments.join(" ")))
 }
 
-/// Like [`print()`], also while sshd is stopped. Debian's sshd tells nothing without a directory that exists only while
-/// its service runs.
-pub(super) async fn print_as_root(scope: Scope<'_>) -> anyhow::Result<String> {
-    let attempt = async || {
-        let _or_not_needed = DirBuilder::new().mode(0o755).create("/run/sshd");
-        print(None, scope).await
-    };
-    match attempt().await {
-        // A restart has just removed it.
-        Err(error) if format!("{error:#}").contains("/run/sshd") => attempt().await,
-        printed => printed,
+impl Scope<'_> {
+    /// Returns the value for `sshd -C`.
+    pub(super) fn connection(self) -> Option<String> {
+        match self {
+            Self::General => None,
+            Self::User(user) => Some(format!("user={user}")),
+            Self::Outside(port) => Some(format!(
+                "user=nobody,host={OUTSIDE_ADDRESS},addr={OUTSIDE_ADDRESS},lport={port}"
+            )),
+        }
     }
-}
-
-pub(super) fn listen_addresses(printed: &str) -> Vec<SocketAddr> {
-    let address = |line| value_of(line, "listenaddress")?.parse().ok();
-    printed.lines().filter_map(address).collect()
 }
 
 /// Returns whether a file or directory exists that this process may not read.
@@ -88,11 +72,7 @@ pub(super) fn is_forbidden(path: &Path) -> bool {
 }
 
 impl Settings {
-    pub(super) async fn read() -> anyhow::Result<Self> {
-        Ok(Self::parse(&print_as_root(Scope::General).await?))
-    }
-
-    pub(super) fn parse(printed: &str) -> Self {
+    pub(crate) fn parse(printed: &str) -> Self {
         let value = |name: &str| {
             let line = printed.lines().find_map(|line| value_of(line, name));
             line.unwrap_or_default()
@@ -108,7 +88,7 @@ impl Settings {
         }
     }
 
-    pub(super) fn reads(&self, file: &KeyFile) -> bool {
+    pub(crate) fn reads(&self, file: &KeyFile) -> bool {
         self.files.iter().any(|known| {
             // Other names are relative to the home directory.
             known == file.as_str() || format!("%h/{known}") == file.as_str()
@@ -126,7 +106,7 @@ impl Settings {
 
     /// Returns the lines with which sshd also finds temporary keys. Empty if it does already. `wanted` are
     /// the files of the keys.
-    pub(super) fn additions(&self, mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<String> {
+    pub(crate) fn additions(&self, mode: KeysMode, wanted: &[KeyFile]) -> anyhow::Result<String> {
         match mode {
             KeysMode::Files => self.line_for_files(wanted),
             // Legacy brokers write key files without asking the agent.
@@ -180,7 +160,7 @@ impl Settings {
 }
 
 /// Returns the value in a line of settings, if the line has this keyword.
-pub(super) fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
+pub(crate) fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
     let separators = [' ', '\t', '='];
     let (found, value) = line.trim_start().split_once(separators)?;
     found
@@ -189,12 +169,12 @@ pub(super) fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
 }
 
 /// Returns whether a setting of sshd can name this file.
-pub(super) fn can_be_named(file: &str) -> bool {
+pub(crate) fn can_be_named(file: &str) -> bool {
     KeyFile::objection_of_sshd(file).is_none()
 }
 
 /// Returns the files that a text of ours adds to those of the operator.
-pub(super) fn added_files(own_text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn added_files(own_text: &str) -> impl Iterator<Item = &str> {
     let listed = |keyword| own_text.lines().find_map(|line| value_of(line, keyword));
     let (files, part) = match listed(ADDED) {
         Some(added) => (added, ""),
@@ -210,17 +190,15 @@ pub(super) fn added_files(own_text: &str) -> impl Iterator<Item = &str> {
 const ADDED: &str = "#Added";
 
 /// sshd uses the first value that it reads, so this file comes before others, such as 04-ipa.conf.
-pub(super) const OWN_FILE: &str = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
+pub(crate) const OWN_FILE: &str = "/etc/ssh/sshd_config.d/01-x2gobroker.conf";
 
 /// Reserved for documentation (RFC 5737), so it is in no network of the site.
 const OUTSIDE_ADDRESS: &str = "198.51.100.201";
 
-const SSHD: &str = "/usr/sbin/sshd";
-
 /// These programs take milliseconds, unless the name service is slow. Longer than the minute after which
 /// [`runtime::Checks`] reports that a check hangs.
-pub(super) const RUN_TIMEOUT: Duration = Duration::from_secs(100);
-pub(super) const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
+const RUN_TIMEOUT: Duration = Duration::from_secs(100);
+pub(crate) const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
 
 #[cfg(test)]
 mod tests {

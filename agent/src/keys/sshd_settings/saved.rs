@@ -6,20 +6,21 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
 
+use pki::provision::Host;
+use pki::provision::sshd::{listen_addresses, print_settings};
 use runtime::files::write_file;
 
-use super::printed::{OWN_FILE, Scope, listen_addresses, print_as_root, value_of};
+use super::printed::{OWN_FILE, Scope, value_of};
 use super::written::Written;
 
 /// Saves the settings. There is no file while sshd rejects them.
-pub(super) async fn store() -> anyhow::Result<()> {
-    let Ok(mut text) = print_as_root(Scope::General).await else {
-        let _or_missing = fs::remove_file(FILE);
+pub(crate) async fn store(host: &Host) -> anyhow::Result<()> {
+    let Ok(mut text) = print_settings(host, &[]).await else {
+        let _or_missing = fs::remove_file(host.path(FILE));
         return Ok(());
     };
-    let written = Written::read(Path::new(OWN_FILE)).all_text();
+    let written = Written::read(&host.path(OWN_FILE)).all_text();
     let is_condition = |line: &&str| has_blocks(line) || value_of(line, "include").is_some();
     text.extend(
         written
@@ -28,14 +29,15 @@ pub(super) async fn store() -> anyhow::Result<()> {
             .flat_map(|line| ["\n", line]),
     );
     for port in BTreeSet::from_iter(listen_addresses(&text).iter().map(SocketAddr::port)) {
-        let printed = print_as_root(Scope::Outside(port))
+        let connection = Scope::Outside(port).connection().unwrap_or_default();
+        let printed = print_settings(host, &["-C", &connection])
             .await
             .unwrap_or_default();
         let prefix = outside_prefix(port);
         text.extend(printed.lines().flat_map(|line| ["\n", &prefix, line]));
     }
     // The unit has the agent's group.
-    Ok(write_file(Path::new(FILE), text + "\n", 0o640)?)
+    Ok(write_file(&host.path(FILE), text + "\n", 0o640)?)
 }
 
 pub(super) fn read() -> Option<String> {

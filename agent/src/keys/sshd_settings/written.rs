@@ -10,7 +10,7 @@ use crate::host;
 use crate::keys::KeysMode;
 
 /// The files that can be read, in the order of sshd.
-pub(super) struct Written {
+pub(crate) struct Written {
     own: PathBuf,
     files: Vec<(PathBuf, String)>,
     /// The first file or directory that this process may not read.
@@ -19,7 +19,7 @@ pub(super) struct Written {
 
 impl Written {
     /// `own` is our file, in the directory that sshd includes first.
-    pub(super) fn read(own: &Path) -> Self {
+    pub(crate) fn read(own: &Path) -> Self {
         let included = own.parent().unwrap_or(own);
         let entries = fs::read_dir(included).into_iter().flatten().flatten();
         let mut paths: Vec<PathBuf> = entries
@@ -43,7 +43,7 @@ impl Written {
     }
 
     /// Returns the operator's files, and the directory, which changes when one is removed.
-    pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &Path> {
         let files = self.files.iter().map(|(path, _)| path.as_path());
         files
             .filter(|path| *path != self.own)
@@ -58,7 +58,7 @@ impl Written {
     }
 
     /// Returns the comments that tell where the operator's settings were when they were copied into ours.
-    pub(super) fn sources(&self, own_lines: &str) -> String {
+    pub(crate) fn sources(&self, own_lines: &str) -> String {
         let copied = KEYWORDS
             .into_iter()
             .filter(|keyword| own_lines.lines().any(|it| value_of(it, keyword).is_some()));
@@ -74,7 +74,7 @@ impl Written {
     }
 
     /// Describes a change of the operator that has no effect because of our file.
-    pub(super) fn hidden(&self) -> Option<String> {
+    pub(crate) fn hidden(&self) -> Option<String> {
         let own_text = self.own_text()?;
         let own = Settings::parse(own_text);
         let hidden = |keyword, is_kept: &dyn Fn(&Settings) -> bool| {
@@ -120,7 +120,7 @@ impl Written {
     }
 
     /// Returns the line with this keyword that would be in force without our file.
-    pub(super) fn of_operator(&self, keyword: &str) -> Option<(&Path, &str)> {
+    pub(crate) fn of_operator(&self, keyword: &str) -> Option<(&Path, &str)> {
         self.general()
             .find(|(path, line)| *path != self.own && value_of(line, keyword).is_some())
     }
@@ -132,7 +132,7 @@ impl Written {
     }
 
     /// Returns the first line of a `Match` block in which sshd finds no temporary keys, with its file. May block.
-    pub(super) fn block_without_keys(
+    pub(crate) fn block_without_keys(
         &self,
         mode: KeysMode,
         wanted: &[KeyFile],

@@ -57,7 +57,7 @@ fn servers_have_their_state_and_last_known_sessions() {
         ("s3", "draining", "disks", 0),
     ];
     assert_eq!(all.collect::<Vec<_>>(), expected);
-    assert!(replicas(&members).is_empty());
+    assert!(replicas(&members, |_| false).is_empty());
 }
 
 #[test]

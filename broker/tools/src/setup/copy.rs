@@ -1,97 +1,92 @@
 //! Makes the files of this broker equal to those of another one, except for its own name and addresses.
 
-use std::fs::{self, Permissions};
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use broker::config::PAM_FILE;
 use broker::config_keys::{ENV, MAY_DIFFER, OWN_KEYS};
-use nix::unistd::Group;
-use runtime::files::{self, FileError, PRIVATE, cannot, directory_of, make_directory, write_file};
+use pki::provision::{Change, Content, FileFacts, Host, Owner};
+use runtime::files::{PRIVATE, directory_of};
 use runtime::network::address_on_route;
 
 use super::bundle::{Bundle, distribution, ensure_only_root_writes};
 use super::edit::{Key, Settings};
+use super::facts::PREVIOUS_FILES;
 
-/// The files to write. Making a plan changes nothing.
-pub(super) struct Plan {
-    changes: Vec<Change>,
+/// The files that differ from the other broker's.
+pub(super) struct Differences {
+    files: Vec<Difference>,
     /// What stays as it is, for the operator.
     kept: Vec<String>,
 }
 
-struct Change {
+struct Difference {
     path: PathBuf,
     /// None if the file is new.
-    old: Option<Version>,
-    new: Version,
-}
-
-#[derive(PartialEq, Eq)]
-struct Version {
-    content: Vec<u8>,
+    old: Option<FileFacts>,
+    content: Content,
     mode: u32,
-    group: u32,
+    owner: Owner,
 }
 
-impl Plan {
-    /// The files are below `root`, which is `/` except in tests.
-    pub(super) fn new(bundle: &Bundle, defaults_file: &Path, root: &Path) -> Result<Self> {
-        let mut plan = Self {
-            changes: Vec::new(),
+impl Differences {
+    pub(super) fn read(host: &Host, bundle: &Bundle, defaults_file: &Path) -> Result<Self> {
+        let mut found = Self {
+            files: Vec::new(),
             kept: Vec::new(),
         };
         for file in &bundle.files {
-            let path = root.join(file.path.strip_prefix("/")?);
-            if path.is_symlink() {
-                plan.kept
+            let path = file.path.clone();
+            if host.path(&path).is_symlink() {
+                found
+                    .kept
                     .push(format!("{}, which is a link", path.display()));
                 continue;
             }
             if file.path == Path::new(PAM_FILE) && bundle.distribution != distribution() {
-                plan.kept.push(format!(
+                found.kept.push(format!(
                     "{PAM_FILE}, since the other broker has another distribution"
                 ));
                 continue;
             }
-            ensure_only_root_writes(nearest_folder(&path))?;
-            let old = Version::read(&path)?;
+            ensure_only_root_writes(nearest_folder(&host.path(&path)))?;
+            let old = host.file(&path)?;
             let mut content = file.content()?;
             let is_defaults = file.path == defaults_file;
             if is_defaults || file.path == bundle.config_file {
                 let own = Settings(
                     old.as_ref()
-                        .map(|old| old.content.clone())
+                        .map(|old| old.content.to_vec())
                         .unwrap_or_default(),
                 );
                 let keys = OWN_KEYS
                     .into_iter()
                     .chain(MAY_DIFFER)
                     .filter(|(section, _)| (*section == ENV) == is_defaults);
-                content = plan.with_own_keys(Settings(content), &own, keys)?.0;
+                content = found.with_own_keys(Settings(content), &own, keys)?.0;
             }
-            let group = Group::from_name(&file.group)
-                .ok()
-                .flatten()
-                .with_context(|| {
-                    format!(
-                        "{} needs the group {}; create it on this host",
-                        path.display(),
-                        file.group
-                    )
-                })?;
-            let new = Version {
-                content,
-                mode: file.mode & 0o777,
-                group: group.gid.as_raw(),
-            };
-            if old.as_ref() != Some(&new) {
-                plan.changes.push(Change { path, old, new });
+            let owner = host.root_with_group(&file.group)?.with_context(|| {
+                format!(
+                    "{} needs the group {}; create it on this host",
+                    path.display(),
+                    file.group
+                )
+            })?;
+            let mode = file.mode & 0o777;
+            if !old.as_ref().is_some_and(|old| {
+                *old.content == content && old.mode == mode && old.owner.group == owner.group
+            }) {
+                found.files.push(Difference {
+                    path,
+                    old,
+                    content: Content(content),
+                    mode,
+                    owner,
+                });
             }
         }
-        Ok(plan)
+        Ok(found)
     }
 
     fn with_own_keys<'a>(
@@ -131,29 +126,43 @@ impl Plan {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.changes.is_empty()
+        self.files.is_empty()
     }
 
     /// Returns None for a file that stays as it is.
     pub(super) fn new_content(&self, path: &Path) -> Option<&[u8]> {
-        let change = self.changes.iter().find(|change| change.path == path)?;
-        Some(&change.new.content)
+        let file = self.files.iter().find(|file| file.path == path)?;
+        Some(&file.content.0)
+    }
+
+    /// A missing file is like an empty one.
+    pub(super) fn content_afterwards(&self, host: &Host, path: &Path) -> Result<Vec<u8>> {
+        Ok(match self.new_content(path) {
+            Some(content) => content.to_vec(),
+            None => host
+                .file(path)?
+                .map(|file| file.content.to_vec())
+                .unwrap_or_default(),
+        })
     }
 
     pub(super) fn replaces_files(&self) -> bool {
-        self.changes.iter().any(|change| change.old.is_some())
+        self.files.iter().any(|file| file.old.is_some())
     }
 
     /// Lists the changes, without values.
     pub(super) fn describe(&self) -> String {
         let mut text = String::new();
-        for Change { path, old, new } in &self.changes {
+        for Difference {
+            path, old, content, ..
+        } in &self.files
+        {
             let what = match old {
                 None => "new".to_owned(),
-                Some(old) if old.content == new.content => "group or mode".to_owned(),
+                Some(old) if *old.content == content.0 => "group or mode".to_owned(),
                 Some(old) if path.extension().is_some_and(|ending| ending == "conf") => {
                     let keys =
-                        Settings(old.content.clone()).differences(&Settings(new.content.clone()));
+                        Settings(old.content.to_vec()).differences(&Settings(content.0.clone()));
                     if keys.is_empty() {
                         "no setting".to_owned()
                     } else {
@@ -175,70 +184,32 @@ impl Plan {
         text
     }
 
-    /// Writes the files, after it has saved the old ones below `previous`.
-    pub(super) fn apply(&self, previous: &Path) -> Result<()> {
-        for Change { path, old, .. } in &self.changes {
-            if let Some(old) = old {
-                let saved = previous.join(path.strip_prefix("/")?);
-                make_directory(directory_of(&saved))?;
-                write_file(&saved, &old.content, PRIVATE)?;
-            }
-        }
+    /// Saves the files that [`Self::changes`] replaces.
+    pub(super) fn backups(&self) -> Vec<Change> {
+        let save = |file: &Difference| {
+            let saved = Path::new(PREVIOUS_FILES).join(file.path.strip_prefix("/").ok()?);
+            let directory = Change::CreateDirectory {
+                path: directory_of(&saved).into(),
+                mode: 0o700,
+            };
+            Some([
+                directory,
+                Change::write(saved, file.old.as_ref()?.content.as_slice(), PRIVATE),
+            ])
+        };
+        self.files.iter().filter_map(save).flatten().collect()
+    }
+
+    pub(super) fn changes(&self) -> impl Iterator<Item = Change> {
         // New files first, since a running broker reads a changed one at once, which may name them.
         let (new, changed): (Vec<_>, Vec<_>) =
-            self.changes.iter().partition(|change| change.old.is_none());
-        for Change { path, new, .. } in new.into_iter().chain(changed) {
-            new.write(path)?;
-        }
-        Ok(())
-    }
-
-    /// Restores the files as they were before [`Self::apply`], also after its failure.
-    pub(super) fn undo(&self) -> Result<(), FileError> {
-        for Change { path, old, .. } in &self.changes {
-            match old {
-                Some(old) => old.write(path)?,
-                None if path.exists() => fs::remove_file(path).map_err(cannot("remove", path))?,
-                None => {}
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Version {
-    fn read(path: &Path) -> Result<Option<Self>, FileError> {
-        if !files::exists(path)? {
-            return Ok(None);
-        }
-        let metadata = fs::metadata(path).map_err(cannot("read", path))?;
-        Ok(Some(Self {
-            content: files::read(path, |_| Ok(()))?.to_vec(),
-            mode: metadata.mode() & 0o777,
-            group: metadata.gid(),
-        }))
-    }
-
-    /// The file appears with its group and mode at once.
-    fn write(&self, path: &Path) -> Result<(), FileError> {
-        let existing = nearest_folder(path);
-        let missing = Vec::from_iter(
-            directory_of(path)
-                .ancestors()
-                .take_while(|folder| *folder != existing),
-        );
-        for folder in missing.into_iter().rev() {
-            // Whatever the umask of root is.
-            fs::create_dir(folder)
-                .and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o755)))
-                .map_err(cannot("create", folder))?;
-        }
-        let draft = path.with_file_name(".x2gobroker-setup");
-        write_file(&draft, &self.content, PRIVATE)?;
-        chown(&draft, None, Some(self.group))
-            .and_then(|()| fs::set_permissions(&draft, Permissions::from_mode(self.mode)))
-            .and_then(|()| fs::rename(&draft, path))
-            .map_err(cannot("write", path))
+            self.files.iter().partition(|file| file.old.is_none());
+        new.into_iter().chain(changed).map(|file| Change::Write {
+            path: file.path.clone(),
+            content: file.content.clone(),
+            mode: file.mode,
+            owner: Some(file.owner),
+        })
     }
 }
 

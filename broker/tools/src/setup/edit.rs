@@ -1,14 +1,11 @@
 //! Changes single keys of a configuration file. All other bytes stay as they are.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use broker::config_keys::ENV;
 use broker::ini::{Entry, Ini, unquoted};
-use runtime::files::{self, cannot};
+use pki::provision::{Change, FileFacts};
 
 /// A key, with its section. The settings of `defaults.conf` have the section [`ENV`].
 pub(super) type Key<'a> = (&'a str, &'a str);
@@ -101,14 +98,16 @@ impl Settings {
     }
 }
 
-/// Sets a key in a file, which keeps its owner and mode.
-pub(super) fn set_in_file(path: &Path, key: Key<'_>, value: &str) -> Result<()> {
-    // The file behind a link, since a new file in place of the link would get the link's group.
-    let path = path.canonicalize().map_err(cannot("read", path))?;
-    let mode = fs::metadata(&path).map_err(cannot("read", &path))?.mode();
-    let mut settings = Settings(files::read(&path, |_| Ok(()))?.to_vec());
+/// Returns the change that sets a key in `x2gobroker.conf`, if one is needed.
+pub(super) fn set_in_file(
+    file: Option<&FileFacts>,
+    key: Key<'_>,
+    value: &str,
+) -> Result<Option<Change>> {
+    let file = file.context("x2gobroker.conf is missing")?;
+    let mut settings = Settings(file.content.to_vec());
     settings.set(key, Some(value))?;
-    Ok(files::write_file(&path, settings.0, mode & 0o777)?)
+    Ok(Change::edit(file, settings.0))
 }
 
 #[cfg(test)]

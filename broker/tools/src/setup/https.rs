@@ -1,29 +1,28 @@
 //! The certificate and the settings for HTTPS of a new broker.
 
-use std::fs::{self, Metadata, Permissions};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::HttpsConfig;
-use nix::unistd::{Gid, Group, User, getgrouplist};
-use pki::{NodeName, WebCertificate};
-use proto::Problem;
+use pki::provision::{Change, Content, FileFacts, Host, Journal, Owner, Plan, groups_of};
+use pki::{EXPOSED_KEYS, NodeName, WebCertificate};
 use runtime::Clock;
-use runtime::files::{self, FileError, PRIVATE, PUBLIC, cannot, directory_of, write_file};
+use runtime::files::{self, PRIVATE, PUBLIC, directory_of, write_file};
+use tokio::time::timeout;
 
-/// [`BROKER_FOLDER`].
-pub(super) struct HttpsFolder {
-    pub(super) path: PathBuf,
-    pub(super) daemon: Account,
-}
-
-/// The account of the daemon, which reads the key.
-pub(super) struct Account {
-    pub(super) user: u32,
-    pub(super) group: u32,
-    /// All its groups.
-    pub(super) groups: Vec<u32>,
+/// The files that setup writes for HTTPS, and the account of the daemon, which reads them.
+pub(super) struct HttpsFiles {
+    certificate: Option<FileFacts>,
+    key: Option<FileFacts>,
+    defaults: Option<FileFacts>,
+    /// The new list of exposed keys, if all users can read a key in the certificate file.
+    exposed_keys: Option<String>,
+    daemon_user: u32,
+    daemon_groups: Vec<u32>,
+    /// Root, with the daemon's group.
+    for_daemon: Owner,
 }
 
 /// What the operator has asked for.
@@ -35,252 +34,299 @@ pub(super) struct CertificateRequest<'a> {
     pub(super) own_names: Vec<NodeName>,
 }
 
-/// The files to write. Making a plan changes nothing.
-#[derive(Default)]
-pub(super) struct Plan {
-    certificate: Option<WebCertificate>,
-    /// Whether the broker has the files in the folder, rather than others or none.
+pub(super) struct HttpsFacts {
+    files: HttpsFiles,
+    /// A checked certificate that is not installed yet.
+    new: Option<WebCertificate>,
+    /// Whether the broker has the usual files, rather than others or none.
     uses_own_files: bool,
-    writes_defaults: bool,
+    /// Whether the broker gets HTTPS, and so needs a restart.
+    pub(super) writes_defaults: bool,
     /// The name of the broker for clients. Empty without HTTPS.
-    name: String,
+    pub(super) name: String,
 }
 
-impl HttpsFolder {
-    pub(super) fn system() -> Result<Self> {
-        let user = User::from_name("x2gobroker")
-            .context("can't look up the user x2gobroker")?
-            .context("there is no user x2gobroker; run: systemd-sysusers")?;
-        let group = Group::from_name("x2gobroker")
-            .context("can't look up the group x2gobroker")?
-            .context("there is no group x2gobroker; run: systemd-sysusers")?;
-        let groups = getgrouplist(c"x2gobroker", group.gid)
-            .context("can't look up the groups of the user x2gobroker")?;
+impl HttpsFiles {
+    pub(super) async fn read(host: &Host) -> Result<Self> {
+        let missing = "there is no user or group x2gobroker; run: systemd-sysusers";
+        let for_daemon = host.root_with_group(DAEMON)?.context(missing)?;
+        let daemon_user = host.account(DAEMON)?.context(missing)?.user;
+        let groups = groups_of(host, DAEMON).await.unwrap_or_default();
+        let certificate = host.path(CERTIFICATE);
+        let is_exposed = pki::exposes_private_key(&certificate)?;
         Ok(Self {
-            path: PathBuf::from(BROKER_FOLDER),
-            daemon: Account {
-                user: user.uid.as_raw(),
-                group: group.gid.as_raw(),
-                groups: groups.into_iter().map(Gid::as_raw).collect(),
-            },
+            certificate: host.file(CERTIFICATE)?,
+            key: host.file(KEY)?,
+            defaults: host.file(DEFAULTS)?,
+            exposed_keys: is_exposed
+                .then(|| pki::with_exposed_keys(&certificate, &host.path(EXPOSED_KEYS)))
+                .transpose()?,
+            daemon_user,
+            daemon_groups: groups
+                .iter()
+                .map(|group| group.id)
+                .chain([for_daemon.group])
+                .collect(),
+            for_daemon,
         })
-    }
-
-    /// Says how to add HTTPS to an existing `defaults.conf`.
-    pub(super) fn advice(&self) -> String {
-        format!(
-            "{} sets up no HTTPS. Unless a proxy does that, remove the file and run this command again.\n",
-            self.defaults().display()
-        )
     }
 
     /// Withdraws access to a certificate file that contains a private key, as version 0.2.0 could write it. The
     /// contents stay, because other programs may take their key from there.
-    pub(super) fn withdraw_exposed_key(&self) -> Result<()> {
-        let certificate = self.certificate();
-        if !pki::exposes_private_key(&certificate)? {
-            return Ok(());
+    pub(super) fn plan_withdrawal(&self) -> Plan {
+        let mut plan = Plan::default();
+        if let Some((list, certificate)) =
+            self.exposed_keys.as_deref().zip(self.certificate.as_ref())
+        {
+            // First, so that the evidence can't be lost.
+            plan.apply([Change::write(EXPOSED_KEYS, list, PUBLIC)], "");
+            // The target of a link belongs to the operator.
+            plan.apply(
+                (!certificate.is_link).then(|| self.give_to_daemon(CERTIFICATE)),
+                "",
+            );
         }
-        // First, so that the evidence can't be lost.
-        pki::record_exposed_keys(&certificate, &self.exposed_keys())?;
-        // The target of a link belongs to the operator.
-        if !certificate.is_symlink() {
-            self.give_to_daemon(&certificate)?;
-        }
-        Ok(())
+        plan
     }
 
-    /// Returns a problem if the key of a certificate is or was exposed.
-    pub(super) fn exposure(&self, certificate: &Path) -> Option<Problem> {
-        pki::exposed_key_problem(certificate, &self.exposed_keys())
+    /// Removes what setup has written or copied, and names a key that stays. `configured` is the key in use.
+    pub(super) fn plan_removal(&self, configured: Option<&Path>) -> Plan {
+        let mut plan = Plan::default();
+        let defaults = self
+            .defaults
+            .as_ref()
+            .filter(|file| file.content.starts_with(HEADING.as_bytes()));
+        let mut kept = configured
+            .filter(|key| *key != Path::new(KEY))
+            .into_iter()
+            .collect::<Vec<_>>();
+        for (path, file) in [(KEY, &self.key), (CERTIFICATE, &self.certificate)] {
+            match file {
+                Some(file) if defaults.is_some() && !file.is_link => {
+                    plan.apply([Change::Delete(path.into())], format!("Deleted {path}\n"));
+                }
+                Some(file) if path == KEY => kept.push(&file.target),
+                _ => {}
+            }
+        }
+        if defaults.is_some_and(|file| *file.content == default_settings().as_bytes()) {
+            let folder = Change::RemoveIfEmpty(directory_of(KEY.as_ref()).into());
+            plan.apply(
+                [folder, Change::Remove(DEFAULTS.into())],
+                format!("Removed {DEFAULTS}\n"),
+            );
+        }
+        for key in kept {
+            plan.warn(format!(
+                "the HTTPS key {} stays, since it may be your only copy",
+                key.display()
+            ));
+        }
+        plan
     }
 
-    /// Lets the daemon read a file that it can't read, as after a purge of the packages. Returns whether that was
-    /// necessary. A file that it can read keeps its group, which the operator may have chosen.
-    fn restore_access(&self, path: &Path) -> Result<bool> {
-        let file = path.symlink_metadata().map_err(cannot("read", path))?;
-        let read_permission = if file.uid() == self.daemon.user {
+    /// After a purge of the packages, the daemon can't read its key.
+    fn is_readable(&self, file: &FileFacts) -> bool {
+        let read_permission = if file.owner.user == self.daemon_user {
             0o400
-        } else if self.daemon.groups.contains(&file.gid()) {
+        } else if self.daemon_groups.contains(&file.owner.group) {
             0o040
         } else {
             0o004
         };
-        if file.is_symlink() || file.mode() & read_permission != 0 {
-            return Ok(false);
+        file.mode & read_permission != 0
+    }
+
+    /// The key keeps the owner and group of the previous key if these let the daemon read it.
+    fn write_key(&self, content: &[u8]) -> Change {
+        let previous = self
+            .key
+            .as_ref()
+            .filter(|key| !key.is_link)
+            .map(|key| key.owner);
+        let usable = previous.filter(|owner| {
+            owner.user == self.daemon_user || self.daemon_groups.contains(&owner.group)
+        });
+        Change::Write {
+            path: KEY.into(),
+            content: Content(content.to_vec()),
+            mode: FOR_DAEMON,
+            owner: usable.or(Some(self.for_daemon)),
         }
-        self.give_to_daemon(path)?;
-        Ok(true)
     }
 
-    /// Writes the key. It keeps the owner and group of the previous key if these let the daemon read it.
-    fn write_key(&self, contents: &[u8]) -> Result<(), FileError> {
-        let key = self.key();
-        let old = key.symlink_metadata().ok().filter(Metadata::is_file);
-        let is_usable = |old: Metadata| {
-            old.uid() == self.daemon.user || self.daemon.groups.contains(&old.gid())
-        };
-        if old.is_some_and(is_usable) {
-            return write_file(&key, contents, FOR_DAEMON);
+    fn give_to_daemon(&self, path: &str) -> Change {
+        Change::SetGroup {
+            path: path.into(),
+            group: self.for_daemon.group,
+            mode: FOR_DAEMON,
         }
-        write_file(&key, contents, PRIVATE)?;
-        self.give_to_daemon(&key)
-    }
-
-    fn give_to_daemon(&self, path: &Path) -> Result<(), FileError> {
-        chown(path, None, Some(self.daemon.group))
-            .and_then(|()| fs::set_permissions(path, Permissions::from_mode(FOR_DAEMON)))
-            .map_err(cannot("write", path))
-    }
-
-    fn defaults(&self) -> PathBuf {
-        self.path.join("defaults.conf")
-    }
-
-    pub(super) fn certificate(&self) -> PathBuf {
-        self.path.join("ssl/broker.crt")
-    }
-
-    fn key(&self) -> PathBuf {
-        self.path.join("ssl/broker.key")
-    }
-
-    /// [`pki::EXPOSED_KEYS`], which the checks of the broker read.
-    fn exposed_keys(&self) -> PathBuf {
-        self.path.join("ssl/exposed-keys")
     }
 }
 
-impl Plan {
-    /// `configured` has the present settings of the broker.
-    pub(super) fn new(
-        folder: &HttpsFolder,
+impl HttpsFacts {
+    /// Checks or creates the certificate. `configured` has the present settings of the broker.
+    pub(super) async fn read(
+        host: &Host,
         configured: Option<&HttpsConfig>,
         wanted: &CertificateRequest<'_>,
-        clock: &Clock,
     ) -> Result<Self> {
-        let own = (folder.certificate(), folder.key());
-        let writes_defaults = configured.is_none() && !files::exists(&folder.defaults())?;
+        let files = HttpsFiles::read(host).await?;
+        let own = (PathBuf::from(CERTIFICATE), PathBuf::from(KEY));
+        let writes_defaults = configured.is_none() && files.defaults.is_none();
         let in_use = match configured {
             Some(https) => Some((https.certificate.clone(), https.key.clone())),
             None => writes_defaults.then(|| own.clone()),
         };
         let uses_own_files = in_use.as_ref() == Some(&own);
-        let (certificate, names) = match (wanted.files, in_use) {
-            (None, None) => return Ok(Self::default()),
+        // Any other key could be for a certificate that is still to come.
+        let has_none = files.certificate.is_none()
+            && (files.key.is_none() || Journal::read(host)?.is_unfinished(NEW_KEY));
+        let (new, names) = match (wanted.files, in_use) {
+            (None, None) => {
+                return Ok(Self {
+                    files,
+                    new: None,
+                    uses_own_files,
+                    writes_defaults,
+                    name: String::new(),
+                });
+            }
             (Some((certificate, key)), _) if uses_own_files => {
-                let names = usable_names(certificate, key, clock)?;
+                let names = usable_names(certificate, key)?;
                 let copy = WebCertificate {
                     certificate: pki::https_certificate_pem(certificate)?.into_bytes(),
                     key: files::read(key, |_| Ok(()))?,
                 };
-                let has = |path, new: &[u8]| fs::read(path).is_ok_and(|old| old == new);
-                let is_installed = has(&own.0, &copy.certificate) && has(&own.1, &copy.key);
+                let has = |old: &Option<FileFacts>, new: &[u8]| {
+                    old.as_ref().is_some_and(|old| *old.content == new)
+                };
+                let is_installed =
+                    has(&files.certificate, &copy.certificate) && has(&files.key, &copy.key);
                 ((!is_installed).then_some(copy), names)
             }
             (Some(_), _) => bail!(
-                "{} does not use {}; name your certificate there, or remove that file",
-                folder.defaults().display(),
-                own.0.display()
+                "{DEFAULTS} does not use {CERTIFICATE}; name your certificate there, or remove that file"
             ),
-            (None, _) if uses_own_files && !files::exists(&own.0)? && !files::exists(&own.1)? => {
+            (None, _) if uses_own_files && has_none => {
                 let names = if wanted.names.is_empty() {
                     &wanted.own_names
                 } else {
                     wanted.names
                 };
-                let new = WebCertificate::self_signed(names, clock.now())
+                let new = WebCertificate::self_signed(names, Clock::system().now())
                     .context("can't create a certificate")?;
                 (Some(new), names.iter().map(ToString::to_string).collect())
             }
             (None, Some((certificate, key))) => {
-                let names = usable_names(&certificate, &key, clock).with_context(|| {
-                    format!(
-                        "correct or remove the files {} and {}",
-                        certificate.display(),
-                        key.display()
-                    )
-                })?;
+                let names = usable_names(&host.path(&certificate), &host.path(&key)).with_context(
+                    || {
+                        format!(
+                            "correct or remove the files {} and {}",
+                            certificate.display(),
+                            key.display()
+                        )
+                    },
+                )?;
                 (None, names)
             }
         };
         Ok(Self {
-            certificate,
+            files,
+            new,
             uses_own_files,
             writes_defaults,
             name: name_for_clients(&names, wanted)?,
         })
     }
 
-    /// Writes the files. Returns what was done, for the operator.
-    pub(super) fn apply(&self, folder: &HttpsFolder) -> Result<String> {
-        let (certificate, key) = (folder.certificate(), folder.key());
-        let mut report = String::new();
-        folder.withdraw_exposed_key()?;
-        if let Some(new) = &self.certificate {
-            let ssl = directory_of(&key);
-            if !files::exists(ssl)? {
-                fs::create_dir(ssl).map_err(cannot("create", ssl))?;
-                // Whatever the umask of root is.
-                fs::set_permissions(ssl, Permissions::from_mode(0o755))
-                    .map_err(cannot("write", ssl))?;
-            }
-            folder.write_key(&new.key)?;
-            write_file(&certificate, &new.certificate, PUBLIC)?;
-            report += &format!("Wrote {} and its key\n", certificate.display());
+    pub(super) fn plan(&self) -> Plan {
+        let files = &self.files;
+        let mut plan = files.plan_withdrawal();
+        if let Some(new) = &self.new {
+            let certificate = Change::write(CERTIFICATE, new.certificate.clone(), PUBLIC);
+            plan.apply(
+                [
+                    Change::begin(NEW_KEY),
+                    files.write_key(&new.key),
+                    certificate,
+                ],
+                format!("Wrote {CERTIFICATE} and its key\n"),
+            );
         } else if self.uses_own_files {
-            for path in [&certificate, &key] {
-                if folder.restore_access(path)? {
-                    report += &format!("Gave {} to the group x2gobroker\n", path.display());
+            for (path, file) in [(CERTIFICATE, &files.certificate), (KEY, &files.key)] {
+                // A file that the daemon can read keeps its group, which the operator may have chosen.
+                if file
+                    .as_ref()
+                    .is_some_and(|file| !file.is_link && !files.is_readable(file))
+                {
+                    plan.apply(
+                        [files.give_to_daemon(path)],
+                        format!("Gave {path} to the group x2gobroker\n"),
+                    );
                 }
             }
         }
+        plan.apply([Change::finish(NEW_KEY)], "");
         if self.writes_defaults {
-            let settings = format!(
-                "# Written by x2gobroker-setup, which changes it again only with --from.\n[daemon]\n\
-                 DAEMON_BIND_ADDRESS=[::]:8443\nX2GOBROKER_SSL_CERTFILE={}\nX2GOBROKER_SSL_KEYFILE={}\n",
-                certificate.display(),
-                key.display()
+            plan.apply(
+                [Change::write(DEFAULTS, default_settings(), PUBLIC)],
+                format!("Wrote {DEFAULTS}\n"),
             );
-            write_file(&folder.defaults(), settings, PUBLIC)?;
-            report += &format!("Wrote {}\n", folder.defaults().display());
         }
-        Ok(report)
-    }
-
-    /// Returns whether the broker gets HTTPS with this plan, and so needs a restart.
-    pub(super) fn enables_https(&self) -> bool {
-        self.writes_defaults
-    }
-
-    /// Returns the URL of the broker, without a slash at its end.
-    pub(super) fn url(&self, https: &HttpsConfig, base_path: &str) -> String {
-        format!("https://{}:{}{base_path}", self.name, https.bind.port())
-    }
-
-    /// Says how clients connect.
-    pub(super) fn for_clients(&self, https: &HttpsConfig, base_path: &str) -> Result<String> {
-        let url = self.url(https, base_path);
-        let path = https.certificate.display();
-        let public = if pki::contains_private_key(&https.certificate)? {
-            format!(
-                "the output of \"openssl x509 -in {path}\" (the file itself contains the private key)"
-            )
-        } else {
-            path.to_string()
-        };
-        Ok(format!(
-            "Clients connect with:\n  x2goclient --broker-url={url}/plain/\n\
-             If the certificate is self-signed, copy {public} to them, and add --broker-cacertfile=FILE\n"
-        ))
+        plan
     }
 }
 
+fn default_settings() -> String {
+    format!(
+        "{HEADING}, which changes it again only with --from.\n[daemon]\n\
+         DAEMON_BIND_ADDRESS={DEFAULT_BIND}\nX2GOBROKER_SSL_CERTFILE={CERTIFICATE}\nX2GOBROKER_SSL_KEYFILE={KEY}\n"
+    )
+}
+
+/// Says how clients connect. `url` has no slash at its end.
+pub(super) fn advice_for_clients(url: &str, certificate: &Path) -> Result<String> {
+    let path = certificate.display();
+    let public = if pki::contains_private_key(certificate)? {
+        format!(
+            "the output of \"openssl x509 -in {path}\" (the file itself contains the private key)"
+        )
+    } else {
+        path.to_string()
+    };
+    Ok(format!(
+        "Clients connect with:\n  x2goclient --broker-url={url}/plain/\n\
+         If the certificate is self-signed, copy {public} to them, and add --broker-cacertfile=FILE\n"
+    ))
+}
+
+/// Fails unless the broker and its clients can use a certificate and a key that are not in files yet.
+pub(super) fn check_contents(host: &Host, certificate: &[u8], key: &[u8]) -> Result<()> {
+    let folder = tempfile::tempdir_in(host.path("/run")).context("can't write in /run")?;
+    let [certificate_file, key_file] = ["certificate", "key"].map(|name| folder.path().join(name));
+    write_file(&certificate_file, certificate, PRIVATE)?;
+    write_file(&key_file, key, PRIVATE)?;
+    usable_names(&certificate_file, &key_file).map(drop)
+}
+
+/// Returns the full name of this host, if it has one, and its short name.
+pub(super) async fn own_names(host: &Host, node: &NodeName) -> Vec<NodeName> {
+    let printed = timeout(LOOKUP_TIMEOUT, host.run("hostname", &["--fqdn"])).await;
+    let printed = printed.ok().and_then(Result::ok).unwrap_or_default();
+    // Installers make up `localdomain`, which no other host knows.
+    let full = NodeName::parse(printed.trim()).ok().filter(|full| {
+        let name = full.as_str();
+        name.starts_with(&format!("{node}.")) && !name.ends_with(".localdomain")
+    });
+    full.into_iter().chain([node.clone()]).collect()
+}
+
 /// Returns the names in a certificate, if the broker and its clients can use it now.
-fn usable_names(certificate: &Path, key: &Path, clock: &Clock) -> Result<Vec<String>> {
+fn usable_names(certificate: &Path, key: &Path) -> Result<Vec<String>> {
     pki::https_server_config(certificate, key)?;
     ensure!(
-        pki::https_certificate_validity(certificate)?.contains(&clock.now()),
+        pki::https_certificate_validity(certificate)?.contains(&Clock::system().now()),
         "the certificate {} has expired, or is not valid yet",
         certificate.display()
     );
@@ -327,6 +373,16 @@ fn name_for_clients(certified: &[String], wanted: &CertificateRequest<'_>) -> Re
 }
 
 pub(super) const BROKER_FOLDER: &str = "/etc/x2go/broker";
+pub(super) const CERTIFICATE: &str = "/etc/x2go/broker/ssl/broker.crt";
+const KEY: &str = "/etc/x2go/broker/ssl/broker.key";
+pub(super) const DEFAULTS: &str = "/etc/x2go/broker/defaults.conf";
+pub(super) const DEFAULT_BIND: SocketAddr =
+    SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 8443);
+const HEADING: &str = "# Written by x2gobroker-setup";
+const DAEMON: &str = "x2gobroker";
+/// The task of writing a key and then its certificate.
+const NEW_KEY: &str = "https-key";
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The mode of a file with a private key.
 const FOR_DAEMON: u32 = 0o640;
 

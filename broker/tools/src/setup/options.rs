@@ -2,9 +2,13 @@
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{ArgGroup, Parser, Subcommand};
+use pki::provision::{BrokerPart, RunOptions, Tuning};
 use pki::{FarmName, NodeName};
+use runtime::AgentAccount;
 
+use super::mode::Request;
+use super::output::PROGRAM;
 use super::sign_on::SignOnOptions;
 
 /// Set up a broker of an X2Go farm.
@@ -24,9 +28,11 @@ use super::sign_on::SignOnOptions;
 /// modifies an existing /etc/x2go/broker/defaults.conf.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), args_conflicts_with_subcommands = true)]
+#[command(group = ArgGroup::new("alone").conflicts_with_all(["farm", "name", "certificate", "key", "certificate_only",
+    "browser_desktops", "no_tuning", "address", "transfer", "ca", "spare_ca", "replace", "allow_fewer_factors", "with_tokens", "node"]))]
 pub(crate) struct Setup {
     #[command(subcommand)]
-    pub(super) command: Option<Command>,
+    command: Option<Command>,
 
     /// Name of the new farm. Allowed characters are a-z, 0-9, dot and hyphen [default: x2go].
     #[arg(long, value_name = "NAME", value_parser = FarmName::parse)]
@@ -58,7 +64,7 @@ pub(crate) struct Setup {
 
     /// On a new X2Go server, do not run `x2gobroker-agentd --tune-x2goserver`, which prepares it for simultaneous starts.
     #[arg(long)]
-    pub(super) no_tuning: bool,
+    no_tuning: bool,
 
     /// Name or address that other farm hosts use to reach the CA on this host. Later runs remember it
     /// [default: this host's address on the default route, or its only address].
@@ -70,7 +76,7 @@ pub(crate) struct Setup {
     /// output of --export from standard input.
     #[arg(long, value_name = "BROKER", group = "transfer",
           conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address"])]
-    pub(super) from: Option<String>,
+    from: Option<String>,
 
     /// With --from, the destination for ssh of the CA host, if that is not the other broker.
     #[arg(long, value_name = "HOST", requires = "from")]
@@ -90,13 +96,9 @@ pub(crate) struct Setup {
     #[arg(long, requires = "from")]
     pub(super) allow_fewer_factors: bool,
 
-    /// With --from, only show what would change.
-    #[arg(long, requires = "from")]
-    pub(super) dry_run: bool,
-
     /// Print the files of this broker, including its HTTPS key, for --from on another host.
-    #[arg(long, group = "transfer", conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address"])]
-    pub(super) export: bool,
+    #[arg(long, group = "transfer", conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address", "dry_run"])]
+    export: bool,
 
     /// With --export on the CA host, add the tokens with which one new broker can join within ten minutes.
     #[arg(long, requires = "export")]
@@ -108,21 +110,86 @@ pub(crate) struct Setup {
 
     /// On a broker that is also an X2Go server, run the agent as the user x2gobroker-agent, so that the
     /// broker can't act as local users; see ACCOUNTS. Restarts both services, and changes nothing else.
-    #[arg(long, exclusive = true)]
-    pub(super) separate_accounts: bool,
+    #[arg(long, group = "alone")]
+    separate_accounts: bool,
 
     /// Undo --separate-accounts, for the query mode LOCAL, for brokers that call this server over SSH, or
     /// before a downgrade to 0.3.0.
-    #[arg(long, exclusive = true)]
-    pub(super) share_account: bool,
+    #[arg(long, group = "alone")]
+    share_account: bool,
 
     /// Only withdraw access to a private key in the certificate file, for the package scripts.
-    #[arg(long, exclusive = true, hide = true)]
-    pub(super) withdraw_exposed_key: bool,
+    #[arg(long, group = "alone", hide = true)]
+    withdraw_exposed_key: bool,
+
+    /// Print the broker's part of another program's plan, as JSON.
+    #[arg(long, group = "alone", hide = true)]
+    plan: Option<BrokerPart>,
+
+    #[command(flatten)]
+    pub(super) run: RunOptions,
+}
+
+/// What the flags ask for.
+pub(super) enum Action<'a> {
+    SetUp,
+    CopyFrom(&'a str),
+    Export,
+    SignOn(&'a SignOnOptions),
+    SwitchAccount(AgentAccount),
+    WithdrawExposedKey,
+    PrintPlan(BrokerPart),
+}
+
+impl Setup {
+    pub(super) fn action(&self) -> Action<'_> {
+        match self {
+            Self {
+                command: Some(Command::SignOn(options)),
+                ..
+            } => Action::SignOn(options),
+            Self {
+                from: Some(source), ..
+            } => Action::CopyFrom(source),
+            Self {
+                plan: Some(part), ..
+            } => Action::PrintPlan(*part),
+            _ if self.export => Action::Export,
+            _ if self.separate_accounts => Action::SwitchAccount(AgentAccount::Own),
+            _ if self.share_account => Action::SwitchAccount(AgentAccount::Shared),
+            _ if self.withdraw_exposed_key => Action::WithdrawExposedKey,
+            _ => Action::SetUp,
+        }
+    }
+
+    pub(super) fn run_options(&self) -> &RunOptions {
+        self.command
+            .as_ref()
+            .map_or(&self.run, |Command::SignOn(options)| &options.run)
+    }
+
+    pub(super) fn tuning(&self) -> Tuning {
+        if self.no_tuning {
+            Tuning::Skip
+        } else {
+            Tuning::Apply
+        }
+    }
+
+    pub(super) fn request(&self) -> Request {
+        let needs_farm = self.farm.is_some() || self.address.is_some() || self.browser_desktops;
+        match self.certificate {
+            Some(_) if self.certificate_only => Request::CertificateOnly,
+            Some(_) if needs_farm => Request::CertificateAndFarm,
+            Some(_) => Request::Certificate,
+            None if self.browser_desktops => Request::BrowserDesktops,
+            None => Request::Farm,
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+enum Command {
     /// Let users log in to their page with single sign-on (OpenID Connect).
     ///
     /// Prints the address to register at the provider, reads the client secret from the terminal or from standard
@@ -130,5 +197,3 @@ pub(super) enum Command {
     /// Further brokers get the settings with --from.
     SignOn(SignOnOptions),
 }
-
-pub(super) const PROGRAM: &str = "x2gobroker-setup";

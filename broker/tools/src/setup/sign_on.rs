@@ -4,17 +4,17 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use broker::auth::pam::Pam;
-use broker::cli::options::SourceOptions;
-use broker::cli::sources::{configuration, origin};
 use broker::cli::terminal::print;
 use broker::config::Config;
 use clap::Args;
+use pki::provision::{Change, Executor, FileFacts, Host, Plan, RunOptions};
 use proto::v1::{SignOnCallback, SignOnResult};
-use runtime::files::{PRIVATE, directory_of, write_file};
+use runtime::files::{PRIVATE, directory_of};
 use runtime::sign_on::{SETTINGS_FILE, SignOnAttempt, SignOnSettings, helper};
 
 use super::bundle::{Bundle, File, ensure_only_root_writes};
+use super::facts::{configuration, origin};
+use super::output::PROGRAM;
 use super::{edit, factors};
 
 #[derive(Debug, Args)]
@@ -69,54 +69,85 @@ pub(super) struct SignOnOptions {
     provider_ca: Option<PathBuf>,
 
     /// Turn single sign-on off, and remove its settings. Users stay logged in.
-    #[arg(long, exclusive = true)]
+    #[arg(long, conflicts_with_all = ["issuer", "client_id", "public_url", "claim", "domain", "lowercase", "scope", "acr",
+          "waive_second_factor", "hide_password_form", "proxy", "provider_ca"])]
     off: bool,
+
+    #[command(flatten)]
+    pub(super) run: RunOptions,
 }
 
 impl SignOnOptions {
     pub(super) async fn run(&self) -> Result<()> {
-        let config_file = origin(&SourceOptions::default(), None, false)?.config_file;
-        let path = Path::new(SETTINGS_FILE);
-        ensure_only_root_writes(directory_of(path))?;
-        if self.off {
-            edit::set_in_file(&config_file, KEY, "no")?;
-            write_file(path, TURNED_OFF, PRIVATE)?;
-            return print(&format!(
-                "Single sign-on is off. Delete the client at the provider, so that copies of its secret are useless\n{NEXT_STEP}"
-            ));
+        let host = &self.run.host();
+        let path = host.path(SETTINGS_FILE);
+        ensure_only_root_writes(directory_of(&path))?;
+        let mut settings = None;
+        if !self.off {
+            settings = Some(
+                self.checked_settings(host, &configuration(host)?)
+                    .await
+                    .context("nothing was changed")?,
+            );
+            if path.exists() {
+                // The new file would get the same owner.
+                ensure_only_root_writes(&path)?;
+            }
         }
-        let config = configuration(&SourceOptions::default())?;
-        let settings = self
-            .checked_settings(&config)
+        let executor = Executor::new(PROGRAM, &self.run).await?;
+        let name = host.name_of(&origin(host)?.config_file);
+        executor
+            .finish(self.plan(&name, host.file(&name)?.as_ref(), settings)?)
             .await
-            .context("nothing was changed")?;
-        if path.exists() {
-            // The new file would get the same owner.
-            ensure_only_root_writes(path)?;
-        }
-        write_file(path, HEADING.to_owned() + &settings.to_toml()?, PRIVATE)?;
+    }
+
+    /// `name` is the path of the configuration. The broker must never offer a sign-on that has no settings.
+    fn plan(
+        &self,
+        name: &Path,
+        config: Option<&FileFacts>,
+        settings: Option<SignOnSettings>,
+    ) -> Result<Plan> {
+        let mut plan = Plan::default();
+        let Some(settings) = settings else {
+            plan.apply(
+                edit::set_in_file(config, KEY, "no")?.into_iter().chain([Change::write(SETTINGS_FILE, TURNED_OFF, PRIVATE)]),
+                format!("Single sign-on is off. Delete the client at the provider, so that copies of its secret are useless\n{NEXT_STEP}"),
+            );
+            return Ok(plan);
+        };
         let mode = if self.hide_password_form {
             "only"
         } else {
             "yes"
         };
-        edit::set_in_file(&config_file, KEY, mode)?;
-        print(&format!(
+        let write = Change::write(
+            SETTINGS_FILE,
+            HEADING.to_owned() + &settings.to_toml()?,
+            PRIVATE,
+        );
+        let report = format!(
             "The provider answers. Wrote {SETTINGS_FILE}, and set sign-on = {mode} in {}\nIn a few seconds, try it at {}\n{NEXT_STEP}",
-            config_file.display(),
+            name.display(),
             settings.page_url()
-        ))
+        );
+        plan.apply(
+            [write]
+                .into_iter()
+                .chain(edit::set_in_file(config, KEY, mode)?),
+            report,
+        );
+        Ok(plan)
     }
 
-    async fn checked_settings(&self, config: &Config) -> Result<SignOnSettings> {
+    async fn checked_settings(&self, host: &Host, config: &Config) -> Result<SignOnSettings> {
         if let Some(conflict) = config.sign_on_conflict() {
             bail!(conflict);
         }
         let mut settings = self.settings()?;
         settings.validate()?;
-        self.refuse_dropped_restrictions(config)?;
-        let policy = Pam::new(&config.authservice_socket).policy().await;
-        settings.check_factors(&policy.unwrap_or_else(factors::default_policy).factors)?;
+        self.refuse_dropped_restrictions(host, config)?;
+        settings.check_factors(&factors::policy(host, config).await.factors)?;
         print(&format!(
             "Register this redirect URI at the provider:\n  {}\n",
             settings.redirect_uri()
@@ -130,8 +161,8 @@ impl SignOnOptions {
     }
 
     /// Somebody who only wants to replace the secret may not know the earlier options.
-    fn refuse_dropped_restrictions(&self, config: &Config) -> Result<()> {
-        let Ok(Some(earlier)) = SignOnSettings::load(Path::new(SETTINGS_FILE)) else {
+    fn refuse_dropped_restrictions(&self, host: &Host, config: &Config) -> Result<()> {
+        let Ok(Some(earlier)) = SignOnSettings::load(&host.path(SETTINGS_FILE)) else {
             return Ok(());
         };
         let mut dropped = Vec::new();
@@ -189,16 +220,16 @@ impl SignOnOptions {
 }
 
 /// Copying keeps the files that the other broker lacks, but this broker must not go on trusting a provider alone.
-pub(super) fn turn_off_unless_in(bundle: &mut Bundle) {
+pub(super) fn turn_off_unless_in(host: &Host, bundle: &mut Bundle) {
     let path = Path::new(SETTINGS_FILE);
-    if path.exists() && !bundle.files.iter().any(|file| file.path == path) {
+    if host.exists(path) && !bundle.files.iter().any(|file| file.path == path) {
         bundle.files.push(File::public(path, TURNED_OFF));
     }
 }
 
 /// Returns why copied settings don't work on this host, which may need another proxy.
-pub(super) async fn check_copy() -> Option<String> {
-    match SignOnSettings::load(Path::new(SETTINGS_FILE)) {
+pub(super) async fn check_copy(host: &Host) -> Option<String> {
+    match SignOnSettings::load(&host.path(SETTINGS_FILE)) {
         Ok(settings) => Some(helper::problem_in(&helper::run(&settings?, None).await)?.text),
         Err(error) => Some(format!("{error:#}")),
     }

@@ -4,29 +4,32 @@ use std::io::{self, Read};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use pki::{CaCopy, NodeName, Role};
+use pki::provision::{CA_PROGRAM, SETUP_PROGRAM, TokenSource};
+use pki::{NodeName, Role};
 
 use super::bundle::{Bundle, MAX_BYTES};
-use super::services::{CA, token_arguments};
 
 /// Returns the files of the broker at an SSH destination, or on standard input for `-`.
 pub(super) fn fetch(source: &str, options: &[&str]) -> Result<Bundle> {
     if source == "-" {
         return Bundle::parse(&read_limited(io::stdin().lock())?);
     }
-    let mut command = vec!["/usr/sbin/x2gobroker-setup", "--export"];
+    let mut command = vec![SETUP_PROGRAM, "--export"];
     command.extend(options);
     Bundle::parse(&run_on(source, &command)?)
 }
 
 /// Returns a copy of the CA at an SSH destination.
-pub(super) fn fetch_ca(ca: &str) -> Result<CaCopy> {
-    CaCopy::parse(&run_on(ca, &[CA, "export"])?)
+pub(super) fn fetch_ca(ca: &str) -> Result<String> {
+    run_on(ca, &[CA_PROGRAM, "export"])
 }
 
 /// Returns a token from the CA at an SSH destination.
 pub(super) fn fetch_token(ca: &str, role: Role, node: Option<&NodeName>) -> Result<String> {
-    let output = run_on(ca, &[&[CA][..], &token_arguments(role, node)].concat())?;
+    let output = run_on(
+        ca,
+        &[&[CA_PROGRAM][..], &TokenSource::arguments(role, node)].concat(),
+    )?;
     // Without what a login shell prints.
     let line = output
         .lines()

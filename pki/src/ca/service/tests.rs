@@ -303,7 +303,10 @@ fn token(service: &CaService, node: &str) -> Vec<u8> {
 fn certificate_that_was_issued_by_hand_is_renewed_only_after_a_join() {
     let (_here, service, s1) = service_by_hand();
     let join = |secret| {
-        let request = WatchRevocationsRequest { secret };
+        let request = WatchRevocationsRequest {
+            secret,
+            has_ca_key: None,
+        };
         service.revocation_list(&caller(&service, &s1, &s1.serial), &request)
     };
     join(Vec::new()).unwrap();

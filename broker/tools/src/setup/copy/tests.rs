@@ -2,9 +2,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use pki::provision::Plan;
 use tempfile::TempDir;
 
-use super::{Bundle, Plan};
+use super::{Bundle, Change, Differences, Host, PREVIOUS_FILES};
+use crate::setup::testing::apply;
 
 /// The files of the source are in one folder, and those of this broker at the same path below another one.
 struct Brokers {
@@ -40,17 +42,30 @@ impl Brokers {
         Bundle::collect(&self.theirs("main.conf"), self.source.path(), Vec::new())?.to_line()
     }
 
-    fn plan(&self) -> Plan {
+    fn differences(&self) -> Differences {
         let output = format!("Welcome\nno line break{}Bye\n", self.export().unwrap());
         let bundle = Bundle::parse(&output).unwrap();
-        Plan::new(&bundle, &self.theirs("defaults.conf"), self.root.path()).unwrap()
+        Differences::read(
+            &Host::below(self.root.path()),
+            &bundle,
+            &self.theirs("defaults.conf"),
+        )
+        .unwrap()
     }
 
     fn copy(&self) -> String {
-        let plan = self.plan();
-        plan.apply(&self.root.path().join("previous")).unwrap();
-        plan.describe()
-            .replace(&format!("{}", self.own("").display()), "")
+        self.copy_and(None).unwrap()
+    }
+
+    fn copy_and(&self, last: Option<Change>) -> anyhow::Result<String> {
+        let differences = self.differences();
+        let mut plan = Plan::default();
+        plan.apply(differences.backups(), "");
+        plan.apply(differences.changes().chain(last), "");
+        apply(&Host::below(self.root.path()), plan)?;
+        Ok(differences
+            .describe()
+            .replace(self.source.path().to_str().unwrap(), ""))
     }
 }
 
@@ -161,7 +176,7 @@ fn broker_gets_all_but_the_name_and_addresses_and_is_told_no_value() {
         .map(|name| brokers.own(name).metadata().unwrap().mode() & 0o777);
     assert_eq!(modes, [0o640, 0o755, 0o755]);
     assert!(!brokers.own("scripts/first~").exists());
-    assert!(brokers.plan().is_empty());
+    assert!(brokers.differences().is_empty());
 }
 
 #[test]
@@ -173,20 +188,26 @@ fn replaced_files_are_saved_and_can_be_restored_and_links_stay() {
     write(&brokers.own("changed"), "own", 0o600);
     write(&brokers.own("target"), "own", 0o600);
     symlink("target", brokers.own("linked")).unwrap();
-    let plan = brokers.plan();
-    let previous = brokers.root.path().join("previous");
-    plan.apply(&previous).unwrap();
+    // This host has no broker, so the check fails.
+    brokers
+        .copy_and(Some(Change::CheckBrokerConfig))
+        .unwrap_err();
+    assert_eq!(read(&brokers.own("changed")), "own");
+    assert_eq!(
+        brokers.own("changed").metadata().unwrap().mode() & 0o777,
+        0o600
+    );
+    assert!(!brokers.own("new").exists());
+    brokers.copy();
+    let previous = Host::below(brokers.root.path()).path(PREVIOUS_FILES);
     assert_eq!(
         ["changed", "new", "linked"].map(|name| read(&brokers.own(name))),
         ["theirs", "theirs", "own"]
     );
     assert_eq!(
-        read(&previous.join(brokers.own("changed").strip_prefix("/").unwrap())),
+        read(&previous.join(brokers.theirs("changed").strip_prefix("/").unwrap())),
         "own"
     );
-    plan.undo().unwrap();
-    assert_eq!(read(&brokers.own("changed")), "own");
-    assert!(!brokers.own("new").exists());
 }
 
 #[test]

@@ -3,16 +3,20 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use broker::config::HttpsConfig;
-use nix::unistd::geteuid;
-use pki::{NodeName, WebCertificate};
+use pki::{NodeName, WebCertificate, provision};
+use runtime::process::block_on;
 use runtime::{Clock, DAY, UnixTime};
 use tempfile::TempDir;
 
-use super::{Account, CertificateRequest, HttpsFolder, Plan, name_for_clients};
+use super::{
+    BROKER_FOLDER, CERTIFICATE, CertificateRequest, DEFAULTS, HttpsFacts, HttpsFiles, KEY,
+    advice_for_clients, name_for_clients,
+};
+use crate::setup::testing::apply;
 
 struct Host {
     here: TempDir,
-    folder: HttpsFolder,
+    system: provision::Host,
 }
 
 fn names(text: &str) -> Vec<NodeName> {
@@ -47,18 +51,9 @@ fn forms_of(key: &str) -> Vec<String> {
 impl Host {
     fn new() -> Self {
         let here = tempfile::tempdir().unwrap();
-        let path = here.path().join("broker");
-        fs::create_dir(&path).unwrap();
-        let group = path.metadata().unwrap().gid();
-        let daemon = Account {
-            user: geteuid().as_raw() + 1,
-            group,
-            groups: vec![group],
-        };
-        Self {
-            here,
-            folder: HttpsFolder { path, daemon },
-        }
+        let system = provision::Host::below(here.path());
+        fs::create_dir_all(system.path(BROKER_FOLDER)).unwrap();
+        Self { here, system }
     }
 
     /// Writes a certificate of the operator, and its key.
@@ -87,13 +82,16 @@ impl Host {
 
     /// Returns the text of the problem that `doctor` reports.
     fn exposure(&self) -> String {
-        let problem = self.folder.exposure(&self.folder.certificate());
+        let problem = pki::exposed_key_problem(
+            &self.system.path(CERTIFICATE),
+            &self.system.path(pki::EXPOSED_KEYS),
+        );
         problem.map(|problem| problem.text).unwrap_or_default()
     }
 
     /// Returns the name for clients, or the error.
     fn set_up(&self, files: Option<(&Path, &Path)>, wanted_names: &str) -> Result<String, String> {
-        let defaults = fs::read_to_string(self.folder.defaults()).unwrap_or_default();
+        let defaults = fs::read_to_string(self.system.path(DEFAULTS)).unwrap_or_default();
         let value = |key| defaults.lines().find_map(|line| line.strip_prefix(key));
         let configured = value("X2GOBROKER_SSL_CERTFILE=").map(|certificate| HttpsConfig {
             bind: value("DAEMON_BIND_ADDRESS=").unwrap().parse().unwrap(),
@@ -105,16 +103,22 @@ impl Host {
             names: &names(wanted_names),
             own_names: names("b1.lab.test b1"),
         };
-        let plan = Plan::new(&self.folder, configured.as_ref(), &wanted, &Clock::system());
-        let plan = plan.map_err(|error| format!("{error:#}"))?;
-        plan.apply(&self.folder).unwrap();
-        Ok(plan.name)
+        // Tests name the operator's files with the root.
+        let configured = configured.map(|https| HttpsConfig {
+            certificate: self.system.name_of(&https.certificate),
+            key: self.system.name_of(&https.key),
+            ..https
+        });
+        let facts = block_on(HttpsFacts::read(&self.system, configured.as_ref(), &wanted));
+        let mut facts = facts.map_err(|error| format!("{error:#}"))?;
+        // The daemon is not the owner of the files.
+        facts.files.daemon_user += 1;
+        apply(&self.system, facts.plan()).unwrap();
+        Ok(facts.name)
     }
 
     fn files(&self) -> [Option<String>; 3] {
-        let folder = &self.folder;
-        [folder.certificate(), folder.key(), folder.defaults()]
-            .map(|path| fs::read_to_string(path).ok())
+        [CERTIFICATE, KEY, DEFAULTS].map(|path| fs::read_to_string(self.system.path(path)).ok())
     }
 
     #[track_caller]
@@ -131,17 +135,20 @@ fn self_signed_certificate_is_created_once_also_after_an_interruption() {
     let host = Host::new();
     assert_eq!(host.set_up(None, "").unwrap(), "b1.lab.test");
     let first = host.files();
-    assert_eq!(host.folder.key().metadata().unwrap().mode() & 0o777, 0o640);
+    assert_eq!(
+        host.system.path(KEY).metadata().unwrap().mode() & 0o777,
+        0o640
+    );
     assert_eq!(host.set_up(None, "b1").unwrap(), "b1");
-    fs::remove_file(host.folder.defaults()).unwrap();
+    fs::remove_file(host.system.path(DEFAULTS)).unwrap();
     host.set_up(None, "").unwrap();
     assert_eq!(host.files(), first);
     host.check_refusal(None, "www", "is for b1.lab.test, b1, not for www");
 
     // The key could be that of a certificate that is still to come.
-    fs::remove_file(host.folder.certificate()).unwrap();
+    fs::remove_file(host.system.path(CERTIFICATE)).unwrap();
     host.check_refusal(None, "", "correct or remove the files");
-    fs::remove_file(host.folder.key()).unwrap();
+    fs::remove_file(host.system.path(KEY)).unwrap();
     host.set_up(None, "192.0.2.1 www").unwrap();
     assert_eq!(host.set_up(None, "").unwrap(), "192.0.2.1");
 }
@@ -185,7 +192,7 @@ fn only_certificates_are_published() {
     let both = format!("{}{key}", chain.trim_end());
     host.install(&both, &both).unwrap();
     assert_eq!(host.files()[0].as_ref(), Some(&chain));
-    assert_eq!(mode(&host.folder.key()), 0o640);
+    assert_eq!(mode(&host.system.path(KEY)), 0o640);
     assert_eq!(host.exposure(), "");
 
     let mislabelled = key.replace("PRIVATE KEY", "CERTIFICATE");
@@ -198,14 +205,22 @@ fn only_certificates_are_published() {
 fn exposed_key_is_reported_until_it_is_replaced() {
     let [certificate, key] = Host::new().texts("www");
     let repairs: [&dyn Fn(&Host); 3] = [
-        &|host| host.folder.withdraw_exposed_key().unwrap(),
+        &|host| {
+            apply(
+                &host.system,
+                block_on(HttpsFiles::read(&host.system))
+                    .unwrap()
+                    .plan_withdrawal(),
+            )
+            .unwrap();
+        },
         &|host| drop(host.set_up(None, "").unwrap()),
         &|host| drop(host.install(&certificate, &key).unwrap()),
     ];
     for secret in forms_of(&key) {
         for repair in repairs {
             let host = Host::new();
-            let path = host.folder.certificate();
+            let path = host.system.path(CERTIFICATE);
             host.install(&certificate, &key).unwrap();
             write(&path, &format!("{certificate}{secret}"), 0o644);
             assert!(host.exposure().contains("all users can read"), "{secret}");
@@ -232,20 +247,11 @@ fn exposed_key_of_another_certificate_is_recorded_and_the_target_of_a_link_stays
     host.install(&certificate, &key).unwrap();
     let target = host.here.path().join("bundle.pem");
     write(&target, &format!("{certificate}{next_key}"), 0o644);
-    fs::remove_file(host.folder.certificate()).unwrap();
-    symlink(&target, host.folder.certificate()).unwrap();
+    fs::remove_file(host.system.path(CERTIFICATE)).unwrap();
+    symlink(&target, host.system.path(CERTIFICATE)).unwrap();
     host.install(&next_certificate, &next_key).unwrap();
     assert!(host.exposure().contains("all users could read"));
     assert_eq!(mode(&target), 0o644);
-}
-
-#[test]
-fn broker_reads_the_list_that_setup_writes() {
-    let folder = HttpsFolder {
-        path: super::BROKER_FOLDER.into(),
-        ..Host::new().folder
-    };
-    assert_eq!(folder.exposed_keys(), Path::new(pki::EXPOSED_KEYS));
 }
 
 #[test]
@@ -253,15 +259,10 @@ fn operator_is_not_told_to_hand_out_a_file_with_the_key() {
     let host = Host::new();
     let [certificate, key] = host.texts("www");
     let path = host.here.path().join("www.pem");
-    let https = HttpsConfig {
-        bind: ([127, 0, 0, 1], 8443).into(),
-        certificate: path.clone(),
-        key: path.clone(),
-    };
     let copy_file = format!("copy {} to them", path.display());
     for (text, is_public) in [(certificate.clone(), true), (certificate + &key, false)] {
         write(&path, &text, 0o640);
-        let advice = Plan::default().for_clients(&https, "").unwrap();
+        let advice = advice_for_clients("", &path).unwrap();
         assert_eq!(advice.contains(&copy_file), is_public, "{advice}");
     }
 }
@@ -271,9 +272,9 @@ fn daemon_gets_access_to_a_key_that_it_cannot_read() {
     let host = Host::new();
     host.set_up(None, "").unwrap();
     for (before, after) in [(0o600, 0o640), (0o440, 0o440)] {
-        fs::set_permissions(host.folder.key(), Permissions::from_mode(before)).unwrap();
+        fs::set_permissions(host.system.path(KEY), Permissions::from_mode(before)).unwrap();
         host.set_up(None, "").unwrap();
-        assert_eq!(mode(&host.folder.key()), after);
+        assert_eq!(mode(&host.system.path(KEY)), after);
     }
 }
 
@@ -288,7 +289,7 @@ fn settings_of_the_operator_stay() {
         key.display()
     );
     for (settings, name) in [(for_proxy, ""), (&elsewhere, "www")] {
-        fs::write(host.folder.defaults(), settings).unwrap();
+        fs::write(host.system.path(DEFAULTS), settings).unwrap();
         assert_eq!(host.set_up(None, "").unwrap(), name);
         assert_eq!(host.files(), [None, None, Some(settings.to_owned())]);
         host.check_refusal(

@@ -186,8 +186,10 @@ impl Farm {
             .is_ok()
         {
             assert!(!holder.is_excluded, "{holder:?}");
-            self.exclude(&holder.node, Some(Role::Agent));
-            self.departed.insert(holder.node.clone());
+            self.exclude(&holder.node, Some(holder.role));
+            if holder.role == Role::Agent {
+                self.departed.insert(holder.node.clone());
+            }
         }
     }
 
@@ -315,6 +317,8 @@ impl Farm {
                 revoke(self.ca(), &node, true, &self.clock)?;
                 self.exclude(&node, None);
             }
+            // The host of the spare stays.
+            13 | 14 if holder.node == self.holders[0].node => {}
             13 | 14 => self.leave(&holder),
             15 if random.bool() => {
                 // The host of the spare is never off for a whole rotation, after which it would need a token.

@@ -11,43 +11,82 @@
 //! Symptom: X2Go Client shows a desktop that is missing from x2golistsessions, and that can never be resumed.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
-use std::process::Stdio;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use runtime::files::write_file;
-use runtime::program;
+use pki::provision::systemd::{UnitAction, UnitState};
+use pki::provision::{Change, FileFacts, Host, Journal, OnFailure, Plan, Transaction};
 
-/// Returns what was done.
-pub(crate) async fn apply() -> Result<String> {
-    let mut report = String::new();
-    if rewrite(AGENT_OPTIONS.as_ref(), add_random_ports)? {
-        report += &format!(
-            "Added a line to {AGENT_OPTIONS}, so that simultaneous starts do not collide\n"
-        );
-    }
-    if rewrite(SERVER_SETTINGS.as_ref(), raise_startup_time)? {
-        report += &format!(
-            "Set {RAISED_TIME} in {SERVER_SETTINGS}, so that x2goserver does not forget slow starts\n"
-        );
-        if !restart_cleaner().await {
-            report += "Restart x2gocleansessions to apply this\n";
-        }
-    }
-    Ok(report)
+pub(crate) struct TuningFacts {
+    agent_options: Option<FileFacts>,
+    server_settings: Option<FileFacts>,
+    /// Sessions are not part of this unit.
+    cleaner: Option<&'static str>,
+    needs_restart: bool,
 }
 
-/// The packages' scripts do the same.
-pub(crate) fn undo() -> Result<()> {
-    if Path::new(AGENT_OPTIONS).exists() {
-        rewrite(AGENT_OPTIONS.as_ref(), remove_random_ports)?;
+impl TuningFacts {
+    pub(crate) async fn read(host: &Host) -> Result<Self> {
+        let mut cleaner = None;
+        // The name depends on the distribution.
+        for unit in ["x2goserver.service", "x2gocleansessions.service"] {
+            if cleaner.is_none() && UnitState::read(host, unit).await?.is_loaded() {
+                cleaner = Some(unit);
+            }
+        }
+        Ok(Self {
+            agent_options: host.file(AGENT_OPTIONS)?,
+            server_settings: host.file(SERVER_SETTINGS)?,
+            cleaner,
+            needs_restart: Journal::read(host)?.is_unfinished(RESTART_CLEANER),
+        })
     }
-    if Path::new(SERVER_SETTINGS).exists() {
-        rewrite(SERVER_SETTINGS.as_ref(), restore_startup_time)?;
+}
+
+pub(crate) fn plan(facts: &TuningFacts) -> Result<Plan> {
+    let options = facts
+        .agent_options
+        .as_ref()
+        .with_context(|| format!("{AGENT_OPTIONS} is missing"))?;
+    let settings = facts
+        .server_settings
+        .as_ref()
+        .with_context(|| format!("{SERVER_SETTINGS} is missing"))?;
+    let mut plan = Plan::default();
+    plan.apply(
+        edit(options, add_random_ports),
+        format!("Added a line to {AGENT_OPTIONS}, so that simultaneous starts do not collide\n"),
+    );
+    match edit(settings, raise_startup_time) {
+        Some(raise) => plan.apply(
+            [Change::begin(RESTART_CLEANER), raise],
+            format!("Set {RAISED_TIME} in {SERVER_SETTINGS}, so that x2goserver does not forget slow starts\n"),
+        ),
+        None if facts.needs_restart => {}
+        None => return Ok(plan),
     }
-    Ok(())
+    let advice = "Restart x2gocleansessions to apply this";
+    match facts.cleaner {
+        Some(unit) => plan.add(Transaction {
+            changes: vec![Change::units(UnitAction::TryRestart, &[unit])],
+            on_failure: OnFailure::ContinueWith(advice.to_owned()),
+            ..Transaction::default()
+        }),
+        None => plan.say(format!("{advice}\n")),
+    }
+    plan.apply([Change::finish(RESTART_CLEANER)], "");
+    Ok(plan)
+}
+
+pub(super) fn undo(facts: &TuningFacts) -> Vec<Change> {
+    let options = facts
+        .agent_options
+        .iter()
+        .filter_map(|file| edit(file, remove_random_ports));
+    let settings = facts
+        .server_settings
+        .iter()
+        .filter_map(|file| edit(file, restore_startup_time));
+    options.chain(settings).collect()
 }
 
 /// Returns advice for a server on which many starts at once would fail.
@@ -107,34 +146,17 @@ fn restore_startup_time(lines: &mut Lines) {
     }
 }
 
-/// Returns whether systemd knows the cleaner. Sessions are not part of its unit, whose name depends on the distribution.
-async fn restart_cleaner() -> bool {
-    for unit in ["x2goserver", "x2gocleansessions"] {
-        let arguments = ["try-restart", unit];
-        if program::run("systemctl", &arguments, Stdio::null(), RESTART_TIMEOUT)
-            .await
-            .is_ok()
-        {
-            return true;
-        }
-    }
-    false
+fn edit(file: &FileFacts, change: fn(&mut Lines)) -> Option<Change> {
+    Change::edit(file, rewrite(&file.content, change))
 }
 
-/// Returns whether the file has changed.
-fn rewrite(file: &Path, change: fn(&mut Lines)) -> Result<bool> {
-    let before = fs::read(file).with_context(|| format!("{} can't be read", file.display()))?;
-    let mut lines = Vec::from_iter(before.split(|byte| *byte == b'\n').map(Vec::from));
+fn rewrite(content: &[u8], change: fn(&mut Lines)) -> Vec<u8> {
+    let mut lines = content
+        .split(|byte| *byte == b'\n')
+        .map(Vec::from)
+        .collect();
     change(&mut lines);
-    let after = lines.join(&b'\n');
-    if after != before {
-        write_file(
-            &file.canonicalize()?,
-            &after,
-            file.metadata()?.mode() & 0o777,
-        )?;
-    }
-    Ok(after != before)
+    lines.join(&b'\n')
 }
 
 fn without_blanks(text: &[u8]) -> String {
@@ -152,7 +174,8 @@ const ADDED: &str = "# Added by x2gobroker-agentd --tune-x2goserver";
 const RAISED: &str = "# Raised by x2gobroker-agentd --tune-x2goserver";
 const DEFAULT_TIME: &str = "agent-startup-time=10";
 const RAISED_TIME: &str = "agent-startup-time=60";
-const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
+/// The task in the journal.
+const RESTART_CLEANER: &str = "restart-cleaner";
 
 #[cfg(test)]
 mod tests {
@@ -167,13 +190,8 @@ mod tests {
 
     #[test]
     fn only_the_default_startup_time_is_raised_and_only_ours_is_restored() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("settings");
-        let changed = |text: &str, change| {
-            fs::write(&file, text).unwrap();
-            rewrite(&file, change).unwrap();
-            fs::read_to_string(&file).unwrap()
-        };
+        let changed =
+            |text: &str, change| String::from_utf8(rewrite(text.as_bytes(), change)).unwrap();
         let packaged = "[a]\nagent-startup-time=10\n\n[b]";
         let raised = format!("[a]\n{RAISED}\nagent-startup-time=60\n\n[b]");
         for text in [
@@ -202,21 +220,20 @@ mod tests {
     #[tokio::test]
     async fn choices_of_the_operator_stay_and_removal_restores_the_file() {
         let folder = tempfile::tempdir().unwrap();
-        let [options, settings] = ["options", "settings"].map(|name| folder.path().join(name));
+        let settings = folder.path().join("settings");
         for (own, method, expected) in [
             (&b"# f\xfcr alle"[..], "pure-random", "random random "),
             (b"", "host-based", "random 2 "),
             (b"X2GO_PORT=3\nSSH_PORT=4\n", "pure-random", "3 4 "),
         ] {
-            fs::write(&options, own).unwrap();
             fs::write(
                 &settings,
                 format!("#port_randomization=host-based\nport_randomization=\"{method}\"\n"),
             )
             .unwrap();
-            assert!(rewrite(&options, add_random_ports).unwrap());
-            assert!(!rewrite(&options, add_random_ports).unwrap());
-            let text = String::from_utf8_lossy(&fs::read(&options).unwrap())
+            let tuned = rewrite(own, add_random_ports);
+            assert_eq!(rewrite(&tuned, add_random_ports), tuned);
+            let text = String::from_utf8_lossy(&tuned)
                 .replace(SERVER_SETTINGS, settings.to_str().unwrap());
             let script = format!(
                 "X2GO_PORT=1 SSH_PORT=2; {text}\nfor it in $X2GO_PORT $SSH_PORT; do ((it < 50)) || it=random; printf \"$it \"; done"
@@ -229,8 +246,7 @@ mod tests {
             )
             .await;
             assert_eq!(found.unwrap(), expected);
-            rewrite(&options, remove_random_ports).unwrap();
-            assert_eq!(fs::read(&options).unwrap(), own);
+            assert_eq!(rewrite(&tuned, remove_random_ports), own);
         }
     }
 }

@@ -3,65 +3,79 @@
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use pki::renewal::{give_up_certificate, reach_ca};
+use pki::provision::{Change, Executor, OnFailure, Plan, RunOptions, Transaction};
+use pki::renewal::reach_ca;
 use pki::{ChannelLimits, Expect, IdentityPublisher, LEAF_CERTIFICATE, Role};
 use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report};
 use proto::v1::agent_client::AgentClient;
 use proto::v1::{StatusRequest, UsageRequest};
 use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness};
-use runtime::{Clock, files, program};
+use runtime::{Clock, files};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
+use super::server::{PROGRAM, is_packaged, plan_departure};
 use crate::config::Config;
-use crate::host::tuning;
-use crate::inventory::end_stored_drain;
 
-/// Drains this server, waits until it has no session, exports its usage, gives up its certificate, and stops its agent.
-/// Sessions that remain after `patience` are terminated. Returns what was done.
+/// Drains this server, waits until it has no session, exports its usage, gives up its certificate, and undoes its join.
+/// Sessions that remain after `patience` are terminated. `file` is the source of `config`.
 pub(crate) async fn leave(
-    config: &Config,
+    run: &RunOptions,
+    file: &Path,
+    mut config: Config,
     patience: Option<Duration>,
-    clock: &Clock,
-) -> Result<String> {
-    let node = &config.node;
-    let identity = &config.file.identity;
-    let was_member = files::exists(&identity.join(LEAF_CERTIFICATE))?;
+) -> Result<()> {
+    let (host, clock) = (run.host(), &Clock::system());
+    let settings = config.file.clone();
+    config.file.identity = host.path(&settings.identity);
+    let (node, identity) = (&config.node, &config.file.identity);
+    let certificate = identity.join(LEAF_CERTIFICATE);
+    let was_member = files::exists(&certificate)?;
+    let mut plan = Plan::default();
     if was_member {
         // Nobody should be sent away, and wait for hours, for a step that can't succeed.
         reach_ca(identity, clock).await.map_err(|error| {
-            let certificate = identity.join(LEAF_CERTIFICATE);
             anyhow!(
                 "{error:#}\nIf x2gobroker-ca has already revoked {node}, remove {}, and run this command again",
                 certificate.display()
             )
         })?;
-        drain(config, patience, clock).await?;
-        wait_until_empty(config, clock).await?;
-        // The history itself stays on the disk, so a failure loses nothing.
-        say(&export_usage(config, clock)
-            .await
-            .unwrap_or_else(|error| format!("The usage was not exported: {error:#}")))?;
-        give_up_certificate(identity, clock).await.context(
-            "this server is empty and drained, but still a member; run this command again",
-        )?;
+        if run.dry_run {
+            plan.say("Drain this server, wait until it has no sessions, and export its usage\n");
+        } else {
+            drain(&config, patience, clock).await?;
+            wait_until_empty(&config, clock).await?;
+            // A purge removes the directory of the packaged agent.
+            let dir = if is_packaged(&settings) {
+                Path::new("/var/log")
+            } else {
+                &settings.state_directory
+            };
+            // The history itself stays on the disk, so a failure loses nothing.
+            let exported = export_usage(&config, &host.path(dir), clock).await;
+            say(&exported.unwrap_or_else(|error| format!("The usage was not exported: {error:#}")))?;
+        }
+        plan.add(Transaction {
+            changes: vec![Change::GiveUpCertificate(settings.identity.clone())],
+            on_failure: OnFailure::StopWith(
+                "this server is empty and drained, but still a member; run this command again"
+                    .to_owned(),
+            ),
+            ..Transaction::default()
+        });
     }
-    if Path::new("/run/systemd/system").is_dir() && identity.starts_with("/etc/x2go/pki") {
-        systemctl(&["disable", "--quiet", "--now", "x2gobroker-agentd"]).await?;
-        systemctl(&["try-restart", "x2gobroker-renew"]).await?;
-        tuning::undo()?;
+    // Only now, since other commands wait for it.
+    let executor = Executor::new(PROGRAM, run).await?;
+    plan.append(plan_departure(&host, file, &settings).await?);
+    if !was_member {
+        plan.say(format!("{node} is not a member of a farm\n"));
+    } else if !run.dry_run {
+        plan.say(format!("{node} has left the farm\n"));
     }
-    // The next member with this disk starts without it.
-    end_stored_drain(&config.file.state_directory)?;
-    Ok(if was_member {
-        format!("{node} has left the farm\n")
-    } else {
-        format!("{node} is not a member of a farm\n")
-    })
+    executor.finish(plan).await
 }
 
 async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Result<()> {
@@ -91,7 +105,7 @@ async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Re
 }
 
 /// Writes all usage to a file, since the farm can't ask this server any more. Returns a line for the operator.
-async fn export_usage(config: &Config, clock: &Clock) -> Result<String> {
+async fn export_usage(config: &Config, dir: &Path, clock: &Clock) -> Result<String> {
     let now = clock.now().as_secs();
     let mut report = Report::new(&Key::ALL, runtime::local_days(KEPT_DAYS, now));
     let request = UsageRequest {
@@ -106,12 +120,6 @@ async fn export_usage(config: &Config, clock: &Clock) -> Result<String> {
             .await??
             .get_ref(),
     );
-    // A purge removes the directory of the packaged agent.
-    let dir = if config.file.identity.starts_with("/etc/x2go/pki") {
-        Path::new("/var/log")
-    } else {
-        &config.file.state_directory
-    };
     let path = dir.join(format!("x2go-usage-{}-{now}.csv", config.node));
     files::write_file(&path, report.to_csv(), files::PRIVATE)?;
     Ok(format!(
@@ -180,12 +188,6 @@ fn own_agent(config: &Config, clock: &Clock) -> Result<AgentClient<Channel>> {
     Ok(AgentClient::new(channel))
 }
 
-async fn systemctl(arguments: &[&str]) -> Result<()> {
-    let done = program::run("systemctl", arguments, Stdio::null(), STOP_TIMEOUT).await;
-    done.with_context(|| format!("\"systemctl {}\" failed", arguments.join(" ")))?;
-    Ok(())
-}
-
 fn say(line: &str) -> Result<()> {
     writeln!(io::stdout(), "{line}").context("standard output")
 }
@@ -193,8 +195,6 @@ fn say(line: &str) -> Result<()> {
 /// The agent is on this host, but that may be busy.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(2);
-/// Longer than systemd waits for a service to stop.
-const STOP_TIMEOUT: Duration = Duration::from_secs(200);
 
 #[cfg(test)]
 mod tests {

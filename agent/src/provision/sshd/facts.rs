@@ -1,0 +1,138 @@
+//! What the plans for sshd need to know. Reading it changes nothing.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use pki::provision::{ChangeTime, Host, sshd};
+use proto::{Code, KeyFile, Problem};
+use runtime::pam_stack::reached_factors;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+
+use super::drop_ins::{BROKERS_FILE, DropIns, EXEMPT_LIST, KEYWORDS};
+use super::trial::print_with;
+use crate::config::{RawConfig, with_port};
+use crate::keys::KeysMode;
+use crate::keys::requested::requested_files;
+use crate::keys::socket::HELPER_ACCOUNT;
+use crate::keys::sshd_settings::Revision;
+use crate::keys::sshd_settings::printed::{OWN_FILE, value_of};
+use crate::keys::sshd_settings::written::Written;
+
+pub(crate) struct SshdFacts {
+    pub(super) drop_ins: DropIns,
+    /// The operator's settings: the output of `sshd -T` without our files.
+    pub(super) printed: String,
+    /// The keywords for which sshd would take the value in our files.
+    pub(super) decided: Vec<&'static str>,
+    pub(super) written: Written,
+    /// The operator's list of exempt addresses, if it is in a file whose changes we follow.
+    pub(super) followed_exemptions: String,
+    pub(super) hides_setting: bool,
+    pub(super) has_block_with_command: bool,
+    /// When the operator has last changed a file.
+    pub(super) edited_at: Option<ChangeTime>,
+    pub(super) has_unit: bool,
+    pub(super) has_helper_account: bool,
+    /// The files in which the agent has installed keys.
+    pub(super) requested: Vec<KeyFile>,
+    pub(super) brokers: BTreeSet<IpAddr>,
+    pub(super) note_on_factors: Option<String>,
+}
+
+impl SshdFacts {
+    /// Needs only a few of the agent's settings, so that sshd can be set up before the others are right.
+    pub(crate) async fn read(host: &Host, settings: &RawConfig) -> Result<Self> {
+        ensure!(host.is_privileged(), "run this as root");
+        let written = Written::read(&host.path(OWN_FILE));
+        let edited_at = written
+            .paths()
+            .filter_map(|path| host.changed_at(host.name_of(path)))
+            .max();
+        let printed = print_with(host, ["", ""]).await?;
+        let beside_brokers = Written::read(&host.path(BROKERS_FILE));
+        let exemptions = beside_brokers
+            .of_operator(EXEMPT_LIST)
+            .and_then(|(_, line)| value_of(line, EXEMPT_LIST));
+        Ok(Self {
+            drop_ins: DropIns::read(host)?,
+            decided: decided_keywords(host, &printed).await?,
+            followed_exemptions: exemptions.unwrap_or_default().to_owned(),
+            hides_setting: written.hidden().is_some(),
+            has_block_with_command: written.block_without_keys(KeysMode::Command, &[]).is_some(),
+            edited_at,
+            has_unit: sshd::find_unit(host).await.is_some(),
+            has_helper_account: host.account(HELPER_ACCOUNT)?.is_some(),
+            requested: requested_files(&host.path(&settings.state_directory)),
+            brokers: brokers(host, settings).await,
+            note_on_factors: note_on_factors(&printed).filter(|_| host.is_local()),
+            written,
+            printed,
+        })
+    }
+
+    /// Returns whether these lines would be in force in our files.
+    pub(super) fn can_decide(&self, lines: &str) -> bool {
+        KEYWORDS
+            .iter()
+            .all(|keyword| find_value(lines, keyword).is_none() || self.decided.contains(keyword))
+    }
+}
+
+/// Returns false if there is certainly nothing to adapt.
+pub(crate) fn needs_following(host: &Host) -> bool {
+    host.exists(BROKERS_FILE) || Written::read(&host.path(OWN_FILE)).hidden().is_some()
+}
+
+pub(super) fn find_value<'a>(settings: &'a str, keyword: &str) -> Option<&'a str> {
+    settings.lines().find_map(|line| value_of(line, keyword))
+}
+
+/// sshd may not read our directory, or find a keyword in an earlier file.
+async fn decided_keywords(host: &Host, printed: &str) -> Result<Vec<&'static str>> {
+    let keys = format!(
+        "AuthorizedKeysFile /{PROBE}\nAuthorizedKeysCommand /{PROBE}\nAuthorizedKeysCommandUser nobody\n"
+    );
+    let brokers = find_value(printed, EXEMPT_LIST).map(|_| format!("{EXEMPT_LIST} {PROBE}\n"));
+    let probed = print_with(host, [&keys, &brokers.unwrap_or_default()]).await?;
+    let is_decided =
+        |keyword: &&str| find_value(&probed, keyword).is_some_and(|value| value.ends_with(PROBE));
+    Ok(KEYWORDS.into_iter().filter(is_decided).collect())
+}
+
+/// Returns the addresses of the brokers that the CA lists, or else the addresses of the seeds.
+async fn brokers(host: &Host, settings: &RawConfig) -> BTreeSet<IpAddr> {
+    let listed = pki::listed_brokers(&host.path(&settings.identity));
+    let mut addresses: BTreeSet<_> = listed.iter().map(|broker| broker.address).collect();
+    let mut names: Vec<_> = listed.iter().map(pki::ListedBroker::seed).collect();
+    if names.is_empty() {
+        names = settings
+            .seeds
+            .iter()
+            .flat_map(|seed| with_port(seed))
+            .collect();
+    }
+    for name in names {
+        if let Ok(Ok(found)) = timeout(LOOKUP_TIMEOUT, lookup_host(name)).await {
+            addresses.extend(found.map(|address| address.ip()));
+        }
+    }
+    addresses
+}
+
+fn note_on_factors(printed: &str) -> Option<String> {
+    // This host may be a broker, too.
+    let text = Revision::read()
+        .demands(printed)
+        .skipped(&reached_factors("x2gobroker"))?;
+    let remedy = Problem::new(Code::FactorSkipped, "").remedy;
+    Some(format!(
+        "Note: {text}. Once keys are in use, x2gobrokerctl doctor checks the brokers. If it warns, {remedy}\n"
+    ))
+}
+
+/// A value that no site has: it is reserved for documentation (RFC 5737).
+const PROBE: &str = "198.51.100.202";
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,0 +1,243 @@
+//! `--from`: makes this host a copy of another broker.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use broker::cli::sources::without_warnings;
+use broker::cli::terminal::print;
+use broker::config::Config;
+use broker::config::load::Origin;
+use pki::provision::{
+    CA_PROGRAM, Change, Executor, Host, JoinFacts, OnFailure, Plan, SpareFacts, TokenSource,
+    Transaction, plan_spare,
+};
+use pki::{CaCopy, CaLocation, ROOTS, Role, StoredCa, member_directory};
+
+use super::bundle::Bundle;
+use super::copy::Differences;
+use super::factors::{self, FactorFacts};
+use super::facts::{BrokerFacts, PREVIOUS_FILES, RESTART, require, start_ca};
+use super::https::{self, CertificateRequest, HttpsFacts, own_names};
+use super::options::Setup;
+use super::output::{PROGRAM, print_client_settings, warn};
+use super::{sign_on, source};
+
+struct CopyFacts {
+    broker: BrokerFacts,
+    files: Differences,
+    /// The configuration after the copy.
+    config: Config,
+    factors: FactorFacts,
+    spare: SpareFacts,
+    /// Whether the CA of the other broker's farm is on this host.
+    has_ca: bool,
+}
+
+pub(super) async fn run(options: &Setup, source: &str) -> Result<()> {
+    let host = &options.run.host();
+    if options.spare_ca {
+        require(host, CA_PROGRAM, "x2gobroker-ca")?;
+    }
+    // Before other commands have to wait, since ssh may ask questions.
+    let mut bundle = fetch(options, source, &BrokerFacts::read(host).await?)?;
+    let executor = Executor::new(PROGRAM, &options.run).await?;
+    factors::add_separator(host, &mut bundle);
+    sign_on::turn_off_unless_in(host, &mut bundle);
+    let facts = CopyFacts::read(host, &bundle).await?;
+    executor.finish(plan(&facts, &bundle, options)?).await?;
+    if options.run.dry_run {
+        return Ok(());
+    }
+    let CopyFacts { broker, config, .. } = &facts;
+    if let Some(text) =
+        factors::other_separator(&bundle, &host.path(&config.authservice_socket)).await
+    {
+        warn(text);
+    }
+    if let Some(text) = sign_on::check_copy(host).await {
+        warn(text);
+    }
+    if let Some(https) = &config.http.https {
+        let wanted = CertificateRequest {
+            files: None,
+            names: &[],
+            own_names: own_names(host, &broker.node).await,
+        };
+        print_client_settings(
+            host,
+            &HttpsFacts::read(host, Some(https), &wanted).await?.name,
+            config,
+        )?;
+    }
+    if !broker.is_in_farm() {
+        print("Add the address of this host to the name that clients use\n")?;
+    }
+    Ok(())
+}
+
+/// Gets the other broker's files, with the tokens and the spare that this run needs. That broker gets no option that it need
+/// not know.
+fn fetch(options: &Setup, source: &str, broker: &BrokerFacts) -> Result<Bundle> {
+    let node = options.replace.then_some(&broker.node);
+    if options.run.dry_run {
+        return source::fetch(source, &[]);
+    }
+    let Some(ca) = &options.ca else {
+        let mut wanted = Vec::new();
+        if roles_to_join(broker).next().is_some() {
+            wanted.push("--with-tokens");
+            wanted.extend(node.iter().flat_map(|node| ["--node", node.as_str()]));
+        }
+        wanted.extend(options.spare_ca.then_some("--spare-ca"));
+        return source::fetch(source, &wanted);
+    };
+    let mut bundle = source::fetch(source, &[])?;
+    bundle.ca = options.spare_ca.then(|| source::fetch_ca(ca)).transpose()?;
+    for role in roles_to_join(broker).map(JoinFacts::role) {
+        bundle
+            .tokens
+            .insert(role.to_string(), source::fetch_token(ca, role, node)?);
+    }
+    Ok(bundle)
+}
+
+/// A broker that only gets up to date gets no further role.
+fn roles_to_join(broker: &BrokerFacts) -> impl Iterator<Item = JoinFacts> {
+    let missing = broker.missing_roles.iter().copied();
+    missing
+        .filter(|facts| !broker.is_in_farm() || broker.journal.is_unfinished(facts.role().as_str()))
+}
+
+impl CopyFacts {
+    async fn read(host: &Host, bundle: &Bundle) -> Result<Self> {
+        ensure!(
+            bundle.fits_roots(&host.text(member_directory(Role::Broker).join(ROOTS))?),
+            "this broker is in another farm than the other one; to leave it, stop its services, and remove /etc/x2go/pki"
+        );
+        let broker = BrokerFacts::read(host).await?;
+        let files = Differences::read(host, bundle, &host.name_of(&broker.origin.defaults_file))?;
+        let has_ca = roles_to_join(&broker).next().is_some()
+            && bundle.tokens.is_empty()
+            && CaLocation::below(host.root())? == CaLocation::Here
+            && StoredCa::below(host.root())?.is_some_and(|ca| ca.has_one_of(&bundle.roots));
+        Ok(Self {
+            config: config_after_copy(host, &broker.origin, bundle, &files).context(KEEPS_FILES)?,
+            factors: FactorFacts::read(host, &broker.config, &files).await?,
+            spare: SpareFacts::read(host).await?,
+            has_ca,
+            broker,
+            files,
+        })
+    }
+}
+
+/// Fails if the new settings, or a new certificate, can't be used.
+fn config_after_copy(
+    host: &Host,
+    origin: &Origin,
+    bundle: &Bundle,
+    files: &Differences,
+) -> Result<Config> {
+    let content = |path: &Path| files.content_afterwards(host, path);
+    let defaults = content(&host.name_of(&origin.defaults_file))?;
+    let config = without_warnings(origin.preview(&content(&bundle.config_file)?, &defaults))?;
+    if let Some(https) = &config.http.https
+        && files.new_content(&https.certificate).is_some()
+    {
+        https::check_contents(host, &content(&https.certificate)?, &content(&https.key)?)
+            .with_context(|| {
+                format!(
+                    "{} of the other broker can't be used",
+                    https.certificate.display()
+                )
+            })?;
+    }
+    Ok(config)
+}
+
+fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
+    let CopyFacts {
+        broker,
+        files,
+        config,
+        ..
+    } = facts;
+    let mut plan = Plan::default();
+    for warning in facts
+        .factors
+        .check(bundle, broker, options.allow_fewer_factors)?
+    {
+        plan.warn(warning);
+    }
+    let needs_restart = broker.config.changes_for_a_restart(config).next().is_some()
+        || broker.journal.is_unfinished(RESTART);
+    plan.say(files.describe());
+    plan.add(Transaction {
+        changes: files.backups(),
+        summary: Some(String::new()),
+        ..Transaction::default()
+    });
+    plan.add(Transaction {
+        changes: needs_restart
+            .then(|| Change::begin(RESTART))
+            .into_iter()
+            .chain(files.changes())
+            .chain((!files.is_empty()).then_some(Change::CheckBrokerConfig))
+            .collect(),
+        report: if files.replaces_files() {
+            format!("The earlier files are in {PREVIOUS_FILES}\n")
+        } else {
+            String::new()
+        },
+        summary: Some(String::new()),
+        on_failure: OnFailure::StopWith(KEEPS_FILES.to_owned()),
+        ..Transaction::default()
+    });
+    if facts.has_ca {
+        plan.apply(start_ca(), "");
+    }
+    let hint = if options.replace {
+        ""
+    } else {
+        " (if it has the name of a lost host, add --replace)"
+    };
+    plan.append(broker.plan_joins(tokens(facts, bundle, options)?, options.tuning(), hint));
+    if options.spare_ca && options.run.dry_run {
+        plan.say("Store a spare CA\n");
+    } else if options.spare_ca {
+        let copy = CaCopy::parse(bundle.ca.as_deref().context(NO_CA)?)?;
+        plan.append(plan_spare(&facts.spare, &copy, &bundle.roots)?);
+    }
+    if needs_restart && broker.is_in_farm() {
+        plan.append(broker.plan_restart(config.http.https.as_ref().map(|https| https.bind)));
+    } else if needs_restart {
+        // Joining has restarted it.
+        plan.apply([Change::finish(RESTART)], "");
+    }
+    Ok(plan)
+}
+
+/// Returns a token for each role. Only a broker can't do without one.
+fn tokens(
+    facts: &CopyFacts,
+    bundle: &Bundle,
+    options: &Setup,
+) -> Result<Vec<(JoinFacts, TokenSource)>> {
+    let mut tokens = Vec::new();
+    for join in roles_to_join(&facts.broker) {
+        match bundle.tokens.get(join.role().as_str()) {
+            Some(token) => tokens.push((join, TokenSource::Given(token.parse()?))),
+            // A dry run has asked for none, and uses none.
+            None if facts.has_ca || options.run.dry_run => {
+                tokens.push((join, TokenSource::OwnCa(facts.broker.address.clone())));
+            }
+            None => ensure!(join.role() != Role::Broker, NO_TOKEN),
+        }
+    }
+    Ok(tokens)
+}
+
+const KEEPS_FILES: &str = "this broker keeps its earlier files";
+const NO_CA: &str = "the other broker has sent no CA; name the host on which it runs with --ca, or add --spare-ca to --export";
+const NO_TOKEN: &str = "the other broker has sent no token; name the host of the CA with --ca, or add --with-tokens there; if \
+    the CA is lost, first run on the broker with the spare: x2gobroker-ca promote";

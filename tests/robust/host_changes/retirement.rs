@@ -1,0 +1,124 @@
+//! The CA's key on hosts that are retired, revoked or no longer the CA.
+
+use tests::wait::{Progress, wait_until};
+
+use super::rooted_host::{RootedHost, assert_same};
+use super::two_hosts::{COPY, JOIN, TwoHosts};
+
+const BROKER_WITH_SPARE: &[&str] = &["rm usr/sbin/x2gobroker-agentd", COPY];
+const RENEW: &str = "run/programs/x2gobroker-renew --dir $PWD/etc/x2go/pki";
+const RETIRE: &str = "x2gobroker-retire";
+const MEMBERS: &str = "x2gobroker-ca members";
+
+#[test]
+fn retirement_deletes_a_key_of_the_ca_only_while_that_ca_answers_elsewhere() {
+    let mut hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
+    assert_refused(&hosts.first, RETIRE, "may be its only key");
+    hosts
+        .second
+        .run("install -D /dev/null var/lib/x2gobroker-ca.new/issuing.key");
+    assert_refused(&hosts.second, RETIRE, "x2gobroker-ca.new");
+    hosts.second.run("rm -r var/lib/x2gobroker-ca.new");
+    hosts.first.ca.kill().unwrap();
+    assert_refused(&hosts.second, RETIRE, "no connection to the CA service");
+    hosts.second.run("rm -r etc/x2go/pki");
+    assert_refused(&hosts.second, RETIRE, "may be its only key");
+}
+
+#[test]
+fn retired_broker_has_no_key_and_is_no_member() {
+    let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
+    report_key(&hosts);
+    hosts.second.run(RETIRE);
+    assert_no_key(&hosts.second);
+    let members = hosts.first.run(MEMBERS);
+    assert!(!members.contains("second"), "{members}");
+}
+
+#[test]
+fn revocation_names_the_holder_of_a_spare_which_can_still_retire() {
+    let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
+    report_key(&hosts);
+    let said = hosts.first.run("x2gobroker-ca revoke second");
+    assert!(
+        said.contains("second can still issue certificates"),
+        "{said}"
+    );
+    hosts.second.run(RETIRE);
+    assert_no_key(&hosts.second);
+}
+
+#[test]
+fn host_without_the_active_ca_names_it_and_changes_nothing() {
+    let mut hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
+    let TwoHosts { first, second, .. } = &mut hosts;
+    let port = |host: &RootedHost| host.ca_address.replace("127.0.0.1", "");
+    assert_refused(second, "x2gobroker-ca revoke first", &port(first));
+    let said = second.run("x2gobroker-ca init --farm other; rm -r var/lib/x2gobroker-ca");
+    assert!(said.contains("founds another farm"), "{said}");
+
+    first.ca.kill().unwrap();
+    second.run("x2gobroker-ca promote");
+    // Both hosts have one IP address, so the first host would not find the other port.
+    first.run(&format!(
+        "echo {} | tee etc/x2go/pki/*/ca-address; mv state/x2gobroker-ca.service run",
+        second.ca_address
+    ));
+    assert_refused(first, "x2gobroker-ca revoke second", &port(second));
+    // While its unit counts as running, only the host's certificates tell.
+    first.run("mv run/x2gobroker-ca.service state");
+    let renew = first.start(RENEW);
+    wait_until(|| Progress::retry(first.try_run("grep ^generation etc/x2go/pki/auth/revoked")));
+    drop(renew);
+    for command in [
+        "revoke second",
+        "token --any-node",
+        "issue --role agent --node s1",
+        "rotate",
+    ] {
+        assert_refused(first, &format!("x2gobroker-ca {command}"), &port(second));
+    }
+    assert_refused(first, "x2gobroker-setup", "CA is elsewhere");
+
+    assert!(second.run(MEMBERS).contains("key: first"));
+    first.run(RETIRE);
+    assert_no_key(first);
+    assert!(!second.run(MEMBERS).contains("first"));
+}
+
+#[test]
+fn broker_outside_the_farm_stays_as_it_is() {
+    let refused_join = format!(
+        "echo other >proc/sys/kernel/hostname; ! {COPY}; echo second >proc/sys/kernel/hostname"
+    );
+    let hosts = TwoHosts::prepare(&[
+        &refused_join,
+        RETIRE,
+        JOIN,
+        "rm etc/x2go/pki/agent/leaf.crt",
+        RETIRE,
+    ]);
+    hosts.second.run("ls state/x2gobroker-daemon.service etc/x2go/broker/ssl/broker.key; ! ls etc/x2go/pki/agent");
+}
+
+fn report_key(hosts: &TwoHosts) {
+    let _renew = hosts.second.start(RENEW);
+    let members = || hosts.first.run(MEMBERS);
+    wait_until(|| Progress::when(members().contains("the CA's key: second\n"), members));
+}
+
+#[track_caller]
+fn assert_refused(host: &RootedHost, command: &str, reason: &str) {
+    let before = host.snapshot();
+    let said = host.try_run(command).unwrap_err();
+    assert!(said.contains(reason), "{said}");
+    assert_same(&host.snapshot(), &before, &said);
+}
+
+#[track_caller]
+fn assert_no_key(host: &RootedHost) {
+    assert_eq!(
+        host.run("grep -rl -e -BEGIN etc var || :; find state -name 'x2gobroker-*.s*'"),
+        ""
+    );
+}
