@@ -64,7 +64,7 @@ fn one_command_sets_up_a_farm_and_updates_it_while_users_log_in() {
 }
 
 #[test]
-#[ignore = "needs ansible-core; release"]
+#[ignore = "needs ansible-core; all"]
 fn example_gives_two_brokers_with_https_and_a_server() {
     let lab = up(2, 1);
     let _web_server = repository::serve(&lab);
@@ -72,15 +72,44 @@ fn example_gives_two_brokers_with_https_and_a_server() {
     let hosts = [lab.brokers(), lab.servers()].concat();
     let hosts = Vec::from_iter(hosts.iter().map(|name| boot(&lab, *name, &system)));
     allow_ssh(&lab, &hosts);
-    write_playbook(&lab, &[("s[1:300]", "s1")]);
+    start_x2goserver(&hosts[1]);
+    write_playbook(
+        &lab,
+        &[
+            ("s[1:300]", "s1:\n        broker2"),
+            (
+                "x2gobroker_https:",
+                "x2gobroker_spare_ca: true\n        x2gobroker_https:",
+            ),
+        ],
+    );
     play(&lab, "").unwrap();
     for broker in &hosts[..2] {
         let select = "curl -sS --insecure -d 'task=selectsession&sid=farm&user=bob&password=pw-bob' https://localhost:8443/plain/";
         wait_until(|| {
-            Progress::retry(broker.exec(&["sh", "-ec", &format!("{select} | grep SERVER:s1")]))
+            Progress::retry(broker.exec(&["sh", "-ec", &format!("{select} | grep SERVER:")]))
         });
     }
     assert_eq!(n_unchanged(&lab, ""), 3);
+    assert_eq!(
+        shell(
+            &hosts[1],
+            "stat -c %U /etc/x2go/pki/agent /var/lib/x2gobroker-spare-ca/ca.pem"
+        ),
+        "x2gobroker-agent\nroot\n"
+    );
+
+    // The inventory still names the first host.
+    shell(&hosts[0], "systemctl disable --now x2gobroker-ca");
+    shell(&hosts[1], "x2gobroker-ca promote");
+    for expected in ["superseded", "this host has no CA"] {
+        let refused = format!("{:#}", play(&lab, "").unwrap_err());
+        assert!(refused.contains(expected), "{refused}");
+        shell(
+            &hosts[0],
+            "rm -rf /var/lib/x2gobroker-ca /etc/x2go/pki; ! systemctl is-enabled x2gobroker-ca",
+        );
+    }
 }
 
 #[test]

@@ -11,6 +11,8 @@ x2gobroker_agent_files: {}
 x2gobroker_files: {}
 # A folder on this computer with broker.crt and broker.key, for HTTPS. If empty, none are copied.
 x2gobroker_https: ""
+# Whether this broker gets a spare CA, unless it has one. The CA's key then passes through this computer.
+x2gobroker_spare_ca: false
 # The name of the farm in its certificates. It can't change later.
 x2gobroker_farm: farm
 # The host of the CA, and one with the role operator.

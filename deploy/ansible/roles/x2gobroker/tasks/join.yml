@@ -4,6 +4,21 @@
   changed_when: true
   when: ansible_check_mode
 
+# As x2gobroker-setup does it. If the broker needs the shared account, the host keeps it.
+- name: Give the agent of a broker an account of its own
+  ansible.builtin.command: x2gobroker-setup --separate-accounts
+  args:
+    removes: /etc/x2go/pki/broker/leaf.crt
+    creates: /etc/x2go/pki/agent/roots.pem
+  register: x2gobroker_accounts
+  failed_when: x2gobroker_accounts.rc not in [0, 1]
+  when: x2gobroker_role == 'agent' and not ansible_check_mode
+
+- name: Report a shared account
+  ansible.builtin.debug:
+    var: x2gobroker_accounts.stderr
+  when: x2gobroker_accounts.rc | default(0) != 0
+
 - name: Create a token
   ansible.builtin.command: x2gobroker-ca token --role {{ x2gobroker_role }} --node {{ x2gobroker_node }}
   delegate_to: "{{ x2gobroker_ca }}"

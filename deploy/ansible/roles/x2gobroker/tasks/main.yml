@@ -27,6 +27,10 @@
   ansible.builtin.include_tasks: join.yml
   when: x2gobroker_role != 'ca' and not x2gobroker_certificate.stat.exists
 
+- name: Keep a spare CA
+  ansible.builtin.include_tasks: spare.yml
+  when: x2gobroker_has_spare | bool
+
 - name: Check the host
   ansible.builtin.include_tasks: check.yml
   when: x2gobroker_role in x2gobroker_service_of and not ansible_check_mode

@@ -11,7 +11,8 @@ x2gobroker_service_of:
 x2gobroker_node: "{{ ansible_facts.nodename }}"
 # Tells our drains from those of administrators, which stay.
 x2gobroker_reason: update by Ansible
-x2gobroker_names: "{{ x2gobroker_packages_of[x2gobroker_role] }}"
+x2gobroker_has_spare: "{{ x2gobroker_role == 'broker' and x2gobroker_spare_ca | bool and inventory_hostname != x2gobroker_ca }}"
+x2gobroker_names: "{{ (['x2gobroker-ca'] if x2gobroker_has_spare | bool else []) + x2gobroker_packages_of[x2gobroker_role] }}"
 x2gobroker_family: "{{ 'apt' if ansible_facts.os_family == 'Debian' else 'dnf' }}"
 x2gobroker_apt_arguments: >-
   {{ x2gobroker_names | map('regex_replace', '^(.+)$', '\1' if x2gobroker_repository else '/var/cache/x2gobroker/\1.deb') | join(' ') }}
