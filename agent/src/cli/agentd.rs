@@ -167,7 +167,8 @@ impl Cli {
 }
 
 fn run(cli: &Cli) -> anyhow::Result<()> {
-    let (host, file) = (&cli.run.host(), &cli.config);
+    let host = &cli.run.host();
+    let file = &cli.config;
     match cli.action() {
         Action::Serve => serve(cli),
         Action::RunTask => run_task(&task_program(file)),

@@ -28,10 +28,12 @@ pub(crate) async fn leave(
     mut config: Config,
     patience: Option<Duration>,
 ) -> Result<()> {
-    let (host, clock) = (run.host(), &Clock::system());
+    let host = run.host();
+    let clock = &Clock::system();
     let settings = config.file.clone();
     config.file.identity = host.path(&settings.identity);
-    let (node, identity) = (&config.node, &config.file.identity);
+    let node = &config.node;
+    let identity = &config.file.identity;
     let certificate = identity.join(LEAF_CERTIFICATE);
     let was_member = files::exists(&certificate)?;
     let mut plan = Plan::default();

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::printed::value_of;
+use super::printed::{find_value, value_of};
 
 #[derive(Debug)]
 pub(crate) struct Demands {
@@ -19,7 +19,7 @@ pub(crate) struct Demands {
 impl Demands {
     /// `printed` is the output of `sshd -T`, `written` the content of its files, and `factors` those of its PAM service.
     pub(crate) fn of(printed: &str, written: &str, factors: &BTreeSet<String>) -> Self {
-        let value = |keyword| printed.lines().find_map(|line| value_of(line, keyword));
+        let value = |keyword| find_value(printed, keyword);
         let is_on = |keyword| value(keyword) == Some("yes");
         let has_keys = is_on("PubkeyAuthentication");
         let uses_pam = is_on("UsePAM") && WITH_PAM.into_iter().any(is_on);
@@ -60,7 +60,7 @@ impl Demands {
 
 /// Returns whether a password is enough to log in. `printed` is the output of `sshd -T`.
 pub(super) fn takes_password_alone(printed: &str, pam_asks_for_factor: bool) -> bool {
-    let value = |keyword| printed.lines().find_map(|line| value_of(line, keyword));
+    let value = |keyword| find_value(printed, keyword);
     let is_on = |keyword| value(keyword) == Some("yes");
     if is_on("UsePAM") && pam_asks_for_factor {
         return false;

@@ -45,7 +45,8 @@ pub(super) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<St
         "only root can read {}",
         included.display()
     );
-    let (own_key, connection) = (own_key.to_string_lossy(), scope.connection());
+    let own_key = own_key.to_string_lossy();
+    let connection = scope.connection();
     let mut arguments = vec!["-T", "-h", &own_key];
     arguments.extend(connection.iter().flat_map(|connection| ["-C", connection]));
     run(sshd::PROGRAM, &arguments, Stdio::null(), RUN_TIMEOUT)
@@ -74,7 +75,7 @@ pub(super) fn is_forbidden(path: &Path) -> bool {
 impl Settings {
     pub(crate) fn parse(printed: &str) -> Self {
         let value = |name: &str| {
-            let line = printed.lines().find_map(|line| value_of(line, name));
+            let line = find_value(printed, name);
             line.unwrap_or_default()
                 .split_whitespace()
                 .filter(|word| *word != "none")
@@ -159,6 +160,11 @@ impl Settings {
     }
 }
 
+/// Returns the first value for a keyword, which is the one that sshd uses.
+pub(crate) fn find_value<'a>(settings: &'a str, keyword: &str) -> Option<&'a str> {
+    settings.lines().find_map(|line| value_of(line, keyword))
+}
+
 /// Returns the value in a line of settings, if the line has this keyword.
 pub(crate) fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
     let separators = [' ', '\t', '='];
@@ -175,7 +181,7 @@ pub(crate) fn can_be_named(file: &str) -> bool {
 
 /// Returns the files that a text of ours adds to those of the operator.
 pub(crate) fn added_files(own_text: &str) -> impl Iterator<Item = &str> {
-    let listed = |keyword| own_text.lines().find_map(|line| value_of(line, keyword));
+    let listed = |keyword| find_value(own_text, keyword);
     let (files, part) = match listed(ADDED) {
         Some(added) => (added, ""),
         // Earlier versions wrote no such comment.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use proto::{KeyFile, Username};
 
-use super::printed::{Settings, added_files, can_be_named, is_forbidden, value_of};
+use super::printed::{Settings, added_files, can_be_named, find_value, is_forbidden, value_of};
 use crate::host;
 use crate::keys::KeysMode;
 
@@ -88,11 +88,7 @@ impl Written {
                 let text = format!("hides this line of {}: {}", path.display(), line.trim());
                 return (!is_kept(&Settings::parse(line))).then_some(text);
             }
-            let source = Path::new(
-                own_text
-                    .lines()
-                    .find_map(|line| value_of(line, marker(keyword, own_text)))?,
-            );
+            let source = Path::new(find_value(own_text, marker(keyword, own_text))?);
             // Only root can read some files.
             let is_gone = !source.exists() || self.files.iter().any(|(path, _)| path == source);
             is_gone.then(|| {

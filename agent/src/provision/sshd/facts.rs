@@ -18,7 +18,7 @@ use crate::keys::KeysMode;
 use crate::keys::requested::requested_files;
 use crate::keys::socket::HELPER_ACCOUNT;
 use crate::keys::sshd_settings::Revision;
-use crate::keys::sshd_settings::printed::{OWN_FILE, value_of};
+use crate::keys::sshd_settings::printed::{OWN_FILE, find_value, value_of};
 use crate::keys::sshd_settings::written::Written;
 
 pub(crate) struct SshdFacts {
@@ -84,10 +84,6 @@ impl SshdFacts {
 /// Returns false if there is certainly nothing to adapt.
 pub(crate) fn needs_following(host: &Host) -> bool {
     host.exists(BROKERS_FILE) || Written::read(&host.path(OWN_FILE)).hidden().is_some()
-}
-
-pub(super) fn find_value<'a>(settings: &'a str, keyword: &str) -> Option<&'a str> {
-    settings.lines().find_map(|line| value_of(line, keyword))
 }
 
 /// sshd may not read our directory, or find a keyword in an earlier file.

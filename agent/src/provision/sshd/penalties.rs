@@ -8,7 +8,8 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 
 use super::drop_ins::{BROKERS_FILE, EXEMPT_LIST};
-use super::facts::{SshdFacts, find_value};
+use super::facts::SshdFacts;
+use crate::keys::sshd_settings::printed::find_value;
 
 /// Returns the text of our file, which adds the brokers to the operator's own list. Empty if no file is needed.
 pub(super) fn exemption(facts: &SshdFacts) -> Result<String> {
