@@ -99,6 +99,13 @@ pub(crate) fn ca_address(dir: &Path) -> anyhow::Result<String> {
         .with_context(|| format!("{} is not of the form HOST:PORT", path.display()))
 }
 
+/// Returns the `HOST` of [`ca_address`]. Empty if there is none.
+pub(crate) fn ca_host(dir: &Path) -> String {
+    let address = ca_address(dir).unwrap_or_default();
+    let (host, _port) = address.rsplit_once(':').unwrap_or_default();
+    host.to_owned()
+}
+
 pub(crate) fn set_ca_address(dir: &Path, address: &str) -> Result<(), FileError> {
     replace(&dir.join(CA_ADDRESS), &format!("{address}\n"))
 }

@@ -90,10 +90,8 @@ pub(crate) async fn certificate_status(
         dir: dir.to_owned(),
         clock: clock.clone(),
     };
-    let (roots, generation) = (
-        read_certificates(&dir.join(ROOTS))?,
-        Revocations::read(dir)?.generation,
-    );
+    let roots = read_certificates(&dir.join(ROOTS))?;
+    let generation = Revocations::read(dir)?.generation;
     // The service closes the connection of a revoked member, as it does at a restart. So that must happen twice, while it
     // accepts connections without a certificate.
     for _attempt in 0..2 {

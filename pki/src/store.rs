@@ -60,6 +60,13 @@ pub(crate) fn parse_certificates(
     }
 }
 
+/// Returns whether a text in PEM format has one of these certificates.
+pub(crate) fn contains_any(text: &str, certificates: &[CertificateDer<'_>]) -> bool {
+    CertificateDer::pem_slice_iter(text.as_bytes())
+        .flatten()
+        .any(|found| certificates.contains(&found))
+}
+
 /// Reads the first certificate of a PEM file.
 pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, FileError> {
     // `read_certificates` returns at least one.

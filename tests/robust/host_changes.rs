@@ -38,7 +38,9 @@ fn check(preparation: &[&str], command: &str) -> String {
     let host = &hosts.second;
     let state = || (host.snapshot(), host.run("cat run/starts"));
     let assert_no_change = |command: &str| {
-        let (before, printed, after) = (state(), host.run(command), state());
+        let before = state();
+        let printed = host.run(command);
+        let after = state();
         assert_same(&after.0, &before.0, &format!("after {command}: {printed}"));
         assert_eq!(after.1, before.1, "{command} has started services");
     };

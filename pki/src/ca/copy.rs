@@ -106,10 +106,7 @@ impl CaCopy {
 
     /// Returns whether this is the CA of a member that trusts these roots, in PEM format.
     pub fn has_one_of(&self, roots: &str) -> bool {
-        let own = self.certificates(ROOT_CERTIFICATE);
-        CertificateDer::pem_slice_iter(roots.as_bytes())
-            .flatten()
-            .any(|root| own.contains(&root))
+        store::contains_any(roots, &self.certificates(ROOT_CERTIFICATE))
     }
 
     /// Returns the roots, or the issuing CAs.

@@ -19,7 +19,7 @@ use super::search::{around_member, find_newest};
 use super::{generation, key_holders};
 use crate::certificate::CertificateFacts;
 use crate::certificate::create::BACK_DATING;
-use crate::contact::{ca_address, last_contact};
+use crate::contact::{ca_address, ca_host, last_contact};
 use crate::revocation::Revocations;
 use crate::store::{
     ISSUING_CERTIFICATE, LEAF_CERTIFICATE, REVOCATIONS, ROOT_CERTIFICATE, read_certificates,
@@ -77,10 +77,8 @@ impl Knowledge {
         }
         let own = CertificateFacts::of_file(&leaf)?.issuance;
         revocations.generation = revocations.generation.max(own.generation);
-        let ca = ca_address(dir).unwrap_or_default();
-        let (ca_host, _port) = ca.rsplit_once(':').unwrap_or_default();
         Ok(Self {
-            ca_host: ca_host.trim_matches(['[', ']']).to_owned(),
+            ca_host: ca_host(dir).trim_matches(['[', ']']).to_owned(),
             dir: dir.to_owned(),
             revocations,
             issuing_cas: read_certificates(&leaf)?.split_off(1),

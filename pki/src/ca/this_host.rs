@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use runtime::{Clock, UnixTime, after, files};
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
 use tokio::net::lookup_host;
 
 use super::authority::ISSUED;
@@ -104,9 +103,7 @@ impl StoredCa {
 
     /// Returns whether this is the CA of a member that trusts these roots, in PEM format.
     pub fn has_one_of(&self, roots: &str) -> bool {
-        CertificateDer::pem_slice_iter(roots.as_bytes())
-            .flatten()
-            .any(|root| self.roots.contains(&root))
+        store::contains_any(roots, &self.roots)
     }
 
     /// Returns the brokers that have a valid certificate, or can still renew theirs.

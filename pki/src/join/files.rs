@@ -12,7 +12,7 @@ use runtime::Clock;
 use runtime::files::{self, FileError};
 
 use crate::ca::{next_key, write_member};
-use crate::contact::{ca_address, set_ca_address};
+use crate::contact::{ca_host, set_ca_address};
 use crate::identity::{Identity, load_identity_as_root};
 use crate::join_token::{JoinToken, root_hash};
 use crate::name::{NodeName, Role};
@@ -106,9 +106,7 @@ impl MemberDir {
 
     /// Returns the name or address of the CA host that is stored. Empty if there is none.
     pub(super) fn ca_host(&self) -> String {
-        let address = ca_address(&self.path).unwrap_or_default();
-        let (host, _port) = address.rsplit_once(':').unwrap_or_default();
-        host.to_owned()
+        ca_host(&self.path)
     }
 
     /// Stores the address of the CA service for renewals.

@@ -121,7 +121,8 @@ impl RetireFacts {
                 ca.find_successor(host.root(), &clock).await.is_some(),
             ));
         }
-        let (mut parts, mut units) = (Vec::new(), vec![CA_UNIT, RENEW_UNIT]);
+        let mut parts = Vec::new();
+        let mut units = vec![CA_UNIT, RENEW_UNIT];
         for (role, _) in &roles {
             match role {
                 Role::Agent if host.exists(AGENT_PROGRAM) => {

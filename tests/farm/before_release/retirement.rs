@@ -14,7 +14,9 @@ use crate::versions::{share_new, share_released};
 #[ignore = "needs root and X2Go software; all"]
 fn hosts_of_the_released_version_are_updated_and_leave_nothing_behind() {
     let lab = up(1, 3);
-    let (released, new, system) = (share_released(&lab), share_new(&lab), system("ready-12"));
+    let released = share_released(&lab);
+    let new = share_new(&lab);
+    let system = system("ready-12");
     let [first, leaving, staying] =
         [1, 2, 3].map(|number| boot(&lab, HostName::server(number), &system));
     let second = boot(&lab, HostName::broker(1), &system);
