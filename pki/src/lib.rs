@@ -64,7 +64,9 @@ pub use identity::{
 };
 pub use join_token::{JoinToken, TokenSyntaxError};
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
-pub use roster::{ListedBroker, departed_servers, listed_brokers, note_seen_brokers, seen_brokers};
+pub use roster::{
+    Departure, ListedBroker, departed_servers, listed_brokers, note_seen_brokers, seen_brokers,
+};
 pub use signature::{
     SIGNATURE_BYTES, SignStatementError, Signers, TrustedLeaf, VerifyStatementError,
 };

@@ -3,7 +3,7 @@
 //!
 //! These files are only hints. A connection still checks the certificate at the other end.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -13,6 +13,8 @@ use proto::v1::BrokerHost;
 use runtime::files::{self, FileError, PUBLIC};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
+
+use crate::revocation::Revocations;
 
 /// A broker that the CA lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,10 +101,32 @@ pub fn note_seen_brokers(directory: &Path, live: &[SocketAddr]) -> Result<(), Fi
     replace(&directory.join(SEEN), &text)
 }
 
+/// Why a server is no longer a member of the farm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    Left,
+    Revoked,
+}
+
 /// Returns the X2Go servers that have lately left the farm. The CA tells only brokers.
-pub fn departed_servers(identity: &Path) -> BTreeSet<String> {
+pub fn departed_servers(identity: &Path) -> BTreeMap<String, Departure> {
     let text = files::read_optional(&identity.join(DEPARTED)).unwrap_or_default();
-    text.lines().map(str::to_owned).collect()
+    if text.is_empty() {
+        return BTreeMap::new();
+    }
+    // Read second, because it is written first.
+    let list = Revocations::read(identity).unwrap_or_default();
+    let revoked = list.exclusions.of_whole_hosts();
+    let revoked = BTreeSet::from_iter(revoked.map(|(node, _)| node.as_str()));
+    let departure = |node| {
+        if revoked.contains(node) {
+            Departure::Revoked
+        } else {
+            Departure::Left
+        }
+    };
+    let servers = text.lines().map(|node| (node.to_owned(), departure(node)));
+    servers.collect()
 }
 
 pub(crate) fn store_departed(identity: &Path, servers: &[String]) -> Result<(), FileError> {

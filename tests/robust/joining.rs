@@ -229,6 +229,9 @@ fn users_log_in_while_cas_and_servers_are_replaced() {
         farm.daemon.wait_for_log(&report).unwrap();
     }
     assert!(begun.elapsed() < REVOCATION_TIMEOUT);
+    // The broker forgets it, but must not take it for a host without an agent.
+    let forgotten = ["has left the farm for good", "node=s2"];
+    farm.daemon.wait_for_log(&forgotten).unwrap();
     assert!(farm.agents[0].is_running());
     let answer = farm.select("alice", "second");
     assert!(!is_placed(&answer), "{}", answer.text);

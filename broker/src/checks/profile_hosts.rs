@@ -9,15 +9,15 @@ use crate::farm::view::FarmView;
 use crate::live_config::Settings;
 use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
 
-/// Returns a warning for each host that has never been a member of the farm, and for each profile whose labels
-/// select no server. `file` is the name of the profiles file.
+/// Returns a warning for each host that has never been a member of the farm or was revoked, and for each profile whose
+/// labels select no server. `file` is the name of the profiles file.
 pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<Problem> {
     let Some(backend) = settings.backend("inifile") else {
         return Vec::new();
     };
     let mut problems = Vec::new();
     let unknown = mesh_hosts(backend.profiles.iter(), backend.query_mode)
-        .filter(|(host, _)| view.never_had_agent(host));
+        .filter(|(host, _)| view.never_had_agent(host) || view.is_revoked(host));
     for (host, profile) in unknown.take(MAX_UNKNOWN) {
         let servers = view.nodes().map(|server| server.node.as_str());
         problems.push(unknown_host(file, profile, &host.name, servers));

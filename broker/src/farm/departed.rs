@@ -2,9 +2,11 @@
 //!
 //! The CA lists them, so this also works for a broker that was off when a server left.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use pki::Departure;
 use proto::NodeId;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -20,25 +22,28 @@ pub(crate) async fn forget(
     pause: Duration,
     stop: CancellationToken,
 ) {
-    while stop.run_until_cancelled(sleep(pause)).await.is_some() {
-        let down = servers_that_are_down(&feed);
-        if down.is_empty() {
-            continue;
-        }
+    loop {
         let identity = identity.clone();
         let departed = spawn_blocking(move || pki::departed_servers(&identity)).await;
         let departed = departed.unwrap_or_default();
-        for node in down {
-            if departed.contains(node.as_str()) {
+        let revoked: BTreeSet<_> = departed
+            .iter()
+            .filter(|(_, departure)| **departure == Departure::Revoked)
+            .filter_map(|(name, _)| NodeId::parse(name).ok())
+            .collect();
+        // First, while the view still has the names of these servers.
+        if !feed.view().revoked().eq(&revoked) {
+            feed.report(FarmEvent::Revoked(revoked));
+        }
+        for server in feed.view().nodes() {
+            let node = &server.node;
+            if !server.reachability.is_live() && departed.contains_key(node.as_str()) {
                 info!(%node, "a server has left the farm for good");
-                feed.report(FarmEvent::Forget(node));
+                feed.report(FarmEvent::Forget(node.clone()));
             }
         }
+        if stop.run_until_cancelled(sleep(pause)).await.is_none() {
+            return;
+        }
     }
-}
-
-fn servers_that_are_down(feed: &FeedHandle) -> Vec<NodeId> {
-    let view = feed.view();
-    let down = view.nodes().filter(|server| !server.reachability.is_live());
-    down.map(|server| server.node.clone()).collect()
 }

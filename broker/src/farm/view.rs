@@ -23,7 +23,7 @@ pub(super) mod stream;
 pub(crate) mod testing;
 mod user_index;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +33,8 @@ use proto::notice::Notices;
 use proto::screen::BrowserAccess;
 use proto::v1::LoginTarget;
 use proto::{
-    NodeId, NodeState, Problem, Readiness, Session, SessionProfileId, SessionState, StartReport,
-    Username,
+    HostNames, NodeId, NodeState, Problem, Readiness, Session, SessionProfileId, SessionState,
+    StartReport, Username,
 };
 use tokio::time::Instant;
 
@@ -158,6 +158,14 @@ pub struct FarmView {
     started: Option<Instant>,
     averages: Averages,
     forgotten: Arc<HashSet<NodeId>>,
+    revoked: Arc<RevokedServers>,
+}
+
+/// The servers that the CA has lately revoked. They must not be mistaken for hosts without an agent, which get users.
+#[derive(Debug, Default)]
+struct RevokedServers {
+    names: BTreeMap<NodeId, HostNames>,
+    index: HostIndex,
 }
 
 impl FarmView {
@@ -288,7 +296,21 @@ impl FarmView {
     /// have been down for a week.
     #[must_use]
     pub fn never_had_agent(&self, host: &ProfileHost) -> bool {
-        self.hosts.look_up(host) == Resolved::Unknown
+        self.hosts.look_up(host) == Resolved::Unknown && !self.is_revoked(host)
+    }
+
+    /// The servers that the CA has lately revoked, sorted by name.
+    pub fn revoked(&self) -> impl Iterator<Item = &NodeId> {
+        self.revoked.names.keys()
+    }
+
+    /// Returns whether a host is a revoked server whose name no other server has taken.
+    #[must_use]
+    pub fn is_revoked(&self, host: &ProfileHost) -> bool {
+        match self.hosts.resolve(host) {
+            Some(node) => self.revoked.names.contains_key(node),
+            None => self.revoked.index.look_up(host) != Resolved::Unknown,
+        }
     }
 
     /// Returns whether this broker has a direct stream to any server.

@@ -127,13 +127,10 @@ impl Authority {
             .iter()
             .filter(|leaf| leaf.role == Role::Agent && !leaf.is_revoked);
         let servers: BTreeSet<_> = servers.map(|leaf| &leaf.node).collect();
-        let exclusions = &self.published.exclusions;
-        // A later join adds an exclusion for its role, which also a promoted CA knows.
-        exclusions
+        self.published
+            .exclusions
             .of_whole_hosts()
-            .filter(move |(node, stamp)| {
-                !servers.contains(node) && exclusions.of_member(node, Role::Agent) == Some(*stamp)
-            })
+            .filter(move |(node, _)| !servers.contains(node))
             .map(|(node, stamp)| (node, stamp.time()))
     }
 

@@ -56,10 +56,13 @@ impl Exclusions {
             .map_while(move |((name, role), last)| (name == node).then_some((*role, last.stamp)))
     }
 
-    /// Returns the exclusions that apply to all roles.
+    /// Returns the hosts that were excluded in all roles, and have not joined as X2Go servers since.
     pub(crate) fn of_whole_hosts(&self) -> impl Iterator<Item = (&NodeName, Stamp)> {
         let whole = self.last.iter().filter(|((_, role), _)| role.is_none());
-        whole.map(|((node, _), last)| (node, last.stamp))
+        // A later join adds an exclusion for its role, which also a promoted CA knows.
+        whole
+            .map(|((node, _), last)| (node, last.stamp))
+            .filter(|(node, stamp)| self.of_member(node, Role::Agent) == Some(*stamp))
     }
 
     /// Returns those that apply to the role agent alone.

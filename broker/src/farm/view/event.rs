@@ -1,6 +1,6 @@
 //! Events that change the view. Most come from the watch streams, in which agents report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +57,8 @@ pub(crate) enum FarmEvent {
     Flush(oneshot::Sender<()>),
     /// An operator or the CA says that a server is gone.
     Forget(NodeId),
+    /// All servers that the CA has lately revoked.
+    Revoked(BTreeSet<NodeId>),
 }
 
 /// A user for whom a server has reserved a place.

@@ -259,6 +259,7 @@ impl Feed {
                     .change(&node, now, |server| server.refused_users.remove(&user));
             }
             FarmEvent::Flush(waiting) => self.waiting.push(waiting),
+            FarmEvent::Revoked(servers) => self.state.set_revoked(servers),
             FarmEvent::Forget(node) => self.state.forget(&node),
         }
         true

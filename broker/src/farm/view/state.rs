@@ -4,7 +4,7 @@
 //! Gossip says which servers there are, and their addresses. Servers that are down stay in the view, so that operators
 //! see them and the sessions that can't be reached.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::event::RememberedServer;
 use super::occupancy::Occupancy;
 use super::reachability::{Event, Gossip, Reachability, Route};
-use super::{FarmView, NodeView, RefusedUsers, ResponseTime};
+use super::{FarmView, NodeView, RefusedUsers, ResponseTime, RevokedServers};
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
@@ -210,6 +210,19 @@ impl FarmState {
             Arc::make_mut(&mut self.view.forgotten).insert(node.clone());
             self.reindex();
         }
+    }
+
+    /// Replaces the revoked servers. They keep their names after they have left the view.
+    pub(super) fn set_revoked(&mut self, servers: BTreeSet<NodeId>) {
+        let view = &self.view;
+        let with_names = |node: NodeId| {
+            let advertised = view.node(&node).map(|server| &server.member.advert.names);
+            let names = view.revoked.names.get(&node).or(advertised).cloned();
+            (node, names.unwrap_or_default())
+        };
+        let names = BTreeMap::from_iter(servers.into_iter().map(with_names));
+        let index = HostIndex::build(names.iter());
+        self.view.revoked = Arc::new(RevokedServers { names, index });
     }
 
     fn remove(&mut self, gone: &[Arc<NodeView>]) {

@@ -326,7 +326,7 @@ fn find_host_without_agent<'a>(
     match &*profile.hosts {
         _ if any_refuses => Continue(None),
         [only] if is_outside(only) => Continue(Some(only)),
-        [only] if is_full(only) => Continue(None),
+        [only] if is_full(only) || facts.view.is_revoked(only) => Continue(None),
         [only] => call(Call::FindOpenHost(vec![only])),
         hosts if !facts.legacy.is_empty() && hosts.iter().all(is_outside) => {
             let mut hosts: Vec<&ProfileHost> = hosts.iter().collect();

@@ -17,7 +17,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tracing::{info, warn};
 
 use super::action::NoServer;
-use super::without_agent::hand_out_host;
+use super::without_agent::{hand_out_host, trusted};
 use crate::farm::agents::AskError;
 use crate::farm::history::History;
 use crate::farm::view::FarmView;
@@ -44,7 +44,7 @@ pub(super) async fn select_shadow(
         | AgentQueryMode::Local
         | AgentQueryMode::Ssh => None,
     };
-    let host = found.or(profile.hosts.first());
+    let host = found.or_else(|| trusted(&view, profile).next());
     let mut selected = hand_out_host(profile, host)?;
     if let Some(node) = found.and_then(|host| view.hosts().resolve(host)) {
         info!(%user, profile = %profile.id, host = node.as_str(), "found a desktop to view");

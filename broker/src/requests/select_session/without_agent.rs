@@ -45,7 +45,7 @@ pub(super) async fn select_anonymous(
 ) -> Result<Selected, NoServer> {
     let view = services.feed.view();
     let mut hosts: Vec<&ProfileHost> = if profile.is_shadow() {
-        profile.hosts.iter().take(1).collect()
+        trusted(&view, profile).take(1).collect()
     } else {
         ready(&view, profile).collect()
     };
@@ -58,12 +58,20 @@ pub(super) async fn select_anonymous(
     Ok(Selected::without_agent(server))
 }
 
+/// Returns the hosts that were not revoked.
+pub(super) fn trusted<'a>(
+    view: &FarmView,
+    profile: &'a SessionProfile,
+) -> impl Iterator<Item = &'a ProfileHost> {
+    profile.hosts.iter().filter(|host| !view.is_revoked(host))
+}
+
 /// Returns the hosts whose agent accepts new sessions, and those without an agent.
 fn ready<'a>(
     view: &FarmView,
     profile: &'a SessionProfile,
 ) -> impl Iterator<Item = &'a ProfileHost> {
-    profile.hosts.iter().filter(|host| {
+    trusted(view, profile).filter(|host| {
         view.hosts()
             .resolve(host)
             .and_then(|node| view.node(node))
