@@ -109,13 +109,13 @@ pub enum Departure {
 }
 
 /// Returns the X2Go servers that have lately left the farm. The CA tells only brokers.
-pub fn departed_servers(identity: &Path) -> BTreeMap<String, Departure> {
-    let text = files::read_optional(&identity.join(DEPARTED)).unwrap_or_default();
+pub fn departed_servers(identity: &Path) -> Result<BTreeMap<String, Departure>, FileError> {
+    let text = files::read_optional(&identity.join(DEPARTED))?;
     if text.is_empty() {
-        return BTreeMap::new();
+        return Ok(BTreeMap::new());
     }
     // Read second, because it is written first.
-    let list = Revocations::read(identity).unwrap_or_default();
+    let list = Revocations::read(identity)?;
     let revoked = list.exclusions.of_whole_hosts();
     let revoked = BTreeSet::from_iter(revoked.map(|(node, _)| node.as_str()));
     let departure = |node| {
@@ -126,7 +126,7 @@ pub fn departed_servers(identity: &Path) -> BTreeMap<String, Departure> {
         }
     };
     let servers = text.lines().map(|node| (node.to_owned(), departure(node)));
-    servers.collect()
+    Ok(servers.collect())
 }
 
 pub(crate) fn store_departed(identity: &Path, servers: &[String]) -> Result<(), FileError> {

@@ -2,16 +2,17 @@
 //!
 //! The CA lists them, so this also works for a broker that was off when a server left.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use pki::Departure;
 use proto::NodeId;
+use runtime::LogLimit;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::view::feed::{FarmEvent, FeedHandle};
 
@@ -22,28 +23,38 @@ pub(crate) async fn forget(
     pause: Duration,
     stop: CancellationToken,
 ) {
+    let warnings = LogLimit::new(Duration::from_secs(3600));
     loop {
         let identity = identity.clone();
-        let departed = spawn_blocking(move || pki::departed_servers(&identity)).await;
-        let departed = departed.unwrap_or_default();
-        let revoked: BTreeSet<_> = departed
-            .iter()
-            .filter(|(_, departure)| **departure == Departure::Revoked)
-            .filter_map(|(name, _)| NodeId::parse(name).ok())
-            .collect();
-        // First, while the view still has the names of these servers.
-        if !feed.view().revoked().eq(&revoked) {
-            feed.report(FarmEvent::Revoked(revoked));
-        }
-        for server in feed.view().nodes() {
-            let node = &server.node;
-            if !server.reachability.is_live() && departed.contains_key(node.as_str()) {
-                info!(%node, "a server has left the farm for good");
-                feed.report(FarmEvent::Forget(node.clone()));
+        match spawn_blocking(move || pki::departed_servers(&identity)).await {
+            Ok(Ok(departed)) => apply(&feed, &departed),
+            Ok(Err(error)) if warnings.record(()).is_some() => {
+                let error = runtime::chain_text(&error);
+                warn!(error, "the list of servers that have left can't be read");
             }
+            _ => {}
         }
         if stop.run_until_cancelled(sleep(pause)).await.is_none() {
             return;
+        }
+    }
+}
+
+fn apply(feed: &FeedHandle, departed: &BTreeMap<String, Departure>) {
+    let revoked: BTreeSet<_> = departed
+        .iter()
+        .filter(|(_, departure)| **departure == Departure::Revoked)
+        .filter_map(|(name, _)| NodeId::parse(name).ok())
+        .collect();
+    // First, while the view still has the names of these servers.
+    if !feed.view().revoked().eq(&revoked) {
+        feed.report(FarmEvent::Revoked(revoked));
+    }
+    for server in feed.view().nodes() {
+        let node = &server.node;
+        if !server.reachability.is_live() && departed.contains_key(node.as_str()) {
+            info!(%node, "a server has left the farm for good");
+            feed.report(FarmEvent::Forget(node.clone()));
         }
     }
 }

@@ -304,6 +304,18 @@ impl FarmView {
         self.revoked.names.keys()
     }
 
+    pub fn revoked_hosts<'p>(&self, profile: &'p SessionProfile) -> Vec<&'p ProfileHost> {
+        // Each list of profiles asks, and a profile can have a thousand hosts.
+        if self.revoked.names.is_empty() {
+            return Vec::new();
+        }
+        profile
+            .hosts
+            .iter()
+            .filter(|host| self.is_revoked(host))
+            .collect()
+    }
+
     /// Returns whether a host is a revoked server whose name no other server has taken.
     #[must_use]
     pub fn is_revoked(&self, host: &ProfileHost) -> bool {

@@ -36,6 +36,7 @@ pub(crate) fn listed<'a>(
         remark: None,
         autologin: false,
         shows_all_hosts: false,
+        revoked_hosts: Vec::new(),
     });
     listed.collect()
 }

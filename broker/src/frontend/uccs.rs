@@ -23,7 +23,7 @@ pub fn answer(profiles: &[Listed<'_>], user: Option<&Username>, api: u8, url: &s
     // Arctica Greeter refuses a list that lacks the default server, so it must be one of `servers`.
     let default = profiles
         .iter()
-        .rfind(|listed| !listed.profile.hosts.is_empty())
+        .rfind(|listed| listed.trusted_hosts().next().is_some())
         .map_or("", |listed| &listed.profile.name);
     let document = json!({
         "AdditionalManagementServers": [],
@@ -99,9 +99,9 @@ fn addresses(listed: &Listed<'_>) -> impl Iterator<Item = ServerAddress> {
 /// Returns the host of the user's session, otherwise a random one. For profiles that share the
 /// desktop of another user, returns the first host.
 fn host<'a>(listed: &Listed<'a>) -> Option<&'a ProfileHost> {
-    let hosts = &listed.profile.hosts;
+    let hosts = Vec::from_iter(listed.trusted_hosts());
     if listed.profile.is_shadow() {
-        return hosts.first();
+        return hosts.first().copied();
     }
     if let Some(session) = &listed.session
         && let Some(host) = hosts
@@ -110,7 +110,7 @@ fn host<'a>(listed: &Listed<'a>) -> Option<&'a ProfileHost> {
     {
         return Some(host);
     }
-    fastrand::choice(hosts.iter())
+    fastrand::choice(hosts)
 }
 
 fn user_of<'a>(listed: &'a Listed<'_>, user: &'a str) -> &'a str {
@@ -181,6 +181,18 @@ mod tests {
             let url = format!("\"URL\": \"http://{expected}\"");
             assert_eq!(ours.matches(&url).count(), 1, "{expected}\n{ours}");
         }
+    }
+
+    #[test]
+    fn revoked_host_is_not_offered() {
+        let profiles = profiles("[a]\nname=A\nhost=s1,s2\n[b]\nname=B\nhost=s1\n");
+        let mut listed = golden::listed(&profiles, |_| None);
+        for entry in &mut listed {
+            entry.revoked_hosts.extend(entry.profile.hosts.first());
+        }
+        let ours = answer(&listed, None, 5, URL);
+        assert!(ours.contains("//s2:") && !ours.contains("//s1:"), "{ours}");
+        assert!(ours.contains("\"DefaultServer\": \"A\","), "{ours}");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use proto::{NodeId, SessionProfileId, SessionState, Username};
 
 use crate::farm::view::{FarmView, PlacedSession};
-use crate::profiles::{AgentQueryMode, SessionProfile};
+use crate::profiles::{AgentQueryMode, ProfileHost, SessionProfile};
 
 /// A profile that the user may use.
 #[derive(Clone, Debug)]
@@ -24,6 +24,8 @@ pub struct Listed<'a> {
     pub shows_all_hosts: bool,
     /// A few words about a notice that the user has not seen, to be shown beside the name.
     pub remark: Option<String>,
+    /// Its hosts to which nobody may be sent.
+    pub revoked_hosts: Vec<&'a ProfileHost>,
 }
 
 /// Number of a user's sessions on the hosts of a profile.
@@ -42,7 +44,14 @@ pub struct ListedSession {
     pub server: NodeId,
 }
 
-impl Listed<'_> {
+impl<'a> Listed<'a> {
+    pub fn trusted_hosts(&self) -> impl Iterator<Item = &'a ProfileHost> {
+        self.profile
+            .hosts
+            .iter()
+            .filter(|host| !self.revoked_hosts.contains(host))
+    }
+
     /// Returns the host that clients see: that of the user's session, otherwise the first. `SHADOW`
     /// profiles always show their first host. Returns None if clients see all hosts.
     pub fn only_host(&self) -> Option<&str> {
@@ -85,6 +94,7 @@ pub fn list_sessions<'a>(
                 counts: include_counts.then(|| count(&on_hosts)),
                 autologin: false,
                 remark: None,
+                revoked_hosts: view.revoked_hosts(profile),
                 shows_all_hosts: profile.query_mode.unwrap_or(mode) == AgentQueryMode::None,
             }
         })

@@ -198,7 +198,11 @@ fn released_lists_of_hosts_are_read() {
         );
     }
     assert_eq!(
-        Vec::from_iter(departed_servers(&folder("identity-broker")).into_keys()),
+        Vec::from_iter(
+            departed_servers(&folder("identity-broker"))
+                .unwrap()
+                .into_keys()
+        ),
         ["s2"]
     );
 }
