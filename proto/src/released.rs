@@ -22,7 +22,7 @@ fn numbers_keep_their_meaning() {
 }
 
 /// For a new release, copy the file `numbers` that the build script writes. Never change an old one.
-const RELEASED: [(&str, &str); 4] = [
+const RELEASED: [(&str, &str); 5] = [
     (
         "6c24205c",
         include_str!("../../tests/data/released/6c24205c/proto-numbers"),
@@ -38,5 +38,9 @@ const RELEASED: [(&str, &str); 4] = [
     (
         "d12844eb",
         include_str!("../../tests/data/released/d12844eb/proto-numbers"),
+    ),
+    (
+        "5d7334f9",
+        include_str!("../../tests/data/released/5d7334f9/proto-numbers"),
     ),
 ];

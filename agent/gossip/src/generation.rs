@@ -101,6 +101,8 @@ mod tests {
             ("5f1e0168/broker-state", 1_798_525_175_305),
             ("d12844eb/agent-state", 1_798_688_648_621),
             ("d12844eb/broker-state", 1_798_688_642_781),
+            ("5d7334f9/agent-state", 1_798_863_502_341),
+            ("5d7334f9/broker-state", 1_798_863_496_010),
         ] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::copy(format!("{released}/{state}/{FILE}"), dir.path().join(FILE)).unwrap();

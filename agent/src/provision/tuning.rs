@@ -189,6 +189,13 @@ mod tests {
     };
 
     #[test]
+    fn released_line_is_recognised() {
+        let line = include_bytes!("../../../tests/data/released/5d7334f9/tuning-line.txt");
+        assert_eq!(rewrite(line, add_random_ports), line);
+        assert_eq!(rewrite(line, remove_random_ports), b"");
+    }
+
+    #[test]
     fn only_the_default_startup_time_is_raised_and_only_ours_is_restored() {
         let changed =
             |text: &str, change| String::from_utf8(rewrite(text.as_bytes(), change)).unwrap();

@@ -287,6 +287,8 @@ mod tests {
         assert_eq!(found, ["s1", "s2", "s3"].map(node));
         let text = include_str!("../../../tests/data/released/d12844eb/broker-state/servers");
         assert_eq!(parse(text)[&node("s1")].names, "s1 10.88.0.101");
+        let text = include_str!("../../../tests/data/released/5d7334f9/broker-state/servers");
+        assert_eq!(parse(text)[&node("s1")].names, "s1 10.92.0.101");
     }
 
     #[test]

@@ -214,6 +214,7 @@ mod tests {
             ("94f91527", "sales", "shop"),
             ("5f1e0168", "", "auto cad farm one"),
             ("d12844eb", "", "desk"),
+            ("5d7334f9", "", "desk"),
         ] {
             let state = Path::new(RELEASED).join(version).join("broker-state");
             let copies = LastGood::of_broker(&state, site);

@@ -9,15 +9,19 @@ use runtime::{Clock, DAY, ManualClock};
 use rustls_pki_types::UnixTime;
 use tempfile::TempDir;
 
-use super::{Authority, IssueRequest, issue, members, revoke, tokens};
+use super::{
+    Authority, CaCopy, IssueRequest, Knowledge, generation, issue, members, promote, revoke, tokens,
+};
 use crate::identity::load_identity;
 use crate::join_token::JoinToken;
 use crate::name::{FarmName, NodeName, Role, Subject};
+use crate::revocation::Revocations;
 use crate::roster::{departed_servers, listed_brokers, seen_brokers};
 
 /// Copies a folder of a version. Git does not keep the permissions of keys.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
+    fs::set_permissions(to, Permissions::from_mode(0o700)).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
         let copied = to.join(path.file_name().unwrap());
@@ -36,6 +40,7 @@ fn released(version: &str) -> (TempDir, Clock, ManualClock) {
     let here = tempfile::tempdir().unwrap();
     copy(&data.join(version), &here.path().join("data"));
     let seconds = match version {
+        "5d7334f9" => 1_798_863_660,
         "d12844eb" => 1_798_688_700,
         "5f1e0168" => 1_798_525_560,
         "94f91527" => 1_798_266_000,
@@ -44,6 +49,44 @@ fn released(version: &str) -> (TempDir, Clock, ManualClock) {
     let stored = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let (clock, manual_clock) = Clock::manual(stored);
     (here, clock, manual_clock)
+}
+
+fn member_names(ca: &Path, clock: &Clock) -> String {
+    let members = members(ca, clock).unwrap();
+    Vec::from_iter(
+        members
+            .iter()
+            .map(|leaf| format!("{}/{}", leaf.role, leaf.node)),
+    )
+    .join(" ")
+}
+
+#[test]
+fn released_spare_is_promoted_and_generations_are_read() {
+    let (here, clock, _) = released("5d7334f9");
+    let path = |name| here.path().join("data").join(name);
+    let copy = CaCopy::parse(&fs::read_to_string(path("spare-ca/ca.pem")).unwrap()).unwrap();
+    let known = Knowledge::read(&path("spare-identities/auth")).unwrap();
+    let promoted = promote(&copy, &known, &path("new-ca"), &clock).unwrap();
+    assert_eq!(Vec::from_iter(promoted.excluded), ["agent s9"]);
+    // The copy is older than the join of its own host.
+    assert_eq!(
+        member_names(&path("new-ca"), &clock),
+        "agent/s1 broker/s1 operator/s1 auth/s1"
+    );
+    for ca in ["former-ca", "promoted-ca"] {
+        assert_eq!(
+            member_names(&path(ca), &clock),
+            "agent/s1 broker/broker2 broker/s1 operator/broker2 operator/s1 auth/broker2 auth/s1",
+            "{ca}"
+        );
+    }
+    let current = Revocations::read(&path("identities/auth"))
+        .unwrap()
+        .generation;
+    assert_eq!(current, 1_798_863_599);
+    assert_eq!(generation::read(&path("promoted-ca")).unwrap(), current);
+    assert_eq!(generation::read(&path("former-ca")).unwrap(), 0);
 }
 
 #[test]
@@ -73,14 +116,7 @@ fn released_ca_has_all_its_members() {
     ] {
         let (here, clock, _) = released(version);
         let ca = here.path().join("data/ca");
-        let names = || {
-            let members = members(&ca, &clock).unwrap();
-            let names: Vec<String> = members
-                .iter()
-                .map(|leaf| format!("{}/{}", leaf.role, leaf.node))
-                .collect();
-            names.join(" ")
-        };
+        let names = || member_names(&ca, &clock);
         assert_eq!(names(), expected, "{version}");
         let s7 = IssueRequest::new(Role::Agent, NodeName::parse("s7").unwrap());
         issue(&ca, &s7, &here.path().join("s7"), &clock).unwrap();
@@ -171,6 +207,10 @@ fn released_certificates_work_until_they_expire() {
         ("d12844eb", "identity-broker", 14),
         ("d12844eb", "identity-operator", 90),
         ("d12844eb", "ca/issued/agent-s9", 90),
+        ("5d7334f9", "identities/agent", 30),
+        ("5d7334f9", "identities/auth", 30),
+        ("5d7334f9", "identities/broker", 30),
+        ("5d7334f9", "identities/operator", 90),
     ] {
         let (here, clock, manual_clock) = released(version);
         let dir = here.path().join("data").join(member);

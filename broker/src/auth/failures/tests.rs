@@ -203,3 +203,12 @@ fn user_stays_known_at_an_address_after_a_restart() {
     let may_try = [ann, ben].map(|user| after.check(&LIMITS, &user, site, 0).is_ok());
     assert_eq!(may_try, [true, false]);
 }
+
+#[test]
+fn released_addresses_are_read_whole() {
+    let text =
+        include_str!("../../../../tests/data/released/5d7334f9/broker-state/known-addresses");
+    let mut failures = failures();
+    failures.add_known(text);
+    assert_eq!(failures.known_as_text(1_798_863_600_000), text);
+}

@@ -117,11 +117,14 @@ mod tests {
 
     #[test]
     fn released_file_is_read_whole() {
-        let released =
-            include_bytes!("../../../../tests/data/released/d12844eb/broker-state/sessions");
-        assert_eq!(
-            StoredSessions::from_bytes(released).unwrap().to_bytes(),
-            released
-        );
+        for released in [
+            &include_bytes!("../../../../tests/data/released/d12844eb/broker-state/sessions")[..],
+            include_bytes!("../../../../tests/data/released/5d7334f9/broker-state/sessions"),
+        ] {
+            assert_eq!(
+                StoredSessions::from_bytes(released).unwrap().to_bytes(),
+                released
+            );
+        }
     }
 }

@@ -222,6 +222,15 @@ mod tests {
     }
 
     #[test]
+    fn released_file_is_read_whole() {
+        let text = include_str!("../../../../tests/data/released/5d7334f9/sign-on.toml");
+        let settings = SignOnSettings::parse(text).unwrap().unwrap();
+        assert_eq!(settings.acr, ["strong"]);
+        let (_comment, values) = text.split_once('\n').unwrap();
+        assert_eq!(settings.to_toml().unwrap(), values);
+    }
+
+    #[test]
     fn file_must_be_private() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("sign-on.toml");
