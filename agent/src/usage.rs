@@ -3,6 +3,7 @@
 
 mod history;
 mod ledger;
+mod marker;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::{NodeId, Session, SessionId};
-use runtime::files::{PRIVATE, read_optional, write_file};
+use runtime::files::{PRIVATE, exists, read_optional, write_file};
 use runtime::{Clock, LogLimit, UnixTime, chain_text, rfc3339};
 use serde_json::json;
 use tokio::task::spawn_blocking;
@@ -46,10 +47,17 @@ impl UsageLog {
             warn!(error, "sessions are recorded as if they started now");
             String::new()
         });
+        let history = History::new(state_directory);
+        if let Err(error) = prepare(&history, &path, clock.since_epoch().as_secs()) {
+            warn!(
+                error = format!("{error:#}"),
+                "the history of usage can't be written"
+            );
+        }
         Self {
             ledger: Ledger::parse(&text),
             saved_at: 0,
-            history: Arc::new(History::new(state_directory)),
+            history: Arc::new(history),
             node,
             path,
             clock,
@@ -86,15 +94,16 @@ impl UsageLog {
         let now = self.clock.since_epoch().as_secs();
         let records = self.ledger.apply(sessions, known, now);
         let is_due = is_last || now.abs_diff(self.saved_at) >= SAVE_EVERY;
-        if !records.is_empty() || (is_due && !self.ledger.is_empty()) {
+        if !records.is_empty() || self.history.has_unsaved() || (is_due && !self.ledger.is_empty())
+        {
             self.saved_at = now;
-            self.write(&records).await;
+            self.write(&records, now).await;
         }
         self.history.set_running(self.ledger.running());
     }
 
     /// The records come first, so that a crash repeats them instead of losing them.
-    async fn write(&self, records: &[Record]) {
+    async fn write(&self, records: &[Record], now: u64) {
         static WARNINGS: LogLimit<()> = LogLimit::new(Duration::from_secs(3600));
         let lines: String = records.iter().map(|record| self.line(record)).collect();
         let (path, text) = (self.path.clone(), self.ledger.to_text());
@@ -103,16 +112,25 @@ impl UsageLog {
             Vec::from_iter(records.iter().filter_map(Record::period)),
         );
         let writing = spawn_blocking(move || -> anyhow::Result<()> {
-            let appended = Vec::from_iter(periods.iter().map(|period| history.append(period)));
-            io::stdout().write_all(lines.as_bytes())?;
-            write_file(&path, text, PRIVATE)?;
-            appended.into_iter().collect()
+            let printed = io::stdout().write_all(lines.as_bytes());
+            let saved = history
+                .append(periods)
+                .and_then(|()| Ok(write_file(&path, text, PRIVATE)?));
+            if let Err(error) = saved {
+                let _or_next_time = history.set_unsaved(now.saturating_sub(SAVE_EVERY));
+                return Err(error);
+            }
+            history.set_saved()?;
+            Ok(printed?)
         });
         if let Ok(Err(error)) = writing.await
             && WARNINGS.record(()).is_some()
         {
             let error = format!("{error:#}");
-            warn!(error, "usage records may be missing or repeated");
+            warn!(
+                error,
+                "usage can't be recorded; a restart of the agent would leave a gap in the reports"
+            );
         }
     }
 
@@ -132,6 +150,16 @@ impl UsageLog {
         });
         format!("{line}\n")
     }
+}
+
+/// Marks what the history lacks at the start of an agent. Without a ledger, the server is new or was reinstalled.
+fn prepare(history: &History, ledger: &Path, now: u64) -> anyhow::Result<()> {
+    history.close_unsaved(now)?;
+    if !exists(ledger)? {
+        history.mark_begin(now)?;
+        write_file(ledger, Ledger::default().to_text(), PRIVATE)?;
+    }
+    Ok(())
 }
 
 /// Also limits the records that a user can cause by changing the session database.

@@ -1,16 +1,18 @@
 //! Hours and peaks of running sessions: what agents answer, and its sums. Times are seconds since 1970.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::reason::reason_line;
-use crate::v1::{UsageResponse, UsageSeries};
+use crate::v1::{UsageGap, UsageResponse, UsageSeries};
 
 /// Builds the answer of an agent.
 #[derive(Debug)]
 pub struct Periods {
     wanted: Range<u64>,
     by_user_and_profile: BTreeMap<(String, String), Vec<u32>>,
+    gaps: BTreeSet<[u64; 2]>,
+    begin: Option<u64>,
 }
 
 /// What a row of a [`Report`] can be about.
@@ -46,7 +48,23 @@ impl Periods {
         Self {
             wanted,
             by_user_and_profile: BTreeMap::new(),
+            gaps: BTreeSet::new(),
+            begin: None,
         }
+    }
+
+    /// Notes that usage of this time may be missing.
+    pub fn add_gap(&mut self, time: Range<u64>) {
+        let from = time.start.max(self.wanted.start);
+        let until = time.end.min(self.wanted.end);
+        if from < until {
+            self.gaps.insert([from, until]);
+        }
+    }
+
+    /// Notes when the history begins.
+    pub fn set_begin(&mut self, time: u64) {
+        self.begin = (time > self.wanted.start).then_some(time);
     }
 
     pub fn add(&mut self, user: &str, profile: &str, time: Range<u64>) {
@@ -71,8 +89,18 @@ impl From<Periods> for UsageResponse {
                 profile,
                 periods,
             });
+        let mut gaps = Vec::<UsageGap>::new();
+        for [from, until] in all.gaps {
+            let is_full = gaps.len() == MAX_GAPS;
+            match gaps.last_mut() {
+                Some(last) if from <= last.until || is_full => last.until = until.max(last.until),
+                _ => gaps.push(UsageGap { from, until }),
+            }
+        }
         Self {
             series: series.collect(),
+            gaps,
+            begin: all.begin,
         }
     }
 }
@@ -84,8 +112,14 @@ impl UsageResponse {
         let n_days: u64 = periods
             .map(|[start, end]| u64::from((end - start).div_ceil(86_400)))
             .sum();
-        self.series.len() <= 100_000 && n_days <= 1_000_000
+        self.series.len() <= 100_000 && n_days <= 1_000_000 && self.gaps.len() <= MAX_GAPS
     }
+}
+
+/// Returns a text such as "from A to B, from C to D". `format` writes a time.
+pub fn describe_gaps(gaps: &[UsageGap], format: fn(u64) -> String) -> String {
+    let describe = |gap: &UsageGap| format!("from {} to {}", format(gap.from), format(gap.until));
+    Vec::from_iter(gaps.iter().map(describe)).join(", ")
 }
 
 impl UsageSeries {
@@ -237,6 +271,8 @@ fn stays_text(name: &str) -> bool {
 
 /// For how long agents keep their history: a year, and time to report on it.
 pub const KEPT_DAYS: u64 = 400;
+/// Any further gaps become a part of the last one.
+const MAX_GAPS: usize = 10;
 /// More than an agent answers with a full history.
 pub const MAX_ANSWER_BYTES: usize = 6 << 20;
 

@@ -384,6 +384,50 @@ fn server_leaves_and_takes_its_name_again_only_with_a_token_that_allows_it() {
 }
 
 #[test]
+fn server_names_the_gaps_in_its_usage_and_leaves_only_after_the_export() {
+    let joined = JoinedFarm::with_certificates(&[]);
+    let JoinedFarm { ca, farm, .. } = &joined;
+    let site = &farm.site;
+    run(&mut ca.join("s3", &ca.token(&["--any-node"]))).unwrap();
+    symlink(site.path("s3/etc/x2go/pki/agent"), site.path("agent-s3")).unwrap();
+    let config = farm.agent_config("s3");
+    let server = site.start_server("s3", &config);
+    let mut usage = site.ctl(&[farm.seed]);
+    usage.args(["usage", "s3"]);
+    wait_until(|| Progress::retry(run(&mut usage)));
+    let note = String::from_utf8(usage.output().unwrap().stderr).unwrap();
+    assert!(note.contains("The history of s3 begins later"), "{note}");
+
+    let end = runtime::Clock::system().now().as_secs();
+    let day = site.path(&format!("s3-state/usage-history/{}", end / 86_400));
+    std::fs::create_dir(&day).unwrap();
+    let mut leave = site.agentd("leave", &config.set("listen", server.mesh.to_string()));
+    leave.arg("--leave");
+    let failure = format!("{:#}", run(&mut leave).unwrap_err());
+    assert!(failure.contains("was not exported"), "{failure}");
+    assert!(site.path("s3").join(AGENT_LEAF).exists());
+
+    std::fs::remove_dir(&day).unwrap();
+    let period = serde_json::json!({"session": "a", "user": "ann", "start": end - 60, "end": end});
+    std::fs::write(&day, format!("damaged\n{period}")).unwrap();
+    let failure = format!("{:#}", run(&mut usage).unwrap_err());
+    assert!(failure.contains("is incomplete (s3: from 2"), "{failure}");
+    let mut export = || {
+        let said = run(&mut leave).unwrap();
+        assert!(said.contains("It is incomplete from"), "{said}");
+        let file = said
+            .split([' ', ';'])
+            .find(|word| word.contains("x2go-usage-"))
+            .unwrap();
+        assert!(std::fs::read_to_string(file).unwrap().contains("ann"));
+        std::fs::remove_file(file).unwrap();
+    };
+    export();
+    drop(server);
+    export();
+}
+
+#[test]
 fn revoked_server_and_retired_broker_are_not_missed() {
     let mut joined = JoinedFarm::with_certificates(&[]);
     let JoinedFarm { ca, farm, .. } = &mut joined;

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,19 +10,22 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use pki::provision::{Change, Executor, OnFailure, Plan, RunOptions, Transaction};
 use pki::renewal::reach_ca;
 use pki::{ChannelLimits, Expect, IdentityPublisher, LEAF_CERTIFICATE, Role};
-use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report};
+use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report, describe_gaps};
 use proto::v1::agent_client::AgentClient;
-use proto::v1::{StatusRequest, UsageRequest};
-use proto::{AtDeadline, Deadline, Drain, NodeState, Readiness};
+use proto::v1::{StatusRequest, UsageRequest, UsageResponse};
+use proto::{AtDeadline, Deadline, Drain, NodeId, NodeState, Readiness};
 use runtime::{Clock, files};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
 use super::server::{PROGRAM, is_packaged, plan_departure};
 use crate::config::Config;
+use crate::usage::History;
 
 /// Drains this server, waits until it has no session, exports its usage, gives up its certificate, and undoes its join.
 /// Sessions that remain after `patience` are terminated. `file` is the source of `config`.
+///
+/// A server that is no member exports the usage on its disk.
 pub(crate) async fn leave(
     run: &RunOptions,
     file: &Path,
@@ -36,6 +40,12 @@ pub(crate) async fn leave(
     let identity = &config.file.identity;
     let certificate = identity.join(LEAF_CERTIFICATE);
     let was_member = files::exists(&certificate)?;
+    // A purge removes the directory of the packaged agent.
+    let export_dir = host.path(if is_packaged(&settings) {
+        Path::new("/var/log")
+    } else {
+        &settings.state_directory
+    });
     let mut plan = Plan::default();
     if was_member {
         // Nobody should be sent away, and wait for hours, for a step that can't succeed.
@@ -50,15 +60,15 @@ pub(crate) async fn leave(
         } else {
             drain(&config, patience, clock).await?;
             wait_until_empty(&config, clock).await?;
-            // A purge removes the directory of the packaged agent.
-            let dir = if is_packaged(&settings) {
-                Path::new("/var/log")
-            } else {
-                &settings.state_directory
-            };
-            // The history itself stays on the disk, so a failure loses nothing.
-            let exported = export_usage(&config, &host.path(dir), clock).await;
-            say(&exported.unwrap_or_else(|error| format!("The usage was not exported: {error:#}")))?;
+            // The agent also has the usage that it could not write.
+            let exported = export_usage(
+                node,
+                &export_dir,
+                async |time| ask_for_usage(&config, time, clock).await,
+                clock,
+            )
+            .await;
+            exported.context("the usage was not exported, so this server is still a member; correct that, and run this command again")?;
         }
         plan.add(Transaction {
             changes: vec![Change::GiveUpCertificate(settings.identity.clone())],
@@ -77,7 +87,16 @@ pub(crate) async fn leave(
     } else if !run.dry_run {
         plan.say(format!("{node} has left the farm\n"));
     }
-    executor.finish(plan).await
+    executor.finish(plan).await?;
+    if !was_member && !run.dry_run {
+        let history = History::new(&host.path(&settings.state_directory));
+        if history.has_days()? {
+            let exported =
+                export_usage(node, &export_dir, async |time| history.read(time), clock).await;
+            exported.context("the usage was not exported")?;
+        }
+    }
+    Ok(())
 }
 
 async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Result<()> {
@@ -106,28 +125,43 @@ async fn drain(config: &Config, patience: Option<Duration>, clock: &Clock) -> Re
     ))
 }
 
-/// Writes all usage to a file, since the farm can't ask this server any more. Returns a line for the operator.
-async fn export_usage(config: &Config, dir: &Path, clock: &Clock) -> Result<String> {
+/// Writes all usage to a file, since the farm can't ask this server any more.
+async fn export_usage(
+    node: &NodeId,
+    dir: &Path,
+    read: impl AsyncFnOnce(Range<u64>) -> Result<UsageResponse>,
+    clock: &Clock,
+) -> Result<()> {
     let now = clock.now().as_secs();
     let mut report = Report::new(&Key::ALL, runtime::local_days(KEPT_DAYS, now));
+    let usage = read(report.time()).await?;
+    report.add(node.as_str(), &usage);
+    let path = dir.join(format!("x2go-usage-{node}-{now}.csv"));
+    files::write_file(&path, report.to_csv(), files::PRIVATE)?;
+    say(&format!(
+        "The usage of this server is in {}; copy it before you discard the disk",
+        path.display()
+    ))?;
+    if !usage.gaps.is_empty() {
+        let times = describe_gaps(&usage.gaps, runtime::local_time);
+        say(&format!("It is incomplete {times}"))?;
+    }
+    Ok(())
+}
+
+async fn ask_for_usage(config: &Config, time: Range<u64>, clock: &Clock) -> Result<UsageResponse> {
     let request = UsageRequest {
-        from: report.time().start,
-        until: report.time().end,
+        from: time.start,
+        until: time.end,
         proof: None,
     };
     let mut agent = own_agent(config, clock)?.max_decoding_message_size(MAX_ANSWER_BYTES);
-    report.add(
-        config.node.as_str(),
-        timeout(CALL_TIMEOUT, agent.usage(request))
-            .await??
-            .get_ref(),
-    );
-    let path = dir.join(format!("x2go-usage-{}-{now}.csv", config.node));
-    files::write_file(&path, report.to_csv(), files::PRIVATE)?;
-    Ok(format!(
-        "The usage of this server is in {}; copy it before you discard the disk",
-        path.display()
-    ))
+    let answer = timeout(CALL_TIMEOUT, agent.usage(request))
+        .await
+        .context("the agent does not answer")?;
+    Ok(answer
+        .map_err(|status| anyhow!("{}", status.message()))?
+        .into_inner())
 }
 
 /// Prints a line whenever the reason to wait changes.

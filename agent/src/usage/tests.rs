@@ -1,19 +1,26 @@
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fastrand::Rng;
-use proto::usage::{KEPT_DAYS, Key, Report, Row};
+use proto::usage::{KEPT_DAYS, Key, Periods, Report, Row};
+use proto::v1::{UsageGap, UsageResponse, UsageSeries};
 use proto::{Client, NodeId, Session, SessionId, SessionState, Username};
-use runtime::{Clock, UnixTime};
+use runtime::{Clock, ManualClock, UnixTime};
+use tempfile::TempDir;
 
 use super::history::Period;
-use super::{History, KnownKinds, UsageLog};
+use super::{History, KnownKinds, Ledger, UsageLog};
 
 /// 2027-03-27 00:00 in Berlin, where the next day has 23 hours.
 const FROM: u64 = 1_806_102_000;
 const DAYS: [(&str, u64, u64); 3] = [("27", 0, 24), ("28", 24, 47), ("29", 47, 71)];
 const STEP: u64 = 1200;
+const ALL: KnownKinds = KnownKinds {
+    x2go: true,
+    xpra: true,
+};
 
 /// Two servers, whose agents restart and crash. The expected rows come from counting at each step.
 #[tokio::test]
@@ -35,21 +42,17 @@ async fn usage_agrees_with_a_seeded_history() {
             let open =
                 || UsageLog::open(NodeId::parse(server).unwrap(), here.path(), clock.clone());
             let (mut log, mut sessions) = (open(), BTreeMap::new());
-            let all = KnownKinds {
-                x2go: true,
-                xpra: true,
-            };
             while clock.now().as_secs() < FROM + 60 * 3600 {
                 let now = clock.now().as_secs();
                 let saved = fs::read(here.path().join("usage")).unwrap_or_default();
                 change(&mut sessions, &mut random, now);
-                log.record(&sessions, all, false).await;
+                log.record(&sessions, ALL, false).await;
                 if random.u8(..10) == 0 {
                     if random.bool() {
                         fs::write(here.path().join("usage"), saved).unwrap();
                     }
                     log = open();
-                    log.record(&sessions, all, false).await;
+                    log.record(&sessions, ALL, false).await;
                 }
                 for session in sessions
                     .values()
@@ -58,7 +61,7 @@ async fn usage_agrees_with_a_seeded_history() {
                     *running.entry((now, session.user.to_string())).or_insert(0) += 1;
                 }
                 hand.advance(Duration::from_secs(STEP));
-                log.record(&sessions, all, false).await;
+                log.record(&sessions, ALL, false).await;
             }
             report.add(server, &log.history.read(report.time()).unwrap());
         }
@@ -122,7 +125,7 @@ fn old_days_go_one_at_a_time() {
             start,
             end: start + 1,
         };
-        history.append(&period).unwrap();
+        history.append(vec![period]).unwrap();
     }
     for (age, n_left) in [
         (KEPT_DAYS, 3),
@@ -133,4 +136,134 @@ fn old_days_go_one_at_a_time() {
         history.prune(FROM + age * 86_400).unwrap();
         assert_eq!(history.read(FROM..u64::MAX).unwrap().series.len(), n_left);
     }
+}
+
+/// The state directory of an agent, and its clock, which starts at [`FROM`].
+struct Server {
+    here: TempDir,
+    clock: Clock,
+    hand: ManualClock,
+}
+
+impl Server {
+    fn new() -> Self {
+        let (clock, hand) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(FROM)));
+        // In memory, since each file is synced.
+        let here = tempfile::tempdir_in("/dev/shm")
+            .or_else(|_| tempfile::tempdir())
+            .unwrap();
+        Self { here, clock, hand }
+    }
+
+    fn start_agent(&self) -> UsageLog {
+        UsageLog::open(
+            NodeId::parse("s1").unwrap(),
+            self.here.path(),
+            self.clock.clone(),
+        )
+    }
+
+    fn file_of_day(&self, time: u64) -> PathBuf {
+        self.here
+            .path()
+            .join(format!("usage-history/{}", time / 86_400))
+    }
+
+    async fn run_session_for_five_seconds(&self, log: &mut UsageLog) {
+        let mut sessions = BTreeMap::new();
+        change(
+            &mut sessions,
+            &mut Rng::with_seed(0),
+            self.clock.now().as_secs(),
+        );
+        log.record(&sessions, ALL, false).await;
+        self.hand.advance(Duration::from_secs(5));
+        log.record(&BTreeMap::new(), ALL, false).await;
+    }
+}
+
+fn first_hour(log: &UsageLog) -> UsageResponse {
+    log.history.read(FROM..FROM + 3600).unwrap()
+}
+
+fn seconds_in(answer: &UsageResponse) -> u32 {
+    let periods = answer.series.iter().flat_map(UsageSeries::pairs);
+    periods.map(|[start, end]| end - start).sum()
+}
+
+#[tokio::test]
+async fn usage_that_cannot_be_written_is_kept_or_else_named_as_a_gap() {
+    for restarts_meanwhile in [false, true] {
+        let server = Server::new();
+        let mut log = server.start_agent();
+        let file = server.file_of_day(FROM);
+        std::os::unix::fs::symlink("/dev/full", &file).unwrap();
+        for _ in 0..3 {
+            server.run_session_for_five_seconds(&mut log).await;
+        }
+        fs::remove_file(file).unwrap();
+        assert_eq!(seconds_in(&first_hour(&log)), 15);
+        assert_eq!(first_hour(&log).gaps, []);
+        if restarts_meanwhile {
+            log = server.start_agent();
+        }
+        log.record(&BTreeMap::new(), ALL, false).await;
+
+        let later = server.start_agent();
+        let answer = first_hour(&later);
+        if restarts_meanwhile {
+            let until = FROM + 15;
+            assert_eq!(answer.gaps, [UsageGap { from: FROM, until }]);
+            assert_eq!(later.history.read(until..u64::MAX).unwrap().gaps, []);
+        } else {
+            assert_eq!(seconds_in(&answer), 15);
+            assert_eq!(answer.gaps, []);
+        }
+    }
+}
+
+#[tokio::test]
+async fn damaged_line_and_full_day_are_named_as_gaps() {
+    for contents in ["\n{\"session\":".to_owned(), "\n".repeat(2 << 20)] {
+        let server = Server::new();
+        let mut log = server.start_agent();
+        fs::write(server.file_of_day(FROM), contents).unwrap();
+        server.run_session_for_five_seconds(&mut log).await;
+        let until = FROM + 3600;
+        assert_eq!(
+            first_hour(&server.start_agent()).gaps,
+            [UsageGap { from: FROM, until }]
+        );
+    }
+}
+
+#[tokio::test]
+async fn new_history_tells_its_beginning_and_a_restored_one_its_gap() {
+    let server = Server::new();
+    server.hand.advance(Duration::from_secs(60));
+    server
+        .run_session_for_five_seconds(&mut server.start_agent())
+        .await;
+    let log = server.start_agent();
+    assert_eq!(first_hour(&log).begin, Some(FROM + 60));
+    assert_eq!(first_hour(&log).gaps, []);
+    fs::write(server.file_of_day(FROM - 86_400), "").unwrap();
+    assert_eq!(first_hour(&log).begin, None);
+    let until = FROM + 60;
+    assert_eq!(first_hour(&log).gaps, [UsageGap { from: FROM, until }]);
+}
+
+#[test]
+fn released_history_is_read_whole() {
+    let data =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/released/5d7334f9/agent-state");
+    let history = History::new(&data);
+    history.set_running(Ledger::parse(&fs::read_to_string(data.join("usage")).unwrap()).running());
+    let mut expected = Periods::new(1_798_848_000..1_798_934_400);
+    expected.add("alice", "desk", 1_798_863_517..1_798_863_571);
+    expected.add("bob", "", 1_798_863_517..1_798_863_571);
+    assert_eq!(
+        history.read(1_798_848_000..1_798_934_400).unwrap(),
+        expected.into()
+    );
 }

@@ -105,7 +105,7 @@ enum Command {
     ///
     /// This covers all servers unless you select some, and includes sessions that are still running.
     /// Days begin at midnight in this host's time zone. Each agent keeps its history for 400 days, within 64 MB.
-    /// If a server does not answer, the command prints the rest, names the server, and exits with 1.
+    /// If a server does not answer or its history has a gap, the command prints the rest, names the server, and exits with 1.
     Usage(usage::Options),
     /// Simulate session placement, the loss of a server, or a limit on suspended sessions.
     ///

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use broker::cli::terminal::print;
+use broker::cli::terminal::{note, print};
 use broker::operator_service::text::OLD_AGENT;
-use broker::operator_service::usage::{collect, describe_missing};
+use broker::operator_service::usage::collect;
 use clap::Args;
 use proto::operator::Server;
 use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report, Row};
@@ -17,7 +17,7 @@ use tonic::Code;
 
 use crate::agent::{Agent, explain};
 use crate::farm::{Replicas, Selection};
-use crate::output::columns;
+use crate::output::{PROGRAM, columns};
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
@@ -37,7 +37,7 @@ pub(crate) struct Options {
     servers: Selection,
 }
 
-/// Prints the report. Fails afterwards if a server is missing in it.
+/// Prints the report. Fails afterwards if a server is missing in it, or has gaps.
 pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> Result<()> {
     ensure!(!(json && options.csv), "use --csv or --json, not both");
     let mut report = Report::new(&options.by, options.days()?);
@@ -50,19 +50,31 @@ pub(crate) async fn run(replicas: &Replicas, options: &Options, json: bool) -> R
             .await
             .map_err(|error| format!("{error:#}"))
     };
-    let missing = collect(servers, ask, |server, answer| report.add(server, &answer)).await;
+    let omissions = collect(servers, ask, |server, answer| report.add(server, &answer)).await;
     print(&if options.csv {
         report.to_csv()
     } else if json {
         let rows = Vec::from_iter(report.rows().iter().map(|row| to_json(&options.by, row)));
+        let gaps = omissions.gaps.iter().map(|(server, gaps)| {
+            let times = gaps
+                .iter()
+                .map(|gap| json!({"from": gap.from, "until": gap.until}));
+            (server, Vec::from_iter(times))
+        });
         format!(
             "{:#}\n",
-            json!({"from": time.start, "until": time.end, "rows": rows, "missing": missing})
+            json!({
+                "from": time.start, "until": time.end, "rows": rows,
+                "missing": omissions.missing, "gaps": BTreeMap::from_iter(gaps), "begins": omissions.begins,
+            })
         )
     } else {
         to_table(&options.by, &report.rows())
     })?;
-    match describe_missing(&missing) {
+    if let Some(text) = omissions.note() {
+        note(PROGRAM, &text);
+    }
+    match omissions.problem() {
         Some(text) => bail!(text),
         None => Ok(()),
     }

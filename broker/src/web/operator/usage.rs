@@ -12,7 +12,7 @@ use super::commands::text_of;
 use super::pages::Frame;
 use super::sessions::Operator;
 use super::state::PageState;
-use crate::operator_service::usage::{TIMEOUT, collect, describe_missing};
+use crate::operator_service::usage::{Omissions, TIMEOUT, collect};
 use crate::web::common::render;
 
 #[derive(Template)]
@@ -25,7 +25,7 @@ struct UsagePage {
     width: u64,
     /// The most sessions that ran at once, in each step up to now.
     peaks: Vec<i32>,
-    missing: Option<String>,
+    omissions: Omissions,
 }
 
 /// By how much the number of running sessions changes in each second. Its size does not depend on the farm.
@@ -56,7 +56,7 @@ pub(super) async fn show(
         }
     };
     let mut changes = Changes(vec![0; (frame.now - from).try_into().unwrap_or_default()]);
-    let missing = collect(page.sources.farm.all_servers(), ask, |_, answer| {
+    let omissions = collect(page.sources.farm.all_servers(), ask, |_, answer| {
         changes.add(&answer);
     })
     .await;
@@ -68,7 +68,7 @@ pub(super) async fn show(
             .filter_map(|(date, _)| Some(date.split_once('-')?.1.to_owned()))
             .collect(),
         peaks: changes.peaks(),
-        missing: describe_missing(&missing),
+        omissions,
     })
 }
 
