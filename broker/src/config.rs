@@ -47,6 +47,7 @@ pub use client_events::{ClientConfig, ClientEvents, Offered};
 pub use frontends::{FrontendConfig, LoginMethods, PublicKeysConfig, Refusal};
 pub use gateway::{GatewayConfig, GatewayLogin, GatewayTls, SessionAddress, SessionUrl};
 pub use http::{HttpConfig, HttpsConfig, Location, UnixSocketConfig};
+pub use keys::PROSE;
 pub use mesh::{GossipTiming, MESH_PORT, MeshConfig};
 pub use operators::OperatorsConfig;
 pub use process::ProcessConfig;
@@ -167,8 +168,8 @@ impl Config {
     /// problems; after an error, the configuration has defaults in place of invalid values, and must
     /// not be used.
     fn parse(origin: &Origin, config_text: &str, defaults_text: &str) -> (Self, Vec<Problem>) {
-        let (config, mut problems) = Ini::parse_settings(&origin.config_file, config_text);
-        let (defaults, more) = Ini::parse_settings(&origin.defaults_file, defaults_text);
+        let (config, mut problems) = Ini::parse_settings(&origin.config_file, config_text, PROSE);
+        let (defaults, more) = Ini::parse_settings(&origin.defaults_file, defaults_text, PROSE);
         problems.extend(more);
         let mut raw = RawConfig::new(origin, &config, &defaults);
         let built = Self::build(&mut raw);

@@ -5,12 +5,13 @@
 //! its key continues the value. All sections inherit the keys of `[DEFAULT]`. There is no
 //! interpolation. Keys are case sensitive.
 //!
-//! Differences to Python: an indented line that looks like a key or a section starts a new one.
+//! Differences to Python: an indented line that looks like a key or a section starts a new one, except in [`Prose`].
 //! `[ name ]` means `[name]`. Invisible characters are ignored. The size of the input is limited.
 
 mod encoding;
 mod key_doc;
 mod problem;
+mod prose;
 mod scan;
 mod sections;
 mod values;
@@ -19,6 +20,8 @@ pub(crate) use encoding::decode;
 pub use key_doc::KeyDoc;
 pub(crate) use key_doc::key;
 pub use problem::Problem;
+pub use prose::Prose;
+pub(crate) use prose::is_among;
 pub use scan::{MAX_ERRORS, MAX_ERRORS_IN_SECTION, MAX_FILE_BYTES, MAX_LINE_BYTES, MAX_SECTIONS};
 pub use sections::{DEFAULT_SECTION, Entry, Ini, Section};
 pub use values::{flag, unquoted};

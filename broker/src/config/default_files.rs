@@ -8,6 +8,7 @@ use std::path::Path;
 use proto::Code;
 
 use super::keys;
+use super::keys::PROSE;
 use super::load::{self, Origin};
 use super::raw::{Key, setting};
 use crate::config_keys::ENV;
@@ -17,7 +18,7 @@ use crate::ini::{Ini, Problem, Section, flag, unquoted};
 pub(super) fn inspect(origin: &Origin, directory: &Path) -> Vec<Problem> {
     let defaults_file = &origin.defaults_file;
     let defaults = load::read_if_exists(defaults_file).unwrap_or_default();
-    let (defaults, _) = Ini::parse_settings(defaults_file, &defaults.text);
+    let (defaults, _) = Ini::parse_settings(defaults_file, &defaults.text, PROSE);
     let mut problems = Vec::new();
     for file in FILES {
         let path = directory.join(file);
@@ -29,7 +30,7 @@ pub(super) fn inspect(origin: &Origin, directory: &Path) -> Vec<Problem> {
             }
         };
         // These shell scripts consist of assignments, like the section of an INI file. So add a header.
-        let (script, _) = Ini::parse_settings(&path, &format!("[script]\n{text}"));
+        let (script, _) = Ini::parse_settings(&path, &format!("[script]\n{text}"), PROSE);
         for entry in script.sections().flat_map(Section::entries) {
             let name = entry.key.strip_prefix("export ").unwrap_or(&entry.key);
             let value = unquoted(&entry.value);

@@ -10,8 +10,23 @@ use runtime::nearest;
 
 use super::origin::Origin;
 use crate::config_keys::{ENV, SECTIONS, has_free_names, keys_of};
-use crate::ini::{DEFAULT_SECTION, Ini, Problem, Section};
+use crate::ini::{DEFAULT_SECTION, Ini, Problem, Prose, Section, is_among};
 use crate::profiles::reference::{BROKER_KEYS, CLIENT_KEYS};
+
+/// The texts of the user page in `x2gobroker.conf`.
+pub const PROSE: Prose = Prose {
+    keys: &["login-notice", "page-title"],
+    is_key,
+};
+
+fn is_key(word: &str) -> bool {
+    let sections = SECTIONS.iter().filter(|(name, _)| !has_free_names(name));
+    let documented = sections.flat_map(|(_, keys)| *keys).map(|key| key.name);
+    is_among(
+        word,
+        documented.chain(WITHOUT_EFFECT.iter().map(|row| row.key)),
+    )
+}
 
 /// Returns a warning for each unknown or ignored key in both files and the environment.
 pub(super) fn without_effect(origin: &Origin, config: &Ini, defaults: &Ini) -> Vec<Problem> {

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use super::keys::PROSE;
 pub use super::origin::Origin;
 use super::raw::{Key, setting};
 use super::{Config, InifileConfig};
@@ -25,7 +26,7 @@ impl Origin {
             return Some(file.to_owned());
         }
         let text = read_if_exists(defaults_file).unwrap_or_default().text;
-        let (defaults, _) = Ini::parse_settings(defaults_file, &text);
+        let (defaults, _) = Ini::parse_settings(defaults_file, &text, PROSE);
         setting(environment, defaults_file, &defaults, "X2GOBROKER_CONFIG")
             .map(Key::value)
             .map(PathBuf::from)

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use runtime::distribution::Distribution;
 use runtime::sha256;
 
+use super::keys::PROSE;
 use super::load::{Origin, read_if_exists, session_profiles};
 use super::raw::RawConfig;
 use super::{Config, Mechanism};
@@ -124,7 +125,7 @@ impl Origin {
     fn values(&self) -> Vec<(String, String)> {
         let parse = |path: &PathBuf| {
             let text = read_if_exists(path).unwrap_or_default().text;
-            Ini::parse_settings(path, &text).0
+            Ini::parse_settings(path, &text, PROSE).0
         };
         let (config, defaults) = (parse(&self.config_file), parse(&self.defaults_file));
         let raw = RawConfig::new(self, &config, &defaults);

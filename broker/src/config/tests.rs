@@ -3,6 +3,7 @@
 mod documented;
 mod packaged;
 mod problems;
+mod prose;
 mod spellings;
 mod typed;
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use proto::Code;
 
 use super::problem::Problem;
+use super::prose::{Prose, before_comment};
 use super::sections::{DEFAULT_SECTION, Entry, Ini, Section};
 use super::values::{with_plain_quotes, without_comments};
 
@@ -13,16 +14,49 @@ impl Ini {
     /// Parses what is valid, and returns all errors. The first of duplicate keys or sections
     /// wins. The caller decides whether to use a section that has errors. `file` is the name of the
     /// file in errors.
-    pub fn parse(file: &(impl AsRef<Path> + ?Sized), text: &str) -> (Self, Vec<Problem>) {
-        Scan::run(file.as_ref(), text, Repeated::Error)
+    pub fn parse(
+        file: &(impl AsRef<Path> + ?Sized),
+        text: &str,
+        prose: Prose,
+    ) -> (Self, Vec<Problem>) {
+        Scan::run(file.as_ref(), text, Repeated::Error, prose)
     }
 
     /// Like [`Self::parse`], but merges repeated sections, removes comments after values, and replaces typographic
     /// quotes. Not for session profiles: in a value such as a display name or a command, `#`, `;` and quotes can be part of the text.
-    pub fn parse_settings(file: &(impl AsRef<Path> + ?Sized), text: &str) -> (Self, Vec<Problem>) {
-        let (mut ini, problems) = Scan::run(file.as_ref(), text, Repeated::Merged);
-        ini.map_values(|entry| without_comments(&with_plain_quotes(&entry.value)));
+    pub fn parse_settings(
+        file: &(impl AsRef<Path> + ?Sized),
+        text: &str,
+        prose: Prose,
+    ) -> (Self, Vec<Problem>) {
+        let (mut ini, mut problems) = Scan::run(file.as_ref(), text, Repeated::Merged, prose);
+        ini.map_values(|entry| {
+            let value = with_plain_quotes(&entry.value);
+            if !prose.includes(&entry.key) {
+                return without_comments(&value);
+            }
+            let cuts = value
+                .lines()
+                .filter_map(before_comment)
+                .take(MAX_ERRORS_IN_SECTION);
+            problems.extend(cuts.map(|kept| comment_note(file.as_ref(), entry, kept)));
+            let lines = value
+                .lines()
+                .map(|line| before_comment(line).unwrap_or(line));
+            Vec::from_iter(lines).join("\n")
+        });
         (ini, problems)
+    }
+}
+
+fn comment_note(file: &Path, entry: &Entry, kept: &str) -> Problem {
+    let text = format!("users see a line only as {kept:?}, because the rest is a comment");
+    Problem {
+        line: Some(entry.line),
+        key: Some(entry.key.clone()),
+        ..Problem::new(Code::SettingIgnored, text)
+            .in_file(file)
+            .with_remedy("to show the rest, attach the # or ; to the word before it")
     }
 }
 
@@ -30,6 +64,7 @@ impl Ini {
 struct Scan<'a> {
     file: &'a Path,
     repeated: Repeated,
+    prose: Prose,
     ini: Ini,
     errors: Vec<Problem>,
     current: Current,
@@ -64,10 +99,11 @@ enum Current {
 }
 
 impl<'a> Scan<'a> {
-    fn run(file: &'a Path, text: &str, repeated: Repeated) -> (Ini, Vec<Problem>) {
+    fn run(file: &'a Path, text: &str, repeated: Repeated, prose: Prose) -> (Ini, Vec<Problem>) {
         let mut scan = Self {
             file,
             repeated,
+            prose,
             ini: Ini::default(),
             errors: Vec::new(),
             current: Current::None,
@@ -113,7 +149,7 @@ impl<'a> Scan<'a> {
             return self.continue_value("");
         }
         let indent = line.chars().take_while(|&c| is_blank(c)).count();
-        if self.in_value && indent > self.indent && !starts_anew(content) {
+        if self.in_value && indent > self.indent && !self.ends_value(content) {
             return self.continue_value(content);
         }
         self.indent = indent;
@@ -122,6 +158,21 @@ impl<'a> Scan<'a> {
             None if content.starts_with('[') => self.start_section_with_incomplete_header(content),
             None => self.parse_key(content),
         }
+    }
+
+    /// Whether an indented line is `key = value`, `key: value` or a header, and not the next line of the value above.
+    fn ends_value(&mut self, content: &str) -> bool {
+        let prose = self.prose;
+        let above = self
+            .section_mut()
+            .and_then(|section| section.entries.last());
+        let has_key_and_colon = if above.is_some_and(|entry| prose.includes(&entry.key)) {
+            word_before(content, ":").is_some_and(prose.is_key)
+        } else {
+            // Without a space after the colon, `s1:2222` is a host.
+            word_before(content, ": ").is_some()
+        };
+        has_key_and_colon || word_before(content, "=").is_some() || is_header(content)
     }
 
     fn start_section(&mut self, name: &str) {
@@ -267,27 +318,22 @@ fn section_name(content: &str) -> Option<&str> {
     (!name.is_empty()).then_some(name)
 }
 
-/// Whether an indented line is `key = value`, `key: value`, `[section]` or `[section`, and not the next line of
-/// the value above.
-fn starts_anew(content: &str) -> bool {
+/// Whether an indented line is `[section]` or `[section`.
+fn is_header(content: &str) -> bool {
     let in_brackets = match content.strip_prefix('[') {
         Some(after_bracket) if !after_bracket.contains(']') => Some(after_bracket),
         Some(_) if content.ends_with(']') => section_name(content),
         Some(_) | None => None,
     };
     // `['a', 'b']` is a list, and `[fd00::1]` an address, so neither is a header.
-    let is_header =
-        in_brackets.is_some_and(|text| !text.is_empty() && !text.contains(['\'', '"', ',', ':']));
-    let has_key_before = |separator: &str| {
-        let Some((key, _)) = content.split_once(separator) else {
-            return false;
-        };
-        let key = key.trim_end_matches(is_blank);
-        let may_contain = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-        !key.is_empty() && key.chars().all(may_contain)
-    };
-    // Without a space after the colon, `s1:2222` is a host.
-    is_header || has_key_before("=") || has_key_before(": ")
+    in_brackets.is_some_and(|text| !text.is_empty() && !text.contains(['\'', '"', ',', ':']))
+}
+
+/// Returns the text before a separator, if it can be a key.
+fn word_before<'a>(content: &'a str, separator: &str) -> Option<&'a str> {
+    let word = content.split_once(separator)?.0.trim_end_matches(is_blank);
+    let may_contain = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    (!word.is_empty() && word.chars().all(may_contain)).then_some(word)
 }
 
 /// Removes invisible characters, and replaces no-break spaces by normal ones. Texts that were copied

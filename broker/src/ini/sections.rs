@@ -81,7 +81,7 @@ impl Ini {
     }
 
     /// Replaces each value by the result of `read`.
-    pub(crate) fn map_values(&mut self, read: impl Fn(&Entry) -> String) {
+    pub(crate) fn map_values(&mut self, mut read: impl FnMut(&Entry) -> String) {
         for section in self.sections.iter_mut().chain([&mut self.defaults]) {
             for entry in &mut section.entries {
                 entry.value = read(entry);

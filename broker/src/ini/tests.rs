@@ -1,17 +1,17 @@
 use proptest::prelude::{prop_assert, proptest};
 
-use super::{Ini, MAX_LINE_BYTES, MAX_SECTIONS, flag, without_comments};
+use super::{Ini, MAX_LINE_BYTES, MAX_SECTIONS, Prose, flag, without_comments};
 
 /// Parses a file without errors.
 fn parse(text: &str) -> Ini {
-    let (ini, errors) = Ini::parse("file", text);
+    let (ini, errors) = Ini::parse("file", text, Prose::NONE);
     assert!(errors.is_empty(), "{text:?}: {errors:?}");
     ini
 }
 
 /// Returns the line and the text of each error.
 fn errors(text: &str) -> Vec<(u32, String)> {
-    let (_, errors) = Ini::parse("file", text);
+    let (_, errors) = Ini::parse("file", text, Prose::NONE);
     let errors = errors.into_iter();
     errors.map(|e| (e.line.unwrap(), e.text)).collect()
 }
@@ -147,7 +147,7 @@ fn syntax_errors_match_python() {
         };
         assert!(*at == line && found.starts_with(problem), "{errors:?}");
     }
-    let (_, errors) = Ini::parse("x2gobroker.conf", "[s]\nk=1\nword\n");
+    let (_, errors) = Ini::parse("x2gobroker.conf", "[s]\nk=1\nword\n", Prose::NONE);
     let expected = "x2gobroker.conf:3: [s] expected key = value; \
                     to comment the line out, put # in front of it";
     assert_eq!(errors[0].to_string(), expected);
@@ -157,7 +157,7 @@ fn syntax_errors_match_python() {
 fn section_with_an_incomplete_header_keeps_its_keys() {
     for header in ["[t", "[ t", "  [t", "[]", "["] {
         let text = format!("[s]\nk=1\n{header}\nk=2\nl=3\n[u]\nk=4\n");
-        let (ini, errors) = Ini::parse("file", &text);
+        let (ini, errors) = Ini::parse("file", &text, Prose::NONE);
         let [error] = errors.as_slice() else {
             panic!("{header:?}: {errors:?}");
         };
@@ -174,7 +174,7 @@ fn section_with_an_incomplete_header_keeps_its_keys() {
 #[test]
 fn all_errors_are_reported_and_valid_keys_are_kept() {
     let text = "[a]\nword\nk=1\n[b]\nk=2\nk=3\n[a]\nk=4\nl=5\nl=6\n[c]\nk=7\n";
-    let (ini, errors) = Ini::parse("file", text);
+    let (ini, errors) = Ini::parse("file", text, Prose::NONE);
     let locations: Vec<_> = errors
         .iter()
         .map(|e| (e.line.unwrap(), e.section.as_deref().unwrap()))
@@ -188,7 +188,7 @@ fn all_errors_are_reported_and_valid_keys_are_kept() {
 #[test]
 fn duplicate_key_is_dropped_with_its_continuation_lines() {
     let text = "[s]\nk=1\nk=2\n  s1:2222\n\n  word\nl=3\n  4\n";
-    let (ini, errors) = Ini::parse("file", text);
+    let (ini, errors) = Ini::parse("file", text, Prose::NONE);
     let lines: Vec<_> = errors.iter().map(|error| error.line).collect();
     assert_eq!(lines, [Some(3)], "{errors:?}");
     assert_eq!(values(&ini, "s"), [("k", "1"), ("l", "3\n4")]);
@@ -234,7 +234,7 @@ proptest! {
     #[test]
     fn arbitrary_text_does_not_panic(text in "\\PC{0,80}", config in "([\\[\\]=:#; \t\r\nab\u{1c}\u{feff}]{0,6}\n?){0,12}") {
         for text in [&text, &config] {
-            let (ini, errors) = Ini::parse("file", text);
+            let (ini, errors) = Ini::parse("file", text, Prose::NONE);
             let n_lines = text.split(['\n', '\r']).count();
             prop_assert!(errors.iter().all(|e| e.line.unwrap() as usize <= n_lines));
             let entries = ini.sections().flat_map(super::Section::entries);

@@ -3,6 +3,7 @@
 use proto::BrokerUser;
 use runtime::nearest;
 
+use super::key_types::{client_keys, is_broker_key};
 use super::literal::{is_plain_list, list_items};
 use super::name_lists::shortened;
 use super::query_mode::{AgentQueryMode, HostKeyPolicy};
@@ -11,7 +12,7 @@ use super::section_reader::SectionReader;
 use crate::access::acl::{Acl, ClientPattern, NameList, NamePattern, Order, Rules};
 use crate::access::system::Kind;
 use crate::config_keys::place_of;
-use crate::ini::Entry;
+use crate::ini::{Entry, Prose, is_among};
 
 /// Parses the ACL of a profile. Errors never grant access: an unknown key disables the profile, and
 /// an invalid entry matches nothing in an allow list and everything in a deny list.
@@ -39,6 +40,18 @@ fn refuse_unknown_rule(reader: &mut SectionReader<'_>, entry: &Entry) {
         );
     }
 }
+
+/// The text of a profile on the user page.
+pub(super) const PROSE: Prose = Prose {
+    keys: &["description"],
+    is_key: |word| {
+        let known = BROKER_KEYS
+            .iter()
+            .map(|known| known.name)
+            .chain(client_keys());
+        is_broker_key(word) || looks_like_rule(word) || is_among(word, known)
+    },
+};
 
 /// Finds keys such as `ACL-users-deny`, `"acl_users_deny"`, `users-deny` and `DenyGroups`. Clients have none like these.
 pub(super) fn looks_like_rule(key: &str) -> bool {

@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use super::broker_keys::PROSE;
 use super::idle_rules::IdleRules;
 use super::invalid::{InvalidProfile, readable_rules};
 use super::name_lists::NamesOfKey;
@@ -40,7 +41,7 @@ impl SessionProfiles {
         file: &str,
         text: &str,
     ) -> Result<(Self, Vec<Problem>), Vec<Problem>> {
-        let (mut ini, mut problems) = Ini::parse(file, text);
+        let (mut ini, mut problems) = Ini::parse(file, text, PROSE);
         ini.map_values(written::plain_value);
         let is_about_all = |problem: &Problem| {
             problem

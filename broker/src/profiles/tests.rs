@@ -443,3 +443,24 @@ fn lan_speed_gets_one_note_for_each_line_that_reaches_x2goagent() {
         assert!(problems.iter().all(Problem::is_note), "{problems:?}");
     }
 }
+
+#[test]
+fn description_takes_prose_but_no_rule_or_setting() {
+    let parse = |last: &str| {
+        let text = format!(
+            "[a]\ndescription = Room #214\n  Host: the lab\n  Closed on Fridays\n  {last}\nhost = s1\n"
+        );
+        SessionProfiles::parse("profiles", &text).unwrap().0
+    };
+    for last in [
+        "acl-users-deny: bob",
+        "acl-users-deny:bob",
+        "command: XFCE",
+        "other = 1",
+    ] {
+        let profiles = parse(last);
+        let description = profiles.get("a").unwrap().description();
+        assert_eq!(description, "Room #214\nHost: the lab\nClosed on Fridays");
+    }
+    assert!(parse("DenyUsers: bob").get("a").is_none());
+}

@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use super::broker_keys::PROSE;
 use super::broker_keys::{self, looks_like_rule};
 use super::section_reader::{ParsedDefaults, SectionReader};
 use super::{PlainValues, SessionProfiles, written};
@@ -13,7 +14,7 @@ impl SessionProfiles {
     /// Removes the profiles, which are from the file `earlier`, whose rules may be others in the unusable file
     /// `text`. Returns whether there were any.
     pub(crate) fn hide_changed(&mut self, earlier: &str, text: &str) -> bool {
-        let (mut ini, errors) = Ini::parse("", text);
+        let (mut ini, errors) = Ini::parse("", text, PROSE);
         // An empty or foreign file says nothing about these profiles.
         let has_any = ini
             .sections()

@@ -1,12 +1,12 @@
 //! Fuzz target: parsers of INI files and session profiles.
 #![no_main]
 
-use broker::ini::Ini;
+use broker::ini::{Ini, Prose};
 use broker::profiles::SessionProfiles;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|text: &str| {
-    let (ini, errors) = Ini::parse("file", text);
+    let (ini, errors) = Ini::parse("file", text, Prose::NONE);
     // Like Python, the parser also treats a single CR as a line break.
     let n_lines = u32::try_from(text.split(['\n', '\r']).count()).unwrap_or(u32::MAX);
     assert!(errors.iter().all(|error| error.line <= Some(n_lines)));

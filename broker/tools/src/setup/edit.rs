@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
+use broker::config::PROSE;
 use broker::config_keys::ENV;
 use broker::ini::{Entry, Ini, unquoted};
 use pki::provision::{Change, FileFacts};
@@ -94,7 +95,7 @@ impl Settings {
     }
 
     fn parse(&self) -> Ini {
-        Ini::parse_settings("", &String::from_utf8_lossy(&self.0)).0
+        Ini::parse_settings("", &String::from_utf8_lossy(&self.0), PROSE).0
     }
 }
 
