@@ -112,7 +112,7 @@ codes! {
         Always("let a broker join the farm, or write the name of one into the key seeds and restart x2gobroker-agentd");
     /// Servers of a browser profile with sound lack a working sound server, so browsers play nothing.
     BrowsersSilent = "browsers-silent", Warning, stops_logins: false,
-        Always("install pulseaudio-utils there, and either pulseaudio, or pipewire and wireplumber; or set sound = no in the profile; \
+        Always("install pulseaudio there, or pipewire and wireplumber; or set sound = no in the profile; \
                 to test a server, run: /usr/lib/x2gobroker/x2gobroker-screen --check-sound");
     /// Servers of a browser profile lack something that browser desktops need.
     BrowsersUnserved = "browsers-unserved", Warning, stops_logins: false,

@@ -347,7 +347,7 @@ fn assert_screen_is_private(site: &LabSite) {
 }
 
 fn wait_until_nothing_is_left(site: &LabSite) {
-    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre|pulseaudio|pipewire|wireplumber|parec)'; ls -d /tmp/x2gobroker-screen.*/[os]* /tmp/.X?????-lock 2>&-";
+    let find = "pgrep -a '^(Xtigervnc|nxproxy|x2gobroker-scre|pulseaudio|pipewire|wireplumber)'; ls -d /tmp/x2gobroker-screen.*/[os]* /tmp/.X?????-lock 2>&-";
     wait_until(|| {
         let left = site.script(SERVER, &format!("set +e; {find}; true"));
         Progress::when(left.is_empty(), || left)

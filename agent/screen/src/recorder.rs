@@ -1,17 +1,20 @@
 //! Sends what a desktop plays to the page, in packets of 20 ms.
 
 use std::io::{self, Read};
-use std::path::Path;
-use std::process::{Child, Stdio};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
+use std::time::Duration;
 
-use agent::host::browser_programs::RECORDER;
-use anyhow::{Context as _, Result};
+use anyhow::Result;
+use pulseaudio::protocol::ChannelMap;
 use serde::Deserialize;
 
-use super::commands::command;
 use super::frames::{Channel, Output};
 use super::opus::{self, Encoder};
+use super::sound::Monitor;
 
 /// The best form that the page can play.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -24,42 +27,49 @@ pub(super) enum Codec {
 }
 
 /// Dropping it stops the sound.
-pub(super) struct Recorder(Child);
+pub(super) struct Recorder {
+    _stop: SyncSender<()>,
+}
 
 impl Recorder {
     /// Sends PCM if this server lacks libopus.
-    pub(super) fn start(socket: &Path, codec: Codec, output: Output) -> Result<Self> {
-        let encoder = (codec == Codec::Opus).then(Encoder::new).flatten();
-        let mut parec = command("/bin/sh").into_std();
-        parec.args(["-c", AWAIT_SERVER]).arg(socket).arg(RECORDER);
-        parec.arg(format!("--server=unix:{}", socket.display()));
-        parec.args([
-            "--device=browser.monitor",
-            "--format=s16le",
-            "--latency-msec=20",
-        ]);
-        parec.args(match encoder {
-            Some(_) => ["--rate=48000", "--channels=2"],
-            None => ["--rate=24000", "--channels=1"],
+    pub(super) fn start(socket: PathBuf, codec: Codec, output: Output) -> Self {
+        let (stop, stopped) = sync_channel(0);
+        thread::spawn(move || {
+            let connection = connect(&socket, &stopped)?;
+            let for_thread = connection.try_clone()?;
+            thread::spawn(move || record(for_thread, codec, &output));
+            let _dropped = stopped.recv();
+            connection.shutdown(Shutdown::Both)
         });
-        let mut recorder = Self(parec.stdout(Stdio::piped()).spawn()?);
-        let samples = recorder.0.stdout.take().context("parec has no output")?;
-        thread::spawn(move || match encoder {
-            Some(mut encoder) => for_each_audible(samples, |packet: &[u8; opus::INPUT_BYTES]| {
-                output.send(Channel::Opus, &encoder.encode(packet)?)
-            }),
-            None => for_each_audible(samples, |packet: &[u8; PCM_BYTES]| {
-                output.send(Channel::Pcm, packet)
-            }),
-        });
-        Ok(recorder)
+        Self { _stop: stop }
     }
 }
 
-impl Drop for Recorder {
-    fn drop(&mut self) {
-        let _has_ended = self.0.kill().and_then(|()| self.0.wait());
+/// Waits for a server that is starting.
+fn connect(socket: &Path, stopped: &Receiver<()>) -> io::Result<UnixStream> {
+    for _ in 0..MAX_ATTEMPTS {
+        if let Ok(connection) = UnixStream::connect(socket) {
+            return Ok(connection);
+        }
+        if stopped.recv_timeout(CONNECT_PAUSE) != Err(RecvTimeoutError::Timeout) {
+            break;
+        }
     }
+    Err(io::ErrorKind::NotConnected.into())
+}
+
+fn record(connection: UnixStream, codec: Codec, output: &Output) -> Result<()> {
+    if let Some(mut encoder) = (codec == Codec::Opus).then(Encoder::new).flatten() {
+        let samples = Monitor::open(connection, 48_000, ChannelMap::stereo(), opus::INPUT_BYTES)?;
+        for_each_audible(samples, |packet| {
+            output.send(Channel::Opus, &encoder.encode(packet)?)
+        })?;
+    } else {
+        let samples = Monitor::open(connection, 24_000, ChannelMap::mono(), PCM_BYTES)?;
+        for_each_audible::<PCM_BYTES>(samples, |packet| output.send(Channel::Pcm, packet))?;
+    }
+    Ok(())
 }
 
 /// Leaves out silence, except its first packet, which pushes the end of a sound out of the encoder.
@@ -79,8 +89,8 @@ fn for_each_audible<const N: usize>(
     }
 }
 
-/// The socket's folder is removed if the server does not start.
-const AWAIT_SERVER: &str = r#"for _ in $(seq 200); do [ -d "${0%/*}" ] && [ ! -S "$0" ] || break; sleep 0.1; done; exec "$@""#;
+const MAX_ATTEMPTS: u32 = 200;
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 const PCM_BYTES: usize = 960;
 
 #[cfg(test)]

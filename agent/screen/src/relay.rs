@@ -179,7 +179,8 @@ impl Extras {
             ControlCommand::Listen { codec } => {
                 self.recorder = None;
                 if let (Some(codec), Some(socket)) = (codec, &self.endpoints.sound) {
-                    self.recorder = Recorder::start(socket, codec, self.output.clone()).ok();
+                    self.recorder =
+                        Some(Recorder::start(socket.clone(), codec, self.output.clone()));
                 }
             }
             ControlCommand::Layout { name } => {

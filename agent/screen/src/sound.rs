@@ -3,6 +3,7 @@
 //! It runs for as long as the session's settings name it, also while the session is suspended. X2Go Client writes its own
 //! server into these settings. Ours then ends, so that programs connect anew.
 
+mod monitor;
 mod server;
 
 use std::fs::{self, File};
@@ -19,6 +20,7 @@ use crate::commands::command;
 use crate::processes::folder_of_process;
 use crate::runtime_dir::RuntimeDir;
 use crate::session::{SOUND_SETTINGS, agent_of, folder_of};
+pub(crate) use monitor::Monitor;
 use server::{PIPEWIRE_SOCKET, PULSE_SOCKET, START_PAUSE, SoundServer, listens};
 
 /// The place of a session's sound server.

@@ -13,10 +13,10 @@ impl SoundSystem {
     /// PipeWire comes first, since it serves the programs for both.
     pub fn installed() -> impl Iterator<Item = Self> {
         let has = |programs: &[&str]| programs.iter().all(|path| Path::new(path).exists());
-        let pipewire = has(&[RECORDER, PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire);
+        let pipewire = has(&[PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire);
         pipewire
             .into_iter()
-            .chain(has(&[RECORDER, PULSEAUDIO]).then_some(Self::PulseAudio))
+            .chain(has(&[PULSEAUDIO]).then_some(Self::PulseAudio))
     }
 }
 
@@ -41,7 +41,6 @@ const OTHERS: [&str; 6] = [
     "/usr/bin/xkbcomp",
     "/usr/bin/xauth",
 ];
-pub const RECORDER: &str = "/usr/bin/parec";
 pub const PULSEAUDIO: &str = "/usr/bin/pulseaudio";
 pub const PIPEWIRE: &str = "/usr/bin/pipewire";
 pub const WIREPLUMBER: &str = "/usr/bin/wireplumber";

@@ -8,7 +8,9 @@ use tests::soak;
 use tests::wait::{Progress, now, wait_for, wait_until};
 
 use crate::browser_desktop::files::wait_until_equal;
-use crate::browser_desktop::sound::{Speaker, USE_SPEAKER, play, with_sound};
+use crate::browser_desktop::sound::{
+    Speaker, USE_SPEAKER, check_silence_and_beep, play, with_sound,
+};
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{
     PROFILES, SERVER, in_session, open_office, up_on_debian_12, up_with, wait_until_typed,
@@ -68,7 +70,7 @@ fn listen(site: &LabSite, mut speaker: Speaker, user: &User<'_>, browser: &str) 
     thread::scope(|scope| {
         scope.spawn(|| {
             for (host, program) in [
-                (SERVER, "pulseaudio|pipewire|parec"),
+                (SERVER, "pulseaudio|pipewire"),
                 (BROKER, "x2gobroker-daem"),
                 (CLIENT_HOST, "chromium|firefox|Isolated"),
             ] {
@@ -81,6 +83,7 @@ fn listen(site: &LabSite, mut speaker: Speaker, user: &User<'_>, browser: &str) 
         measure("after stalls of a second", 1320, 20);
     });
     assert!(measure("after a long tone", 1100, soak::size(60, 600)) < 400.0);
+    check_silence_and_beep(site, &mut speaker, 1540);
 }
 
 fn replace_pulseaudio(lab: &Lab) {

@@ -28,7 +28,7 @@ fn sound_follows_the_desktop_between_a_browser_and_x2go_client() {
     };
     user.does("click_desktop(50, 50)");
     hear(440);
-    assert!(recorder(&site).contains("--rate=48000"), "Opus is used");
+    assert!(recorder(&site).contains("48000Hz"), "Opus is used");
     user.does("click('Mute')");
     wait_until(|| Progress::when(recorder(&site).is_empty(), String::new));
 
@@ -37,7 +37,7 @@ fn sound_follows_the_desktop_between_a_browser_and_x2go_client() {
     user.does("devices.call('Page.addScriptToEvaluateOnNewDocument', source='delete window.AudioDecoder')");
     user.does("devices.reload(), click('Unmute')");
     speaker.heard(660);
-    assert!(recorder(&site).contains("--rate=24000"));
+    assert!(recorder(&site).contains("24000Hz"));
     drop(player);
 
     for pitch in [880, 1320] {
@@ -84,6 +84,8 @@ fn all_programs_are_heard_and_outlast_a_suspension() {
         drop(player);
     }
 
+    check_silence_and_beep(&site, &mut speaker, 1540);
+
     let player = play(&site, "1100:600");
     speaker.heard(1100);
     with_sound("pactl set-sink-volume browser 80%");
@@ -118,6 +120,21 @@ fn sound_server_that_hangs_is_reported_and_holds_up_no_desktop() {
     let tab = Tab::open(&site.lab, BROKER, "alice", "profile=office");
     tab.wait_for("picture");
     site.wait_until_logged(BROKER, &["browsers get no sound on s1"]);
+}
+
+/// The sound server sleeps although a browser listens, and wakes up for a tone of 0.2 seconds.
+pub(crate) fn check_silence_and_beep(site: &LabSite, speaker: &mut Speaker, pitch: u32) {
+    wait_until(|| {
+        let outputs = in_session(site, ". ~/sound-settings; pactl list short sinks");
+        Progress::when(outputs.contains("SUSPENDED"), || outputs)
+    });
+    assert!(!recorder(site).is_empty());
+    let beep = format!(
+        ". ~/sound-settings; python3 {} save {pitch} ~/beep.wav; tail -c 19200 ~/beep.wav | pacat --rate=48000 --channels=1",
+        tones()
+    );
+    in_session(site, &beep);
+    speaker.heard(pitch);
 }
 
 pub(crate) fn with_sound() -> String {
@@ -185,7 +202,7 @@ fn wait_for_server(site: &LabSite) {
 }
 
 fn recorder(site: &LabSite) -> String {
-    site.script(SERVER, "pgrep -a parec || true")
+    in_session(site, ". ~/sound-settings; pactl list short source-outputs")
 }
 
 fn tones() -> String {

@@ -21,7 +21,7 @@ pub(super) struct SoundServer {
 impl SoundServer {
     /// Starts the first installed system that works. Only the user may have access to `folder`.
     pub(super) async fn start(folder: &Path) -> Result<Self> {
-        let mut failure = anyhow!("no sound server is installed, or parec is missing");
+        let mut failure = anyhow!("no sound server is installed");
         for system in SoundSystem::installed() {
             match Self::start_system(system, folder).await {
                 Ok(server) => return Ok(server),
