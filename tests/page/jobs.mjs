@@ -59,6 +59,7 @@ class Site {
     this.#upload = null;
     const other = this.onOrder(order);
     if (other) return other;
+    if (order.do === "mkdir") return { is: "created", folder: "/d" };
     if (order.do === "create") {
       const path = [...order.subfolders, order.name].join("/");
       const old = this.files.get(path);
@@ -88,6 +89,20 @@ test("small files share round trips, and fit into the server's queue", async () 
   const site = new Site();
   assert.deepEqual(await site.run(jobOf(many(1000))), { text: "Uploaded 1000 files to /d." });
   assert(site.nRoundTrips < 70 && site.mostWaiting < 64, `${site.nRoundTrips}, ${site.mostWaiting}`);
+});
+
+test("all files of a job go into one folder, although the server's default changes", async () => {
+  const site = new Site();
+  const defaults = ["/home"];
+  const used = new Set();
+  site.onOrder = (order) => {
+    if (!("folder" in order)) return { is: "done" };
+    const folder = order.folder ?? defaults.pop() ?? "/home/Desktop";
+    used.add(folder);
+    return { is: "created", folder };
+  };
+  assert.deepEqual(await site.run(jobOf(many(30))), { text: "Uploaded 30 files to /home." });
+  assert.deepEqual([...used], ["/home"]);
 });
 
 test("a job survives losses at any moment, and asks only about files that were there before", async () => {

@@ -8,6 +8,7 @@ mod folders;
 mod permissions;
 mod snapshot;
 mod upload;
+mod zip;
 
 use std::fs::File;
 use std::sync::mpsc::{SyncSender, sync_channel};

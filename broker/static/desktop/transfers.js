@@ -82,6 +82,11 @@ export class Transfers {
     await abortable(this.#idle, watcher.signal);
     const pipeline = new Pipeline(this.#now, watcher.signal);
     try {
+      // The server's default changes when a first login creates the folder of the desktop, so all files name the same folder.
+      if (folder === null && this.#hasFolders) {
+        folder = expect("created", await abortable(this.#order({ do: "mkdir", folder, subfolders: [] }), watcher.signal)).folder;
+        watcher.onFolder(folder);
+      }
       for (let at = 0; at < uploads.length; at += READ_AHEAD.nFiles) {
         const batch = uploads.slice(at, at + READ_AHEAD.nFiles);
         const ready = await abortable(Promise.all(batch.map(readAhead)), watcher.signal);

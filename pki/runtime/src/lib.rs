@@ -40,7 +40,7 @@ pub use digest::sha256;
 pub use disk::{full_disk, is_disk_full};
 pub use displays::free_display;
 pub use error_chain::{NoConnection, chain_text};
-pub use local_time::{local_days, local_time, parse_time};
+pub use local_time::{local_date_time, local_days, local_time, parse_time};
 pub use lock::locked;
 pub use log_limit::LogLimit;
 pub use lookup_schedule::{Lookup, LookupPauses, LookupSchedule};

@@ -13,6 +13,11 @@ pub fn local_time(seconds: u64) -> String {
     format_in(&own_zone, seconds).unwrap_or_else(|| "an unknown date".to_owned())
 }
 
+/// Converts seconds since 1970.
+pub fn local_date_time(seconds: u64) -> Option<OffsetDateTime> {
+    in_zone(&own_zone, seconds)
+}
+
 /// Parses `2026-12-28 18:00`, or `18:00` as the next such time after `now`. Seconds and a zone may follow, as in RFC 3339
 /// or [`local_time`]. Of a local time that daylight saving repeats, it returns the later one; one that it skips is
 /// invalid. Both numbers are seconds since 1970.

@@ -1,6 +1,6 @@
 """A user of WebKitGTK who uploads files, downloads them as NAME.downloaded, and logs out.
 
-Arguments: the address of the broker, a folder, and the names of files in it."""
+Arguments: the address of the broker, a folder, and the names of files in it. The first one also exists on the server."""
 
 import importlib
 import os
@@ -93,6 +93,8 @@ click("Desktop/")
 until("$('#folder').textContent.endsWith('Desktop')")
 for name in names:
     click("Upload…")
+    if name == names[0]:
+        click("Replace")
     expect_result("Uploaded")
     click(name)
     expect_result("Downloaded.")

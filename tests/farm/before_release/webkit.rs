@@ -54,7 +54,9 @@ fn files_go_up_and_down_unchanged_in_webkit() {
 const SIZES: [&str; 5] = ["0", "100001", "16777216", "16777217", "20000000"];
 
 /// rclone has no unnamed files, hard links or `RENAME_NOREPLACE`, and can't read a file that is open for writing.
+/// It answers a question about the ACL of a file with an I/O error.
 const MOUNT_DESKTOP: &str = "
     mkdir /home/alice/Desktop /tmp/cloud
+    echo old >/tmp/cloud/0
     mknod /dev/fuse c 10 229
     exec $1/usr/bin/rclone mount --allow-other --uid 2001 --gid 2001 /tmp/cloud /home/alice/Desktop";

@@ -1,38 +1,37 @@
 //! A folder as a ZIP archive, which a thread writes only as fast as it is read.
 //!
-//! Symbolic links are stored as links, so they lead neither out of the folder nor into a loop.
+//! Symbolic links are stored as links, so they lead neither out of the folder nor into a loop. Each member is opened through
+//! the descriptors of its folders, because other users may replace a folder by a link during the download.
 
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, PipeReader, Read, Write};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use flate2::Compression;
-use flate2::write::DeflateEncoder;
 use nix::fcntl::OFlag;
-use rawzip::path::EntryPath;
-use rawzip::time::UtcDateTime;
-use rawzip::{CompressionMethod, ZipArchiveWriter};
+use time::OffsetDateTime;
 
+use super::folders::{open_folder, path_of};
 use super::snapshot::Snapshot;
+use super::zip::{Entry, ZipWriter};
 
 /// Dropping it ends the thread.
 pub(super) struct Archive {
     pipe: PipeReader,
-    /// Returns the names that it has left out.
-    writer: JoinHandle<Result<Vec<PathBuf>>>,
+    /// Returns a warning if the archive lacks anything.
+    writer: JoinHandle<Result<Option<String>>>,
     pub(super) estimated_size: u64,
 }
 
-/// A folder and all that is below it.
+/// A folder and all that is below it. Each path begins with the name of that folder.
 struct Tree {
-    /// The folder's parent. The other paths are relative to it.
-    base: PathBuf,
+    top: File,
     members: Vec<(PathBuf, Metadata)>,
     skipped: Vec<PathBuf>,
+    outward_links: Vec<PathBuf>,
 }
 
 impl Archive {
@@ -50,14 +49,7 @@ impl Archive {
     pub(super) fn close(self) -> Result<Option<String>> {
         drop(self.pipe);
         let written = self.writer.join().ok();
-        let skipped = written.context("The archive could not be written")??;
-        let names = skipped.iter().take(MAX_NAMED);
-        let names = Vec::from_iter(names.map(|name| name.to_string_lossy())).join(", ");
-        Ok(match skipped.len() {
-            0 => None,
-            1..=MAX_NAMED => Some(format!("{SKIPPED}: {names}")),
-            n => Some(format!("{SKIPPED}: {names} and {} more", n - MAX_NAMED)),
-        })
+        written.context("The archive could not be written")?
     }
 }
 
@@ -69,17 +61,18 @@ impl Read for Archive {
 
 impl Tree {
     fn scan(folder: &Path) -> Result<Self> {
-        let parts = folder.parent().zip(folder.file_name());
-        let (base, name) = parts
-            .filter(|(_, name)| is_portable(name.as_ref()))
+        let name = folder
+            .file_name()
+            .filter(|name| is_portable(name.as_ref()))
             .context("A folder with this name can't be downloaded")?;
-        fs::read_dir(folder)?;
         let mut tree = Self {
-            base: base.to_owned(),
+            top: open_folder(folder, OFlag::empty())?,
             members: Vec::new(),
             skipped: Vec::new(),
+            outward_links: Vec::new(),
         };
-        let mut pending = vec![(PathBuf::from(name), fs::metadata(folder))];
+        fs::read_dir(path_of(&tree.top))?;
+        let mut pending = vec![(PathBuf::from(name), tree.top.metadata())];
         let mut n_found = 0;
         while let Some((name, metadata)) = pending.pop() {
             let Some(metadata) = metadata.ok().filter(|_| is_portable(&name)) else {
@@ -87,7 +80,8 @@ impl Tree {
                 continue;
             };
             if metadata.is_dir() {
-                let Ok(entries) = fs::read_dir(base.join(&name)) else {
+                let opened = tree.open_subfolder(&name);
+                let Ok(entries) = opened.and_then(|folder| fs::read_dir(path_of(&folder))) else {
                     tree.skipped.push(name);
                     continue;
                 };
@@ -111,71 +105,94 @@ impl Tree {
         sizes.fold(0, u64::saturating_add)
     }
 
-    fn write(mut self, output: impl Write) -> Result<Vec<PathBuf>> {
-        let mut zip = ZipArchiveWriter::new(output);
-        for (name, metadata) in self.members {
-            if metadata.is_dir() {
-                zip.new_dir(entry_path(&name.join("")))
-                    .last_modified(UtcDateTime::from_unix(metadata.mtime()))
-                    .unix_permissions(metadata.mode())
-                    .create()?;
-            } else if let Some(contents) = contents_of(&self.base.join(&name), &metadata) {
-                add_file(&mut zip, &name, &metadata, contents)
-                    .map_err(|error| anyhow!("{}: {error}", name.display()))?;
-            } else {
+    fn write(mut self, output: impl Write) -> Result<Option<String>> {
+        let mut zip = ZipWriter::new(output);
+        for (mut name, metadata) in std::mem::take(&mut self.members) {
+            let Some(contents) = self.open_contents(&name, &metadata) else {
                 self.skipped.push(name);
+                continue;
+            };
+            if metadata.is_dir() {
+                name.push("");
             }
+            let modified = runtime::local_date_time(metadata.mtime().try_into().unwrap_or(0));
+            let entry = Entry {
+                name: name.as_os_str().as_bytes(),
+                mode: metadata.mode(),
+                modified: modified.unwrap_or(OffsetDateTime::UNIX_EPOCH),
+            };
+            zip.add(&entry, contents)
+                .map_err(|error| anyhow!("{}: {error}", name.display()))?;
         }
-        zip.finish()?.flush()?;
-        self.skipped.sort();
-        Ok(self.skipped)
+        zip.finish()?;
+        let warnings = [
+            list(SKIPPED, self.skipped),
+            list(OUTWARD, self.outward_links),
+        ];
+        Ok(warnings
+            .into_iter()
+            .flatten()
+            .reduce(|first, second| format!("{first}.\n{second}")))
+    }
+
+    fn open_subfolder(&self, name: &Path) -> io::Result<File> {
+        name.iter()
+            .skip(1)
+            .try_fold(self.top.try_clone()?, |parent, part| {
+                open_folder(&path_of(&parent).join(part), OFlag::O_NOFOLLOW)
+            })
+    }
+
+    /// Also notes a link that leads out of the folder.
+    fn open_contents(&mut self, name: &Path, metadata: &Metadata) -> Option<Box<dyn Read>> {
+        if metadata.is_dir() {
+            return Some(Box::new(io::empty()));
+        }
+        let parent = self.open_subfolder(name.parent()?).ok()?;
+        let path = path_of(&parent).join(name.file_name()?);
+        if metadata.is_symlink() {
+            let target = fs::read_link(path).ok()?;
+            if leads_out(name, &target) {
+                self.outward_links.push(name.to_owned());
+            }
+            Some(Box::new(io::Cursor::new(
+                target.into_os_string().into_vec(),
+            )))
+        } else if metadata.is_file() {
+            Some(Box::new(Snapshot::open(&path, OFlag::O_NOFOLLOW).ok()?))
+        } else {
+            None
+        }
     }
 }
 
-fn contents_of(path: &Path, metadata: &Metadata) -> Option<Box<dyn Read>> {
-    if metadata.is_symlink() {
-        let target = fs::read_link(path).ok()?.into_os_string();
-        Some(Box::new(io::Cursor::new(target.into_vec())))
-    } else if metadata.is_file() {
-        Some(Box::new(Snapshot::open(path, OFlag::O_NOFOLLOW).ok()?))
-    } else {
-        None
-    }
+/// Returns whether a link leaves the folder once that is extracted, as each absolute link does.
+fn leads_out(link: &Path, target: &Path) -> bool {
+    let n_subfolders = link.iter().count().saturating_sub(2);
+    let step = |depth: usize, part| match part {
+        Component::Normal(_) => Some(depth + 1),
+        Component::CurDir => Some(depth),
+        Component::ParentDir => depth.checked_sub(1),
+        Component::RootDir | Component::Prefix(_) => None,
+    };
+    target.components().try_fold(n_subfolders, step).is_none()
 }
 
-fn add_file(
-    zip: &mut ZipArchiveWriter<impl Write>,
-    name: &Path,
-    metadata: &Metadata,
-    mut contents: impl Read,
-) -> Result<()> {
-    // Readers that don't seek need Deflate to find the end of a streamed entry. Without compression, it spares the CPU
-    // of a shared server, and the size is predictable.
-    let (mut entry, config) = zip
-        .new_file(entry_path(name))
-        .compression_method(CompressionMethod::DEFLATE)
-        .last_modified(UtcDateTime::from_unix(metadata.mtime()))
-        .unix_permissions(metadata.mode())
-        .start()?;
-    let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::none()));
-    io::copy(&mut contents, &mut writer)?;
-    let (encoder, descriptor) = writer.finish()?;
-    encoder.finish()?;
-    entry.finish(descriptor)?;
-    Ok(())
-}
-
-fn entry_path(name: &Path) -> EntryPath<'_> {
-    match name.to_str() {
-        // The library would remove all that precedes a colon, as a drive letter.
-        Some(text) if !text.contains(':') => EntryPath::conformant(text),
-        _ => EntryPath::verbatim(name.as_os_str().as_bytes()),
+fn list(heading: &str, mut paths: Vec<PathBuf>) -> Option<String> {
+    paths.sort();
+    let names = paths.iter().take(MAX_NAMED);
+    let names = Vec::from_iter(names.map(|name| name.to_string_lossy())).join(", ");
+    match paths.len() {
+        0 => None,
+        1..=MAX_NAMED => Some(format!("{heading}: {names}")),
+        n => Some(format!("{heading}: {names} and {} more", n - MAX_NAMED)),
     }
 }
 
 /// On Windows, a name such as `..\x` would be extracted outside its folder.
 fn is_portable(name: &Path) -> bool {
-    !name.as_os_str().as_bytes().contains(&b'\\')
+    let bytes = name.as_os_str().as_bytes();
+    bytes.len() < MAX_PATH_BYTES && !bytes.contains(&b'\\')
 }
 
 /// The page has the same limit for uploads.
@@ -183,6 +200,8 @@ const MAX_MEMBERS: usize = 10_000;
 const TOO_MANY: &str =
     "This folder has more than 10,000 files and folders; pack it into an archive first";
 const SKIPPED: &str = "Left out because of their permissions, type or name";
+const OUTWARD: &str = "Stored without their contents, as links that lead out of the folder";
+const MAX_PATH_BYTES: usize = 4096;
 const MAX_NAMED: usize = 5;
 /// The headers, timestamps and descriptor of an entry.
 const HEADER_BYTES: u64 = 120;

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
 
 /// A path or a name, which need not be UTF-8. In JSON, each of its bytes is one character.
@@ -96,6 +100,20 @@ impl TryFrom<String> for RawPath {
 fn is_folder(entry: &fs::DirEntry) -> bool {
     let kind = entry.file_type();
     kind.is_ok_and(|kind| kind.is_dir() || (kind.is_symlink() && entry.path().is_dir()))
+}
+
+/// Returns a descriptor that only serves to reach the entries of a folder.
+pub(super) fn open_folder(path: &Path, flags: OFlag) -> io::Result<File> {
+    let flags = flags | OFlag::O_PATH | OFlag::O_DIRECTORY;
+    File::options()
+        .read(true)
+        .custom_flags(flags.bits())
+        .open(path)
+}
+
+/// Returns a path that leads to an open file or folder, whatever happens to its name.
+pub(super) fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 pub(super) fn home() -> Result<PathBuf> {

@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use runtime::files::directory_of;
 use rustix::fs::{
     Access, XattrFlags, access, fgetxattr, fremovexattr, fsetxattr, getxattr, lgetxattr,
 };
@@ -16,7 +17,16 @@ use rustix::io::Errno;
 ///
 /// Some file systems refuse or ignore changes of group and mode, so only the result counts.
 pub(super) fn copy(path: &Path, old: &Metadata, new: &File) -> Result<()> {
-    let old_acl = |name| read_acl(|buffer| lgetxattr(path, name, buffer));
+    // Asks the folder, since rclone answers for files with an I/O error.
+    let is_supported = |name| getxattr(directory_of(path), name, &mut [0; 0]) != Err(Errno::NOTSUP);
+    let old_acl = |name| {
+        if is_supported(name) {
+            read_acl(|buffer| lgetxattr(path, name, buffer))
+        } else {
+            Ok(None)
+        }
+    };
+    let keep_acl = |name, acl| !is_supported(name) || set_acl(new, name, acl).is_ok();
     let posix_acl = old_acl(POSIX_ACL)?;
     let nfs_acl = old_acl(NFS_ACL)?;
     let [mut owner, group, others] = [6, 3, 0].map(|shift| (old.mode() >> shift) & 0o7);
@@ -35,14 +45,11 @@ pub(super) fn copy(path: &Path, old: &Metadata, new: &File) -> Result<()> {
     }
 
     // Before the mode, which would activate the entries that the file has inherited from its folder.
-    ensure!(
-        set_acl(new, POSIX_ACL, posix_acl.as_deref()).is_ok(),
-        NOT_KEPT
-    );
+    ensure!(keep_acl(POSIX_ACL, posix_acl.as_deref()), NOT_KEPT);
     let mode = (owner << 6) | (group << 3) | others;
     let _checked_below = new.set_permissions(Permissions::from_mode(mode));
     // After the mode, which rewrites this kind of ACL.
-    ensure!(set_acl(new, NFS_ACL, nfs_acl.as_deref()).is_ok(), NOT_KEPT);
+    ensure!(keep_acl(NFS_ACL, nfs_acl.as_deref()), NOT_KEPT);
     ensure!(new.metadata()?.mode() & 0o777 == mode, NOT_KEPT);
     Ok(())
 }

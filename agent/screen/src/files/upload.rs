@@ -2,7 +2,6 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write as _};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -16,6 +15,7 @@ use rustix::fs::{Access, AtFlags, CWD, access, linkat};
 use serde::Deserialize;
 use tempfile::TempPath;
 
+use super::folders::{open_folder, path_of};
 use super::permissions::{self, has_default_acl};
 use super::snapshot::Snapshot;
 
@@ -174,21 +174,14 @@ pub(super) fn create_folders(base: &Path, names: &[String], umask: Mode) -> Resu
         names.len() <= MAX_DEPTH,
         "The folders are nested too deeply"
     );
-    let open = |path: &Path, flags: OFlag| {
-        let flags = flags | OFlag::O_PATH | OFlag::O_DIRECTORY;
-        File::options()
-            .read(true)
-            .custom_flags(flags.bits())
-            .open(path)
-    };
-    let mut folder = open(base, OFlag::empty())?;
+    let mut folder = open_folder(base, OFlag::empty())?;
     for name in names {
         let path = path_in(&folder, name)?;
         match fs::symlink_metadata(&path) {
             Ok(found) => ensure!(found.is_dir(), "A file or a link has the name of a folder"),
             Err(_) => with_umask(umask, || fs::create_dir(&path))?,
         }
-        folder = open(&path, OFlag::O_NOFOLLOW)?;
+        folder = open_folder(&path, OFlag::O_NOFOLLOW)?;
     }
     Ok(folder)
 }
@@ -197,10 +190,6 @@ fn path_in(folder: &File, name: &str) -> Result<PathBuf> {
     let is_plain = Path::new(name).file_name().is_some_and(|last| last == name);
     ensure!(is_plain, "This is not a name for a file");
     Ok(path_of(folder).join(name))
-}
-
-fn path_of(file: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 fn existing_file(path: &Path) -> Result<Option<Metadata>> {

@@ -94,8 +94,60 @@ fn archive_keeps_names_and_links_and_reports_what_it_lacks() {
     assert_eq!(json!(unpack(&bytes)), expected);
     assert_eq!(
         json!(closed)["warning"],
-        "Left out because of their permissions, type or name: top/..\\x, top/pipe"
+        "Left out because of their permissions, type or name: top/..\\x, top/pipe.\n\
+         Stored without their contents, as links that lead out of the folder: top/loop"
     );
+}
+
+#[test]
+fn archive_warns_only_of_links_that_lead_out() {
+    let mut site = Site::new("download");
+    fs::create_dir_all(site.path("top/sub")).unwrap();
+    for (target, leads_out) in [
+        ("./file", false),
+        ("..", false),
+        ("../sub/../file", false),
+        ("../../top2/file", true),
+        ("a/../../..", true),
+        ("/etc/passwd", true),
+    ] {
+        symlink(target, site.path("top/sub/link")).unwrap();
+        site.archive("top");
+        let (bytes, closed) = site.read_to_end();
+        assert_eq!(unpack(&bytes)["top/sub/link"], target);
+        assert_eq!(json!(closed)["warning"].is_string(), leads_out, "{target}");
+        fs::remove_file(site.path("top/sub/link")).unwrap();
+    }
+}
+
+#[test]
+fn folder_that_is_exchanged_during_a_download_is_not_followed() {
+    for exchanged in [
+        &["top"][..],
+        &["top/a", "top/b"],
+        &["top/a/deep", "top/b/deep"],
+    ] {
+        let mut site = Site::new("download");
+        for folder in ["top/a/deep", "top/b/deep"] {
+            // The first file fills the pipe, so the second one is opened after the exchange.
+            for (base, text) in [("", "x".repeat(2 << 20)), ("private", "secret".to_owned())] {
+                let folder = site.path(base).join(folder);
+                fs::create_dir_all(&folder).unwrap();
+                fs::write(folder.join("notes"), text).unwrap();
+            }
+        }
+        site.archive("top");
+        for name in exchanged {
+            fs::rename(site.path(name), site.path(&format!("{name}.old"))).unwrap();
+            symlink(site.path("private").join(name), site.path(name)).unwrap();
+        }
+        let (bytes, closed) = site.read_to_end();
+        assert!(
+            !unpack(&bytes).values().any(|text| text == "secret"),
+            "{exchanged:?}"
+        );
+        assert_eq!(json!(closed)["warning"].is_null(), exchanged == ["top"]);
+    }
 }
 
 #[test]
