@@ -128,6 +128,7 @@ fn page_of_the_setuid_helper_contains_all_tasks() {
         "ping",
         "listdesktops",
         "showmessage",
+        "closemessage",
         "connectxpra",
         "startxpra",
     ];

@@ -344,7 +344,14 @@ fn add_notices(
     board: &Board,
     clock: &Clock,
 ) -> Desktops {
-    let (file, passed_on) = NoticeFile::open(&config.file.state_directory, inventory.clone());
+    let desktops = Desktops::new(
+        config.node.clone(),
+        inventory.clone(),
+        shim.clone(),
+        clock.clone(),
+    );
+    let (file, passed_on) =
+        NoticeFile::open(&config.file.state_directory, inventory.clone(), &desktops);
     parts.add("file of notices", file.run(parts.stop_token()));
     let program = NoticeProgram {
         path: config.file.notice_program.clone(),
@@ -361,12 +368,6 @@ fn add_notices(
     });
     let warning = drain_warnings::run(inventory.clone(), clock.clone(), parts.stop_token());
     parts.add("warnings of drains", warning);
-    let desktops = Desktops::new(
-        config.node.clone(),
-        inventory.clone(),
-        shim.clone(),
-        clock.clone(),
-    );
     parts.add(
         "notices on desktops",
         desktops.clone().run(parts.stop_token()),

@@ -226,6 +226,19 @@ impl ShimClient {
         }
     }
 
+    /// Closes what [`Self::show_message`] has shown, if it is still open.
+    pub(crate) async fn close_message(
+        &self,
+        user: &Username,
+        session: &SessionId,
+        text: &str,
+    ) -> Result<(), ShimError> {
+        let operands = [user.as_str(), "closemessage", session.as_str(), text];
+        self.run(&self.messages, Kind::Message, &operands)
+            .await
+            .map(drop)
+    }
+
     /// Connects to the xpra session of `user` with this display.
     pub async fn connect_xpra(
         &self,

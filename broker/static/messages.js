@@ -15,6 +15,7 @@
  *   | { is: "progress", text: string }
  *   | { is: "ticket", authid: string }
  *   | { is: "refused", text: string }
+ *   | { is: "warning", text: string }
  *   | { is: "address", address: string }
  *   | { is: "shown", server: string, session: string, has_frames?: boolean }
  *   | { is: "end", text: string, may_pass: boolean, needs_login: boolean, next?: NextAction, stuck?: Place | null }} ServerMessage

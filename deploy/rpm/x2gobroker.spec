@@ -67,7 +67,7 @@ the farm. Any number of brokers can serve the same farm.
 Summary: X2Go session broker: agent of an X2Go server
 Requires: x2gobroker-common >= %{version}-%{release}, x2goserver
 Requires(pre): systemd, x2goserver
-Recommends: libnotify, systemd-pam, xorg-x11-utils, xterm
+Recommends: dbus-tools, libnotify, procps-ng, systemd-pam, xorg-x11-utils, xterm
 Suggests: x2gobroker-browser
 
 %description agent

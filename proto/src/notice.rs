@@ -56,6 +56,11 @@ impl Notice {
         matches!(self.kind, Kind::Suspended | Kind::Ended)
     }
 
+    /// Returns whether it announces that a session will be suspended or ended.
+    pub fn is_warning(&self) -> bool {
+        matches!(self.kind, Kind::WillSuspend | Kind::WillEnd)
+    }
+
     /// Returns whether it is about a limit for suspended sessions.
     pub fn is_of_limit(&self) -> bool {
         matches!(self.cause, Cause::Limit | Cause::FullServer)

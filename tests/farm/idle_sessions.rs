@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use tests::lab::{Desktop, Login};
+use tests::lab::{CLIENT_HOST, Desktop, Login};
 use tests::wait::{Progress, now, wait_until};
 
+use crate::browser_desktop::files::{profiles_with_files, wait_until_equal};
 use crate::browser_desktop::user::User;
-use crate::browser_desktop::{PROFILES, SERVER, only_session, open_office, up_with};
+use crate::browser_desktop::{SERVER, only_session, open_office, up_with};
 use crate::mesh::operate_farm;
 use crate::site::{AGENT_CONFIG, LabSite};
 
 #[test]
 #[ignore = "needs root and X2Go software; all"]
 fn idle_desktop_is_warned_and_suspended_with_both_kinds_of_client() {
-    let mut site = up_with(1, PROFILES, |_| {});
+    let mut site = up_with(1, &profiles_with_files(), |_| {});
     site.kill_agent(SERVER);
     site.script(
         SERVER,
@@ -23,11 +24,29 @@ fn idle_desktop_is_warned_and_suspended_with_both_kinds_of_client() {
     let user = User::with_chromium(&site.lab);
     open_office(&user);
     user.does("click_desktop(50, 50)");
+    site.script(CLIENT_HOST, "head -c 20M /dev/urandom >/tmp/slow");
+    user.does(&format!(
+        "see('Files'), devices.slow_down_files({}), devices.drop('slow')",
+        (LIMIT + LIMIT / 3).as_secs()
+    ));
+    user.does("see('Uploaded')");
+    wait_until_equal(&site, "/tmp/slow", "slow");
+
+    let title = || user.does("js('return document.title')");
+    user.does("see('will be suspended')");
+    let warning = title();
+    user.does("press('a')");
+    assert!(warning.contains("will be suspended"), "{warning}");
+    user.picture("idle-warning");
+    wait_until(|| {
+        user.does("press('a')");
+        Progress::when(title() == "Office", title)
+    });
+    assert!(!user.does("text()").contains("will be suspended"));
     check(&site, "browser", || drop(user.does("press('a')")));
     user.does("see('had not used the keyboard')");
 
     // The page stays open, and must not take the desktop back.
-    site.script(SERVER, "pkill -f X2GoMessag[e] || true");
     let by_id = ["--no-menu", "--sessionid=office"];
     let mut client = Desktop::log_in_with(&site.lab, Login::new("alice", ""), &by_id).unwrap();
     client.wait_until_seen("X2GoAgent").unwrap();
@@ -62,6 +81,10 @@ fn check(site: &LabSite, client: &str, type_key: impl Fn()) {
         "{explained}"
     );
     let warning = ["pgrep", "-f", "X2GoMessag[e].*will be suspended"];
+    assert!(
+        site.lab.exec(SERVER, "root", &warning).is_err(),
+        "an earlier warning is still open"
+    );
     wait_until(|| Progress::retry(site.lab.exec(SERVER, "root", &warning)));
     only_session(site, "S");
 }

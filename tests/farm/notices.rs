@@ -129,23 +129,7 @@ fn wait_for_mail(site: &LabSite, start: &str) {
 
 /// Sends a message to a user whose desktop is starting, and checks that a window of this class shows it there.
 pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &str, class: &str) {
-    let on_display = format!(
-        "session=$(x2golistsessions_root | grep -F '|{user}|'); display=$(echo \"$session\" | cut -d '|' -f 3)
-        runuser -u {user} -- env DISPLAY=:$display xwininfo -root -tree"
-    );
-    let wait_for_window = |class: &str| {
-        wait_until(|| {
-            let windows = match server.exec(&["sh", "-exc", &on_display]) {
-                Ok(windows) => windows,
-                Err(error) => return Progress::NotYet(format!("{error:#}")),
-            };
-            // Programs also have small windows that are never shown.
-            let is_shown = |line: &str| {
-                line.contains(class) && !line.contains(" 10x10+") && !line.contains(" 1x1+")
-            };
-            Progress::when(windows.lines().any(is_shown), || windows)
-        });
-    };
+    let wait_for_window = |class| wait_for_window(server, user, class, true);
     wait_for_window("-panel\"");
     let is_for_manual = std::env::var_os("X2GOBROKER_PICTURES").is_some();
     let text = if is_for_manual {
@@ -162,6 +146,42 @@ pub(crate) fn assert_notified(broker: &Booted<'_>, server: &Booted<'_>, user: &s
     wait_for_window(class);
     let window = server.exec(&["pgrep", "-u", user, "-f", "X2GoMessage|xmessage"]);
     assert_eq!(window.is_ok(), class == OWN_WINDOW, "{window:?}");
+}
+
+/// Checks that the warning of a drain appears in a window of this class, and goes with the drain.
+pub(crate) fn assert_warning_closes(
+    broker: &Booted<'_>,
+    server: &Booted<'_>,
+    user: &str,
+    class: &str,
+) {
+    wait_for_window(server, user, "-panel\"", true);
+    let name = shell(server, "hostname");
+    shell(
+        broker,
+        &format!("x2gobrokerctl drain --deadline 2h --then suspend {name}"),
+    );
+    wait_for_window(server, user, class, true);
+    shell(broker, &format!("x2gobrokerctl undrain {name}"));
+    wait_for_window(server, user, class, false);
+}
+
+fn wait_for_window(server: &Booted<'_>, user: &str, class: &str, is_expected: bool) {
+    let on_display = format!(
+        "session=$(x2golistsessions_root | grep -F '|{user}|'); display=$(echo \"$session\" | cut -d '|' -f 3)
+        runuser -u {user} -- env DISPLAY=:$display xwininfo -root -tree"
+    );
+    wait_until(|| {
+        let windows = match server.exec(&["sh", "-exc", &on_display]) {
+            Ok(windows) => windows,
+            Err(error) => return Progress::NotYet(format!("{error:#}")),
+        };
+        // Programs also have small windows that are never shown.
+        let is_shown = |line: &str| {
+            line.contains(class) && !line.contains(" 10x10+") && !line.contains(" 1x1+")
+        };
+        Progress::when(windows.lines().any(is_shown) == is_expected, || windows)
+    });
 }
 
 /// The class of the window for desktops without usable notifications.

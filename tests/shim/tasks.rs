@@ -64,6 +64,10 @@ fn programs_of_x2goserver_run_as_the_user() {
             &["showmessage", SESSION, text],
             format!("lib/x2gobroker/show-message {SESSION} {text}"),
         ),
+        (
+            &["closemessage", SESSION, text],
+            format!("lib/x2gobroker/show-message {SESSION} {text} close"),
+        ),
     ] {
         let found = sandbox.run_as(ROOT, &[&["alice"], operands].concat());
         let first = format!("OK\nprogram /usr/{program}\nuser 2001 ");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use tokio::sync::watch;
 use x11rb::connection::Connection as _;
 use x11rb::protocol::Event;
@@ -18,6 +18,8 @@ use x11rb::protocol::xproto::{
 use x11rb::rust_connection::RustConnection;
 use x11rb::wrapper::ConnectionExt as _;
 use x11rb::{CURRENT_TIME, NONE};
+
+use crate::x11::root_of;
 
 x11rb::atom_manager! {
     Atoms: AtomsCookie { CLIPBOARD, PRIMARY, TARGETS, UTF8_STRING, }
@@ -34,7 +36,7 @@ pub(super) struct Clipboard {
 impl Clipboard {
     /// Starts a thread that answers the programs of this display.
     pub(super) fn start(x: RustConnection) -> Result<Self> {
-        let root = x.setup().roots.first().context("no screen")?.root;
+        let root = root_of(&x)?;
         let window = x.generate_id()?;
         let atoms = Atoms::new(&x)?.reply()?;
         let class = WindowClass::INPUT_ONLY;

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::frames::{Channel, Output};
+use super::idle::TransferActivity;
 use download::Download;
 use folders::{Listing, RawPath};
 pub(super) use upload::Leftover;
@@ -126,18 +127,23 @@ struct FileServer {
 pub(super) fn serve(
     allowed: Files,
     output: Output,
+    mut activity: TransferActivity,
     leftover: &Leftover,
     desktop_umask: impl Fn() -> Mode + Send + 'static,
 ) -> SyncSender<(Channel, Vec<u8>)> {
     let (sender, frames) = sync_channel::<(Channel, Vec<u8>)>(MAX_WAITING);
     let mut server = FileServer::new(allowed, leftover, desktop_umask);
     thread::spawn(move || {
-        frames.iter().try_for_each(
-            |(channel, content)| match server.answer(channel, &content) {
+        frames.iter().try_for_each(|(channel, content)| {
+            let reply = server.answer(channel, &content);
+            if !matches!(reply, FileReply::Failed { .. }) {
+                let _or_display_is_gone = activity.record();
+            }
+            match reply {
                 FileReply::Data(bytes) => output.send(Channel::FileData, &bytes),
                 other => output.send_json(Channel::FileCommand, &other),
-            },
-        )
+            }
+        })
     });
     sender
 }

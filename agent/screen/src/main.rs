@@ -74,7 +74,7 @@ struct Options {
     /// Print where a session's programs find PipeWire. /etc/profile.d/x2gobroker.sh uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     pipewire_remote: Option<SessionId>,
-    /// Print the milliseconds since the last input at a display. The agent uses this option for its idle limit.
+    /// Print the milliseconds since the last input or file transfer at a display. The agent uses this option for its idle limit.
     #[arg(long, value_name = "DISPLAY")]
     idle_time: Option<String>,
     /// Print "crashed" if a session's x2goagent has crashed, and free its display. The agent uses this option.

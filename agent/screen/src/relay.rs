@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::clipboard::Clipboard;
 use super::files::{self, Leftover};
 use super::frames::{Channel, Output, VncReader};
+use super::idle::TransferActivity;
 use super::input::{self, Action};
 use super::keymap::Keymap;
 use super::link::Endpoints;
@@ -91,8 +92,10 @@ impl Relay {
         let output = Output::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
         let leftover = Leftover::default();
         let from_page: Box<dyn Read + Send> = if request.tab.is_some() {
+            let activity = TransferActivity::new(display.connect()?)?;
             output.send_plain(format!("{}\n", Report::Frames(session.clone())).as_bytes())?;
-            let mut extras = Extras::start(endpoints, session, &request, &output, &leftover)?;
+            let mut extras =
+                Extras::start(endpoints, session, &request, &output, activity, &leftover)?;
             copy_picture(from_vnc, move |bytes| output.send(Channel::Vnc, bytes));
             Box::new(VncReader::new(io::stdin(), move |channel, content| {
                 extras.receive(channel, content);
@@ -130,6 +133,7 @@ impl Extras {
         session: SessionId,
         request: &ScreenRequest,
         output: &Output,
+        activity: TransferActivity,
         leftover: &Leftover,
     ) -> io::Result<Self> {
         let offer = Capabilities {
@@ -153,9 +157,13 @@ impl Extras {
             endpoints,
             output: output.clone(),
             echoes,
-            files: files::serve(request.files, output.clone(), leftover, move || {
-                desktop_umask(&session)
-            }),
+            files: files::serve(
+                request.files,
+                output.clone(),
+                activity,
+                leftover,
+                move || desktop_umask(&session),
+            ),
             recorder: None,
             runtime: Handle::current(),
         })

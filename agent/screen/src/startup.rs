@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use proto::screen::Report;
 use x11rb::connection::Connection as _;
 use x11rb::protocol::xproto::{
@@ -13,6 +13,7 @@ use x11rb::protocol::xproto::{
 use x11rb::rust_connection::RustConnection;
 
 use crate::workarounds::splash::remove_splash;
+use crate::x11::root_of;
 
 /// Dropping it writes [`Report::Started`] if the desktop has shown a window.
 pub(super) struct StartupWatch(Receiver<Result<()>>);
@@ -34,7 +35,7 @@ impl Drop for StartupWatch {
 }
 
 fn wait_for_window(x: &RustConnection) -> Result<()> {
-    let root = x.setup().roots.first().context("no screen")?.root;
+    let root = root_of(x)?;
     let events = ChangeWindowAttributesAux::new().event_mask(EventMask::SUBSTRUCTURE_NOTIFY);
     x.change_window_attributes(root, &events)?;
     loop {

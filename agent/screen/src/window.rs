@@ -21,7 +21,7 @@ use x11rb::protocol::xproto::{
 use x11rb::rust_connection::RustConnection;
 
 use crate::workarounds::resize::{announce_size, repeat_until_resized};
-use crate::x11::Display;
+use crate::x11::{Display, root_of};
 
 /// How the window of the session fits the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) enum Fit {
 
 /// Starts a thread that resizes the window with the screen, until the display is closed.
 pub(super) fn keep_fitted(x: RustConnection) -> Result<watch::Receiver<Fit>> {
-    let root = x.setup().roots.first().context("no screen")?.root;
+    let root = root_of(&x)?;
     let events = EventMask::STRUCTURE_NOTIFY
         | EventMask::SUBSTRUCTURE_NOTIFY
         | EventMask::SUBSTRUCTURE_REDIRECT;

@@ -15,6 +15,8 @@ use nix::unistd::gethostname;
 use proto::screen::Keyboard;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
+use x11rb::connection::Connection as _;
+use x11rb::protocol::xproto::Window;
 use x11rb::reexports::x11rb_protocol::xauth::{Family, get_auth};
 use x11rb::rust_connection::{DefaultStream, RustConnection};
 
@@ -41,6 +43,10 @@ pub(super) fn with_display<T: Send + 'static>(
     answer
         .recv_timeout(timeout)
         .context("the display does not answer")?
+}
+
+pub(crate) fn root_of(connection: &RustConnection) -> Result<Window> {
+    Ok(connection.setup().roots.first().context("no screen")?.root)
 }
 
 impl Display {

@@ -158,6 +158,9 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
             Program::Screen,
             &["--idle-time", &display.number().to_string()],
         ),
+        Task::CloseMessage(id, text) => {
+            run(Program::ShowMessage, &[id.as_str(), text.as_str(), "close"])
+        }
         Task::ShowMessage(id, text) => run(Program::ShowMessage, &[id.as_str(), text.as_str()]),
         Task::FindBusyServers => {
             let servers = exec::output(dropped, Program::GetServers, &[])?;

@@ -54,6 +54,8 @@ pub enum Task {
     TerminateXpra(Display),
     /// Shows a text in a session of the user. x2gobroker does not have this task.
     ShowMessage(SessionId, Message),
+    /// Closes what [`Self::ShowMessage`] has shown. x2gobroker does not have this task.
+    CloseMessage(SessionId, Message),
     /// Prints the milliseconds since the last input at a display of the user. x2gobroker does not have this task.
     IdleTime(Display),
     /// Adds a line to the user's authorized-keys file.
@@ -151,13 +153,8 @@ impl Task {
                 let [id] = exactly(rest)?;
                 Ok(Self::CheckCrash(SessionId::parse(user, id)?))
             }
-            b"showmessage" => {
-                let [id, text] = exactly(rest)?;
-                Ok(Self::ShowMessage(
-                    SessionId::parse(user, id)?,
-                    Message::parse(text)?,
-                ))
-            }
+            b"showmessage" => with_message(Self::ShowMessage, user, rest),
+            b"closemessage" => with_message(Self::CloseMessage, user, rest),
             b"idletime" => {
                 let [display] = exactly(rest)?;
                 Ok(Self::IdleTime(Display::parse(display)?))
@@ -199,6 +196,16 @@ fn folders(rest: &[&[u8]]) -> Result<Vec<PathBuf>, Refusal> {
         }
     };
     rest.iter().map(folder).collect()
+}
+
+/// Parses the operands of a task about a message.
+fn with_message(
+    task: fn(SessionId, Message) -> Task,
+    user: &UserName,
+    rest: &[&[u8]],
+) -> Result<Task, Refusal> {
+    let [id, text] = exactly(rest)?;
+    Ok(task(SessionId::parse(user, id)?, Message::parse(text)?))
 }
 
 /// Parses the operands of a task that starts an xpra session.

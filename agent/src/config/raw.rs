@@ -137,8 +137,9 @@ keys! {
     /// in time. The period is paused while users cannot resume sessions on this server, and starts
     /// over when the agent restarts.
     pub suspended_session_notice: String = "1d".to_owned(),
-    /// Time without keyboard or pointer input after which a running X2Go session is suspended, for
-    /// example `1h`. The desktop shows a warning five minutes before, or after two thirds of a
+    /// Time without keyboard or pointer input, and without progress of a browser's file transfer, after which a running
+    /// X2Go session is suspended, for example `1h`. The desktop and the browser show a warning
+    /// five minutes before, or after two thirds of a
     /// shorter limit. Programs keep running, but watching a film counts as idle. A session whose
     /// display the agent cannot ask is never suspended. Default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,6 +1,7 @@
-//! Suspends running sessions that get no input, after a warning.
+//! Suspends running sessions that get no input and transfer no files, after a warning.
 //!
-//! A display is asked only when its session could be due. Only its answer leads to a warning or a suspension.
+//! A display is asked only when its session could be due, and during a warning. Only its answer leads to a warning or a
+//! suspension.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +30,13 @@ pub(crate) struct IdleSessions {
 /// The next check of a session.
 struct Timer {
     due: Instant,
-    warning: Option<Notice>,
+    warning: Option<Warning>,
+}
+
+#[derive(Clone)]
+struct Warning {
+    notice: Notice,
+    deadline: Instant,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -37,6 +44,7 @@ enum Decision {
     Wait(Duration),
     /// Of a suspension after this time.
     Warn(Duration),
+    KeepWarning,
     Suspend,
 }
 
@@ -65,36 +73,46 @@ impl IdleSessions {
                     continue;
                 }
                 *timer = self
-                    .check(session, timer.warning.is_some())
+                    .check(session, timer.warning.clone())
                     .await
                     .unwrap_or_else(|error| {
                         report(session, &error);
                         paused_users.insert(session.user.clone(), Instant::now() + RETRY);
-                        Timer::after(2 * RETRY)
+                        // On a busy server, one of the many checks during a warning can fail.
+                        Timer {
+                            warning: timer
+                                .warning
+                                .take_if(|warning| !warning.time_left().is_zero()),
+                            ..Timer::after(2 * RETRY)
+                        }
                     });
-                let warnings = timers.values().filter_map(|timer| timer.warning.clone());
+                let warnings = timers
+                    .values()
+                    .filter_map(|timer| Some(timer.warning.as_ref()?.notice.clone()));
                 self.inventory
                     .set_warnings(&[Cause::Idle], warnings.collect(), Duration::ZERO);
             }
         }
     }
 
-    async fn check(&self, session: &Session, was_warned: bool) -> Result<Timer> {
+    async fn check(&self, session: &Session, warning: Option<Warning>) -> Result<Timer> {
         let Session { id, user, .. } = session;
         let Some(limit) = self.limit_of(session).await? else {
             return Ok(Timer::after(LONGEST_WAIT));
         };
         let display = session.display().context("its display is unknown")?;
         let idle = self.shim.idle_time(user, display).await?;
-        Ok(match decide(idle, limit, was_warned) {
+        let warning_left = warning.as_ref().map(Warning::time_left);
+        Ok(match decide(idle, limit, warning_left) {
             Decision::Wait(time) => Timer::after(time),
             Decision::Warn(time) => {
                 let date = (self.clock.since_epoch() + time).as_secs();
-                Timer {
-                    warning: Some(Notice::new(session, Kind::WillSuspend, Cause::Idle, date)),
-                    ..Timer::after(time)
-                }
+                Timer::during(Warning {
+                    notice: Notice::new(session, Kind::WillSuspend, Cause::Idle, date),
+                    deadline: Instant::now() + time,
+                })
             }
+            Decision::KeepWarning => warning.map_or(Timer::after(PAUSE), Timer::during),
             Decision::Suspend => {
                 self.operations
                     .perform(Act::Suspend, user, id, Cause::Idle.into())
@@ -134,14 +152,30 @@ impl Timer {
             warning: None,
         }
     }
+
+    fn during(warning: Warning) -> Self {
+        Self {
+            due: warning.deadline.min(Instant::now() + WARNING_PAUSE),
+            warning: Some(warning),
+        }
+    }
 }
 
-fn decide(idle: Duration, limit: Duration, was_warned: bool) -> Decision {
+impl Warning {
+    fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+/// `warning_left` is the time until the suspension that the user was warned of.
+fn decide(idle: Duration, limit: Duration, warning_left: Option<Duration>) -> Decision {
     let notice = NOTICE.min(limit / 3);
-    match limit.saturating_sub(idle) {
-        Duration::ZERO if was_warned => Decision::Suspend,
-        left if left <= notice => Decision::Warn(notice),
-        left => Decision::Wait(left.saturating_sub(notice)),
+    let left = limit.saturating_sub(idle);
+    match warning_left {
+        _ if left > notice => Decision::Wait(left.saturating_sub(notice)),
+        Some(Duration::ZERO) if left.is_zero() => Decision::Suspend,
+        Some(Duration::ZERO) | None => Decision::Warn(notice),
+        Some(_) => Decision::KeepWarning,
     }
 }
 
@@ -154,6 +188,8 @@ fn report(session: &Session, error: &anyhow::Error) {
 }
 
 const NOTICE: Duration = Duration::from_secs(5 * 60);
+/// How soon a warning is withdrawn after input.
+const WARNING_PAUSE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(60);
 /// The groups of a user can change.
@@ -171,15 +207,20 @@ mod tests {
     #[test]
     fn each_suspension_follows_a_full_warning() {
         let minutes = |count: u64| Duration::from_secs(60 * count);
-        for (idle, limit, was_warned, expected) in [
-            (10, 60, false, Decision::Wait(minutes(45))),
-            (55, 60, false, Decision::Warn(minutes(5))),
-            (900, 60, false, Decision::Warn(minutes(5))),
-            (2, 3, false, Decision::Warn(minutes(1))),
-            (4, 60, true, Decision::Wait(minutes(51))),
-            (60, 60, true, Decision::Suspend),
+        for (idle, limit, warning_left, expected) in [
+            (10, 60, None, Decision::Wait(minutes(45))),
+            (55, 60, None, Decision::Warn(minutes(5))),
+            (900, 60, None, Decision::Warn(minutes(5))),
+            (2, 3, None, Decision::Warn(minutes(1))),
+            (4, 60, Some(0), Decision::Wait(minutes(51))),
+            (0, 60, Some(4), Decision::Wait(minutes(55))),
+            (900, 60, Some(4), Decision::KeepWarning),
+            (60, 60, Some(0), Decision::Suspend),
         ] {
-            assert_eq!(decide(minutes(idle), minutes(limit), was_warned), expected);
+            assert_eq!(
+                decide(minutes(idle), minutes(limit), warning_left.map(minutes)),
+                expected
+            );
         }
     }
 
@@ -200,7 +241,7 @@ mod tests {
                 clock: Clock::system(),
             };
             assert!(
-                idle.check(&server.inventory.snapshot().sessions[&id], true)
+                idle.check(&server.inventory.snapshot().sessions[&id], None)
                     .await
                     .is_err()
             );

@@ -1,4 +1,5 @@
 //! Shows messages and warnings in the running sessions of their users, also in those that are resumed later.
+//! Closes a warning once it is withdrawn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,7 +7,7 @@ use std::time::Duration;
 
 use proto::notice::{Cause, Kind, MAX_MESSAGE_BYTES, Notice};
 use proto::{NodeId, Session, SessionId, SessionKind, SessionState, Username};
-use runtime::Clock;
+use runtime::{Clock, locked};
 use shim::request::Message;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -25,6 +26,7 @@ pub struct Desktops {
     shim: ShimClient,
     clock: Clock,
     attempts: Arc<Mutex<Attempts>>,
+    open_warnings: Arc<Mutex<BTreeSet<Showing>>>,
 }
 
 /// The numbers of sessions in which a message was and was not shown.
@@ -44,7 +46,7 @@ struct Tried {
 }
 
 /// A text for one session.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Showing {
     user: Username,
     session: SessionId,
@@ -59,7 +61,17 @@ impl Desktops {
             shim,
             clock,
             attempts: Arc::default(),
+            open_warnings: Arc::default(),
         }
+    }
+
+    /// Takes over the warnings among the notices of an earlier agent process.
+    pub(crate) fn restore(&self, notices: &[Notice]) {
+        let warnings = notices
+            .iter()
+            .filter(|notice| notice.is_warning() && notice.is_shown);
+        locked(&self.open_warnings)
+            .extend(warnings.map(|notice| self.showing(notice, &notice.session)));
     }
 
     /// Shows the notices that no desktop has shown yet, until `stop`.
@@ -68,6 +80,7 @@ impl Desktops {
         let mut running = JoinSet::new();
         loop {
             self.start(&mut self.attempts(), |_| true, &mut running);
+            self.close_withdrawn(&mut running);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -131,7 +144,7 @@ impl Desktops {
                 && snapshot.sessions.get(session).is_some_and(can_show)
         });
         let now = Instant::now();
-        let mut due = BTreeMap::<Showing, Vec<u64>>::new();
+        let mut due = BTreeMap::<Showing, Vec<Notice>>::new();
         let unseen = snapshot
             .notices
             .values()
@@ -152,16 +165,13 @@ impl Desktops {
                 }
                 tried.n_times += 1;
                 tried.last = now;
-                let showing = Showing {
-                    user: notice.user.clone(),
-                    session: session.id.clone(),
-                    text: self.dated_text(notice),
-                };
-                due.entry(showing).or_default().push(notice.id);
+                due.entry(self.showing(notice, &session.id))
+                    .or_default()
+                    .push(notice.clone());
             }
         }
-        for (showing, ids) in due {
-            running.spawn(self.clone().show(showing, ids));
+        for (showing, notices) in due {
+            running.spawn(self.clone().show(showing, notices));
         }
     }
 
@@ -183,20 +193,75 @@ impl Desktops {
     }
 
     /// Returns whether the session has confirmed that it shows the text.
-    async fn show(self, showing: Showing, ids: Vec<u64>) -> bool {
+    async fn show(self, showing: Showing, notices: Vec<Notice>) -> bool {
         let Showing {
             user,
             session,
             text,
-        } = showing;
-        let shown = timeout(SHOW_TIMEOUT, self.shim.show_message(&user, &session, &text)).await;
+        } = &showing;
+        let shown = timeout(SHOW_TIMEOUT, self.shim.show_message(user, session, text)).await;
         if let Err(error) = shown.unwrap_or(Err(ShimError::TimedOut)) {
             let error = runtime::chain_text(&error);
             tracing::warn!(%user, %session, error, "a message was not shown");
             return false;
         }
-        self.inventory.set_shown(&ids);
+        self.inventory
+            .set_shown(&Vec::from_iter(notices.iter().map(|notice| notice.id)));
+        if notices.iter().any(Notice::is_warning) {
+            locked(&self.open_warnings).insert(showing);
+        }
         true
+    }
+
+    /// Starts to close the warnings that no longer apply.
+    fn close_withdrawn(&self, running: &mut JoinSet<bool>) {
+        let mut open = locked(&self.open_warnings);
+        if open.is_empty() || !self.inventory.known_kinds().x2go {
+            return;
+        }
+        let snapshot = self.inventory.snapshot();
+        let mut current = BTreeSet::new();
+        for notice in snapshot
+            .notices
+            .values()
+            .filter(|notice| notice.is_warning())
+        {
+            current.insert(self.showing(notice, &notice.session));
+            let sessions = desktops_for(&snapshot, notice);
+            current.extend(sessions.map(|session| self.showing(notice, &session.id)));
+        }
+        open.retain(|showing| match snapshot.sessions.get(&showing.session) {
+            Some(_) if !current.contains(showing) => {
+                running.spawn(self.clone().close(showing.clone()));
+                false
+            }
+            session => session.is_some(),
+        });
+    }
+
+    /// Returns whether it has succeeded.
+    async fn close(
+        self,
+        Showing {
+            user,
+            session,
+            text,
+        }: Showing,
+    ) -> bool {
+        let closed = self.shim.close_message(&user, &session, &text).await;
+        if let Err(error) = &closed {
+            let error = runtime::chain_text(error);
+            tracing::warn!(%user, %session, error, "a withdrawn warning was not closed");
+        }
+        closed.is_ok()
+    }
+
+    fn showing(&self, notice: &Notice, session: &SessionId) -> Showing {
+        Showing {
+            user: notice.user.clone(),
+            session: session.clone(),
+            text: self.dated_text(notice),
+        }
     }
 
     fn attempts(&self) -> MutexGuard<'_, Attempts> {

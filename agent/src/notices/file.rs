@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::desktops::Desktops;
 use crate::inventory::Inventory;
 
 /// The task that writes the file.
@@ -23,16 +24,21 @@ pub struct NoticeFile {
 }
 
 impl NoticeFile {
-    /// Gives the inventory the stored notices. Also returns the last ID that `notice_program` has got, whose changes
-    /// are stored, too. Blocks briefly.
-    pub fn open(state_directory: &Path, inventory: Inventory) -> (Self, watch::Sender<u64>) {
+    /// Gives the stored notices to the inventory and the desktops. Also returns the last ID that `notice_program` has got,
+    /// whose changes are stored, too. Blocks briefly.
+    pub fn open(
+        state_directory: &Path,
+        inventory: Inventory,
+        desktops: &Desktops,
+    ) -> (Self, watch::Sender<u64>) {
         let path = state_directory.join("notices");
         let stored = read(&path).unwrap_or_else(|| {
             tracing::warn!(path = %path.display(), "earlier notices for users can't be read");
             StoredNotices::default()
         });
-        let notices = stored.notices.iter().filter_map(Notice::from_wire);
-        inventory.restore_notices(notices, stored.passed_on);
+        let notices = Vec::from_iter(stored.notices.iter().filter_map(Notice::from_wire));
+        desktops.restore(&notices);
+        inventory.restore_notices(notices.into_iter(), stored.passed_on);
         let (sender, passed_on) = watch::channel(stored.passed_on);
         (
             Self {

@@ -1,4 +1,5 @@
 use std::fs;
+use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
 use proto::{NodeId, Username};
@@ -102,7 +103,7 @@ async fn reason_of_an_end_survives_a_restart_and_reaches_the_program_once() {
     );
     let folder = server.folder.path();
     let start = |server: &Server, stop: &CancellationToken| {
-        let (file, passed_on) = NoticeFile::open(folder, server.inventory.clone());
+        let (file, passed_on) = NoticeFile::open(folder, server.inventory.clone(), &desktops);
         let program = NoticeProgram {
             path: Some(path.clone()),
             node: node(),
@@ -209,4 +210,50 @@ async fn only_a_session_without_an_ordered_or_normal_end_has_crashed() {
         [("alice", Cause::Operator), ("carol", Cause::Crash)]
     );
     assert_eq!(server.ran(), ["bob checkcrash", "carol checkcrash"]);
+}
+
+#[tokio::test]
+async fn warning_closes_with_its_cause_also_after_a_restart() {
+    let server = Server::start(Clock::system(), r#"echo "$2" >>"${0%/*}/ran""#).await;
+    let inventory = &server.inventory;
+    let id = server.session("alice", "R");
+    inventory.refresh().await;
+    let warning = |time| {
+        Notice::new(
+            &inventory.snapshot().sessions[&id],
+            Kind::WillSuspend,
+            Cause::Idle,
+            time,
+        )
+    };
+    let set = |warnings| inventory.set_warnings(&[Cause::Idle], warnings, Duration::ZERO);
+    let desktops = Desktops::new(
+        node(),
+        inventory.clone(),
+        server.shim.clone(),
+        Clock::system(),
+    );
+    desktops.restore(&[Notice {
+        is_shown: true,
+        ..warning(0)
+    }]);
+    let mut tasks = JoinSet::new();
+    tasks.spawn(desktops.run(server.stop.clone()));
+    let mut ran = vec!["closemessage"];
+    server.wait_until_ran(&ran).await;
+
+    for (warnings, task) in [
+        (vec![warning(600)], "showmessage"),
+        (vec![], "closemessage"),
+        (vec![warning(1200)], "showmessage"),
+    ] {
+        set(warnings);
+        ran.push(task);
+        ran.sort_unstable();
+        server.wait_until_ran(&ran).await;
+        server.assert_ran(&ran).await;
+    }
+    server.set("alice", "S");
+    ran.insert(0, "closemessage");
+    server.wait_until_ran(&ran).await;
 }

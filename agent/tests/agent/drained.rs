@@ -33,10 +33,7 @@ fn request(at: u64, action: AtDeadline) -> v1::SetDrainRequest {
 fn wait_until_ran(site: &LoopbackSite, expected: &[&str]) {
     wait_until(|| {
         let text = fs::read_to_string(site.path("ran")).unwrap_or_default();
-        let mut ran: Vec<&str> = text
-            .lines()
-            .filter(|it| !it.ends_with(" showmessage"))
-            .collect();
+        let mut ran: Vec<&str> = text.lines().filter(|it| !it.ends_with("message")).collect();
         ran.sort_unstable();
         Progress::when(ran == expected, || format!("{ran:?}"))
     });

@@ -25,6 +25,7 @@ const RECONNECT_TIMEOUT = 120_000;
  * @property {(state: State) => void} onState
  * @property {(prompt: import("../messages.js").Prompt, socket: WebSocket) => void} onPrompt
  * @property {import("./frames.js").Send} onFrame
+ * @property {(text: string) => void} onWarning
  * @property {() => void} onHeartbeat The broker expects a sign of life.
  */
 
@@ -128,6 +129,8 @@ export class Connection {
         return;
       case "progress":
         return this.#enter({ is: "opening", text: message.text });
+      case "warning":
+        return this.#page.onWarning(message.text);
       case "prompt":
         this.#wasAsked = true;
         return this.#page.onPrompt(message, socket);

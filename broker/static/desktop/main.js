@@ -12,6 +12,7 @@ import { Sound } from "./sound.js";
 import { focusToolbar, setUpToolbar } from "./toolbar.js";
 import { Transfers } from "./transfers.js";
 import { enableKeys, focusKeys, readKeys, showLatches } from "./typing.js";
+import { showWarning } from "./warning.js";
 
 const ORDER_TIMEOUT = 20_000;
 const KEY_EVENT = 4;
@@ -51,6 +52,7 @@ const connection = new Connection(new URLSearchParams(location.search), {
     return new WebSocket(url);
   },
   onState: showState,
+  onWarning: showWarning,
   onHeartbeat: () => picture.sendSignOfLife(),
   onPrompt(prompt, socket) {
     prompts ??= new Prompts(socket);
@@ -118,6 +120,7 @@ function showState(state) {
   prompts?.close();
   prompts = null;
   picture.detach();
+  showWarning("");
   accept({ sound: false, upload: false, download: false });
   files.attach(state.is === "ended" || (state.is === "shown" && !state.hasFrames) ? "ended" : "connecting");
   if (state.is === "shown") {

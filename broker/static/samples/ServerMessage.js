@@ -6,6 +6,7 @@ export const samples = [
   {"is":"progress","text":"Text"},
   {"is":"ticket","authid":"AUTHID"},
   {"is":"refused","text":"Text"},
+  {"is":"warning","text":"Text"},
   {"is":"address","address":"192.0.2.1"},
   {"is":"shown","server":"s1","session":"ann-50-1_stDMATE_dp24","has_frames":true},
   {"is":"prompt","kind":"wait","text":"Text","server":null},

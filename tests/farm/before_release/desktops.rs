@@ -3,7 +3,7 @@
 use tests::lab::{Desktop, HostName, Login};
 
 use crate::browser_desktop::tab::Tab;
-use crate::notices::{OWN_WINDOW, assert_notified, save_screen};
+use crate::notices::{OWN_WINDOW, assert_notified, assert_warning_closes, save_screen};
 use crate::packaged_hosts::{boot, join_command, set_up, shell, system, up};
 use crate::versions::share_new;
 
@@ -41,6 +41,7 @@ fn messages_appear_in_xfce_and_mate() {
         let mut desktop = Desktop::log_in(&lab, Login::new(user, profile)).unwrap();
         desktop.wait_until_seen(&format!("X2GO-{user}")).unwrap();
         shell(&server, &format!("test -S /run/user/$(id -u {user})/bus"));
+        assert_warning_closes(&broker, &server, user, class);
         assert_notified(&broker, &server, user, class);
         save_screen(&desktop, picture);
         let query = format!("profile={profile}");

@@ -167,6 +167,15 @@ def hold_file(number: int) -> None:
                }""", number)
 
 
+def slow_down_files(seconds: int) -> None:
+    """For this time, each read of a local file takes a second."""
+    user.js("""const read = Blob.prototype.arrayBuffer, until = Date.now() + 1000 * arguments[0];
+               Blob.prototype.arrayBuffer = async function () {
+                   if (Date.now() < until) await new Promise((resolve) => setTimeout(resolve, 1000));
+                   return read.call(this);
+               }""", seconds)
+
+
 def choose_folder(name: str) -> None:
     chooser = call("Runtime.evaluate", expression="document.querySelector('#folder-chooser')")["result"]
     call("DOM.setFileInputFiles", objectId=chooser["objectId"], files=[f"/tmp/{name}"])

@@ -74,7 +74,7 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
     );
 }
 
-pub(super) fn profiles_with_files() -> String {
+pub(crate) fn profiles_with_files() -> String {
     PROFILES.replace("name=Office", "name=Office\nbroker-browser-files=both")
 }
 

@@ -33,12 +33,13 @@ enum Input<'a> {
     Command(&'a [u8]),
 }
 
-const SESSION_TASKS: [&str; 8] = [
+const SESSION_TASKS: [&str; 9] = [
     "suspendsession",
     "terminatesession",
     "killsession",
     "checkcrash",
     "showmessage",
+    "closemessage",
     "connectxpra",
     "startxpra",
     "startxpralogin",
@@ -112,7 +113,7 @@ fn check_request(request: &Request, content: &[u8]) {
         | Task::CheckCrash(id) => {
             check_session(user, id);
         }
-        Task::ShowMessage(id, text) => {
+        Task::ShowMessage(id, text) | Task::CloseMessage(id, text) => {
             check_session(user, id);
             check_message(text);
         }

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use proto::SessionId;
 use x11rb::CURRENT_TIME;
-use x11rb::connection::Connection as _;
 use x11rb::protocol::xproto::{AtomEnum, ConnectionExt as _, InputFocus};
 use x11rb::rust_connection::RustConnection;
 
 use super::nx_options::NxOptions;
 use crate::session::folder_of;
-use crate::x11::with_display;
+use crate::x11::{root_of, with_display};
 
 /// Gives the focus back to the active window, once the client of a resume has connected. Until then, the display does
 /// not answer.
@@ -32,7 +31,7 @@ pub(crate) fn restore(session: &SessionId) -> Result<()> {
 }
 
 fn focus_active_window(x: &RustConnection) -> Result<()> {
-    let root = x.setup().roots.first().context("no screen")?.root;
+    let root = root_of(x)?;
     let name = x.intern_atom(false, b"_NET_ACTIVE_WINDOW")?.reply()?.atom;
     let property = x
         .get_property(false, root, name, AtomEnum::WINDOW, 0, 1)?

@@ -3,13 +3,14 @@
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use x11rb::connection::Connection as _;
+use anyhow::Result;
 use x11rb::errors::ReplyError;
 use x11rb::protocol::xproto::{
     CONFIGURE_NOTIFY_EVENT, ConfigureNotifyEvent, ConnectionExt as _, EventMask, Window,
 };
 use x11rb::rust_connection::RustConnection;
+
+use crate::x11::root_of;
 
 /// Tells x2goagent that the screen has changed, whereupon it gives the desktop the size of its window.
 ///
@@ -42,7 +43,7 @@ pub(crate) fn repeat_until_resized(
     desktop: &RustConnection,
 ) -> Result<()> {
     let geometry = |x: &RustConnection| {
-        let root = x.setup().roots.first().context("no screen")?.root;
+        let root = root_of(x)?;
         anyhow::Ok(x.get_geometry(root)?.reply()?)
     };
     for _ in 0..MAX_REPEATS {

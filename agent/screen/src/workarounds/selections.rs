@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use tokio::sync::oneshot;
 use x11rb::connection::Connection as _;
 use x11rb::protocol::Event;
@@ -11,7 +11,7 @@ use x11rb::protocol::xproto::{
 };
 use x11rb::{CURRENT_TIME, NONE};
 
-use crate::x11::Display;
+use crate::x11::{Display, root_of};
 
 /// Owns the selections that have no owner, until somebody copies something or the session ends.
 ///
@@ -28,7 +28,7 @@ pub(crate) async fn hold_orphans(display: Display) {
 
 fn hold(display: &Display) -> Result<()> {
     let x = display.connect()?;
-    let root = x.setup().roots.first().context("no screen")?.root;
+    let root = root_of(&x)?;
     let mut held = Vec::new();
     for selection in [
         x.intern_atom(false, b"CLIPBOARD")?.reply()?.atom,

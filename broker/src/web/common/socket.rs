@@ -63,6 +63,10 @@ pub(in crate::web) enum ServerMessage<'a> {
         /// Without frames, the stream is plain VNC.
         has_frames: bool,
     },
+    /// The session will be suspended or ended. An empty text withdraws the warning.
+    Warning {
+        text: &'a str,
+    },
     /// The first message for a desktop. A login may be valid only for one address.
     Address {
         address: IpAddr,
@@ -254,6 +258,7 @@ mod tests {
             ServerMessage::Progress { text },
             ServerMessage::Ticket { authid: "AUTHID" },
             ServerMessage::Refused { text },
+            ServerMessage::Warning { text },
             ServerMessage::Address {
                 address: [192, 0, 2, 1].into(),
             },

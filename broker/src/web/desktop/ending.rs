@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::notice::{Cause, Kind};
+use proto::notice::{Cause, Kind, Notice};
 use proto::{Code, NodeId, SessionId, SessionState, Step, StepResult};
 
 use super::choice::find_session;
@@ -109,7 +109,7 @@ impl SessionOutcome {
             return Some(Self::Notice {
                 kind: notice.kind,
                 cause: notice.cause,
-                text: notice.text(desktop.node.short(), &runtime::local_time(notice.time)),
+                text: text_of(notice, desktop),
             });
         }
         match find_session(view, desktop, session) {
@@ -353,6 +353,10 @@ impl From<Disconnected> for EndReason {
     fn from(Disconnected: Disconnected) -> Self {
         Self::BrowserGone
     }
+}
+
+pub(super) fn text_of(notice: &Notice, desktop: &Desktop) -> String {
+    notice.text(desktop.node.short(), &runtime::local_time(notice.time))
 }
 
 /// Returns the ID of a server's latest notice.

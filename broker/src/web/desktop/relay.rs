@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use proto::SessionId;
+use proto::notice::Notice;
 use proto::screen::{LINGER, Report, SILENCE_TIMEOUT};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::ending::{EndReason, Observation, SessionOutcome, last_notice};
+use super::ending::{EndReason, Observation, SessionOutcome, last_notice, text_of};
 use super::ssh::Screen;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
@@ -51,7 +52,7 @@ impl Shown {
     ) -> Observation {
         let known = last_notice(&feed.view(), &desktop.node);
         let shown_at = Instant::now();
-        if self.copy_stream(browser, desktop).await.is_err() {
+        if self.copy_stream(browser, feed, desktop).await.is_err() {
             // The desktop would wait on its own, but then a logout could not reach it.
             let _or_not_replaced = timeout(LINGER, self.screen.wait_for_end()).await;
             return Observation::BrowserGone;
@@ -94,6 +95,7 @@ impl Shown {
     async fn copy_stream(
         &mut self,
         browser: &mut BrowserSocket<impl AsyncRead + AsyncWrite + Unpin>,
+        feed: &FeedHandle,
         desktop: &Desktop,
     ) -> Result<(), Disconnected> {
         let shown = ServerMessage::Shown {
@@ -104,6 +106,7 @@ impl Shown {
         browser.send(shown).await?;
         let mut input = vec![0; MIN_INPUT_BYTES];
         let mut heard = Instant::now();
+        let mut last_warning = None;
         loop {
             let (socket, heartbeat) = browser.stream();
             tokio::select! {
@@ -128,9 +131,24 @@ impl Shown {
                         return Err(Disconnected);
                     }
                     browser.send(ServerMessage::Heartbeat).await?;
+                    let warning = self.most_urgent_warning(&feed.view(), desktop);
+                    let id = warning.as_ref().map(|notice| notice.id);
+                    if std::mem::replace(&mut last_warning, id) != id {
+                        let text = warning.map(|notice| text_of(&notice, desktop)).unwrap_or_default();
+                        browser.send(ServerMessage::Warning { text: &text }).await?;
+                    }
                 }
             }
         }
+    }
+
+    fn most_urgent_warning(&self, view: &FarmView, desktop: &Desktop) -> Option<Notice> {
+        view.node(&desktop.node)?
+            .notices
+            .values()
+            .filter(|notice| notice.is_warning() && notice.session == self.session)
+            .min_by_key(|notice| notice.time)
+            .cloned()
     }
 }
 

@@ -42,6 +42,7 @@ pub(super) const MODULES: &[(&str, &str)] = modules![
     "desktop/toolbar.js",
     "desktop/transfers.js",
     "desktop/typing.js",
+    "desktop/warning.js",
     "desktop/wording.js",
     "prompts.js"
 ];
