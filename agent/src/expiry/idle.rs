@@ -44,7 +44,8 @@ enum Decision {
     Wait(Duration),
     /// Of a suspension after this time.
     Warn(Duration),
-    KeepWarning,
+    /// For this remaining time.
+    KeepWarning(Duration),
     Suspend,
 }
 
@@ -107,12 +108,13 @@ impl IdleSessions {
             Decision::Wait(time) => Timer::after(time),
             Decision::Warn(time) => {
                 let date = (self.clock.since_epoch() + time).as_secs();
-                Timer::during(Warning {
+                let warning = Warning {
                     notice: Notice::new(session, Kind::WillSuspend, Cause::Idle, date),
                     deadline: Instant::now() + time,
-                })
+                };
+                Timer::during(Some(warning), time)
             }
-            Decision::KeepWarning => warning.map_or(Timer::after(PAUSE), Timer::during),
+            Decision::KeepWarning(time) => Timer::during(warning, time),
             Decision::Suspend => {
                 self.operations
                     .perform(Act::Suspend, user, id, Cause::Idle.into())
@@ -153,10 +155,10 @@ impl Timer {
         }
     }
 
-    fn during(warning: Warning) -> Self {
+    fn during(warning: Option<Warning>, time_left: Duration) -> Self {
         Self {
-            due: warning.deadline.min(Instant::now() + WARNING_PAUSE),
-            warning: Some(warning),
+            warning,
+            ..Self::after(time_left.min(WARNING_PAUSE))
         }
     }
 }
@@ -175,7 +177,7 @@ fn decide(idle: Duration, limit: Duration, warning_left: Option<Duration>) -> De
         _ if left > notice => Decision::Wait(left.saturating_sub(notice)),
         Some(Duration::ZERO) if left.is_zero() => Decision::Suspend,
         Some(Duration::ZERO) | None => Decision::Warn(notice),
-        Some(_) => Decision::KeepWarning,
+        Some(time) => Decision::KeepWarning(time),
     }
 }
 
@@ -201,7 +203,10 @@ mod tests {
 
     use runtime::Clock;
 
-    use super::{Decision, IdleSessions, Operations, SessionLimits, decide};
+    use super::{
+        Cause, Decision, IdleSessions, Instant, Kind, Notice, Operations, SessionLimits, Warning,
+        decide,
+    };
     use crate::testing::Server;
 
     #[test]
@@ -214,7 +219,7 @@ mod tests {
             (2, 3, None, Decision::Warn(minutes(1))),
             (4, 60, Some(0), Decision::Wait(minutes(51))),
             (0, 60, Some(4), Decision::Wait(minutes(55))),
-            (900, 60, Some(4), Decision::KeepWarning),
+            (900, 60, Some(4), Decision::KeepWarning(minutes(4))),
             (60, 60, Some(0), Decision::Suspend),
         ] {
             assert_eq!(
@@ -240,11 +245,12 @@ mod tests {
                 shim: server.shim.clone(),
                 clock: Clock::system(),
             };
-            assert!(
-                idle.check(&server.inventory.snapshot().sessions[&id], None)
-                    .await
-                    .is_err()
-            );
+            let session = &server.inventory.snapshot().sessions[&id];
+            let expired = Warning {
+                notice: Notice::new(session, Kind::WillSuspend, Cause::Idle, 0),
+                deadline: Instant::now(),
+            };
+            assert!(idle.check(session, Some(expired)).await.is_err());
             assert_eq!(server.ran(), ["alice idletime"]);
         }
     }

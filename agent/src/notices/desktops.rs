@@ -2,7 +2,7 @@
 //! Closes a warning once it is withdrawn.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, MAX_MESSAGE_BYTES, Notice};
@@ -79,7 +79,7 @@ impl Desktops {
         let mut snapshots = self.inventory.snapshots();
         let mut running = JoinSet::new();
         loop {
-            self.start(&mut self.attempts(), |_| true, &mut running);
+            self.start(&mut locked(&self.attempts), |_| true, &mut running);
             self.close_withdrawn(&mut running);
             tokio::select! {
                 biased;
@@ -112,7 +112,7 @@ impl Desktops {
         let mut running = JoinSet::new();
         {
             // Locked, so that `run` does not show them first.
-            let mut attempts = self.attempts();
+            let mut attempts = locked(&self.attempts);
             let ids = BTreeSet::from_iter(self.inventory.issue(notices.collect()));
             self.start(
                 &mut attempts,
@@ -262,10 +262,6 @@ impl Desktops {
             session: session.clone(),
             text: self.dated_text(notice),
         }
-    }
-
-    fn attempts(&self) -> MutexGuard<'_, Attempts> {
-        self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

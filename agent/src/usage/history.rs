@@ -189,12 +189,12 @@ impl History {
                 fs::remove_file(path)?;
             }
         }
+        // A wrong clock must not remove the gaps of days that are still there.
+        let first_day = days
+            .keys()
+            .copied()
+            .fold(day_of(now).saturating_sub(KEPT_DAYS), u64::min);
         for (marker, path) in self.entries(Marker::parse)? {
-            // A wrong clock must not remove the gaps of days that are still there.
-            let first_day = days
-                .keys()
-                .copied()
-                .fold(day_of(now).saturating_sub(KEPT_DAYS), u64::min);
             if matches!(marker, Marker::Gap { until, .. } if day_of(until) < first_day) {
                 fs::remove_file(path)?;
             }

@@ -32,16 +32,9 @@ async fn usage_agrees_with_a_seeded_history() {
         let mut running = BTreeMap::new();
         let mut report = Report::new(&[Key::Day, Key::User], days.to_vec());
         for server in ["s1", "s2"] {
-            // In memory, since each file is synced.
-            let here = tempfile::tempdir_in("/dev/shm")
-                .or_else(|_| tempfile::tempdir())
-                .unwrap();
-            let (clock, hand) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(
-                FROM - 10 * STEP,
-            )));
-            let open =
-                || UsageLog::open(NodeId::parse(server).unwrap(), here.path(), clock.clone());
-            let (mut log, mut sessions) = (open(), BTreeMap::new());
+            let host = Server::starting_at(FROM - 10 * STEP);
+            let Server { here, clock, hand } = &host;
+            let (mut log, mut sessions) = (host.start_agent(), BTreeMap::new());
             while clock.now().as_secs() < FROM + 60 * 3600 {
                 let now = clock.now().as_secs();
                 let saved = fs::read(here.path().join("usage")).unwrap_or_default();
@@ -51,7 +44,7 @@ async fn usage_agrees_with_a_seeded_history() {
                     if random.bool() {
                         fs::write(here.path().join("usage"), saved).unwrap();
                     }
-                    log = open();
+                    log = host.start_agent();
                     log.record(&sessions, ALL, false).await;
                 }
                 for session in sessions
@@ -138,7 +131,7 @@ fn old_days_go_one_at_a_time() {
     }
 }
 
-/// The state directory of an agent, and its clock, which starts at [`FROM`].
+/// The state directory of an agent, and its clock.
 struct Server {
     here: TempDir,
     clock: Clock,
@@ -146,8 +139,8 @@ struct Server {
 }
 
 impl Server {
-    fn new() -> Self {
-        let (clock, hand) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(FROM)));
+    fn starting_at(time: u64) -> Self {
+        let (clock, hand) = Clock::manual(UnixTime::since_unix_epoch(Duration::from_secs(time)));
         // In memory, since each file is synced.
         let here = tempfile::tempdir_in("/dev/shm")
             .or_else(|_| tempfile::tempdir())
@@ -194,7 +187,7 @@ fn seconds_in(answer: &UsageResponse) -> u32 {
 #[tokio::test]
 async fn usage_that_cannot_be_written_is_kept_or_else_named_as_a_gap() {
     for restarts_meanwhile in [false, true] {
-        let server = Server::new();
+        let server = Server::starting_at(FROM);
         let mut log = server.start_agent();
         let file = server.file_of_day(FROM);
         std::os::unix::fs::symlink("/dev/full", &file).unwrap();
@@ -225,7 +218,7 @@ async fn usage_that_cannot_be_written_is_kept_or_else_named_as_a_gap() {
 #[tokio::test]
 async fn damaged_line_and_full_day_are_named_as_gaps() {
     for contents in ["\n{\"session\":".to_owned(), "\n".repeat(2 << 20)] {
-        let server = Server::new();
+        let server = Server::starting_at(FROM);
         let mut log = server.start_agent();
         fs::write(server.file_of_day(FROM), contents).unwrap();
         server.run_session_for_five_seconds(&mut log).await;
@@ -239,7 +232,7 @@ async fn damaged_line_and_full_day_are_named_as_gaps() {
 
 #[tokio::test]
 async fn new_history_tells_its_beginning_and_a_restored_one_its_gap() {
-    let server = Server::new();
+    let server = Server::starting_at(FROM);
     server.hand.advance(Duration::from_secs(60));
     server
         .run_session_for_five_seconds(&mut server.start_agent())

@@ -33,7 +33,10 @@ fn request(at: u64, action: AtDeadline) -> v1::SetDrainRequest {
 fn wait_until_ran(site: &LoopbackSite, expected: &[&str]) {
     wait_until(|| {
         let text = fs::read_to_string(site.path("ran")).unwrap_or_default();
-        let mut ran: Vec<&str> = text.lines().filter(|it| !it.ends_with("message")).collect();
+        let mut ran: Vec<&str> = text
+            .lines()
+            .filter(|line| !line.ends_with(" showmessage") && !line.ends_with(" closemessage"))
+            .collect();
         ran.sort_unstable();
         Progress::when(ran == expected, || format!("{ran:?}"))
     });
