@@ -25,6 +25,7 @@ fn locked_desktop_survives_resumes_and_crashes_are_reported() {
     let steps = [
         Step::Cover(Screen::Locked),
         Step::Suspend,
+        Step::StartAnimation,
         Step::RestartAgent,
         Step::Resume(ClientKind::Browser([1100, 700])),
         Step::ResizeDuringGrab([1000, 650]),
@@ -80,6 +81,7 @@ pub(crate) fn live(
                 client.as_ref().unwrap().resize(size);
                 desktop.wait_for_size(size);
             }
+            Step::StartAnimation => desktop.start_animation(),
             Step::Suspend => {
                 desktop.suspend();
                 client = None;

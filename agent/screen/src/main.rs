@@ -39,7 +39,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-use workarounds::{defer, focus, hook};
+use workarounds::{defer, focus, hook, screen_saver};
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
@@ -68,6 +68,9 @@ struct Options {
     /// Give the input focus back to the active window after a resume. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     restore_focus: Option<SessionId>,
+    /// For two minutes, keep a screen saver's stopped animation from blocking this session's display.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    continue_animation: Option<SessionId>,
     /// Run the sound server of a session. The program starts itself with this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     serve_sound: Option<SessionId>,
@@ -107,6 +110,10 @@ fn main() -> ExitCode {
             restore_focus: Some(session),
             ..
         } => focus::restore(&session),
+        Options {
+            continue_animation: Some(session),
+            ..
+        } => runtime::process::block_on(screen_saver::continue_animation(&session)),
         Options {
             serve_sound: Some(session),
             ..

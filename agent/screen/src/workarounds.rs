@@ -11,6 +11,7 @@ pub(crate) mod long_copy;
 mod nx_options;
 pub(crate) mod resize;
 pub(crate) mod resume;
+pub(crate) mod screen_saver;
 pub(crate) mod selections;
 pub(crate) mod splash;
 pub(crate) mod start;

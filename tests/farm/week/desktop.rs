@@ -81,6 +81,10 @@ impl<'a> Desktop<'a> {
         assert_eq!(self.run("grab").unwrap(), "grabbed");
     }
 
+    pub(super) fn start_animation(&self) {
+        assert_eq!(self.run("animation").unwrap(), "started");
+    }
+
     pub(super) fn suspend(&self) {
         self.run("suspend").unwrap();
         self.wait_for_state("SUSPENDED");

@@ -26,6 +26,7 @@ impl<'a> Host<'a> {
         );
         fs::write(lab.shared().join("inside.sh"), include_str!("inside.sh")).unwrap();
         fs::write(lab.shared().join("editor.py"), include_str!("editor.py")).unwrap();
+        fs::write(lab.shared().join("grab.py"), include_str!("grab.py")).unwrap();
         shell(&system, SET_UP);
         let host = Self { lab, system };
         host.restart("x2gobroker-daemon");

@@ -32,16 +32,9 @@ terminal) visible --class xterm ;;
 open-editor) setsid --fork mousepad &>/dev/null ;;
 arrange) visible --name ' - Mousepad' windowsize 500 400 windowmove 20 60 windowactivate getwindowgeometry ;;
 lock | activate) $saver "--$2" ;;
-grab)
-    setsid --fork python3 -c '
-import ctypes, time
-xlib = ctypes.CDLL("libX11.so.6")
-xlib.XOpenDisplay.restype = ctypes.c_void_p
-display = ctypes.c_void_p(xlib.XOpenDisplay(None))
-xlib.XGrabServer(display)
-xlib.XSync(display, 0)
-print("grabbed", flush=True)
-time.sleep(3)' 2>&1 | head -n 1
+grab) setsid --fork python3 /lab/grab.py 2>&1 | head -n 1 ;;
+animation)
+    (exec -a test-screensaver bash -c "python3 /lab/grab.py .x2go/C-$X2GO_SESSION/state; :" &) 2>&1 | head -n 1
     ;;
 saver) $saver --query ;;
 screen)

@@ -37,6 +37,8 @@ pub(crate) enum Step {
     Resize([u16; 2]),
     /// Meanwhile, a program has grabbed the X server.
     ResizeDuringGrab([u16; 2]),
+    /// Only while suspended. At the next resume, an animation is stopped while it has grabbed the X server.
+    StartAnimation,
     Suspend,
     DropConnection,
     RestartAgent,
