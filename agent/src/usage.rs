@@ -109,7 +109,7 @@ impl UsageLog {
         let (path, text) = (self.path.clone(), self.ledger.to_text());
         let (history, periods) = (
             Arc::clone(&self.history),
-            Vec::from_iter(records.iter().filter_map(Record::period)),
+            Vec::from_iter(records.iter().filter_map(|record| record.period(now))),
         );
         let writing = spawn_blocking(move || -> anyhow::Result<()> {
             let printed = io::stdout().write_all(lines.as_bytes());

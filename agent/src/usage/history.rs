@@ -1,4 +1,4 @@
-//! When sessions were running. A period is a line of JSON in the file of the day (UTC) on which it has ended.
+//! When sessions were running. A period is a line of JSON in the file of the day (UTC) on which its end was noticed.
 //!
 //! Periods that can't be written wait in memory. What is lost leaves a [`Marker`], so that reports can name the gap.
 
@@ -29,6 +29,9 @@ pub(super) struct Period {
     pub(super) profile: Option<String>,
     pub(super) start: u64,
     pub(super) end: u64,
+    /// A first agent finds periods that ended days ago. In the files of those days, they would look like a backup.
+    #[serde(skip)]
+    pub(super) noticed: u64,
 }
 
 /// Its methods block.
@@ -115,7 +118,7 @@ impl History {
 
     /// Discards a period that exceeds a limit.
     fn write(&self, period: &Period) -> Result<()> {
-        let day = day_of(period.end);
+        let day = day_of(period.end.max(period.noticed));
         let mut counts = locked(&self.n_appended);
         counts.retain(|(counted_day, _), _| *counted_day >= day);
         let count = counts.entry((day, period.user.clone())).or_default();

@@ -56,13 +56,14 @@ pub(super) struct Record {
 
 impl Record {
     /// Returns the period that this event ends.
-    pub(super) fn period(&self) -> Option<Period> {
+    pub(super) fn period(&self, now: u64) -> Option<Period> {
         (self.running_seconds > 0).then(|| Period {
             session: self.session.clone(),
             user: self.user.clone(),
             profile: self.profile.clone(),
             start: self.time.saturating_sub(self.running_seconds),
             end: self.time,
+            noticed: now,
         })
     }
 }
@@ -110,6 +111,7 @@ impl Ledger {
             Some(Period {
                 start: entry.running_since?,
                 end: entry.seen_at,
+                noticed: entry.seen_at,
                 session: id.clone(),
                 user: entry.user.clone(),
                 profile: entry.profile.clone(),

@@ -117,6 +117,7 @@ fn old_days_go_one_at_a_time() {
             profile: None,
             start,
             end: start + 1,
+            noticed: start + 1,
         };
         history.append(vec![period]).unwrap();
     }
@@ -244,6 +245,21 @@ async fn new_history_tells_its_beginning_and_a_restored_one_its_gap() {
     assert_eq!(first_hour(&log).begin, None);
     let until = FROM + 60;
     assert_eq!(first_hour(&log).gaps, [UsageGap { from: FROM, until }]);
+}
+
+#[tokio::test]
+async fn session_that_was_suspended_before_the_first_start_is_no_gap() {
+    let mut sessions = BTreeMap::new();
+    change(&mut sessions, &mut Rng::with_seed(0), FROM);
+    for session in sessions.values_mut() {
+        session.state = SessionState::Suspended;
+        session.last_used += 5;
+    }
+    let server = Server::starting_at(FROM + 3 * 86_400);
+    let mut log = server.start_agent();
+    log.record(&sessions, ALL, false).await;
+    assert_eq!(seconds_in(&first_hour(&log)), 5);
+    assert_eq!(first_hour(&log).gaps, []);
 }
 
 #[test]
