@@ -161,7 +161,16 @@ async fn check_once(address: SocketAddr, identity: Option<&IdentityWatch>) -> Re
         _ => Code::HandshakeFails,
     };
     let cause = runtime::chain_text(&failure);
-    Err(Problem::new(code, format!("its port is open, but {cause}")))
+    let problem = Problem::new(code, format!("its port is open, but {cause}"));
+    // That is all that a revoked member learns, and the other hosts have forgotten it.
+    if matches!(failure, HandshakeFailure::Closed) {
+        let pki::Subject { role, node, .. } = identity.borrow().subject().clone();
+        return Err(problem.with_remedy(format!(
+            "run x2gobrokerctl doctor there; if this host was revoked and is to join again, run on the host of the CA: \
+             x2gobroker-ca token --role {role} --node {node}"
+        )));
+    }
+    Err(problem)
 }
 
 async fn connect(address: SocketAddr) -> io::Result<()> {

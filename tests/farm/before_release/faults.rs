@@ -10,7 +10,9 @@ use tests::lab::{Booted, HostName, Lab};
 use tests::soak;
 use tests::wait::{Progress, now, wait_for};
 
-use crate::packaged_hosts::{boot, join_command, set_up, share, shell, system, up};
+use crate::packaged_hosts::{
+    boot, join_command, set_up, share, shell, system, up, wait_until_ready,
+};
 use crate::site::libfaketime;
 use crate::versions::share_new;
 use table::{B1, B2, FAULTS, Fault, Repair, S1, S2, S3};
@@ -35,6 +37,7 @@ fn doctor_names_host_cause_and_remedy_of_each_fault_and_nothing_else() {
         }
         failures.push(until_healthy(&hosts));
     }
+    failures.extend(revoked_server(&hosts));
     failures.push(stopped_socket(&hosts[&S2]));
     failures.push(until_healthy(&hosts));
     failures.push(false_alarms(&hosts));
@@ -68,6 +71,25 @@ fn farm(lab: &Lab) -> Hosts<'_> {
         run(&hosts[&broker], LOG_IN_WITH_KEYS);
     }
     hosts
+}
+
+/// Revokes a server, and lets it join again. The other hosts forget it, so only its own `doctor` can name the cause.
+/// Returns the failures.
+fn revoked_server(hosts: &Hosts<'_>) -> [String; 2] {
+    shell(&hosts[&B1], "x2gobroker-ca revoke s1");
+    let options = "--role agent --node s1";
+    let named = wait_for(PATIENCE, || {
+        let found = doctor(&hosts[&S1]);
+        let is_named = |line: &str| line.contains("revoked") && line.ends_with(options);
+        Progress::when(found.lines().any(is_named), || found.clone())
+    });
+    let unnamed = named
+        .err()
+        .map(|error| format!("the revocation is not named: {error}"));
+    let alarms = until_healthy(hosts);
+    shell(&hosts[&S1], &join_command(&hosts[&B1], options));
+    wait_until_ready(&hosts[&B2], "s1");
+    [unnamed.unwrap_or_default(), alarms]
 }
 
 /// Stops the socket for privileged tasks for a moment. Other hosts see only that the agent stops with it, but
@@ -165,10 +187,6 @@ fn repair(hosts: &Hosts<'_>, fault: &Fault, line: &Option<String>) {
     let host = &hosts[&fault.on];
     match fault.repair {
         Repair::Command(command) => run(host, command),
-        Repair::Join => {
-            let role = format!("--role agent --node {}", fault.host);
-            shell(&hosts[&fault.host], &join_command(&hosts[&B1], &role));
-        }
         Repair::Printed(otherwise) => {
             let printed = line.as_ref().and_then(|line| line.split_once("run: "));
             run(host, printed.map_or(otherwise, |(_, command)| command));

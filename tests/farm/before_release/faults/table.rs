@@ -21,11 +21,9 @@ pub(super) enum Repair {
     Printed(&'static str),
     /// With this script, as the printed text says.
     Command(&'static str),
-    /// The server joins again.
-    Join,
 }
 
-use Repair::{Command, Join, Printed};
+use Repair::{Command, Printed};
 
 impl Fault {
     const fn new(
@@ -243,15 +241,7 @@ const BETWEEN_HOSTS: [Fault; 7] = [
     .caused_on(B1),
 ];
 
-const OF_SERVICES: [Fault; 4] = [
-    Fault::new(
-        "the certificate of a server was revoked",
-        S1,
-        "x2gobroker-ca revoke s1",
-        &["revoked", "x2gobroker-ca token --role agent --node s1"],
-        Join,
-    )
-    .caused_on(B1),
+const OF_SERVICES: [Fault; 3] = [
     Fault::new(
         "the units for privileged tasks were stopped, and with them the agent",
         S2,
