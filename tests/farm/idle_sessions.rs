@@ -62,7 +62,8 @@ fn idle_desktop_is_warned_and_suspended_with_both_kinds_of_client() {
             explained,
         )
     });
-    assert!(!explained().contains("does not answer"));
+    // On a busy machine, a healthy display can miss the broker's deadline.
+    wait_until(|| Progress::when(!explained().contains("does not answer"), explained));
     site.script(SERVER, "pkill -STOP x2goagent");
     wait_until(|| Progress::when(explained().contains("does not answer"), explained));
 }

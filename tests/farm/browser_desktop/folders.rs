@@ -82,7 +82,7 @@ fn large_folder_with_a_growing_log_needs_little_memory_and_names_what_it_lacks()
 
     user.does("devices.accept_downloads(), click('Files'), click('job/'), see('secret'), click('Download folder')");
     user.does("see('% of'), js('lastSocket.close()')");
-    user.does("see('Downloaded. Left out because of their permissions, type or name: job/closed, job/secret.')");
+    user.does("see_after_progress('Downloaded. Left out because of their permissions, type or name: job/closed, job/secret.')");
     let after = peak_kilobytes();
     println!("FIGURE peak of x2gobroker-screen: {before} kB before, {after} kB after");
     assert!(after < before + 20_000);

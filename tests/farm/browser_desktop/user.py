@@ -105,6 +105,13 @@ def see(expected):
     wait(lambda: expected in text(), repr(expected))
 
 
+def see_after_progress(expected: str) -> None:
+    """Waits for as long as the page keeps showing something new."""
+    seen: set[str] = set()
+    while expected not in (shown := wait(lambda: {text()} - seen, f"progress towards {expected!r}").pop()):
+        seen.add(shown)
+
+
 def resize(width, height):
     """Sets the size of the page."""
     frame = js("return [outerWidth - innerWidth, outerHeight - innerHeight]")
