@@ -119,7 +119,7 @@ impl Users {
                     let after = last.elapsed();
                     seen.failures
                         .push(format!("{user}, {after:.1?} after a login: {error}"));
-                    thread::sleep(RETRY);
+                    thread::sleep(PAUSE);
                     continue;
                 }
             };
@@ -134,6 +134,7 @@ impl Users {
             last = now();
             seen.n_logins += 1;
             self.n_logins.fetch_add(1, Ordering::Relaxed);
+            thread::sleep(PAUSE);
         }
         seen
     }
@@ -174,5 +175,5 @@ impl Users {
     }
 }
 
-/// Users don't try again at once.
-const RETRY: Duration = Duration::from_millis(200);
+/// Leaves CPU time for the hosts' changes, and is shorter than any restart.
+const PAUSE: Duration = Duration::from_millis(200);

@@ -125,8 +125,8 @@ fn sound_server_that_hangs_is_reported_and_holds_up_no_desktop() {
 /// The sound server sleeps although a browser listens, and wakes up for a tone of 0.2 seconds.
 pub(crate) fn check_silence_and_beep(site: &LabSite, speaker: &mut Speaker, pitch: u32) {
     wait_until(|| {
-        let outputs = in_session(site, ". ~/sound-settings; pactl list short sinks");
-        Progress::when(outputs.contains("SUSPENDED"), || outputs)
+        let n_wakeups: i64 = in_session(site, COUNT_WAKEUPS).trim().parse().unwrap();
+        Progress::when(n_wakeups == 0, || format!("{n_wakeups} wake-ups"))
     });
     assert!(!recorder(site).is_empty());
     let beep = format!(
@@ -220,3 +220,12 @@ const SPEAKER: &str = "
 /// For alice, it also stops the process that would give up on it.
 const HANGING_SERVER: &str = r#"
     printf '#!/bin/sh\n[ $(id -un) != alice ] || kill -STOP $PPID\nexec sleep infinity\n' >$(which pulseaudio pipewire)"#;
+
+/// In two seconds. The state of the output does not tell: Debian 12's PipeWire sleeps while it is called idle.
+const COUNT_WAKEUPS: &str = "
+    set -e
+    servers=$(pgrep -u alice 'pulseaudio|pipewire')
+    count() { for pid in $servers; do cat /proc/$pid/task/*/status; done | awk '/^voluntary/ { n += $2 } END { print n }'; }
+    before=$(count)
+    sleep 2
+    echo $(($(count) - before))";
