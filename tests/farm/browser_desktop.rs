@@ -40,7 +40,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     user.picture("start");
     assert_follows(&site, &user.does("desktop()"));
     let session = only_session(&site, "R");
-    assert_only_own_scripts_are_cached(&user);
+    assert_only_novnc_is_loaded_and_cached(&user);
 
     // The session has an American layout. The last two characters are composed with dead keys.
     user.does(
@@ -300,12 +300,16 @@ pub(crate) fn wait_until_typed(site: &LabSite, expected: &str) {
     });
 }
 
-fn assert_only_own_scripts_are_cached(user: &User<'_>) {
+fn assert_only_novnc_is_loaded_and_cached(user: &User<'_>) {
+    let loaded = user.does(
+        "js('return performance.getEntriesByType(`resource`).map((entry) => entry.name).join()')",
+    );
+    let scripts = Vec::from_iter(loaded.split(',').filter(|url| url.contains(".js")));
+    assert!(
+        !scripts.is_empty() && scripts.iter().all(|url| url.contains("/novnc/")),
+        "{loaded}"
+    );
     for (path, expected) in [
-        (
-            "${document.body.dataset.scripts}/desktop/main.js",
-            "immutable",
-        ),
         (
             "${document.body.dataset.scripts}/novnc/core/rfb.js",
             "immutable",
@@ -314,7 +318,8 @@ fn assert_only_own_scripts_are_cached(user: &User<'_>) {
             "${document.body.dataset.scripts}/novnc/core/none.js",
             "no-cache",
         ),
-        ("scripts/other/desktop/main.js", "no-cache"),
+        ("scripts/other/novnc/core/rfb.js", "no-cache"),
+        ("scripts/other/desktop/main.js", "no-store"),
     ] {
         let fetch =
             format!("fetch(`{path}`).then((answer) => answer.headers.get(`cache-control`))");

@@ -1,6 +1,7 @@
 //! What the pages for browsers share: the login, styles, and the protection against other web sites.
 
 mod login;
+mod modules;
 mod protection;
 mod render;
 mod socket;
@@ -8,7 +9,8 @@ mod socket;
 pub(super) use login::{
     EXPIRED, LoginPage, UNCHECKED, credentials_of, is_encrypted, login_scripts, login_socket,
 };
-pub(super) use protection::{is_from_other_site, protect};
+pub(super) use modules::{join_modules, module};
+pub(super) use protection::{is_from_other_site, policy_for_inline_script, protect};
 pub(super) use render::{cookie_value, cookies, render};
 pub(super) use socket::{BrowserSocket, Disconnected, NextAction, ServerMessage, StuckSession};
 

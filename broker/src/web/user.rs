@@ -67,7 +67,7 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/logo", get(logo::image))
         .route("/sessions/order", get(back).post(commands::command))
         .route("/sessions/desktop", get(viewer::page))
-        .route("/sessions/desktop.js", get(scripts::loader))
+        .route("/sessions/desktop.js", get(scripts::whole_script))
         .route("/sessions/scripts/{*file}", get(scripts::module))
         .route("/sessions/desktop/{file}", get(scripts::module))
         .route("/sessions/novnc/{*file}", get(scripts::module))

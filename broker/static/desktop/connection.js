@@ -25,7 +25,7 @@ const RECONNECT_TIMEOUT = 120_000;
  * @property {(state: State) => void} onState
  * @property {(prompt: import("../messages.js").Prompt, socket: WebSocket) => void} onPrompt
  * @property {import("./frames.js").Send} onFrame
- * @property {(text: string) => void} onWarning
+ * @property {(text: string) => void} [onWarning]
  * @property {() => void} onHeartbeat The broker expects a sign of life.
  */
 
@@ -130,7 +130,7 @@ export class Connection {
       case "progress":
         return this.#enter({ is: "opening", text: message.text });
       case "warning":
-        return this.#page.onWarning(message.text);
+        return this.#page.onWarning?.(message.text);
       case "prompt":
         this.#wasAsked = true;
         return this.#page.onPrompt(message, socket);

@@ -237,7 +237,7 @@ connection.open();
 
 // The server starts the desktop meanwhile.
 /** @param {string} name */
-const fromNovnc = async (name) => (await import(`../novnc/core/${name}.js`)).default;
+const fromNovnc = async (name) => (await import(new URL(`${document.body.dataset.scripts}/novnc/core/${name}.js`, location.href).href)).default;
 const [Viewer, keysyms] = await Promise.all(["rfb", "input/keysymdef"].map(fromNovnc)).catch((error) => {
   connection.end("This page can't be loaded.", "retry");
   button("again").onclick = () => location.reload();

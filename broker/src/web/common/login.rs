@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use proto::Secret;
 use tokio::time::timeout;
 
+use super::modules::{join_modules, module};
 use super::socket::{BrowserSocket, ServerMessage};
 use crate::auth::{Credentials, Person, WhyDenied};
 use crate::config::{Branding, LoginMethods};
@@ -55,11 +56,12 @@ pub(in crate::web) fn login_scripts<S: Clone + Send + Sync + 'static>(folder: &s
     Router::new()
         .route(
             &format!("{folder}/login.js"),
-            script(include_str!("../../../static/login.js")),
+            script(join_modules("login.js")),
         )
         .route(
             &format!("{folder}/prompts.js"),
-            script(include_str!("../../../static/prompts.js")),
+            // For the script of a broker with version 0.4.0.
+            script(module("prompts.js").unwrap_or_default().to_owned()),
         )
 }
 

@@ -6,6 +6,8 @@ use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -63,12 +65,16 @@ fn is_own(headers: &HeaderMap) -> bool {
     }
 }
 
+/// Returns the Content Security Policy for a page that contains this script.
+pub(in crate::web) fn policy_for_inline_script(script: &str) -> String {
+    let digest = STANDARD.encode(runtime::sha256::<32>(script.as_bytes()));
+    POLICY.replace("script-src", &format!("script-src 'sha256-{digest}'"))
+}
+
+const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self' data:; \
+         form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 const HEADERS: [(HeaderName, &str); 5] = [
-    (
-        header::CONTENT_SECURITY_POLICY,
-        "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self' data:; \
-         form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-    ),
+    (header::CONTENT_SECURITY_POLICY, POLICY),
     (header::CACHE_CONTROL, "no-store"),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     // With "no-referrer", browsers would not send the origin.

@@ -1,7 +1,7 @@
 //! The scripts of the desktop page: our modules, and noVNC.
 //!
-//! The page loads them from a folder whose name changes with them, so that browsers can cache them. Pages of version
-//! 0.3.0 use no such folder.
+//! The page contains our modules. It loads noVNC from a folder whose name changes with it, so that browsers can cache it.
+//! During an update, the page of a broker with version 0.4.0 can also ask this one for our modules.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::LazyLock;
@@ -15,41 +15,13 @@ use tower_http::services::ServeDir;
 
 use super::state::{PageState, UserPage};
 use crate::frontend::https::failure;
+use crate::web::common::{self, join_modules, policy_for_inline_script};
 
-macro_rules! modules {
-    ($($path:literal),*) => {
-        &[$(($path, include_str!(concat!("../../../static/", $path)))),*]
-    };
-}
+pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| join_modules(MAIN));
+pub(super) static POLICY: LazyLock<String> = LazyLock::new(|| policy_for_inline_script(&SCRIPT));
 
-/// The path and the text of each module that the loader needs.
-pub(super) const MODULES: &[(&str, &str)] = modules![
-    "desktop/clipboard.js",
-    "desktop/connection.js",
-    "desktop/files.js",
-    "desktop/frames.js",
-    "desktop/jobs.js",
-    "desktop/keyboard.js",
-    "desktop/main.js",
-    "desktop/page.js",
-    "desktop/picture.js",
-    "desktop/pipeline.js",
-    "desktop/progress.js",
-    "desktop/quality.js",
-    "desktop/saving.js",
-    "desktop/selection.js",
-    "desktop/sound.js",
-    "desktop/toolbar.js",
-    "desktop/transfers.js",
-    "desktop/typing.js",
-    "desktop/warning.js",
-    "desktop/wording.js",
-    "prompts.js"
-];
-
-/// Serves the script that loads the modules.
-pub(super) async fn loader() -> Response {
-    script(include_str!("../../../static/desktop.js"))
+pub(super) async fn whole_script() -> Response {
+    script(&SCRIPT)
 }
 
 pub(super) async fn module(State(page): PageState, request: Request) -> Response {
@@ -59,12 +31,15 @@ pub(super) async fn module(State(page): PageState, request: Request) -> Response
         .strip_prefix("scripts/")
         .and_then(|rest| rest.split_once('/'));
     let (wanted, path) = versioned.unwrap_or(("", path));
-    let mut response = match MODULES.iter().find(|(known, _)| *known == path) {
-        Some((_, text)) => script(text),
-        None => novnc(&page, path, request).await,
-    };
+    if path == MAIN {
+        return script(&SCRIPT);
+    }
+    if let Some(text) = common::module(path).filter(|_| !path.starts_with("novnc/")) {
+        return script(text);
+    }
+    let mut response = novnc(&page, path, request).await;
     let is_found = [StatusCode::OK, StatusCode::NOT_MODIFIED].contains(&response.status());
-    // The page may come from a broker with other scripts.
+    // The page may come from a broker with another noVNC.
     let is_lasting = is_found && wanted == version(&page).await;
     let policy = HeaderValue::from_static(if is_lasting {
         CACHE_FOR_A_WEEK
@@ -75,13 +50,12 @@ pub(super) async fn module(State(page): PageState, request: Request) -> Response
     response
 }
 
-/// Returns the name of the scripts' folder. A distribution can update noVNC while the broker runs.
+/// Returns the name of noVNC's folder. A distribution can update noVNC while the broker runs.
 pub(super) async fn version(page: &UserPage) -> String {
-    static OWN: LazyLock<u64> = LazyLock::new(|| hash(MODULES));
     let folder = page.gate.settings().frontends.novnc.clone();
     let novnc = tokio::fs::metadata(folder.unwrap_or_default().join("core/rfb.js")).await;
     let novnc = novnc.ok().map(|file| (file.len(), file.modified().ok()));
-    format!("{:016x}", hash((*OWN, novnc)))
+    format!("{:016x}", hash(novnc))
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -108,4 +82,5 @@ async fn novnc(page: &UserPage, path: &str, mut request: Request) -> Response {
     response.map(Body::new)
 }
 
+const MAIN: &str = "desktop/main.js";
 const CACHE_FOR_A_WEEK: &str = "max-age=604800, immutable";

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use http::{HeaderMap, StatusCode, Uri};
+use http::{HeaderMap, StatusCode, Uri, header};
 use proto::screen::Clipboard;
 
 use super::offers::{Offers, name_of};
@@ -48,11 +48,16 @@ pub(super) async fn page(
         let list = page.list(&user, "You may not open this desktop in a browser.");
         return (StatusCode::NOT_FOUND, list).into_response();
     };
-    render(&DesktopPage {
+    let page = render(&DesktopPage {
         site: &settings.frontends.branding,
         name: name_of(profile),
         keyboard: options.keyboard.as_ref().map_or("", |it| it.as_str()),
         clipboard: options.clipboard,
         scripts_version,
-    })
+    });
+    (
+        [(header::CONTENT_SECURITY_POLICY, scripts::POLICY.as_str())],
+        page,
+    )
+        .into_response()
 }

@@ -94,9 +94,7 @@ impl<'a> Browsers<'a> {
     /// A restart can interrupt the opening. erin has to click if her server has said so.
     fn open_desktop(&self) {
         let erin = &self.erin;
-        let open = format!(
-            "visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure({SECONDS_TO_OPEN})"
-        );
+        let open = format!("visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure()");
         let mut failure = erin.does(&open);
         wait_until(|| {
             if !failure.is_empty() {
@@ -105,8 +103,6 @@ impl<'a> Browsers<'a> {
                     .iter()
                     .any(|text| failure.contains(text));
                 assert!(!is_about_broker, "{failure}");
-                // A page whose loader has given up has no button.
-                assert!(!failure.contains("still can't be loaded"), "{failure}");
                 failure = erin.does(&format!("{CLICK_AGAIN}, failure()"));
             }
             Progress::when(failure.is_empty(), || failure.clone())
@@ -139,8 +135,6 @@ impl<'a> Browsers<'a> {
     }
 }
 
-/// While brokers have different scripts, the page can pause for 80 seconds, see docs/upgrading.md.
-const SECONDS_TO_OPEN: u32 = 80 + 60;
 const CLICK_AGAIN: &str = "js('document.querySelector(`#again`).click()')";
 
 const ADD_USERS: &str = "
