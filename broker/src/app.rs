@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::auth::Authenticator;
+use crate::auth::pam::Pam;
 use crate::auth::sharing::UsedAuthIdServer;
 use crate::config::load::Origin;
 use crate::config::{Config, MeshConfig};
@@ -38,7 +39,7 @@ use crate::farm::peers::stored::SessionsFile;
 use crate::farm::view::feed::FeedHandle;
 use crate::farm::view::startup::{Missing, wait_for_farm};
 use crate::live_config::SettingsWatch;
-use crate::operator_service::health::ProfileFiles;
+use crate::operator_service::health::{OwnHealth, ProfileFiles};
 use crate::operator_service::{OperatorService, Overview};
 use crate::process::{Phase, Process};
 use crate::requests::{Broker, FarmService};
@@ -61,8 +62,7 @@ struct Replica {
     authenticator: Authenticator,
     /// The settings of all brokers.
     settings: Vec<SettingsWatch>,
-    profile_files: ProfileFiles,
-    origin: Origin,
+    health: OwnHealth,
     /// Whether it belongs to no farm.
     is_standalone: bool,
     /// Whether no earlier run has known another member.
@@ -118,9 +118,13 @@ impl Replica {
         let authenticator = builder.add_authenticator(audit, &feed)?;
         let services = builder.add_services(&feed)?;
         let (mut brokers, main) = builder.add_brokers(&authenticator, services)?;
-        let profile_files = ProfileFiles(Arc::new(take(&mut brokers.profile_files)));
+        let health = OwnHealth {
+            profiles: ProfileFiles(Arc::new(take(&mut brokers.profile_files))),
+            origin: origin.clone(),
+            settings: brokers.settings.clone(),
+        };
         let farm = builder.overview(&brokers, authenticator.audit());
-        builder.add_checks(&mut brokers, &farm, &profile_files);
+        builder.add_checks(&mut brokers, &farm, &health);
         builder.add_monitoring(&brokers, &farm);
         builder.add_reloading(take(&mut brokers.reloaders), process.log.clone())?;
         builder.add_legacy_poller(&brokers);
@@ -136,6 +140,7 @@ impl Replica {
             board: farm.board.clone(),
             identity: mesh.identity.clone(),
             clock: farm.clock.clone(),
+            pam: Pam::new(&config.authservice_socket),
             has_peers_until: Instant::now() + has_peers_for.unwrap_or_default(),
         };
         let mut replica = Self {
@@ -147,8 +152,7 @@ impl Replica {
             peers,
             authenticator,
             settings: brokers.settings,
-            profile_files,
-            origin: origin.clone(),
+            health,
             is_standalone,
             is_new: has_peers_for.is_none(),
         };
@@ -169,8 +173,7 @@ impl Replica {
             farm,
             phase: self.phase.subscribe(),
             key: broker.placement_key(),
-            profiles: self.profile_files.clone(),
-            settings: self.origin.clone(),
+            health: self.health.clone(),
             ended_logins: self.authenticator.shared().ended.clone(),
             logins: Arc::new(broker.clone()),
         };
@@ -332,6 +335,7 @@ impl Replica {
     /// Finishes running requests, then stops the rest.
     async fn stop(mut self) {
         self.phase.send_replace(Phase::Stopping);
+        self.peers.set_serves_logins(false);
         self.client_parts.stop(GRACE + GRACE_MARGIN).await;
         self.authenticator.wait_for_checks(CHECKS_TIMEOUT).await;
         self.parts.stop(GRACE_MARGIN).await;

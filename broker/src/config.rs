@@ -23,6 +23,7 @@ mod mesh;
 mod names;
 mod operators;
 mod origin;
+mod own_parts;
 mod process;
 mod raw;
 mod scripts;
@@ -50,9 +51,10 @@ pub use http::{HttpConfig, HttpsConfig, Location, UnixSocketConfig};
 pub use keys::PROSE;
 pub use mesh::{GossipTiming, MESH_PORT, MeshConfig};
 pub use operators::OperatorsConfig;
+pub use own_parts::OwnPart;
 pub use process::ProcessConfig;
-pub use shared::PAM_FILE;
-pub(crate) use shared::SettingDigests;
+pub(crate) use shared::source_file;
+pub use shared::{BROKER_FOLDER, PAM_FILE, files_below};
 pub use ssh::SshConfig;
 pub use zeroconf::ZeroconfConfig;
 
@@ -91,6 +93,8 @@ pub struct Config {
     pub scripts: ScriptsConfig,
     /// Socket for clients that connect through SSH.
     pub ssh: SshConfig,
+    /// What this broker does not share with the others.
+    pub own_parts: Vec<OwnPart>,
     /// The address for monitoring.
     pub status: Option<SocketAddr>,
     /// `None` if there is no operator page.
@@ -187,6 +191,7 @@ impl Config {
         let inifile = InifileConfig::build(raw);
         Self {
             mesh: MeshConfig::build(raw),
+            own_parts: raw.list("global", "keep-own", OwnPart::parse),
             auth: BackendAuth::build(raw),
             authservice_socket: raw.text(ENV, "X2GOBROKER_AUTHSERVICE_SOCKET").into(),
             accounts: AccountsConfig::build(raw),

@@ -11,8 +11,11 @@ mod primary_groups;
 pub mod reload;
 mod writing;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use proto::operator::ConfigState;
+use runtime::files::{FileState, file_state};
 use tokio::sync::watch;
 
 use crate::access::names::ListedNames;
@@ -38,6 +41,10 @@ pub struct Settings {
     /// Whether some settings or profiles in the files can't be used. The last good ones stay in use, or a
     /// profile is hidden.
     pub are_old: bool,
+    /// Whether the files have changes that take effect only at a start.
+    needs_restart: bool,
+    /// The files, as they were when they were read.
+    read_from: Vec<(PathBuf, Option<FileState>)>,
 }
 
 /// Receiver of the current settings.
@@ -97,7 +104,33 @@ impl Settings {
             zeroconf,
             names: Arc::clone(&config.names),
             are_old: false,
+            needs_restart: false,
+            read_from: Vec::new(),
         }
+    }
+
+    /// Blocks briefly.
+    pub(crate) fn state(&self) -> ConfigState {
+        let has_changed = self
+            .read_from
+            .iter()
+            .any(|(path, state)| file_state(path) != *state);
+        if has_changed || self.read_from.is_empty() || !self.knows_names() {
+            ConfigState::Loading
+        } else if self.are_old {
+            ConfigState::Unusable
+        } else if self.needs_restart {
+            ConfigState::NeedsRestart
+        } else {
+            ConfigState::Current
+        }
+    }
+
+    pub(crate) fn uses_pam(&self) -> bool {
+        self.inifile
+            .iter()
+            .chain(&self.zeroconf)
+            .any(|backend| backend.auth.uses_pam())
     }
 
     /// Returns the backend with this name, or the default backend for an empty name. Returns `None`

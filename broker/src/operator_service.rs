@@ -2,6 +2,7 @@
 //! gRPC service.
 
 mod check_login;
+pub(crate) mod comparison;
 pub mod events;
 pub(crate) mod failed_starts;
 pub(crate) mod health;
@@ -22,25 +23,26 @@ use pki::{PeerIdentity, Role};
 use proto::BrokerUser;
 use proto::operator::operator_server::Operator;
 use proto::operator::{
-    CheckLoginRequest, CheckLoginResponse, EndLoginsRequest, EndLoginsResponse, EventsRequest,
-    EventsResponse, ForgetRequest, ForgetResponse, HealthRequest, HealthResponse, SessionsRequest,
-    SessionsResponse, SimulateRequest, SimulateResponse, StatusRequest, StatusResponse,
+    CheckLoginRequest, CheckLoginResponse, CompareFilesRequest, CompareFilesResponse, ConfigState,
+    EndLoginsRequest, EndLoginsResponse, EventsRequest, EventsResponse, ForgetRequest,
+    ForgetResponse, HealthRequest, HealthResponse, SessionsRequest, SessionsResponse,
+    SimulateRequest, SimulateResponse, StatusRequest, StatusResponse,
 };
 use proto::{Problem, Readiness};
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
 use crate::access::ended_logins::LoginEnds;
-use crate::config::load::Origin;
 use crate::farm::view::feed::FarmEvent;
 use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::telemetry::audit::{Field, Record};
 pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows, stopping_broker};
-use health::{ProfileFiles, pam_policy};
+use health::OwnHealth;
 pub use overview::Overview;
 pub use problems::problems_in;
 use report::UnknownServer;
@@ -54,8 +56,7 @@ pub(crate) struct OperatorService {
     pub(crate) farm: Arc<Overview>,
     pub(crate) phase: watch::Receiver<Phase>,
     pub(crate) key: PlacementKey,
-    pub(crate) profiles: ProfileFiles,
-    pub(crate) settings: Origin,
+    pub(crate) health: OwnHealth,
     pub(crate) ended_logins: LoginEnds,
     pub(crate) logins: Arc<dyn LoginChecker>,
 }
@@ -127,25 +128,39 @@ impl Operator for OperatorService {
         request: Request<HealthRequest>,
     ) -> Result<Response<HealthResponse>, Status> {
         authorise(&request, &[Role::Broker])?;
-        let (files, settings) = (self.profiles.clone(), self.settings.clone());
-        let digests = tokio::task::spawn_blocking(move || {
-            (
-                files.digest(),
-                settings.digests(),
-                settings.authservice_socket(),
-            )
-        });
-        // Like files that can't be read.
-        let (profiles, settings, authservice) = digests.await.unwrap_or_default();
-        let pam = pam_policy(authservice).await;
+        let mut health = self.health.read().await;
+        if *self.phase.borrow() == Phase::Starting {
+            health.set_config_state(ConfigState::Loading);
+        }
         let problems = self.farm.board.watch().borrow().to_vec();
         Ok(Response::new(HealthResponse {
             problems: problems.into_iter().map(Into::into).collect(),
             time: runtime::milliseconds(self.farm.clock.since_epoch()),
-            profiles,
-            settings,
-            pam,
+            ..health
         }))
+    }
+
+    async fn compare_files(
+        &self,
+        request: Request<CompareFilesRequest>,
+    ) -> Result<Response<CompareFilesResponse>, Status> {
+        self.check(&request, &[Role::Operator])?;
+        let (own, others) = tokio::join!(self.health.read(), self.farm.ask_others());
+        let others = others
+            .into_iter()
+            .filter_map(|(node, answer)| Some((node, answer.ok()?)));
+        let brokers = others.chain([(self.farm.replica.clone(), own)]).collect();
+        let mut notes = comparison::notes_on_files(&brokers);
+        if let Some(note) = comparison::note_on_host_keys(&brokers) {
+            let origin = self.health.origin.clone();
+            let is_in_use = spawn_blocking(move || {
+                origin
+                    .read()
+                    .is_ok_and(|(config, _)| config.ssh.is_in_use())
+            });
+            notes.extend(is_in_use.await.unwrap_or(true).then_some(note));
+        }
+        Ok(Response::new(CompareFilesResponse { notes }))
     }
 
     async fn simulate(

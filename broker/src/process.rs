@@ -37,13 +37,15 @@ pub enum Phase {
     CutOff,
     /// Its certificate or that of its authservice has expired. It refuses connections, too.
     Expired,
+    /// Its authservice or its directory has failed, and another replica works. It refuses connections, too.
+    WithoutLogins,
     /// It accepts no new connections.
     Stopping,
 }
 
 impl Phase {
     pub(crate) fn sends_clients_on(self) -> bool {
-        matches!(self, Self::CutOff | Self::Expired)
+        matches!(self, Self::CutOff | Self::Expired | Self::WithoutLogins)
     }
 }
 

@@ -14,6 +14,7 @@ use runtime::files::{self, FileError, PUBLIC};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
+use crate::name::NodeName;
 use crate::revocation::Revocations;
 
 /// A broker that the CA lists.
@@ -23,6 +24,8 @@ pub struct ListedBroker {
     host: String,
     /// The address from which it calls the CA.
     pub address: IpAddr,
+    /// None until a version after 0.4.0 has stored the list.
+    pub node: Option<NodeName>,
 }
 
 impl ListedBroker {
@@ -32,6 +35,10 @@ impl ListedBroker {
             Ok(address) => SocketAddr::new(address, BROKER_PORT).to_string(),
             Err(_) => format!("{}:{BROKER_PORT}", self.host),
         }
+    }
+
+    pub fn default_address(&self) -> SocketAddr {
+        SocketAddr::new(self.address, BROKER_PORT)
     }
 
     /// `ca` is the `HOST:PORT` at which this host reaches the CA service.
@@ -54,7 +61,12 @@ impl ListedBroker {
         } else {
             address.to_string()
         };
-        Ok(Self { host, address })
+        let node = NodeName::parse(&broker.node).ok();
+        Ok(Self {
+            host,
+            address,
+            node,
+        })
     }
 }
 
@@ -65,6 +77,7 @@ pub fn listed_brokers(identity: &Path) -> Vec<ListedBroker> {
         Some(ListedBroker {
             host: words.next()?.to_owned(),
             address: words.next()?.parse().ok()?,
+            node: words.next().and_then(|word| NodeName::parse(word).ok()),
         })
     };
     let text = files::read_optional(&identity.join(LISTED)).unwrap_or_default();
@@ -79,8 +92,13 @@ pub(crate) async fn store_listed(
 ) -> anyhow::Result<()> {
     let mut text = String::new();
     for broker in brokers.iter().take(MAX_BROKERS) {
-        let ListedBroker { host, address } = ListedBroker::new(broker, ca).await?;
-        text += &format!("{host} {address}\n");
+        let ListedBroker {
+            host,
+            address,
+            node,
+        } = ListedBroker::new(broker, ca).await?;
+        let node = node.as_ref().map_or("", NodeName::as_str);
+        text += &format!("{host} {address} {node}\n");
     }
     Ok(replace(&identity.join(LISTED), &text)?)
 }

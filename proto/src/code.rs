@@ -309,7 +309,7 @@ codes! {
         Always("write the name of its section in the session profiles");
     /// Two brokers have had different session profiles for ten minutes.
     ProfilesDiffer = "profiles-differ", Warning, stops_logins: false,
-        Always("on the broker with the wrong ones, run: x2gobroker-setup --from OTHER-BROKER");
+        Always("on the broker with the right ones, run: x2gobroker-setup --push");
     /// The program that a profile starts is not installed on a server.
     ProgramMissing = "program-missing", Error, stops_logins: true,
         Always("install them, or correct command or host of these profiles");
@@ -328,6 +328,9 @@ codes! {
     /// A broker does not respond to `doctor`.
     ReplicaSilent = "replica-silent", Error, stops_logins: false,
         General("run x2gobrokerctl doctor on this host");
+    /// A broker's authservice or directory has failed, so it leaves its clients to another broker.
+    ReplicaWithoutLogins = "replica-without-logins", Error, stops_logins: false,
+        Always("on this host, see: x2gobroker check-config");
     /// A hook script is missing or cannot be run.
     ScriptUnusable = "script-unusable", Error, stops_logins: false,
         Always("install it, or remove its name from x2gobroker.conf");
@@ -380,9 +383,9 @@ codes! {
     /// A setting is invalid, or a configuration file cannot be used.
     SettingWrong = "setting-wrong", Error, stops_logins: false,
         General("correct the file as the message describes");
-    /// Two brokers have had different settings, hook scripts or PAM files for ten minutes.
+    /// Two brokers have had different settings or files for ten minutes.
     SettingsDiffer = "settings-differ", Warning, stops_logins: false,
-        Always("on the broker with the wrong ones, run: x2gobroker-setup --from OTHER-BROKER");
+        Always("on the broker with the right ones, run: x2gobroker-setup --push");
     /// An agent cannot run the setuid helper.
     SetuidProgramUnusable = "setuid-program-unusable", Error, stops_logins: false,
         General("check that this program is installed with owner root, the group of the agent and mode 4750");

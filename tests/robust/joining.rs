@@ -465,6 +465,23 @@ fn revoked_server_and_retired_broker_are_not_missed() {
     run(farm.site.ctl(&[farm.seed]).args(["forget", "s2"])).unwrap();
 }
 
+/// Gossip knows this broker as little as one that has been dead for ten minutes.
+#[test]
+fn dead_broker_stays_a_problem_until_it_is_revoked() {
+    let joined = JoinedFarm::with_certificates(&[]);
+    let JoinedFarm { ca, farm, .. } = &joined;
+    run(&mut ca.join("dead", &ca.token(&["--role", "broker", "--any-node"]))).unwrap();
+    let status = || run(farm.site.ctl(&[farm.seed]).arg("status")).unwrap();
+    wait_until(|| Progress::when(status().contains("dead: this broker is down"), status));
+    let found = farm.doctor();
+    assert!(
+        found.contains("dead: this broker is down") && !found.contains("seeds"),
+        "{found}"
+    );
+    ca.run("revoke", &["dead"]);
+    wait_until(|| Progress::when(!status().contains("dead"), status));
+}
+
 /// The host was off, so it does not know that its certificate was revoked.
 #[test]
 fn revoked_host_joins_again_with_a_new_token() {

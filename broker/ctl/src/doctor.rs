@@ -20,12 +20,12 @@ use gossip::SeedCheck;
 use pki::provision::Host;
 use pki::provision::systemd::{self, AGENT_UNIT, UnitState};
 use pki::{LEAF_CERTIFICATE, ROOTS, Role, member_directory};
-use proto::operator::{Replica, Server};
+use proto::operator::{CompareFilesRequest, Replica, Server};
 use proto::{Code, Findings, Problem, Subject};
 use runtime::AgentAccount;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::farm::{FarmStatus, Selection};
+use crate::farm::{Client, FarmStatus, Selection};
 use crate::members::{DEADLINE, MemberOptions};
 use crate::output::render;
 
@@ -272,7 +272,21 @@ async fn farm_problems(options: &MemberOptions) -> Result<(Findings, Vec<Replica
     }
     problems.extend(status.problems);
     let lacks_spare = status.replicas.len() > 1 && status.n_without_spare == status.replicas.len();
-    let notes = Vec::from_iter(lacks_spare.then(|| NO_SPARE.to_owned()));
+    let mut notes = Vec::from_iter(lacks_spare.then(|| NO_SPARE.to_owned()));
+    if status.replicas.len() > 1 {
+        let comparing = replicas
+            .ask(async |mut replica: Client| replica.compare_files(CompareFilesRequest {}).await);
+        let time_left = DEADLINE.saturating_sub(begun.elapsed() + PAUSE);
+        // Older and silent brokers leave it to the warnings that follow after ten minutes.
+        if let Ok(Ok(compared)) = timeout(COMPARISON_TIMEOUT.min(time_left), comparing).await {
+            notes.extend(
+                compared
+                    .notes
+                    .iter()
+                    .map(|note| format!("note: {}", runtime::printable(note))),
+            );
+        }
+    }
     let replicas = status.replicas.into_iter().map(|status| status.replica);
     Ok((Findings { problems, notes }, replicas.collect()))
 }
@@ -319,6 +333,7 @@ const NO_SPARE: &str = "note: no broker has a spare CA, so the farm depends on t
 const SHARED_ACCOUNT: &str = "note: the broker and the agent of this host share an account, so a flaw in the broker \
     would reach all local users; run: x2gobroker-setup --separate-accounts";
 
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(4);
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
 /// The exit code of our programs for an unknown option.
 const USAGE_ERROR: i32 = 2;

@@ -95,7 +95,7 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
         let replicas = farm
             .replicas
             .iter()
-            .map(|replica| replica_row(replica, farm.servers.len(), now));
+            .map(|replica| replica_row(replica, farm, now));
         text += "\n";
         text += &table(["BROKER", "STATE", "CERT", "VERSION"], replicas);
     }
@@ -197,9 +197,21 @@ fn server_row(server: &Server, now: u64) -> [String; 8] {
     ]
 }
 
-fn replica_row(status: &ReplicaStatus, n_servers: usize, now: u64) -> [String; 4] {
+fn replica_row(status: &ReplicaStatus, farm: &FarmStatus, now: u64) -> [String; 4] {
     let replica = &status.replica;
+    let n_servers = farm.servers.len();
+    let refuses_clients = farm.problems.iter().any(|problem| {
+        problem.host == replica.node
+            && [
+                proto::Code::ReplicaCutOff,
+                proto::Code::ReplicaWithoutLogins,
+            ]
+            .contains(&problem.code)
+    });
     let state = match status.servers_seen {
+        Some(n_seen) if refuses_clients => {
+            format!("refuses clients, sees {n_seen} of {n_servers} servers")
+        }
         Some(n_seen) => format!("ready, sees {n_seen} of {n_servers} servers"),
         None if replica.live => "does not answer".to_owned(),
         None => "down".to_owned(),

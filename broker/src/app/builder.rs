@@ -41,7 +41,7 @@ use crate::live_config::SettingsWatch;
 use crate::live_config::reload::{SettingsReloader, reload_settings};
 use crate::operator_service::Overview;
 use crate::operator_service::events::ReplicaClients;
-use crate::operator_service::health::ProfileFiles;
+use crate::operator_service::health::OwnHealth;
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::requests::FarmServices;
@@ -228,6 +228,7 @@ impl Builder<'_> {
     pub(super) fn overview(&self, brokers: &BrokerSet, audit: &Audit) -> Arc<Overview> {
         Arc::new(Overview {
             accounts: brokers.accounts.clone(),
+            identity_directory: self.config.mesh.identity.clone(),
             audit: audit.clone(),
             replica: self.mesh.node.clone(),
             feed: brokers.services.feed.clone(),
@@ -243,7 +244,7 @@ impl Builder<'_> {
         &mut self,
         brokers: &mut BrokerSet,
         farm: &Arc<Overview>,
-        profile_files: &ProfileFiles,
+        health: &OwnHealth,
     ) {
         let mut checks = std::mem::take(&mut brokers.checks);
         let pam = Pam::new(&self.config.authservice_socket);
@@ -253,8 +254,7 @@ impl Builder<'_> {
         });
         let replicas = Arc::new(Replicas {
             farm: Arc::clone(farm),
-            profiles: profile_files.clone(),
-            settings: self.origin.clone(),
+            own: health.clone(),
         });
         replicas.add_to(&mut checks);
         let feed = farm.feed.clone();

@@ -12,6 +12,7 @@ use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::auth::pam::Pam;
 use crate::farm::peers::{PeerStatus, Peers};
 use crate::farm::remembered::REMEMBERED_FOR;
 use crate::farm::view::feed::FeedHandle;
@@ -28,6 +29,7 @@ pub(super) struct CutOff {
     pub(super) board: Board,
     pub(super) identity: IdentityWatch,
     pub(super) clock: Clock,
+    pub(super) pam: Pam,
     /// Until when the farm counts as having other replicas. Gossip forgets them after some minutes.
     pub(super) has_peers_until: Instant,
 }
@@ -69,20 +71,44 @@ impl CutOff {
     }
 
     /// Keeps the phase current. Never returns.
-    pub(super) async fn watch(mut self, phase: watch::Sender<Phase>, round: Duration) {
+    pub(super) async fn watch(self, phase: watch::Sender<Phase>, round: Duration) {
+        let (result, checks_logins) = watch::channel(false);
+        let probing = probe_logins(self.pam.clone(), self.settings.clone(), result);
+        tokio::join!(probing, self.decide(phase, checks_logins, round));
+    }
+
+    async fn decide(
+        mut self,
+        phase: watch::Sender<Phase>,
+        checks_logins: watch::Receiver<bool>,
+        round: Duration,
+    ) {
         let mut ready_at = Instant::now();
         loop {
-            let next = self.phase();
+            let mut next = self.phase();
+            let serves_logins = next == Phase::Ready && *checks_logins.borrow();
+            // The others hear this before this replica steps aside, so two never rely on each other.
+            self.peers.set_serves_logins(serves_logins);
+            if next == Phase::Ready && !serves_logins && self.has_substitute() {
+                next = Phase::WithoutLogins;
+            }
             if next == Phase::Ready {
                 ready_at = Instant::now();
             }
-            if next != Phase::CutOff || ready_at.elapsed() >= PATIENCE {
+            if matches!(next, Phase::Ready | Phase::Expired) || ready_at.elapsed() >= PATIENCE {
                 phase.send_if_modified(|last| std::mem::replace(last, next) != next);
             }
             let problems = Vec::from_iter(problem(*phase.borrow()));
             self.board.report("cut off", problems);
             sleep(round).await;
         }
+    }
+
+    fn has_substitute(&self) -> bool {
+        matches!(
+            self.peers.status(),
+            Some(PeerStatus::Serving | PeerStatus::ServingWithoutServers)
+        )
     }
 
     /// Returns whether a profile has hosts without an agent of the mesh.
@@ -92,6 +118,15 @@ impl CutOff {
             let mut profiles = profiles.iter().flat_map(|all| all.iter());
             profiles.any(|profile| !view.unknown_hosts(profile).is_empty())
         })
+    }
+}
+
+/// Finds out again and again whether this replica can check logins. No client's password has a part in that.
+async fn probe_logins(pam: Pam, settings: Vec<SettingsWatch>, result: watch::Sender<bool>) {
+    loop {
+        let uses_pam = settings.iter().any(|settings| settings.borrow().uses_pam());
+        result.send_replace(!uses_pam || pam.checks_logins().await);
+        sleep(PROBE_INTERVAL).await;
     }
 }
 
@@ -120,7 +155,7 @@ fn is_cut_off(
         return false;
     }
     match others {
-        Some(PeerStatus::WithServers) => true,
+        Some(PeerStatus::WithServers | PeerStatus::Serving) => true,
         // The others may be down. So this replica stays if its network works, or if it may still be of use.
         Some(PeerStatus::Silent) => {
             let has_stopped = |server: &Arc<NodeView>| server.state.readiness == Readiness::Leaving;
@@ -128,7 +163,10 @@ fn is_cut_off(
                 && !view.nodes().any(|server| host_answers(server))
                 && !has_hosts_outside()
         }
-        Some(PeerStatus::WithoutServers | PeerStatus::Older) | None => false,
+        Some(
+            PeerStatus::WithoutServers | PeerStatus::ServingWithoutServers | PeerStatus::Older,
+        )
+        | None => false,
     }
 }
 
@@ -141,6 +179,7 @@ fn problem(phase: Phase) -> Option<Problem> {
     let (code, cause) = match phase {
         Phase::CutOff => (Code::ReplicaCutOff, "reaches no X2Go server"),
         Phase::Expired => (Code::CertificateExpired, "has an expired certificate"),
+        Phase::WithoutLogins => (Code::ReplicaWithoutLogins, "can't check logins"),
         Phase::Starting | Phase::Ready | Phase::Stopping => return None,
     };
     Some(Problem::new(
@@ -150,7 +189,8 @@ fn problem(phase: Phase) -> Option<Problem> {
 }
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longer than the replicas need to reconnect to an agent that was restarted.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// Longer than the replicas need to reconnect to an agent that was restarted, and to hear that another one fails, too.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::{
-    AccountCheck, BrokerUser, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamPolicy,
+    AccountCheck, BrokerUser, Code, Dialogue, MAX_PAM_MESSAGE, MessageError, PamAnswer, PamPolicy,
     PamQuestion, PamVerdict, Problem, Prompt, Secret, v1,
 };
 use runtime::frames::{frame, read_frame};
@@ -222,6 +222,17 @@ impl Pam {
     /// Returns what the authservice has found to keep users from logging in.
     pub(crate) async fn problems(&self) -> Result<Vec<Problem>, PamError> {
         Ok(self.ask_for_nothing().await?.problems)
+    }
+
+    /// Returns whether the authservice answers, can prove logins, and has its directory.
+    pub(crate) async fn checks_logins(&self) -> bool {
+        self.ask_for_nothing().await.is_ok_and(|answer| {
+            answer.verdict != PamVerdict::Unavailable
+                && answer
+                    .problems
+                    .iter()
+                    .all(|problem| problem.code != Code::DirectoryDown)
+        })
     }
 
     /// Returns whether users can type a code after their password.

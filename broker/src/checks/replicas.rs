@@ -9,17 +9,16 @@ use runtime::{Checks, Schedule, milliseconds};
 use tokio::runtime::Handle;
 use tonic::Status;
 
-use crate::config::load::Origin;
 use crate::operator_service::Overview;
-use crate::operator_service::health::{ProfileFiles, differing, pam_policy};
+use crate::operator_service::comparison::{differing_settings, have_other_profiles};
+use crate::operator_service::health::{OwnHealth, pam_policy};
 use crate::operator_service::text::span;
 
 /// What the checks need to know.
 #[derive(Debug)]
 pub(crate) struct Replicas {
     pub(crate) farm: Arc<Overview>,
-    pub(crate) profiles: ProfileFiles,
-    pub(crate) settings: Origin,
+    pub(crate) own: OwnHealth,
 }
 
 impl Replicas {
@@ -48,12 +47,12 @@ impl Replicas {
                 let node = replica.node.as_str();
                 Problem::new(Code::ReplicaDown, "this broker is down")
                     .with_remedy(format!(
-                        "on {node}, run: systemctl restart x2gobroker-daemon"
+                        "if it is gone for good, revoke it; otherwise, on {node}, run: systemctl restart x2gobroker-daemon"
                     ))
                     .on_host(node)
             })
             .collect();
-        let pam = pam_policy(self.settings.authservice_socket()).await;
+        let pam = pam_policy(self.own.origin.authservice_socket()).await;
         for (node, answer) in farm.ask_others().await {
             let found = match answer {
                 Ok(answer) => {
@@ -72,25 +71,16 @@ impl Replicas {
 
     /// Returns a warning for each replica with other session profiles, and for each with other settings.
     async fn differences(&self) -> Vec<Problem> {
-        let (profiles, settings) = (self.profiles.digest(), self.settings.digests());
-        let pam = pam_policy(self.settings.authservice_socket()).await;
+        let own = self.own.read().await;
         let mut problems = Vec::new();
         for (node, answer) in self.farm.ask_others().await {
             let Ok(answer) = answer else { continue };
             let [first, second] = sorted(&self.farm.replica, &node);
-            if !profiles.is_empty() && !answer.profiles.is_empty() && answer.profiles != profiles {
+            if have_other_profiles(&own, &answer) {
                 let text = format!("the session profiles of {first} and {second} differ");
                 problems.push(Problem::new(Code::ProfilesDiffer, text).on_host(node.as_str()));
             }
-            let mut names = differing(&settings, &answer.settings);
-            let policies = pam.as_ref().zip(answer.pam.as_ref());
-            if policies.is_some_and(|(own, theirs)| own.code_separator != theirs.code_separator) {
-                names.push("the code separator");
-            }
-            if policies.is_some_and(|(own, theirs)| own.sign_on_digest != theirs.sign_on_digest) {
-                names.push(runtime::sign_on::SETTINGS_FILE);
-            }
-            let names = names.join(", ");
+            let names = differing_settings(&own, &answer).join(", ");
             if !names.is_empty() {
                 let text = format!("these settings of {first} and {second} differ: {names}");
                 problems.push(Problem::new(Code::SettingsDiffer, text).on_host(node.as_str()));

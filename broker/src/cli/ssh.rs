@@ -226,7 +226,7 @@ fn output_of(answer: LocalAnswer) -> Output {
             NOT_ALLOWED,
         ),
         LocalAnswer::CutOff => Output::with_message(
-            "the session broker on this host reaches no X2Go server, or its certificate has expired; use another broker",
+            "the session broker on this host reaches no X2Go server, can't check logins, or its certificate has expired; use another broker",
             failure::UNAVAILABLE,
         ),
         LocalAnswer::Busy => {

@@ -1,16 +1,21 @@
 //! What all brokers of a farm should have in common: settings, and the files that these name.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
+use proto::operator::SourceFile;
 use runtime::distribution::Distribution;
-use runtime::sha256;
+use runtime::files::{self, FileError, cannot};
+use runtime::pam_stack::CODE_SEPARATOR_FILE;
+use runtime::sign_on::SETTINGS_FILE;
+use runtime::{milliseconds, sha256};
 
 use super::keys::PROSE;
 use super::load::{Origin, read_if_exists, session_profiles};
 use super::raw::RawConfig;
-use super::{Config, Mechanism};
+use super::{AuthConfig, Config, Mechanism, OwnPart};
 use crate::config_keys::{ENV, MAY_DIFFER, OWN_KEYS, SECTIONS, SETTINGS, has_free_names};
 use crate::ini::{Ini, flag};
 use crate::profiles::AgentQueryMode;
@@ -18,8 +23,74 @@ use crate::profiles::AgentQueryMode;
 /// The broker's PAM service.
 pub const PAM_FILE: &str = "/etc/pam.d/x2gobroker";
 
-/// A digest of each setting that brokers should share, by its name.
-pub(crate) type SettingDigests = HashMap<String, Vec<u8>>;
+/// All files in it are shared.
+pub const BROKER_FOLDER: &str = "/etc/x2go/broker";
+
+/// The settings and files that brokers should share, by their names.
+#[derive(Debug, Default)]
+pub(crate) struct SharedSettings {
+    pub(crate) digests: HashMap<String, Vec<u8>>,
+    /// Also has what is not compared.
+    pub(crate) sources: HashMap<String, SourceFile>,
+}
+
+impl SharedSettings {
+    fn add(&mut self, name: String, source: &Path, value: Option<impl AsRef<[u8]>>) {
+        self.digests
+            .extend(value.map(|value| (name.clone(), sha256::<8>(value.as_ref()).to_vec())));
+        self.sources.insert(name, source_file(source));
+    }
+
+    fn add_text(&mut self, name: String, path: &Path) {
+        self.add(name, path, Some(without_comments(path)));
+    }
+
+    fn add_file(&mut self, name: String, path: &Path) {
+        self.add(name, path, files::read(path, |_| Ok(())).ok());
+    }
+
+    /// Adds what the settings of one broker name. `suffix` tells the brokers of a host apart.
+    fn add_named_files(&mut self, config: &Config, suffix: &str, own_parts: &[OwnPart]) {
+        for path in scripts(config) {
+            let name = path.file_name().unwrap_or_default().display();
+            self.add_text(format!("the hook script {name}{suffix}"), &path);
+        }
+        let https = config
+            .http
+            .https
+            .as_ref()
+            .filter(|_| !own_parts.contains(&OwnPart::Certificate));
+        for (name, path) in [
+            (
+                "the logo",
+                config
+                    .frontends
+                    .branding
+                    .logo
+                    .as_ref()
+                    .map(|logo| &logo.path),
+            ),
+            (
+                "the AUTHID file",
+                config.auth.inifile.authid.preset_file.as_ref(),
+            ),
+            (
+                "the HTTPS certificate",
+                https.map(|https| &https.certificate),
+            ),
+        ] {
+            if let Some(path) = path {
+                self.add_file(format!("{name}{suffix}"), path);
+            }
+        }
+    }
+}
+
+impl AuthConfig {
+    pub(crate) fn uses_pam(&self) -> bool {
+        self.require_password && self.mechanism == Mechanism::Pam
+    }
+}
 
 impl Config {
     /// Returns why the user page can't use single sign-on.
@@ -35,40 +106,62 @@ impl Config {
             (self.inifile.enabled, &self.auth.inifile),
             (self.zeroconf.enabled, &self.auth.zeroconf),
         ];
-        backends.iter().any(|(enabled, auth)| {
-            *enabled && auth.require_password && auth.mechanism == Mechanism::Pam
-        })
+        backends
+            .iter()
+            .any(|(enabled, auth)| *enabled && auth.uses_pam())
     }
 }
 
 impl Origin {
     /// Returns nothing if the files can't be used. Blocks.
-    pub(crate) fn digests(&self) -> SettingDigests {
-        let mut values = BTreeMap::new();
-        for (name, origin, config) in self.all_brokers() {
-            let scripts = scripts(&config).map(|path| {
-                let name = path.file_name().unwrap_or_default().to_string_lossy();
-                (format!("the hook script {name}"), without_comments(&path))
-            });
-            for (setting, value) in origin.values().into_iter().chain(scripts) {
-                values.insert(format!("{setting}{name}"), value);
+    pub(crate) fn shared_settings(&self) -> SharedSettings {
+        let mut shared = SharedSettings::default();
+        let brokers = self.all_brokers();
+        let Some((.., main)) = brokers.last() else {
+            return shared;
+        };
+        for (suffix, origin, config) in &brokers {
+            for (name, value) in origin.values(&main.own_parts) {
+                let source = if name.starts_with('[') {
+                    &origin.config_file
+                } else {
+                    &origin.defaults_file
+                };
+                shared.add(format!("{name}{suffix}"), source, Some(value));
+            }
+            shared.add_named_files(config, suffix, &main.own_parts);
+        }
+        // Each family of distributions has its own form of this file.
+        shared.add_text(
+            format!("{PAM_FILE} for {:?}", Distribution::of_this_host()),
+            PAM_FILE.as_ref(),
+        );
+        let service = without_comments(PAM_FILE.as_ref());
+        for file in service
+            .split_whitespace()
+            .filter_map(|word| word.strip_prefix("accessfile="))
+        {
+            shared.add_text(file.to_owned(), file.as_ref());
+        }
+        self.add_rest_of_folder(&mut shared);
+        shared
+    }
+
+    fn add_rest_of_folder(&self, shared: &mut SharedSettings) {
+        let mut compared = self.named_files();
+        compared.extend([
+            self.defaults_file.clone(),
+            CODE_SEPARATOR_FILE.into(),
+            SETTINGS_FILE.into(),
+        ]);
+        for path in files_below(BROKER_FOLDER.as_ref()).into_iter().flatten() {
+            let name = path.display().to_string();
+            if compared.contains(&path) || shared.digests.contains_key(&name) {
+                shared.sources.insert(name, source_file(&path));
+            } else {
+                shared.add_file(name, &path);
             }
         }
-        if !values.is_empty() {
-            // Each family of distributions has its own form of this file.
-            let name = format!("{PAM_FILE} for {:?}", Distribution::of_this_host());
-            let service = without_comments(Path::new(PAM_FILE));
-            for file in service
-                .split_whitespace()
-                .filter_map(|word| word.strip_prefix("accessfile="))
-            {
-                values.insert(file.to_owned(), without_comments(Path::new(file)));
-            }
-            values.insert(name, service);
-        }
-        let digest =
-            |(name, value): (String, String)| (name, sha256::<8>(value.as_bytes()).to_vec());
-        values.into_iter().map(digest).collect()
     }
 
     /// Returns the socket of the authservice, if a broker checks passwords with PAM. Blocks.
@@ -122,7 +215,7 @@ impl Origin {
     }
 
     /// Returns the value or the default of each shared setting, by its name.
-    fn values(&self) -> Vec<(String, String)> {
+    fn values(&self, own_parts: &[OwnPart]) -> Vec<(String, String)> {
         let parse = |path: &PathBuf| {
             let text = read_if_exists(path).unwrap_or_default().text;
             Ini::parse_settings(path, &text, PROSE).0
@@ -140,7 +233,8 @@ impl Origin {
             }
             for key in keys {
                 let place = (section, key.name);
-                if OWN_KEYS.contains(&place) || MAY_DIFFER.contains(&place) {
+                let is_kept = own_parts.iter().any(|part| part.keys().contains(&place));
+                if is_kept || OWN_KEYS.contains(&place) || MAY_DIFFER.contains(&place) {
                     continue;
                 }
                 let name = match section {
@@ -157,6 +251,56 @@ impl Origin {
             }
         }
         values
+    }
+}
+
+/// Returns the files in a folder and its subfolders, and an error for each part that is left out. Hidden files, and the copies
+/// that editors and package managers make, do not count.
+pub fn files_below(folder: &Path) -> Vec<Result<PathBuf, FileError>> {
+    let mut found = Vec::new();
+    let mut unread = vec![folder.to_owned()];
+    // The limit also ends a loop of links.
+    for _ in 0..MAX_FILES {
+        let Some(path) = unread.pop() else {
+            return found;
+        };
+        if path.is_file() {
+            found.push(Ok(path));
+        } else if path.is_dir() {
+            match fs::read_dir(&path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+                Ok(entries) => unread.extend(
+                    entries
+                        .iter()
+                        .filter(|entry| !is_ignored(entry))
+                        .map(fs::DirEntry::path),
+                ),
+                Err(error) => found.push(Err(cannot("read", &path)(error))),
+            }
+        }
+    }
+    found.push(Err(FileError::new(format!(
+        "{} has more than {MAX_FILES} files",
+        folder.display()
+    ))));
+    found
+}
+
+fn is_ignored(entry: &fs::DirEntry) -> bool {
+    let name = entry.file_name().to_string_lossy().into_owned();
+    name.starts_with('.')
+        || ["~", ".dpkg-", ".rpmnew", ".rpmsave"]
+            .iter()
+            .any(|mark| name.contains(mark))
+}
+
+pub(crate) fn source_file(path: &Path) -> SourceFile {
+    let modified = path
+        .metadata()
+        .and_then(|file| file.modified())
+        .unwrap_or(UNIX_EPOCH);
+    SourceFile {
+        path: path.display().to_string(),
+        modified: modified.duration_since(UNIX_EPOCH).map_or(0, milliseconds),
     }
 }
 
@@ -186,6 +330,9 @@ fn without_comments(path: &Path) -> String {
     Vec::from_iter(lines).join("\n")
 }
 
+/// A broker has about ten files, of a few kilobytes.
+const MAX_FILES: usize = 2000;
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -205,7 +352,7 @@ mod tests {
                 format!("[global]\nmy-cookie = {cookie}\n"),
             )
             .unwrap();
-            origin.digests()
+            origin.shared_settings().digests
         });
         let differing = one.keys().filter(|name| one.get(*name) != other.get(*name));
         assert_eq!(Vec::from_iter(differing), ["[global] my-cookie"]);

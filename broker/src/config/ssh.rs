@@ -19,6 +19,12 @@ pub struct SshConfig {
 }
 
 impl SshConfig {
+    /// Returns whether the site has prepared for clients that use SSH. Asks the name service.
+    pub fn is_in_use(&self) -> bool {
+        let has_members = || matches!(nix::unistd::Group::from_name(&self.group), Ok(Some(group)) if !group.mem.is_empty());
+        self.enabled && (self.is_wanted || has_members())
+    }
+
     pub(super) fn build(raw: &mut RawConfig<'_>) -> Self {
         let is_configured =
             raw.entry("ssh", "socket").is_some() || raw.entry("ssh", "enable").is_some();

@@ -13,6 +13,7 @@ pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -46,6 +47,7 @@ pub struct Peers {
     known: Arc<Mutex<Vec<Peer>>>,
     /// Limits the warnings about brokers that do not answer a claim.
     unanswered: Arc<LogLimit<NodeId>>,
+    serves_logins: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug)]
@@ -77,6 +79,7 @@ impl Peers {
             members,
             claims: Claims::default(),
             known: Arc::default(),
+            serves_logins: Arc::default(),
             unanswered: Arc::new(LogLimit::new(Duration::from_secs(60))),
         }
     }
@@ -84,6 +87,11 @@ impl Peers {
     /// The logins of this broker.
     pub(crate) fn claims(&self) -> &Claims {
         &self.claims
+    }
+
+    /// Tells the other brokers whether they may leave their clients to this one.
+    pub(crate) fn set_serves_logins(&self, serves_logins: bool) {
+        self.serves_logins.store(serves_logins, Ordering::Relaxed);
     }
 
     /// Returns the best status of any other broker. None if gossip lists none.
@@ -186,7 +194,7 @@ impl Peers {
         let known = self.known();
         let relays = known
             .iter()
-            .filter(|peer| peer.status == Some(PeerStatus::WithServers));
+            .filter(|peer| peer.status >= Some(PeerStatus::WithServers));
         self.feed
             .set_relays(relays.map(|peer| peer.endpoint.clone()).collect());
     }

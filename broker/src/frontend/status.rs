@@ -110,6 +110,10 @@ impl Answers {
                 unavailable,
                 "out of order: a certificate of this broker has expired\n",
             ),
+            ("/readyz", Phase::WithoutLogins) => (
+                unavailable,
+                "out of order: this broker can't check logins\n",
+            ),
             ("/readyz", Phase::Stopping) => (unavailable, "stopping\n"),
             _ => (
                 StatusCode::NOT_FOUND,

@@ -29,6 +29,7 @@ pub struct SettingsReloader {
     origin: Origin,
     /// The configuration in use.
     config: Config,
+    config_at_start: Config,
     /// Path of the session profiles in the last configuration read, even if they were unusable.
     profiles_file: PathBuf,
     /// State of the files when they were last read; `None` if they must be read again. It includes the
@@ -77,6 +78,7 @@ impl SettingsReloader {
         let reloader = Self {
             origin,
             config: config.clone(),
+            config_at_start: config.clone(),
             profiles_file: config.inifile.session_profiles.clone(),
             read_states: None,
             checked_states: [None; 3],
@@ -204,6 +206,12 @@ impl SettingsReloader {
         self.origin.needs_config_file |= config_file.is_some();
         let settings = Settings {
             are_old: found.are_old || is_config_old,
+            needs_restart: self
+                .config_at_start
+                .changes_for_a_restart(&config)
+                .next()
+                .is_some(),
+            read_from: self.files().into_iter().cloned().zip(before).collect(),
             ..Settings::new(&config, Arc::new(found.profiles))
         };
         self.config = config;
@@ -256,12 +264,16 @@ impl SettingsReloader {
     }
 
     fn states(&self) -> States {
+        self.files().map(|file| file_state(file))
+    }
+
+    fn files(&self) -> [&PathBuf; 3] {
         let Origin {
             config_file,
             defaults_file,
             ..
         } = &self.origin;
-        [config_file, defaults_file, &self.profiles_file].map(|file| file_state(file))
+        [config_file, defaults_file, &self.profiles_file]
     }
 }
 

@@ -1,5 +1,6 @@
 //! The steps of a login for one user, as operators ask for them and read them.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::net::AddrParseError;
 use std::sync::Arc;
@@ -69,6 +70,12 @@ impl Overview {
         let mut check = check?;
         for (broker, answer) in answers {
             let unknown = |why: &str| vec![Step::User.unknown(runtime::printable(why)).into()];
+            let disputed_profiles = match &answer {
+                Ok(Ok(theirs)) => &open_profiles(&check) ^ &open_profiles(theirs.get_ref()),
+                // It lacks the profile in the request.
+                Ok(Err(status)) if status.code() == Code::InvalidArgument => open_profiles(&check),
+                _ => BTreeSet::new(),
+            };
             let steps = match answer {
                 Ok(Ok(theirs)) => differences(&check, theirs.into_inner()),
                 Ok(Err(status)) if status.code() == Code::PermissionDenied => {
@@ -77,11 +84,30 @@ impl Overview {
                 Ok(Err(status)) => unknown(status.message()),
                 Err(_elapsed) => unknown("this broker does not answer"),
             };
-            check.other_brokers.push(BrokerCheck { broker, steps });
+            check.other_brokers.push(BrokerCheck {
+                broker,
+                steps,
+                disputed_profiles: Vec::from_iter(disputed_profiles),
+            });
         }
         check.would_work &= stopping_broker(&check).is_none();
         Ok(check)
     }
+}
+
+/// Returns the profiles that a broker would give the user.
+fn open_profiles(check: &CheckLoginResponse) -> BTreeSet<String> {
+    let is_open = |profile: &&ProfileCheck| !check.steps.iter().chain(&profile.acl).any(has_failed);
+    check
+        .profiles
+        .iter()
+        .filter(is_open)
+        .map(|profile| profile.profile.clone())
+        .collect()
+}
+
+fn has_failed(step: &v1::StepResult) -> bool {
+    StepResult::from(step.clone()).has_failed()
 }
 
 fn differences(own: &CheckLoginResponse, theirs: CheckLoginResponse) -> Vec<v1::StepResult> {
@@ -187,10 +213,28 @@ pub fn step_rows(check: &CheckLoginResponse, with_all: bool) -> Vec<StepRow> {
     rows
 }
 
-/// Returns one sentence: where a login would work, or where it would stop.
+/// Says where a login would work, or where it would stop, and whether the brokers agree.
 pub fn conclusion(check: &CheckLoginResponse) -> String {
+    let mut text = verdict(check);
+    for other in dissenters(check) {
+        let profiles = runtime::printable(&other.disputed_profiles.join("], ["));
+        text += &format!(
+            " The brokers disagree: {} decides differently about [{profiles}].",
+            other.broker
+        );
+    }
+    text
+}
+
+fn dissenters(check: &CheckLoginResponse) -> impl Iterator<Item = &BrokerCheck> {
+    check
+        .other_brokers
+        .iter()
+        .filter(|other| !other.disputed_profiles.is_empty())
+}
+
+fn verdict(check: &CheckLoginResponse) -> String {
     let user = &check.user;
-    let has_failed = |step: &v1::StepResult| StepResult::from(step.clone()).has_failed();
     if let Some(failed) = check.steps.iter().find(|step| has_failed(step)) {
         return format!(
             "A login of {user} would stop on the broker: {}.",
@@ -200,10 +244,7 @@ pub fn conclusion(check: &CheckLoginResponse) -> String {
     if let Some((broker, why)) = stopping_broker(check) {
         return format!("A login of {user} would stop on {broker}: {why}.");
     }
-    let mut allowed = check
-        .profiles
-        .iter()
-        .filter(|profile| !profile.acl.iter().any(has_failed));
+    let has_none = open_profiles(check).is_empty();
     let servers = check.profiles.iter().flat_map(|profile| &profile.servers);
     let n_working = servers.clone().filter(|server| server.would_work).count();
     let n_unchecked: u64 = check
@@ -216,7 +257,10 @@ pub fn conclusion(check: &CheckLoginResponse) -> String {
         more => format!(" {more} more were not checked; name one profile."),
     };
     match (n_working, servers.count()) {
-        _ if allowed.next().is_none() => format!("{user} may use no session profile."),
+        _ if has_none && dissenters(check).next().is_some() => {
+            format!("This broker gives {user} no session profile.")
+        }
+        _ if has_none => format!("{user} may use no session profile."),
         (0, _) => format!("A login of {user} would work on no server.{rest}"),
         (n_working, n_all) => {
             format!("No step stops {user} on {n_working} of {n_all} servers in the profiles.{rest}")
@@ -265,6 +309,7 @@ mod tests {
             own.other_brokers.push(BrokerCheck {
                 broker: "b2".to_owned(),
                 steps,
+                ..BrokerCheck::default()
             });
             assert_eq!(stopping_broker(&own).is_some(), stops, "{theirs}");
         }

@@ -6,21 +6,27 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use pki::Role;
 use proto::operator::{HealthRequest, HealthResponse};
-use proto::{NodeId, PamPolicy, Problem};
+use proto::{NodeId, PamPolicy};
+use runtime::pam_stack::CODE_SEPARATOR_FILE;
 use runtime::sha256;
+use runtime::sign_on::SETTINGS_FILE;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
+use super::comparison::{CODE_SEPARATOR, PROFILES};
 use super::events::ANSWER_TIMEOUT;
 use super::overview::Overview;
 use crate::auth::pam::Pam;
-use crate::config::SettingDigests;
+use crate::config::load::Origin;
+use crate::config::{OwnPart, source_file};
 use crate::ini;
+use crate::live_config::SettingsWatch;
 
 impl Overview {
     /// Asks all other live replicas at once. Returns their answers, or why there is none. Those of a version
     /// without this call are left out.
-    pub(crate) async fn ask_others(&self) -> Vec<(NodeId, Result<Health, Status>)> {
+    pub(crate) async fn ask_others(&self) -> Vec<(NodeId, Result<HealthResponse, Status>)> {
         let members = self.members();
         let others = members
             .live(Role::Broker)
@@ -28,7 +34,7 @@ impl Overview {
         let asked = others.map(|member| async move {
             let mut client = self.clients.at(member.address);
             let answer = match timeout(ANSWER_TIMEOUT, client.health(HealthRequest {})).await {
-                Ok(answer) => answer.map(|answer| answer.into_inner().into()),
+                Ok(answer) => answer.map(tonic::Response::into_inner),
                 Err(_elapsed) => Err(Status::deadline_exceeded("it does not answer")),
             };
             (member.node.clone(), answer)
@@ -44,17 +50,79 @@ impl Overview {
     }
 }
 
-/// What another broker says about itself.
-#[derive(Debug)]
-pub(crate) struct Health {
-    /// Also those of other hosts.
-    pub(crate) problems: Vec<Problem>,
-    /// Its clock, in milliseconds since 1970.
-    pub(crate) time: u64,
-    /// A digest of its session profiles; empty if they can't be read.
-    pub(crate) profiles: Vec<u8>,
-    pub(crate) settings: SettingDigests,
-    pub(crate) pam: Option<PamPolicy>,
+/// The sources of what this replica says about its configuration.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnHealth {
+    pub(crate) profiles: ProfileFiles,
+    pub(crate) origin: Origin,
+    /// The settings of all brokers of this daemon.
+    pub(crate) settings: Vec<SettingsWatch>,
+}
+
+impl OwnHealth {
+    /// Leaves out the problems and the time.
+    pub(crate) async fn read(&self) -> HealthResponse {
+        let this = self.clone();
+        let reading = spawn_blocking(move || (this.read_files(), this.origin.authservice_socket()));
+        // Like files that can't be read.
+        let (health, authservice) = reading.await.unwrap_or_default();
+        HealthResponse {
+            pam: pam_policy(authservice).await,
+            ..health
+        }
+    }
+
+    fn read_files(&self) -> HealthResponse {
+        let mut shared = self.origin.shared_settings();
+        let newest = self
+            .profiles
+            .0
+            .iter()
+            .map(|path| source_file(path))
+            .max_by_key(|file| file.modified);
+        shared
+            .sources
+            .extend(newest.map(|file| (PROFILES.to_owned(), file)));
+        for (name, path) in [
+            (CODE_SEPARATOR, CODE_SEPARATOR_FILE),
+            (SETTINGS_FILE, SETTINGS_FILE),
+        ] {
+            shared
+                .sources
+                .insert(name.to_owned(), source_file(path.as_ref()));
+        }
+        let shares_keys = self
+            .origin
+            .read()
+            .is_ok_and(|(config, _)| !config.own_parts.contains(&OwnPart::SshHostKeys));
+        let states = self
+            .settings
+            .iter()
+            .map(|settings| Arc::clone(&settings.borrow()))
+            .map(|settings| settings.state());
+        HealthResponse {
+            profiles: self.profiles.digest(),
+            settings: shared.digests,
+            sources: shared.sources,
+            ssh_host_keys: shares_keys
+                .then(host_keys_digest)
+                .flatten()
+                .unwrap_or_default(),
+            config_state: states.max().unwrap_or_default().into(),
+            ..HealthResponse::default()
+        }
+    }
+}
+
+/// Knows only sshd's default files, since its settings can be closed to this account.
+fn host_keys_digest() -> Option<Vec<u8>> {
+    let read = |kind| {
+        let line = std::fs::read_to_string(format!("/etc/ssh/ssh_host_{kind}_key.pub")).ok()?;
+        line.split_whitespace().nth(1).map(str::to_owned)
+    };
+    // Clients prefer them in this order.
+    let key = ["ed25519", "ecdsa", "rsa"].into_iter().find_map(read)?;
+    Some(sha256::<8>(key.as_bytes()).to_vec())
 }
 
 /// Returns what the authservice at this socket asks for. One that hangs must not make this broker seem down.
@@ -62,32 +130,6 @@ pub(crate) async fn pam_policy(socket: Option<PathBuf>) -> Option<PamPolicy> {
     timeout(ANSWER_TIMEOUT / 2, Pam::new(&socket?).policy())
         .await
         .ok()?
-}
-
-/// Returns the names of the settings that both brokers know, and that differ.
-pub(crate) fn differing<'a>(own: &'a SettingDigests, other: &SettingDigests) -> Vec<&'a str> {
-    let differs = |(name, digest): &(&String, &Vec<u8>)| {
-        other.get(*name).is_some_and(|theirs| theirs != *digest)
-    };
-    let mut names = Vec::from_iter(own.iter().filter(differs).map(|(name, _)| name.as_str()));
-    names.sort_unstable();
-    names
-}
-
-impl From<HealthResponse> for Health {
-    fn from(wire: HealthResponse) -> Self {
-        Self {
-            problems: wire
-                .problems
-                .into_iter()
-                .map(Problem::from_member)
-                .collect(),
-            time: wire.time,
-            profiles: wire.profiles,
-            settings: wire.settings,
-            pam: wire.pam,
-        }
-    }
 }
 
 /// The files with the session profiles of all brokers of this daemon.

@@ -1,6 +1,7 @@
 //! What a replica knows of the whole farm.
 
 use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -26,6 +27,7 @@ use crate::telemetry::audit::Audit;
 pub struct Overview {
     /// The name of this replica.
     pub(crate) replica: NodeId,
+    pub(crate) identity_directory: PathBuf,
     pub(crate) feed: FeedHandle,
     pub(crate) members: watch::Receiver<Arc<Members>>,
     /// What is wrong with this replica.
@@ -52,12 +54,26 @@ impl Overview {
         report::servers(&self.feed.view(), &self.members(), wanted, self.now())
     }
 
-    /// Leaves out the replicas that have left the farm, or were revoked.
+    /// Includes those that gossip has forgotten, for as long as the CA lists them. Leaves out the replicas that have left the
+    /// farm, or were revoked. Blocks briefly.
     pub(crate) fn replicas(&self) -> Vec<Replica> {
         let identity = Arc::clone(&self.clients.identity.borrow());
-        report::replicas(&self.members(), |member| {
+        let mut replicas = report::replicas(&self.members(), |member| {
             report::is_retired(member, &identity)
-        })
+        });
+        for listed in pki::listed_brokers(&self.identity_directory) {
+            if let Some(node) = &listed.node
+                && replicas.iter().all(|known| known.node != node.as_str())
+            {
+                replicas.push(Replica {
+                    node: node.to_string(),
+                    address: listed.default_address().to_string(),
+                    ..Replica::default()
+                });
+            }
+        }
+        replicas.sort_by(|a, b| a.node.cmp(&b.node));
+        replicas
     }
 
     /// Returns whether a server with this name was ever revoked, or has left.

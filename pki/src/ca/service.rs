@@ -30,6 +30,7 @@ use super::{generation, key_holders, tokens};
 use crate::certificate::create::requested_key;
 use crate::identity::IdentityWatch;
 use crate::name::{NodeName, Role, Subject};
+use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::tls::{HandshakeFailure, PeerIdentity};
 
 /// The peer of a connection to the CA service.
@@ -374,11 +375,13 @@ impl CaService {
     }
 }
 
-/// Returns the addresses of the brokers. Hosts find the other members with them.
+/// Returns the addresses of the brokers, also of those that can still renew an expired certificate. Hosts find the other members with them.
 fn brokers(authority: &Authority) -> Vec<BrokerHost> {
     // The last certificate has the current address.
     let last: BTreeMap<_, _> = authority
-        .usable()
+        .leaves
+        .iter()
+        .filter(|leaf| !leaf.is_revoked && authority.now <= after(leaf.not_after, RENEWABLE_FOR))
         .filter(|leaf| leaf.role == Role::Broker)
         .filter_map(|leaf| Some((&leaf.node, leaf.address?)))
         .collect();

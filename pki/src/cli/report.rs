@@ -87,6 +87,11 @@ pub(super) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
     for leaf in &revoked.leaves {
         text += &format!("Revoked {} {node}, serial {}\n", leaf.role, leaf.serial);
     }
+    if revoked.leaves.iter().any(|leaf| leaf.role == Role::Broker) {
+        text += &format!(
+            "If other brokers have the same SSH host keys as {node}, replace those keys; see x2gobroker-setup(8).\n"
+        );
+    }
     if revoked.leaves.is_empty() {
         text += &format!(
             "The CA knows no certificate of {node}, and will refuse any that exists. Check that the \

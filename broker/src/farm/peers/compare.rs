@@ -22,7 +22,11 @@ pub enum PeerStatus {
     /// It has a version that does not compare notes.
     Older,
     WithoutServers,
+    /// Like [`Self::Serving`], in a farm that may have only legacy agents.
+    ServingWithoutServers,
     WithServers,
+    /// It has servers, accepts clients, and can check their passwords.
+    Serving,
 }
 
 /// Adds to the view what a broker knows of the servers that this one does not hear, and whom it has placed since
@@ -59,10 +63,11 @@ pub(super) async fn compare(
     {
         feed.send(FarmEvent::Expected(admitted)).await;
     }
-    if answer.has_servers {
-        PeerStatus::WithServers
-    } else {
-        PeerStatus::WithoutServers
+    match (answer.has_servers, answer.serves_logins) {
+        (true, true) => PeerStatus::Serving,
+        (true, false) => PeerStatus::WithServers,
+        (false, true) => PeerStatus::ServingWithoutServers,
+        (false, false) => PeerStatus::WithoutServers,
     }
 }
 

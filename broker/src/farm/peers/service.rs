@@ -1,6 +1,7 @@
 //! Answers the other brokers.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
@@ -51,6 +52,7 @@ impl Peer for PeerService {
         let admitted = self.peers.claims.admitted_within(time);
         Ok(Response::new(CompareResponse {
             has_servers: view.reaches_any(),
+            serves_logins: self.peers.serves_logins.load(Ordering::Relaxed),
             servers: write_notes(&view, &request.servers),
             admitted: admitted.into_iter().map(Into::into).collect(),
         }))

@@ -58,7 +58,7 @@ impl HttpServer {
         self.serve_in_phases(socket, tls, phase, stop, grace).await;
     }
 
-    /// Like [`Self::serve`], but refuses connections while the replica is cut off or expired. Open ones are closed
+    /// Like [`Self::serve`], but refuses connections while the replica steps aside. Open ones are closed
     /// after their running request.
     pub(crate) async fn serve_in_phases(
         self,

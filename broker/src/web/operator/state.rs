@@ -91,7 +91,13 @@ impl Page {
         let mut problems = farm.problems();
         // The checks of this replica report those that do not answer.
         for (_, answer) in farm.ask_others().await {
-            problems.extend(answer.map_or(Vec::new(), |answer| answer.problems));
+            problems.extend(
+                answer
+                    .unwrap_or_default()
+                    .problems
+                    .into_iter()
+                    .map(Problem::from_member),
+            );
         }
         without_consequences(problems, &farm.replicas())
     }

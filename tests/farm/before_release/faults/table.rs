@@ -112,7 +112,7 @@ const IN_FILES: [Fault; 14] = [
         "brokers have different profiles",
         B2,
         "printf '\\n[second]\\nname=Second\\nhost=s2\\n' >>$profiles",
-        &["profiles", "broker1", "x2gobroker-setup --from"],
+        &["profiles", "broker1", "x2gobroker-setup --push"],
         Command("cp /root/x2gobroker-sessionprofiles.conf $profiles"),
     ),
     Fault::new(
