@@ -64,6 +64,7 @@ mod manual;
 mod mixed_farm;
 mod no_secrets;
 mod notices;
+mod one_name;
 mod operator_commands;
 mod operator_page;
 mod own_desktop;

@@ -149,6 +149,15 @@ pub(crate) fn update(host: &Booted<'_>, folder: &str) {
     shell(host, &format!("cd {folder}; {UPDATE}"));
 }
 
+/// Lets root log in from one host to another.
+pub(crate) fn allow_ssh(from: &Booted<'_>, to: &Booted<'_>) {
+    let key = shell(from, CREATE_KEY);
+    shell(
+        to,
+        &format!("mkdir -p /root/.ssh; echo '{key}' >/root/.ssh/authorized_keys"),
+    );
+}
+
 /// Runs a script as root, and returns its output.
 pub(crate) fn shell(host: &Booted<'_>, script: &str) -> String {
     crate::units::run(
@@ -172,6 +181,12 @@ const UPDATE: &str = r#"
     format='${db:Status-Status} ./${Package}_*.deb\n'
     files=$(dpkg-query --show --showformat="$format" 'x2gobroker*' | sed -n 's/^installed //p')
     apt-get install --yes --allow-downgrades $files"#;
+
+const CREATE_KEY: &str = "
+    mkdir -p /root/.ssh
+    echo 'StrictHostKeyChecking accept-new' >/root/.ssh/config
+    ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
+    cat /root/.ssh/id_ed25519.pub";
 
 const SELECT_SESSION: &str = "task=selectsession&sid=farm";
 

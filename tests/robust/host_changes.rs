@@ -1,5 +1,8 @@
 //! The commands that change a host are previewed, repeated, interrupted after each step, and undone.
 
+mod brokers;
+mod copies;
+mod host_keys;
 mod retirement;
 mod rooted_host;
 mod two_hosts;

@@ -1,4 +1,4 @@
-//! `x2gobroker-setup`: makes this host the first broker of a farm, or a further one.
+//! `x2gobroker-setup`: makes this host the first broker of a farm, or a further one, and keeps the brokers equal.
 //!
 //! Each action reads facts, plans, and lets [`pki::provision`] apply the plan. A second run completes an interrupted one.
 
@@ -11,14 +11,21 @@ mod factors;
 mod facts;
 mod first_broker;
 mod further_broker;
+mod history;
+mod host_keys;
 mod https;
+mod known_hosts;
 mod mode;
 mod options;
 mod output;
+mod own_settings;
 mod permissions;
+mod push;
 mod retire;
+mod serving;
 mod sign_on;
 mod source;
+mod ssh;
 #[cfg(test)]
 mod testing;
 
@@ -27,6 +34,7 @@ use std::process::ExitCode;
 use anyhow::{Result, ensure};
 use broker::cli::program::end_tool;
 use broker::cli::terminal::print;
+use broker::config::OwnPart;
 use clap::Parser as _;
 use pki::provision::{BrokerPart, Executor, Host, Plan};
 use runtime::{AgentAccount, process};
@@ -49,9 +57,28 @@ async fn run(options: &Setup) -> Result<()> {
     let host = &run.host();
     ensure!(host.is_privileged(), "run this as root");
     match options.action() {
+        Action::SetUp
+            if options.unless_own
+                && facts::configuration(host)?
+                    .own_parts
+                    .contains(&OwnPart::Certificate) =>
+        {
+            Ok(())
+        }
         Action::SetUp => first_broker::run(options).await,
         Action::CopyFrom(source) => Box::pin(further_broker::run(options, source)).await,
         Action::Export => export::run(host, options).await,
+        Action::Push => Box::pin(push::run(host, options)).await,
+        Action::AcceptHostKeys => {
+            let executor = Executor::new(PROGRAM, run).await?;
+            executor.finish(known_hosts::plan_acceptance(host)?).await
+        }
+        Action::ListBrokers => print(&String::from_iter(
+            ssh::other_brokers(host)
+                .await?
+                .into_values()
+                .map(|line| line + "\n"),
+        )),
         Action::SignOn(sign_on) => sign_on.run().await,
         Action::SwitchAccount(to) => {
             let executor = Executor::new(PROGRAM, run).await?;

@@ -1,6 +1,7 @@
 //! A farm in a real Active Directory: Samba, and SSSD with its default settings.
 
 mod browser;
+mod failover;
 mod faults;
 
 use tests::lab::{Booted, Desktop, HostName, Lab, Login};

@@ -7,7 +7,9 @@ use tests::lab::{Booted, CLIENT_HOST, HostName, Lab};
 use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::user::User;
-use crate::packaged_hosts::{boot, install, join_command, shell, system, up, wait_until_ready};
+use crate::packaged_hosts::{
+    allow_ssh, boot, install, join_command, shell, system, up, wait_until_ready,
+};
 use crate::versions::share_new;
 
 #[test]
@@ -227,21 +229,7 @@ pub(super) fn wait_until_healthy(host: &Booted<'_>) {
     wait_until(|| Progress::retry(host.exec(&["sh", "-ec", "x2gobrokerctl doctor >&2"])));
 }
 
-pub(super) fn allow_ssh(from: &Booted<'_>, to: &Booted<'_>) {
-    let key = shell(from, CREATE_KEY);
-    shell(
-        to,
-        &format!("mkdir -p /root/.ssh; echo '{key}' >/root/.ssh/authorized_keys"),
-    );
-}
-
 const NAME: &str = "desktops.example.org";
-
-const CREATE_KEY: &str = "
-    mkdir -p /root/.ssh
-    echo 'StrictHostKeyChecking accept-new' >/root/.ssh/config
-    ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
-    cat /root/.ssh/id_ed25519.pub";
 
 const FIPS_ALGORITHMS: &str = "
     keys=ecdsa-sha2-nistp256,rsa-sha2-256,rsa-sha2-512
@@ -258,7 +246,7 @@ const START_PEBBLE: &str = r#"
     systemd-run --setenv=PEBBLE_VA_NOSLEEP=1 --setenv=PEBBLE_WFE_NONCEREJECT=0 pebble -config /root/pebble.json"#;
 
 const ISSUE: &str = "certbot certonly --non-interactive --standalone --agree-tos --register-unsafely-without-email \
-    --server https://localhost:14000/dir --deploy-hook '/usr/lib/x2gobroker/certbot-hook broker2'";
+    --server https://localhost:14000/dir --deploy-hook '/usr/lib/x2gobroker/certbot-hook --all'";
 const RENEW: &str = "certbot renew --force-renewal --no-random-sleep-on-renew";
 const SERIAL: &str =
     "openssl s_client -connect ADDRESS:8443 </dev/null | openssl x509 -noout -serial";

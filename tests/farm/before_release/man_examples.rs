@@ -95,8 +95,9 @@ const IN_USE: &[Step] = &[
     (Server, "retire --deadline", "sed -i s/2h/1s/ example; example"),
 ];
 
-/// `shared_database`, `ssh_broker`, `second_broker` and `growing_farm` run these, with PostgreSQL, X2Go Client and a second broker.
-const ELSEWHERE: [&str; 5] = [
+/// `shared_database`, `ssh_broker`, `second_broker`, `one_name` and `growing_farm` run these, with PostgreSQL, X2Go Client and a second broker.
+const ELSEWHERE: [&str; 6] = [
+    "--push",
     "move-sessions --dry-run",
     "--broker-url=ssh://",
     "--from broker1",

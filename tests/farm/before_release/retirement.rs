@@ -3,10 +3,10 @@
 use tests::lab::HostName;
 use tests::wait::{Progress, wait_until};
 
-use super::growing_farm::{allow_ssh, wait_until_healthy};
+use super::growing_farm::wait_until_healthy;
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, install, join_command, on_all, shell, system, up, update,
-    wait_until_ready,
+    ON_BROKER, ON_SERVER, allow_ssh, boot, install, join_command, on_all, shell, system, up,
+    update, wait_until_ready,
 };
 use crate::versions::{share_new, share_released};
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use tests::lab::{Booted, HostName};
 use tests::wait::{Progress, wait_for};
 
-use super::growing_farm::{SetOnDrop, allow_ssh};
+use super::growing_farm::SetOnDrop;
 use crate::packaged_hosts::{
-    ON_BROKER, ON_SERVER, boot, install, join_command, shell, system, up, wait_until_ready,
+    ON_BROKER, ON_SERVER, allow_ssh, boot, install, join_command, shell, system, up,
+    wait_until_ready,
 };
 use crate::versions::{share_new, share_released};
 

@@ -97,7 +97,10 @@ impl RootedHost {
     pub(super) fn outline(&self) -> Snapshot {
         let mut snapshot = self.snapshot();
         for (name, text) in &mut snapshot {
-            if text.contains("-----BEGIN") || name.ends_with("address") || name.ends_with("root-id")
+            if text.contains("-----BEGIN")
+                || name.ends_with("address")
+                || name.ends_with("root-id")
+                || name.ends_with("history.json")
             {
                 text.truncate(text.find(' ').unwrap());
             }
@@ -138,7 +141,7 @@ const INSTALL: &str = r#"
     ln -s "$3" run/programs
     system=$2/robust/host_changes/system.sh
     for name in agentd ca join renew retire setup; do ln -s "$system" usr/sbin/x2gobroker-$name; done
-    for name in chgrp chmod chown findmnt getent gpasswd id systemctl systemd-sysusers x2gobroker ../sbin/sshd; do
+    for name in chgrp chmod chown findmnt getent gpasswd id systemctl systemd-sysusers x2gobroker ../sbin/ssh ../sbin/sshd; do
         ln -s "$system" usr/bin/$name
     done
     touch run/starts usr/lib/x2go/x2gobroker-authorizedkeys etc/x2go/x2gobroker.conf

@@ -8,7 +8,7 @@ cd "$root"
 
 loaded_by() {
     case $1 in
-    ssh.service) cat etc/ssh/sshd_config.d/*.conf ;;
+    ssh.service) cat etc/ssh/sshd_config.d/*.conf etc/ssh/key ;;
     x2goserver.service) cat etc/x2go/x2goserver.conf ;;
     x2gobroker-daemon.service) cat etc/x2go/broker/defaults.conf && ls etc/x2go/pki/broker/leaf.crt state/x2gobroker:* ;;
     x2gobroker-agentd.service) cat etc/x2go/x2gobroker-agentd.toml state/drop-ins ;;
@@ -83,10 +83,20 @@ sysusers() {
     touch "state/$user:$user" "state/$user:x2gouser"
 }
 
+# The hosts are folders beside this one, with the name or the address of a destination.
+ssh() {
+    while [ "$1" != -- ]; do shift; done
+    [ ! -e "../$2/run/is-off" ] || exit 255
+    program=$(realpath "../$2")$3
+    shift 3
+    exec "$program" "$@"
+}
+
 case $name in
 x2gobroker-*) exec "run/programs/$name" "$@" --root "$root" ;;
 x2gobroker) [ ! -e run/check-config.fails ] ;;
 systemctl) systemctl "$@" ;;
+ssh) ssh "$@" ;;
 sshd) sshd "$@" ;;
 id) id "$@" ;;
 systemd-sysusers) sysusers "$@" ;;

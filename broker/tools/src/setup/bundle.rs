@@ -1,19 +1,21 @@
 //! The files of a broker on their way to another one: what `--export` prints, and `--from` reads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker::config::files_below;
 use nix::unistd::{Gid, Group, geteuid};
+use pki::provision::{Content, Host};
 use proto::PamPolicy;
 use runtime::distribution::Distribution;
 use runtime::files::{self, cannot};
 use runtime::untrusted_part;
 use serde::{Deserialize, Serialize};
 
+use super::history::Revisions;
 use super::permissions::Permissions;
 
 /// One line of JSON. It contains private keys and tokens.
@@ -35,6 +37,13 @@ pub(super) struct Bundle {
     pub(super) pam: Option<PamPolicy>,
     /// The text of a [`pki::CaCopy`].
     pub(super) ca: Option<String>,
+    /// None up to version 0.4.0.
+    pub(super) revisions: Option<BTreeMap<PathBuf, Revisions>>,
+    #[serde(default)]
+    pub(super) host_keys: Vec<HostKey>,
+    /// The destinations for ssh of the other brokers, by their names.
+    #[serde(default)]
+    pub(super) brokers: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -47,16 +56,39 @@ pub(super) struct File {
     content: String,
 }
 
+/// A host key of sshd.
+#[derive(Serialize, Deserialize)]
+pub(super) struct HostKey {
+    /// The type and the key, without a comment.
+    pub(super) public: String,
+    /// Only on request.
+    pub(super) private: Option<Content>,
+}
+
 impl Bundle {
     /// Reads all files below `folder`, and those of the `others` that exist.
-    pub(super) fn collect(config_file: &Path, folder: &Path, others: Vec<PathBuf>) -> Result<Self> {
-        let mut paths = BTreeSet::from_iter(others.into_iter().filter(|path| path.exists()));
-        add_files_below(folder, &mut paths)?;
+    pub(super) fn collect(
+        host: &Host,
+        config_file: &Path,
+        folder: &Path,
+        others: Vec<PathBuf>,
+    ) -> Result<Self> {
+        let mut paths = BTreeSet::new();
+        for path in files_below(&host.path(folder))
+            .into_iter()
+            .chain(others.into_iter().map(Ok))
+        {
+            paths.insert(host.name_of(&path?));
+        }
+        paths.retain(|path| host.exists(path));
         Ok(Self {
             version: VERSION,
             distribution: distribution(),
-            config_file: config_file.to_owned(),
-            files: paths.into_iter().map(File::read).collect::<Result<_>>()?,
+            config_file: host.name_of(config_file),
+            files: paths
+                .into_iter()
+                .map(|path| File::read(host, path))
+                .collect::<Result<_>>()?,
             ..Self::default()
         })
     }
@@ -67,6 +99,12 @@ impl Bundle {
         own.is_empty()
             || self.roots.is_empty()
             || theirs.any(|root| root.contains("BEGIN") && own.contains(root.trim()))
+    }
+
+    /// A missing file is like an empty one.
+    pub(super) fn content_of(&self, path: &Path) -> Result<Vec<u8>> {
+        let file = self.files.iter().find(|file| file.path == path);
+        file.map_or(Ok(Vec::new()), File::content)
     }
 
     pub(super) fn to_line(&self) -> Result<String> {
@@ -116,7 +154,8 @@ impl File {
         }
     }
 
-    fn read(path: PathBuf) -> Result<Self> {
+    fn read(host: &Host, name: PathBuf) -> Result<Self> {
+        let path = host.path(&name);
         ensure_only_root_writes(&path)?;
         let Permissions { mode, gid } = Permissions::for_copy(&path)?;
         let group = Group::from_gid(Gid::from_raw(gid)).ok().flatten();
@@ -126,7 +165,7 @@ impl File {
             content: STANDARD.encode(files::read(&path, |_| Ok(()))?),
             mode,
             group: group.name,
-            path,
+            path: name,
         })
     }
 
@@ -154,36 +193,6 @@ pub(super) fn ensure_only_root_writes(path: &Path) -> Result<()> {
     }
 }
 
-/// Leaves out hidden files, and the copies that editors and package managers make.
-fn add_files_below(folder: &Path, paths: &mut BTreeSet<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(folder).map_err(cannot("read", folder))? {
-        let entry = entry.map_err(cannot("read", folder))?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with('.')
-            || ["~", ".dpkg-", ".rpmnew", ".rpmsave"]
-                .iter()
-                .any(|mark| name.contains(mark))
-        {
-            continue;
-        }
-        // The kernel ends a loop of links after 40 levels.
-        let path = entry.path();
-        if path.is_dir() {
-            add_files_below(&path, paths)?;
-        } else if path.is_file() {
-            paths.insert(path);
-        }
-        ensure!(
-            paths.len() <= MAX_FILES,
-            "{} has more than {MAX_FILES} files",
-            folder.display()
-        );
-    }
-    Ok(())
-}
-
 const VERSION: u32 = 1;
 const START: &str = "{\"x2gobroker-setup\":";
-/// A broker has about ten files, of a few kilobytes.
-const MAX_FILES: usize = 1000;
 pub(super) const MAX_BYTES: usize = 64 << 20;

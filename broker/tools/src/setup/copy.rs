@@ -1,22 +1,27 @@
-//! Makes the files of this broker equal to those of another one, except for its own name and addresses.
+//! Makes the files of this broker equal to those of another one, except for what belongs to one broker.
 
-use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
-use broker::config::PAM_FILE;
-use broker::config_keys::{ENV, MAY_DIFFER, OWN_KEYS};
+use anyhow::{Context as _, Result, ensure};
+use broker::config::{HttpsConfig, PAM_FILE};
 use pki::provision::{Change, Content, FileFacts, Host, Owner};
+use runtime::Clock;
 use runtime::files::{PRIVATE, directory_of};
-use runtime::network::address_on_route;
 
 use super::bundle::{Bundle, distribution, ensure_only_root_writes};
-use super::edit::{Key, Settings};
+use super::edit::Settings;
 use super::facts::PREVIOUS_FILES;
+use super::history::{History, Revision};
+use super::https::inspect;
+use super::own_settings::OwnSettings;
 
 /// The files that differ from the other broker's.
 pub(super) struct Differences {
     files: Vec<Difference>,
+    /// Also has the files that are already equal.
+    copied: Vec<PathBuf>,
+    /// The links that stay, although they lead to other contents than the source has.
+    pub(super) differing_links: Vec<String>,
     /// What stays as it is, for the operator.
     kept: Vec<String>,
 }
@@ -28,17 +33,33 @@ struct Difference {
     content: Content,
     mode: u32,
     owner: Owner,
+    undoes: Option<Revision>,
 }
 
 impl Differences {
-    pub(super) fn read(host: &Host, bundle: &Bundle, defaults_file: &Path) -> Result<Self> {
+    pub(super) fn read(host: &Host, bundle: &Bundle, own: &OwnSettings) -> Result<Self> {
         let mut found = Self {
             files: Vec::new(),
+            copied: Vec::new(),
+            differing_links: Vec::new(),
             kept: Vec::new(),
         };
         for file in &bundle.files {
             let path = file.path.clone();
+            if own.files.contains(&path) {
+                found.kept.push(format!("its own {}", path.display()));
+                continue;
+            }
             if host.path(&path).is_symlink() {
+                let here = host.file(&path)?;
+                let here = here.as_ref().map_or(&[][..], |file| &file.content);
+                if own.differs(
+                    &path,
+                    Some(here),
+                    &own.digests(&path, Some(&file.content()?)),
+                ) {
+                    found.differing_links.push(path.display().to_string());
+                }
                 found
                     .kept
                     .push(format!("{}, which is a link", path.display()));
@@ -52,20 +73,9 @@ impl Differences {
             }
             ensure_only_root_writes(nearest_folder(&host.path(&path)))?;
             let old = host.file(&path)?;
-            let mut content = file.content()?;
-            let is_defaults = file.path == defaults_file;
-            if is_defaults || file.path == bundle.config_file {
-                let own = Settings(
-                    old.as_ref()
-                        .map(|old| old.content.to_vec())
-                        .unwrap_or_default(),
-                );
-                let keys = OWN_KEYS
-                    .into_iter()
-                    .chain(MAY_DIFFER)
-                    .filter(|(section, _)| (*section == ENV) == is_defaults);
-                content = found.with_own_keys(Settings(content), &own, keys)?.0;
-            }
+            let own_content = old.as_ref().map_or(&[][..], |old| &old.content);
+            let content = own.merge(&path, file.content()?, own_content, &mut found.kept)?;
+            found.copied.push(path.clone());
             let owner = host.root_with_group(&file.group)?.with_context(|| {
                 format!(
                     "{} needs the group {}; create it on this host",
@@ -83,46 +93,95 @@ impl Differences {
                     content: Content(content),
                     mode,
                     owner,
+                    undoes: None,
                 });
             }
         }
         Ok(found)
     }
 
-    fn with_own_keys<'a>(
+    /// Finds the changes that the copy would undo, and makes `history` what it is afterwards. `own` has only what this
+    /// broker keeps.
+    pub(super) fn compare_history(
         &mut self,
-        mut theirs: Settings,
-        own: &Settings,
-        keys: impl Iterator<Item = Key<'a>>,
-    ) -> Result<Settings> {
-        for key in keys {
-            let host_value = |settings: &Settings| {
-                settings
-                    .get(key)
-                    .filter(|value| is_host_specific(key, value))
-            };
-            let value = match (host_value(own), host_value(&theirs)) {
-                (Some(value), _) => Some(value),
-                (None, _) if MAY_DIFFER.contains(&key) => continue,
-                (None, Some(_)) if is_name(key) => None,
-                (None, Some(address)) => Some(in_same_network(&address)?),
-                (None, None) => continue,
-            };
-            if MAY_DIFFER.contains(&key) && theirs.get(key) == value {
-                continue;
+        host: &Host,
+        bundle: &Bundle,
+        own: &OwnSettings,
+        history: &mut History,
+    ) -> Result<()> {
+        let node = host.name()?;
+        for path in &self.copied {
+            let old = host.file(path)?;
+            let old = old.as_ref().map(|file| file.content.as_slice());
+            history.note(node.as_str(), own, path, old);
+            let theirs = bundle
+                .revisions
+                .as_ref()
+                .map(|all| all.get(path).map_or(&[][..], Vec::as_slice));
+            let digests = own.digests(path, self.new_content(path).or(old));
+            let changed = self
+                .files
+                .iter_mut()
+                .find(|file| file.path == *path && own.differs(path, old, &digests));
+            match changed {
+                Some(file) => file.undoes = history.unknown_to_source(path, theirs).cloned(),
+                // A change was made and taken back here. A third broker may still have it.
+                None if history.descends_from(path, theirs.unwrap_or_default()) => continue,
+                None => {}
             }
-            theirs.set(key, value.as_deref())?;
-            let (section, name) = key;
-            let place = if section == ENV {
-                String::new()
-            } else {
-                format!("[{section}] ")
-            };
-            let value = value.as_deref().unwrap_or("the default");
-            self.kept
-                .push(format!("a value of its own for {place}{name}: {value}"));
+            history.adopt(path, digests, theirs);
         }
-        Ok(theirs)
+        Ok(())
+    }
+
+    /// Returns a line for each file in which the copy undoes a change.
+    pub(super) fn undone(&self) -> String {
+        let line = |file: &Difference| {
+            Some(format!(
+                "\n  {} has {}",
+                file.path.display(),
+                file.undoes.as_ref()?
+            ))
+        };
+        self.files.iter().filter_map(line).collect()
+    }
+
+    /// Fails if an expired certificate would replace a valid one, whichever program uses it. The renewal of the certificate in
+    /// `https` undoes nothing, although certbot's hook has installed each one on its own host.
+    pub(super) fn compare_certificates(
+        &mut self,
+        host: &Host,
+        https: Option<&HttpsConfig>,
+    ) -> Result<()> {
+        let now = Clock::system().now();
+        let mut renewed = Vec::new();
+        for file in &self.files {
+            let Some(old) = &file.old else { continue };
+            let Some((old, new)) =
+                inspect(host, &old.content)?.zip(inspect(host, &file.content.0)?)
+            else {
+                continue;
+            };
+            ensure!(
+                now <= new.validity.end || old.validity.end < now,
+                "{} of the other broker has expired, and the one here has not",
+                file.path.display()
+            );
+            if let Some(https) = https.filter(|https| https.certificate == file.path)
+                && new.names == old.names
+                && new.validity.start > old.validity.start
+            {
+                renewed = vec![&https.certificate, &https.key];
+            }
+        }
+        for file in self
+            .files
+            .iter_mut()
+            .filter(|file| renewed.contains(&&file.path))
+        {
+            file.undoes = None;
+        }
+        Ok(())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -184,20 +243,29 @@ impl Differences {
         text
     }
 
-    /// Saves the files that [`Self::changes`] replaces.
+    /// Saves the files that [`Self::changes`] replaces. One whose change is undone also gets a name that no later copy reuses.
     pub(super) fn backups(&self) -> Vec<Change> {
-        let save = |file: &Difference| {
-            let saved = Path::new(PREVIOUS_FILES).join(file.path.strip_prefix("/").ok()?);
-            let directory = Change::CreateDirectory {
+        let mut changes = Vec::new();
+        for file in &self.files {
+            let Some((old, path)) = file.old.as_ref().zip(file.path.strip_prefix("/").ok()) else {
+                continue;
+            };
+            let saved = Path::new(PREVIOUS_FILES).join(path);
+            changes.push(Change::CreateDirectory {
                 path: directory_of(&saved).into(),
                 mode: 0o700,
-            };
-            Some([
-                directory,
-                Change::write(saved, file.old.as_ref()?.content.as_slice(), PRIVATE),
-            ])
-        };
-        self.files.iter().filter_map(save).flatten().collect()
+            });
+            if file.undoes.is_some() {
+                let digest = runtime::hex(&runtime::sha256::<4>(&old.content));
+                changes.push(Change::write(
+                    format!("{}.{digest}", saved.display()),
+                    old.content.as_slice(),
+                    PRIVATE,
+                ));
+            }
+            changes.push(Change::write(saved, old.content.as_slice(), PRIVATE));
+        }
+        changes
     }
 
     pub(super) fn changes(&self) -> impl Iterator<Item = Change> {
@@ -219,37 +287,6 @@ fn nearest_folder(path: &Path) -> &Path {
     folders
         .find(|folder| folder.exists())
         .unwrap_or(Path::new("/"))
-}
-
-fn is_name(key: Key<'_>) -> bool {
-    [("mesh", "node"), ("mesh", "advertise")].contains(&key)
-}
-
-/// Wildcard and loopback addresses fit every host.
-fn is_host_specific(key: Key<'_>, value: &str) -> bool {
-    is_name(key)
-        || MAY_DIFFER.contains(&key)
-        || ip_in(value).is_some_and(|ip| !ip.is_unspecified() && !ip.is_loopback())
-}
-
-fn ip_in(address: &str) -> Option<IpAddr> {
-    let with_port = address.parse::<SocketAddr>().map(|address| address.ip());
-    with_port
-        .or_else(|_| address.trim_matches(['[', ']']).parse())
-        .ok()
-}
-
-/// Replaces another broker's IP address by the one with which this host reaches it. A wildcard would open the port to
-/// more networks than the operator has chosen.
-fn in_same_network(address: &str) -> Result<String> {
-    let own = ip_in(address).and_then(|ip| address_on_route(SocketAddr::new(ip, 1)));
-    let own = own.with_context(|| {
-        format!("the other broker listens on {address}, and this host has no route there; set that key here first")
-    })?;
-    Ok(match address.parse::<SocketAddr>() {
-        Ok(theirs) => SocketAddr::new(own, theirs.port()).to_string(),
-        Err(_) => own.to_string(),
-    })
 }
 
 #[cfg(test)]

@@ -68,17 +68,22 @@ impl Settings {
     }
 
     fn values(&self) -> BTreeMap<String, String> {
+        let entries = self.entries().into_iter();
+        entries
+            .map(|(section, entry)| (format!("[{section}] {}", entry.key), entry.value))
+            .collect()
+    }
+
+    /// Returns each entry after the name of its section.
+    pub(super) fn entries(&self) -> Vec<(String, Entry)> {
         let ini = self.parse();
-        let mut values = BTreeMap::new();
+        let mut entries = Vec::new();
         for section in ini.sections().chain([ini.defaults()]) {
             for entry in section.entries() {
-                values.insert(
-                    format!("[{}] {}", section.name, entry.key),
-                    entry.value.clone(),
-                );
+                entries.push((section.name.clone(), entry.clone()));
             }
         }
-        values
+        entries
     }
 
     fn entry(&self, (section, name): Key<'_>) -> Option<Entry> {

@@ -15,6 +15,8 @@ use pki::provision::{
 use pki::{NodeName, ROOTS, Role, member_directory};
 use runtime::files;
 
+use super::own_settings::OwnSettings;
+
 pub(super) struct BrokerFacts {
     pub(super) node: NodeName,
     pub(super) origin: Origin,
@@ -24,7 +26,7 @@ pub(super) struct BrokerFacts {
     pub(super) address: Option<String>,
     /// The roles that this host has never had. A role that it has had may be revoked, given up or disabled on purpose.
     pub(super) missing_roles: Vec<JoinFacts>,
-    runs_broker: bool,
+    pub(super) runs_broker: bool,
     /// The addresses of this optional unit replace the configured ones.
     has_socket: bool,
 }
@@ -134,6 +136,16 @@ pub(super) fn origin(host: &Host) -> Result<Origin> {
 
 pub(super) fn configuration(host: &Host) -> Result<Config> {
     without_warnings(origin(host)?.read())
+}
+
+/// Returns what a broker with this configuration does not share.
+pub(super) fn own_settings(host: &Host, origin: &Origin, config: &Config) -> OwnSettings {
+    OwnSettings {
+        config_file: host.name_of(&origin.config_file),
+        defaults_file: host.name_of(&origin.defaults_file),
+        parts: config.own_parts.clone(),
+        files: Vec::new(),
+    }
 }
 
 pub(super) fn stored_address(host: &Host) -> Result<Option<String>> {

@@ -1,6 +1,7 @@
 //! The certificate and the settings for HTTPS of a new broker.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::HttpsConfig;
 use pki::provision::{Change, Content, FileFacts, Host, Journal, Owner, Plan, groups_of};
 use pki::{EXPOSED_KEYS, NodeName, WebCertificate};
-use runtime::Clock;
 use runtime::files::{self, PRIVATE, PUBLIC, directory_of, write_file};
+use runtime::{Clock, UnixTime};
 use tokio::time::timeout;
 
 /// The files that setup writes for HTTPS, and the account of the daemon, which reads them.
@@ -44,6 +45,12 @@ pub(super) struct HttpsFacts {
     pub(super) writes_defaults: bool,
     /// The name of the broker for clients. Empty without HTTPS.
     pub(super) name: String,
+}
+
+/// What a certificate says.
+pub(super) struct Certified {
+    pub(super) names: Vec<String>,
+    pub(super) validity: Range<UnixTime>,
 }
 
 impl HttpsFiles {
@@ -310,6 +317,17 @@ pub(super) fn check_contents(host: &Host, certificate: &[u8], key: &[u8]) -> Res
     usable_names(&certificate_file, &key_file).map(drop)
 }
 
+/// Returns None unless this is the content of a certificate file.
+pub(super) fn inspect(host: &Host, content: &[u8]) -> Result<Option<Certified>> {
+    let folder = tempfile::tempdir_in(host.path("/run")).context("can't write in /run")?;
+    let file = folder.path().join("certificate");
+    write_file(&file, content, PRIVATE)?;
+    let found = pki::https_certificate_names(&file)
+        .ok()
+        .zip(pki::https_certificate_validity(&file).ok());
+    Ok(found.map(|(names, validity)| Certified { names, validity }))
+}
+
 /// Returns the full name of this host, if it has one, and its short name.
 pub(super) async fn own_names(host: &Host, node: &NodeName) -> Vec<NodeName> {
     let printed = timeout(LOOKUP_TIMEOUT, host.run("hostname", &["--fqdn"])).await;
@@ -372,7 +390,6 @@ fn name_for_clients(certified: &[String], wanted: &CertificateRequest<'_>) -> Re
     Ok(name.map(str::to_owned).or_else(pattern).unwrap_or_default())
 }
 
-pub(super) const BROKER_FOLDER: &str = "/etc/x2go/broker";
 pub(super) const CERTIFICATE: &str = "/etc/x2go/broker/ssl/broker.crt";
 const KEY: &str = "/etc/x2go/broker/ssl/broker.key";
 pub(super) const DEFAULTS: &str = "/etc/x2go/broker/defaults.conf";

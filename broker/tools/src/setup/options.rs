@@ -24,12 +24,13 @@ use super::sign_on::SignOnOptions;
 /// the next X2Go server.
 ///
 /// It is safe to run this program again: it preserves the CA, the certificates and your settings,
-/// and never brings back a role that was revoked, given up or disabled. Except with --from, it never
+/// and never brings back a role that was revoked, given up or disabled. Except with --from or --push, it never
 /// modifies an existing /etc/x2go/broker/defaults.conf.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), args_conflicts_with_subcommands = true)]
 #[command(group = ArgGroup::new("alone").conflicts_with_all(["farm", "name", "certificate", "key", "certificate_only",
-    "browser_desktops", "no_tuning", "address", "transfer", "ca", "spare_ca", "replace", "allow_fewer_factors", "with_tokens", "node"]))]
+    "browser_desktops", "no_tuning", "address", "transfer", "push", "ssh_host_keys", "overwrite", "ssh_user", "ca", "spare_ca", "replace", "allow_fewer_factors", "with_tokens", "node"]))]
+#[command(group = ArgGroup::new("copy").args(["from", "push"]))]
 pub(crate) struct Setup {
     #[command(subcommand)]
     command: Option<Command>,
@@ -91,9 +92,32 @@ pub(crate) struct Setup {
     #[arg(long, requires = "from")]
     pub(super) replace: bool,
 
-    /// With --from, continue even if this broker would let users in without a second factor that the
-    /// other broker asks for.
-    #[arg(long, requires = "from")]
+    /// With --from, replace this host's SSH host keys with those of the other broker, for clients that use SSH; see SSH HOST KEYS.
+    /// Whoever knows the present keys will see a changed key. With --export, add the keys.
+    #[arg(long, requires = "transfer")]
+    pub(super) ssh_host_keys: bool,
+
+    /// Check the files of this broker, copy them to all other brokers with ssh, and wait until each serves them; see CHANGES.
+    #[arg(long, conflicts_with_all = ["farm", "name", "certificate", "browser_desktops", "address", "no_tuning", "transfer", "ca",
+          "spare_ca", "replace", "ssh_host_keys", "with_tokens", "node"])]
+    push: bool,
+
+    /// With --push, log in as this user, who needs sudo without a password [default: root].
+    #[arg(
+        long,
+        value_name = "USER",
+        requires = "push",
+        conflicts_with = "transfer"
+    )]
+    pub(super) ssh_user: Option<String>,
+
+    /// With --from or --push, replace files even if that undoes a change that their source lacks.
+    #[arg(long, requires = "copy")]
+    pub(super) overwrite: bool,
+
+    /// With --from or --push, continue even if a broker would let users in without a second factor that the
+    /// source asks for.
+    #[arg(long, requires = "copy")]
     pub(super) allow_fewer_factors: bool,
 
     /// Print the files of this broker, including its HTTPS key, for --from on another host.
@@ -122,6 +146,22 @@ pub(crate) struct Setup {
     #[arg(long, group = "alone", hide = true)]
     withdraw_exposed_key: bool,
 
+    /// The other end of --push.
+    #[arg(long, requires = "from", hide = true)]
+    pub(super) pushed: bool,
+
+    /// Let root accept another broker's new SSH host keys, which come on standard input.
+    #[arg(long, group = "alone", hide = true)]
+    accept_host_keys: bool,
+
+    /// Print a destination for ssh of each other broker, for the certbot hook.
+    #[arg(long, group = "alone", hide = true)]
+    list_brokers: bool,
+
+    /// Do nothing if this broker keeps its own certificate, for the certbot hook.
+    #[arg(long, requires = "certificate_only", hide = true)]
+    pub(super) unless_own: bool,
+
     /// Print the broker's part of another program's plan, as JSON.
     #[arg(long, group = "alone", hide = true)]
     plan: Option<BrokerPart>,
@@ -135,6 +175,9 @@ pub(super) enum Action<'a> {
     SetUp,
     CopyFrom(&'a str),
     Export,
+    Push,
+    AcceptHostKeys,
+    ListBrokers,
     SignOn(&'a SignOnOptions),
     SwitchAccount(AgentAccount),
     WithdrawExposedKey,
@@ -154,6 +197,9 @@ impl Setup {
             Self {
                 plan: Some(part), ..
             } => Action::PrintPlan(*part),
+            _ if self.push => Action::Push,
+            _ if self.accept_host_keys => Action::AcceptHostKeys,
+            _ if self.list_brokers => Action::ListBrokers,
             _ if self.export => Action::Export,
             _ if self.separate_accounts => Action::SwitchAccount(AgentAccount::Own),
             _ if self.share_account => Action::SwitchAccount(AgentAccount::Shared),
@@ -194,6 +240,6 @@ enum Command {
     ///
     /// Prints the address to register at the provider, reads the client secret from the terminal or from standard
     /// input, and checks the provider. Then it replaces all earlier settings for single sign-on. No restart is needed.
-    /// Further brokers get the settings with --from.
+    /// Further brokers get the settings with --push.
     SignOn(SignOnOptions),
 }

@@ -10,11 +10,14 @@ use runtime::sign_on::SETTINGS_FILE;
 
 use super::accounts::{self, AccountFacts};
 use super::facts::{ADDRESS_FILE, BROKER_SOCKET, PREVIOUS_FILES, configuration};
+use super::history::HISTORY_FILE;
+use super::host_keys::{HostKeyFacts, SHARING_MARKER};
 use super::https::HttpsFiles;
 
 pub(super) struct RetireFacts {
     units: Vec<&'static str>,
     https: HttpsFiles,
+    host_keys: HostKeyFacts,
     /// The HTTPS key that the configuration names.
     key: Option<PathBuf>,
     /// Further files of setup that exist.
@@ -31,11 +34,21 @@ impl RetireFacts {
         Ok(Self {
             units: systemd::in_use(host, &UNITS).await?,
             https: HttpsFiles::read(host).await?,
+            host_keys: match HostKeyFacts::read(host).await {
+                Err(_) if !host.exists(SHARING_MARKER) => HostKeyFacts::default(),
+                read => read?,
+            },
             key: https.map(|https| https.key).filter(|key| host.exists(key)),
-            files: [SETTINGS_FILE, PREVIOUS_FILES, ADDRESS_FILE]
-                .into_iter()
-                .filter(|file| host.exists(file))
-                .collect(),
+            files: [
+                SETTINGS_FILE,
+                PREVIOUS_FILES,
+                ADDRESS_FILE,
+                HISTORY_FILE,
+                SHARING_MARKER,
+            ]
+            .into_iter()
+            .filter(|file| host.exists(file))
+            .collect(),
             accounts: if has_agent {
                 Some(AccountFacts::read(host).await?)
             } else {
@@ -61,6 +74,7 @@ pub(super) fn plan(facts: RetireFacts) -> Plan {
         plan.append(accounts::plan(&accounts, AgentAccount::Shared));
     }
     plan.append(facts.https.plan_removal(facts.key.as_deref()));
+    plan.append(facts.host_keys.plan_restoring());
     for file in facts.files {
         plan.apply([Change::Delete(file.into())], format!("Deleted {file}\n"));
     }

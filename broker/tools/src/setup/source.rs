@@ -1,13 +1,13 @@
-//! Gets the files and tokens for this broker from another host, with the operator's own `ssh`.
+//! Gets the files and tokens for this broker from another host.
 
-use std::io::{self, Read};
-use std::process::{Command, Stdio};
+use std::io;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use pki::provision::{CA_PROGRAM, SETUP_PROGRAM, TokenSource};
 use pki::{NodeName, Role};
 
-use super::bundle::{Bundle, MAX_BYTES};
+use super::bundle::Bundle;
+use super::ssh::{read_limited, run_on};
 
 /// Returns the files of the broker at an SSH destination, or on standard input for `-`.
 pub(super) fn fetch(source: &str, options: &[&str]) -> Result<Bundle> {
@@ -37,52 +37,4 @@ pub(super) fn fetch_token(ca: &str, role: Role, node: Option<&NodeName>) -> Resu
     Ok(line
         .with_context(|| format!("{ca} has sent no token"))?
         .to_owned())
-}
-
-/// Runs a command as root on another host. Its words need no quoting.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "ssh needs the operator's agent, and waits for the operator's answers"
-)]
-fn run_on(destination: &str, command: &[&str]) -> Result<String> {
-    let mut ssh = Command::new("ssh");
-    ssh.args([
-        "-o",
-        "ConnectTimeout=30",
-        "-o",
-        "ServerAliveInterval=15",
-        "-T",
-        "--",
-        destination,
-    ]);
-    if destination
-        .rsplit_once('@')
-        .is_some_and(|(user, _)| user != "root")
-    {
-        ssh.args(["sudo", "--non-interactive"]);
-    }
-    let mut child = ssh
-        .args(command)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()
-        .context("ssh can't be started; install the OpenSSH client")?;
-    let output = child.stdout.take().map(read_limited);
-    let status = child.wait().context("ssh failed")?;
-    ensure!(
-        status.success(),
-        "\"{}\" failed on {destination}. If root can't log in there, see EXAMPLES in x2gobroker-setup(8); if an \
-         option is unknown there, update that host",
-        command.join(" ")
-    );
-    output.context("ssh has no output")?
-}
-
-fn read_limited(input: impl Read) -> Result<String> {
-    let mut bytes = Vec::new();
-    let mut limited = input.take(2 * MAX_BYTES as u64);
-    limited
-        .read_to_end(&mut bytes)
-        .context("the input can't be read")?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use pki::provision::Plan;
 use tempfile::TempDir;
 
-use super::{Bundle, Change, Differences, Host, PREVIOUS_FILES};
+use super::{Bundle, Change, Differences, Host, OwnSettings, PREVIOUS_FILES};
 use crate::setup::testing::apply;
 
 /// The files of the source are in one folder, and those of this broker at the same path below another one.
@@ -39,7 +39,13 @@ impl Brokers {
     }
 
     fn export(&self) -> anyhow::Result<String> {
-        Bundle::collect(&self.theirs("main.conf"), self.source.path(), Vec::new())?.to_line()
+        Bundle::collect(
+            &Host::local(),
+            &self.theirs("main.conf"),
+            self.source.path(),
+            Vec::new(),
+        )?
+        .to_line()
     }
 
     fn differences(&self) -> Differences {
@@ -48,7 +54,12 @@ impl Brokers {
         Differences::read(
             &Host::below(self.root.path()),
             &bundle,
-            &self.theirs("defaults.conf"),
+            &OwnSettings {
+                config_file: self.theirs("main.conf"),
+                defaults_file: self.theirs("defaults.conf"),
+                parts: Vec::new(),
+                files: Vec::new(),
+            },
         )
         .unwrap()
     }

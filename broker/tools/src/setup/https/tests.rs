@@ -9,8 +9,8 @@ use runtime::{Clock, DAY, UnixTime};
 use tempfile::TempDir;
 
 use super::{
-    BROKER_FOLDER, CERTIFICATE, CertificateRequest, DEFAULTS, HttpsFacts, HttpsFiles, KEY,
-    advice_for_clients, name_for_clients,
+    CERTIFICATE, CertificateRequest, DEFAULTS, HttpsFacts, HttpsFiles, KEY, advice_for_clients,
+    name_for_clients,
 };
 use crate::setup::testing::apply;
 
@@ -52,7 +52,7 @@ impl Host {
     fn new() -> Self {
         let here = tempfile::tempdir().unwrap();
         let system = provision::Host::below(here.path());
-        fs::create_dir_all(system.path(BROKER_FOLDER)).unwrap();
+        fs::create_dir_all(system.path(broker::config::BROKER_FOLDER)).unwrap();
         Self { here, system }
     }
 

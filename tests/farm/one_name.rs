@@ -1,0 +1,165 @@
+//! Two brokers from our packages under one name. The second one is also the X2Go server.
+
+use tests::lab::{Booted, CLIENT_HOST, Desktop, HostName, Lab, Login};
+use tests::wait::{Progress, wait_until};
+
+use crate::browser_desktop::tab::Tab;
+use crate::packaged_hosts::{
+    allow_ssh, boot, install, list_sessions, on_all, shell, start_x2goserver, system, up,
+    wait_until_ready,
+};
+use crate::versions::share_new;
+
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn two_brokers_act_as_one_over_ssh_and_in_changes_and_faults() {
+    let lab = up(2, 0);
+    let packages = share_new(&lab);
+    let [first, second] =
+        &[1, 2].map(|number| boot(&lab, HostName::broker(number), &system("desktops-13")));
+    install(first, &packages, &["common", "ca", "daemon"]);
+    install(second, &packages, &["common", "daemon", "agent", "browser"]);
+    on_all(&[first, second], |host| {
+        shell(host, "usermod -aG x2gobroker-users alice");
+    });
+    shell(second, NEW_HOST_KEYS);
+    allow_ssh(first, second);
+    allow_ssh(second, first);
+    shell(first, &format!("ssh broker2 true; {SET_UP}"));
+    let said = shell(second, "x2gobroker-setup --from broker1");
+    assert_eq!(said.matches(" ssh-ed25519 ").count(), 2, "{said}");
+    start_x2goserver(second);
+    wait_until_ready(first, "broker2");
+    wait_for_text(first, DOCTOR, "SSH host keys of broker2 differ");
+    println!(
+        "{}",
+        shell(second, "x2gobroker-setup --from broker1 --ssh-host-keys")
+    );
+    assert!(!shell(first, DOCTOR).contains("host keys"));
+    wait_until_ready(first, "broker2");
+
+    check_ssh_clients(&lab, first);
+    Tab::open(&lab, HostName::broker(1), "alice", "profile=farm").wait_for("picture");
+    check_push(first, second);
+    check_authservices(first, second);
+}
+
+/// The session starts at one broker, and resumes at the other.
+fn check_ssh_clients(lab: &Lab, operator: &Booted<'_>) {
+    let on_client = |script: &str| {
+        lab.exec(CLIENT_HOST, "root", &["sh", "-ec", script])
+            .unwrap()
+    };
+    on_client("cp /etc/hosts /run/hosts");
+    let sessions = [1, 2].map(|number| {
+        let address = Lab::address(HostName::broker(number));
+        on_client(&format!(
+            "echo {address} desktops | cat - /run/hosts >/etc/hosts"
+        ));
+        let login = Login {
+            broker_url: "ssh://desktops:22/usr/bin/x2gobroker-ssh",
+            user: "alice",
+            profile: "Desktop",
+        };
+        let mut client = Desktop::log_in(lab, login).unwrap();
+        client.wait_until_seen("X2GoAgent").unwrap();
+        let listed = wait_for_text(operator, "x2gobrokerctl sessions", "running");
+        let ids = listed
+            .split_whitespace()
+            .filter(|word| word.starts_with("alice-"));
+        Vec::from_iter(ids.map(str::to_owned))
+    });
+    assert!(
+        sessions[0] == sessions[1] && sessions[0].len() == 1,
+        "{sessions:?}"
+    );
+    assert_eq!(
+        on_client("grep -c '^desktops ' ~desk/.ssh/known_hosts"),
+        "1\n"
+    );
+}
+
+fn check_push(first: &Booted<'_>, second: &Booted<'_>) {
+    let push = |edit: &str| {
+        println!(
+            "{}",
+            shell(first, &format!("{edit}; x2gobroker-setup --push"))
+        );
+    };
+    push(&format!(
+        "printf '[cad]\nhost=@all\nacl-users-allow=alice\n' >>{PROFILES}"
+    ));
+    assert!(list_sessions(second).unwrap().contains("[cad]"));
+    shell(first, &format!("sed -i s/=alice/=bob/ {PROFILES}"));
+    let found = shell(second, DOCTOR);
+    assert!(
+        found.contains(&format!(
+            "broker2 is behind: {PROFILES} is newer on broker1"
+        )),
+        "{found}"
+    );
+    wait_for_text(
+        first,
+        "x2gobrokerctl check-login alice --profile cad 2>&1 || :",
+        "broker2 decides differently about [cad]",
+    );
+    let said = shell(second, "! x2gobroker-setup --push 2>&1");
+    assert!(said.contains("were missed: broker1"), "{said}");
+    // This one needs a restart.
+    push("printf '[status]\nbind = 127.0.0.1:7470\n' >>/etc/x2go/x2gobroker.conf");
+    for host in [first, second] {
+        assert!(!list_sessions(host).unwrap().contains("[cad]"));
+        assert_eq!(shell(host, READINESS), "ok\n");
+    }
+    assert!(!shell(second, DOCTOR).contains("is behind"));
+}
+
+fn check_authservices(first: &Booted<'_>, second: &Booted<'_>) {
+    shell(first, WRONG_PASSWORDS);
+    assert!(!first.journal("x2gobroker-daemon").unwrap().contains(ASIDE));
+    shell(first, "systemctl kill --signal STOP x2gobroker-authservice");
+    wait_for_text(first, READINESS, ASIDE);
+    wait_until(|| Progress::when(list_sessions(first).is_err(), String::new));
+    wait_for_text(
+        first,
+        "x2gobrokerctl --broker broker1 status",
+        "refuses clients, sees 1",
+    );
+    // Neither can stand in for the other.
+    shell(second, "systemctl stop x2gobroker-authservice");
+    wait_for_text(first, READINESS, "ok");
+    assert!(!second.journal("x2gobroker-daemon").unwrap().contains(ASIDE));
+    shell(first, "systemctl kill --signal CONT x2gobroker-authservice");
+    wait_for_text(second, READINESS, ASIDE);
+    shell(second, "systemctl start x2gobroker-authservice");
+    wait_for_text(second, READINESS, "ok");
+    assert!(second.journal("x2gobroker-daemon").unwrap().contains(ASIDE));
+}
+
+#[track_caller]
+fn wait_for_text(host: &Booted<'_>, script: &str, expected: &str) -> String {
+    wait_until(|| match shell(host, script) {
+        printed if printed.contains(expected) => Progress::Ready(printed),
+        printed => Progress::NotYet(printed),
+    })
+}
+
+/// Hosts with the same system have the same keys.
+pub(crate) const NEW_HOST_KEYS: &str =
+    "rm /etc/ssh/ssh_host_*; ssh-keygen -A; systemctl restart ssh";
+const DOCTOR: &str = "x2gobrokerctl doctor || :";
+const PROFILES: &str = "/etc/x2go/broker/x2gobroker-sessionprofiles.conf";
+const READINESS: &str = "curl -sS 127.0.0.1:7470/readyz";
+const ASIDE: &str = "can't check logins";
+
+/// Tabs speak no TLS, and the client host has neither a printer nor an sshd for shared folders.
+const SET_UP: &str = r"
+    x2gobroker-setup --browser-desktops
+    cd /etc/x2go/broker
+    printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
+    sed -i 's/^command=MATE/command=xterm\nrootless=false\nprint=false\nfstunnel=false/' x2gobroker-sessionprofiles.conf
+    systemctl restart x2gobroker-daemon";
+
+/// From many addresses, so that the limits let them reach PAM.
+const WRONG_PASSWORDS: &str = r#"
+    seq 2 121 | xargs -P 40 -I N curl -sS --interface 127.0.0.N -d "task=listsessions&user=userN&password=wrong" 127.0.0.1:8080/plain/"#;

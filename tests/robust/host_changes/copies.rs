@@ -1,0 +1,344 @@
+//! Changes on their way between three brokers.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use fastrand::Rng;
+use pki::{NodeName, WebCertificate};
+use runtime::UnixTime;
+use tests::site::LoopbackSite;
+use tests::soak;
+
+use super::brokers::{NAMES, PUSH, copy_from, three_brokers};
+use super::rooted_host::{RootedHost, assert_same};
+
+const CONFIG: &str = "etc/x2go/x2gobroker.conf";
+const PROFILES: &str = "etc/x2go/broker/x2gobroker-sessionprofiles.conf";
+const FILES: [&str; 3] = [CONFIG, PROFILES, "etc/x2go/broker/hook"];
+const CERTIFICATE: &str = "etc/x2go/broker/ssl/broker.crt";
+const SIGN_ON: &str = "etc/x2go/broker/sign-on.toml";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Missed,
+    Updated,
+    Refused,
+    Overwritten,
+}
+
+/// Each edit adds a line that no other has, so the lines tell what a copy would undo.
+struct Farm {
+    hosts: [RootedHost; 3],
+    was_source: [bool; 3],
+    overwritten: [BTreeSet<String>; 3],
+    seen: BTreeSet<(bool, Outcome)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    source: usize,
+    /// None for a push.
+    target: Option<usize>,
+    overwrites: bool,
+    /// The broker that ssh does not reach, if the number is that of one.
+    off: usize,
+}
+
+#[test]
+fn no_edit_is_lost_without_a_message_and_a_backup() {
+    let mut seen = BTreeSet::new();
+    for seed in 0..soak::size(3, 30) {
+        let site = LoopbackSite::create();
+        let mut farm = Farm {
+            hosts: three_brokers(&site),
+            was_source: [true, false, false],
+            overwritten: Default::default(),
+            seen,
+        };
+        let mut random = Rng::with_seed(seed);
+        for step in 0..50 {
+            let source = random.usize(..3);
+            if random.u8(..5) < 2 {
+                let edit = format!(
+                    "printf '[edit{step}]\nhost=s1\n' >>{}",
+                    FILES[random.usize(..3)]
+                );
+                println!("seed {seed}: at {source}: {edit:?}");
+                farm.hosts[source].run(&edit);
+            } else {
+                let target = Some(random.usize(..3)).filter(|target| *target != source);
+                farm.check(Transfer {
+                    source,
+                    target,
+                    overwrites: random.u8(..4) == 0,
+                    off: random.usize(..8),
+                });
+            }
+        }
+        seen = farm.seen;
+    }
+    assert_eq!(seen.len(), 8, "some outcome has never occurred: {seen:?}");
+}
+
+impl Farm {
+    fn check(&mut self, transfer: Transfer) {
+        let Transfer { source, target, .. } = transfer;
+        let before = self.hosts.each_ref().map(edits);
+        let result = self.run(transfer);
+        let (Ok(said) | Err(said)) = &result;
+        println!("{transfer:?}\n{said}");
+        let is_push = target.is_none();
+        let mut missed = Vec::new();
+        for index in
+            (0..3).filter(|index| target.map_or(*index != source, |target| target == *index))
+        {
+            let (host, own) = (&self.hosts[index], &before[index]);
+            // A file that the source lacks stays.
+            let copied =
+                [0, 1, 2].map(|file| before[source][file].clone().or_else(|| own[file].clone()));
+            let lost = &all_of(own) - &all_of(&copied);
+            let outcome = if transfer.off == if is_push { index } else { source } {
+                Outcome::Missed
+            } else if lost.is_empty() {
+                Outcome::Updated
+            } else if !transfer.overwrites && (is_push || self.was_source[index]) {
+                assert!(said.contains(&format!("nothing was changed on {}", NAMES[index])));
+                Outcome::Refused
+            } else {
+                assert!(said.contains("warning: this copy undoes"));
+                self.overwritten[index].extend(lost);
+                Outcome::Overwritten
+            };
+            let is_unchanged = matches!(outcome, Outcome::Missed | Outcome::Refused);
+            missed.extend(is_unchanged.then_some(NAMES[index]));
+            assert_eq!(edits(host), if is_unchanged { own.clone() } else { copied });
+            let saved = host
+                .run("find var/lib/x2gobroker-setup -path '*/previous/*' -type f -exec cat {} +");
+            assert!(
+                self.overwritten[index]
+                    .iter()
+                    .all(|edit| saved.contains(edit))
+            );
+            self.seen.insert((is_push, outcome));
+        }
+        self.was_source[source] |= is_push || transfer.off != source;
+        assert_eq!(result.is_ok(), missed.is_empty());
+        assert!(
+            !is_push
+                || missed.is_empty()
+                || said.contains(&format!("were missed: {}.", missed.join(", ")))
+        );
+    }
+
+    fn run(&self, transfer: Transfer) -> Result<String, String> {
+        let option = if transfer.overwrites {
+            "--overwrite"
+        } else {
+            ""
+        };
+        let command = transfer
+            .target
+            .map_or_else(|| PUSH.to_owned(), |_| copy_from(transfer.source));
+        let switch = NAMES
+            .get(transfer.off)
+            .map(|name| format!(": >../{name}/run/is-off;"))
+            .unwrap_or_default();
+        self.hosts[transfer.target.unwrap_or(transfer.source)].try_run(&format!(
+            "rm -f ../*/run/is-off; {switch} {command} {option}"
+        ))
+    }
+}
+
+/// The edits in each of the [`FILES`] that exists.
+type Edits = [Option<BTreeSet<String>>; 3];
+
+fn edits(host: &RootedHost) -> Edits {
+    FILES.map(|file| {
+        let text = fs::read_to_string(host.root.join(file)).ok()?;
+        Some(
+            text.lines()
+                .filter(|line| line.starts_with("[edit"))
+                .map(str::to_owned)
+                .collect(),
+        )
+    })
+}
+
+fn all_of(edits: &Edits) -> BTreeSet<String> {
+    edits.iter().flatten().flatten().cloned().collect()
+}
+
+#[test]
+fn removal_is_a_change_too_and_a_broker_without_a_record_only_warns() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    // The third broker never sees the line, so its file looks like the newest one.
+    first.run(&format!(
+        "echo acl-users-allow=bob >>{PROFILES}; : >etc/x2go/broker/hook"
+    ));
+    second.run(&copy_from(0));
+    first.run(&format!(
+        "sed -i /bob/d {PROFILES}; rm etc/x2go/broker/hook; {}",
+        copy_from(2)
+    ));
+    let before = first.snapshot();
+    let said = first.try_run(&copy_from(1)).unwrap_err();
+    for part in [
+        "[farm] acl-users-allow",
+        "sessionprofiles.conf has a change",
+        "hook has a change",
+    ] {
+        assert!(said.contains(part), "{said}");
+    }
+    assert_same(&first.snapshot(), &before, &said);
+    let said = first.run(&format!(
+        "rm var/lib/x2gobroker-setup/history.json; {}; grep bob {PROFILES}",
+        copy_from(1)
+    ));
+    assert!(
+        said.contains("no record") && said.contains("earlier files are in"),
+        "{said}"
+    );
+}
+
+#[test]
+fn copy_from_a_version_without_revisions_undoes_nothing_and_is_not_undone() {
+    let site = LoopbackSite::create();
+    let [first, second, third] = &three_brokers(&site);
+    let from_older = "../127.0.0.3/usr/sbin/x2gobroker-setup --export | sed s/revisions/unknown/ | x2gobroker-setup --from -";
+    first.run(&format!(
+        "echo name=First >>{PROFILES}; x2gobroker-setup --export"
+    ));
+    assert!(
+        first
+            .try_run(from_older)
+            .unwrap_err()
+            .contains("would undo")
+    );
+    second.run(from_older);
+    for key in ["name", "command"] {
+        third.run(&format!("echo {key}=Third >>{PROFILES}"));
+        assert!(!second.run(from_older).contains("undo"));
+    }
+    assert!(
+        first
+            .try_run(PUSH)
+            .unwrap_err()
+            .contains("nothing was changed on 127.0.0.2")
+    );
+}
+
+#[test]
+fn push_brings_a_missed_renewal_and_fails_at_a_link_with_other_contents() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    let now = runtime::Clock::system().since_epoch();
+    for (host, age) in [(second, 1000), (first, 0)] {
+        let issued = UnixTime::since_unix_epoch(now.saturating_sub(Duration::from_secs(age)));
+        let renewed = WebCertificate::self_signed(&[NodeName::localhost()], issued).unwrap();
+        let path = host.root.join(CERTIFICATE);
+        fs::write(&path, &renewed.certificate).unwrap();
+        fs::write(path.with_extension("key"), &renewed.key).unwrap();
+    }
+    assert!(
+        first
+            .try_run(&copy_from(1))
+            .unwrap_err()
+            .contains("would undo")
+    );
+    second.run(&format!(
+        "mv {PROFILES} etc/profiles; ln -sr etc/profiles {PROFILES}"
+    ));
+    first.run(&format!(
+        "{PUSH}; cmp {CERTIFICATE} ../127.0.0.2/{CERTIFICATE}; echo name=New >>{PROFILES}"
+    ));
+    assert!(
+        first
+            .try_run(PUSH)
+            .unwrap_err()
+            .contains("were missed: 127.0.0.2.")
+    );
+}
+
+#[test]
+fn push_changes_nothing_with_an_error_or_a_dry_run_or_a_list_that_others_can_write() {
+    let site = LoopbackSite::create();
+    let hosts = three_brokers(&site);
+    hosts[0].run(&format!("echo name=New >>{PROFILES}"));
+    let before = hosts.each_ref().map(RootedHost::snapshot);
+    for (script, expected) in [
+        (format!("{PUSH} --dry-run"), "[farm] name"),
+        (
+            format!("echo '[broken' >>{PROFILES}; {PUSH} && exit 1; sed -i /broken/d {PROFILES}"),
+            "have errors",
+        ),
+        (
+            format!("chmod g+w etc/x2go/pki/auth; {PUSH} && exit 1; chmod g-w etc/x2go/pki/auth"),
+            "other accounts than root",
+        ),
+    ] {
+        let said = hosts[0].run(&script);
+        assert!(said.contains(expected), "{said}");
+        for (host, before) in hosts.iter().zip(&before) {
+            assert_same(&host.snapshot(), before, &said);
+        }
+    }
+}
+
+#[test]
+fn expired_certificate_replaces_no_valid_one() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    first.run(&format!(
+        "cp {CERTIFICATE} etc/x2go/broker/ssl/gateway.crt; {PUSH}"
+    ));
+    let long_ago = UnixTime::since_unix_epoch(Duration::from_secs(100_000_000));
+    let expired = WebCertificate::self_signed(&[NodeName::localhost()], long_ago).unwrap();
+    for name in ["gateway", "broker"] {
+        let path = second.root.join("etc/x2go/broker/ssl").join(name);
+        fs::write(path.with_extension("crt"), &expired.certificate).unwrap();
+        let before = first.snapshot();
+        let said = first
+            .try_run(&format!("{} --overwrite", copy_from(1)))
+            .unwrap_err();
+        assert!(
+            said.contains(&format!("{name}.crt of the other broker has expired")),
+            "{said}"
+        );
+        assert_same(&first.snapshot(), &before, &said);
+    }
+}
+
+#[test]
+fn broker_keeps_its_own_certificate_and_proxy_in_both_directions_without_a_warning() {
+    let site = LoopbackSite::create();
+    let [first, second, third] = &three_brokers(&site);
+    first.run(&format!(
+        "echo \"{PROVIDER}\" | install -m 600 /dev/stdin {SIGN_ON}; {PUSH}"
+    ));
+    second.run(&format!(
+        "printf '[global]\nkeep-own = certificate, proxy\n[http]\ntrusted-proxies = 192.0.2.5\n' >>{CONFIG}
+        echo \"proxy = 'http://127.0.0.1:2'\" >>{SIGN_ON}; echo '# own' >>{CERTIFICATE}"
+    ));
+    for (host, word) in [(first, "one"), (second, "two"), (third, "three")] {
+        let said = host.run(&format!("printf '[{word}]\nkey = x\n' >>{CONFIG}; sed -i s/s3cret/s3cret{word}/ {SIGN_ON}; {PUSH}"));
+        assert!(!said.contains("undo"), "{said}");
+        for (host, n_own) in [(first, 0), (second, 4), (third, 0)] {
+            let text = host.run(&format!("cat {CONFIG} {SIGN_ON} {CERTIFICATE}"));
+            let own = ["keep-own", "192.0.2.5", "127.0.0.1:2", "# own"];
+            assert_eq!(
+                own.iter().filter(|part| text.contains(**part)).count(),
+                n_own,
+                "{text}"
+            );
+            assert!(text.contains(&format!("[{word}]")) && text.contains(&format!("s3cret{word}")));
+        }
+    }
+}
+
+const PROVIDER: &str = "issuer = 'https://127.0.0.1:1'
+client-id = 'x2go'
+client-secret = 's3cret'
+public-url = 'https://desktops.example.org'
+claim = 'preferred_username'";
