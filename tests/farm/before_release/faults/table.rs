@@ -106,7 +106,7 @@ const IN_FILES: [Fault; 14] = [
         printf 'X2GOBROKER_SSL_KEYFILE=%s\\n' $PWD/ssl/broker.key >>defaults.conf
         $restart x2gobroker-daemon",
         &["/etc/x2go/broker/ssl/broker.crt", "expires", "get a new one"],
-        Command("cp /root/defaults.conf /etc/x2go/broker; $restart x2gobroker-daemon"),
+        Command("cp /root/defaults.conf /etc/x2go/broker; rm -r /etc/x2go/broker/ssl; $restart x2gobroker-daemon"),
     ),
     Fault::new(
         "brokers have different profiles",
