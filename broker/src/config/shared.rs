@@ -254,8 +254,8 @@ impl Origin {
     }
 }
 
-/// Returns the files in a folder and its subfolders, and an error for each part that is left out. Hidden files, and the copies
-/// that editors and package managers make, do not count.
+/// Returns the files in a folder and its subfolders, and an error for each part that is left out. Hidden files, the copies
+/// that editors and package managers make, and the folder of a member's own certificate do not count.
 pub fn files_below(folder: &Path) -> Vec<Result<PathBuf, FileError>> {
     let mut found = Vec::new();
     let mut unread = vec![folder.to_owned()];
@@ -287,7 +287,11 @@ pub fn files_below(folder: &Path) -> Vec<Result<PathBuf, FileError>> {
 
 fn is_ignored(entry: &fs::DirEntry) -> bool {
     let name = entry.file_name().to_string_lossy().into_owned();
-    name.starts_with('.')
+    let is_identity = [pki::ROOTS, pki::LEAF_KEY]
+        .iter()
+        .all(|file| entry.path().join(file).exists());
+    is_identity
+        || name.starts_with('.')
         || ["~", ".dpkg-", ".rpmnew", ".rpmsave"]
             .iter()
             .any(|mark| name.contains(mark))

@@ -156,6 +156,9 @@ fn broker_gets_all_but_the_name_and_addresses_and_is_told_no_value() {
     );
     write(&brokers.theirs("scripts/first"), "exit 0", 0o755);
     write(&brokers.theirs("scripts/first~"), "exit 1", 0o755);
+    for name in ["identity/roots.pem", "identity/leaf.key"] {
+        write(&brokers.theirs(name), "own", 0o600);
+    }
     write(
         &brokers.own("main.conf"),
         "[mesh]\nnode = b2\n[status]\nbind = 127.0.0.1:2\n",
@@ -187,6 +190,7 @@ fn broker_gets_all_but_the_name_and_addresses_and_is_told_no_value() {
         .map(|name| brokers.own(name).metadata().unwrap().mode() & 0o777);
     assert_eq!(modes, [0o640, 0o755, 0o755]);
     assert!(!brokers.own("scripts/first~").exists());
+    assert!(!brokers.own("identity").exists());
     assert!(brokers.differences().is_empty());
 }
 
