@@ -64,6 +64,11 @@ impl SessionProfile {
         options::text_of(&self.options, "published").and_then(flag) == Some(true)
     }
 
+    /// Whether it shows the windows of applications instead of a desktop.
+    pub(crate) fn is_rootless(&self) -> bool {
+        self.is_published() || options::flag_of(&self.options, "rootless")
+    }
+
     /// Whether X2Go Client tries the user's broker password on the server.
     pub(crate) fn uses_broker_password(&self) -> bool {
         options::flag_of(&self.options, "usebrokerpass")

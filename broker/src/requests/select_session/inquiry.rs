@@ -178,6 +178,8 @@ impl<'a> Inquiry<'a> {
             return Continue(Ok(admission));
         };
         records.retain(|record| suits_client(facts, server.view, record));
+        let is_unrelated = |record: &SessionRecord| is_of_other_kind(facts, server.view, record);
+        records.sort_by_key(is_unrelated);
         if records.is_empty() && self.question == Question::Session {
             admission.verdict = Verdict::Refused(Refusal::NoSession);
         } else if records.is_empty() {
@@ -192,6 +194,7 @@ impl<'a> Inquiry<'a> {
             );
         } else if let (Stage::Admission, Some(session)) =
             (&self.stage, session_to_suspend(facts, progress, records))
+            && !records.iter().all(is_unrelated)
         {
             self.stage = Stage::TakeOver(session.clone(), admission);
             return call(Call::Suspend(server, session));
@@ -350,6 +353,17 @@ fn suits_client(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) ->
                 .find(|session| session.id == record.id)
                 .unwrap_or(&record.summary()),
         )
+}
+
+/// Returns whether a session is known to be of another profile and another kind. Who opens an application keeps their desktop.
+fn is_of_other_kind(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) -> bool {
+    let Applicant { user, profile, .. } = facts.applicant;
+    server.occupancy.get(user).sessions.iter().any(|session| {
+        let is_rootless = session.kind() != Some(proto::SessionKind::Desktop);
+        session.id == record.id
+            && session.profile.as_ref().is_some_and(|id| *id != profile.id)
+            && is_rootless != profile.is_rootless()
+    })
 }
 
 /// Suspends the best of these sessions if it runs, and replaces them with those that exist afterwards.

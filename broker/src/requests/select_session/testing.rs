@@ -3,7 +3,7 @@
 //! A farm is a list like `s1 down suspended; s2`, in which each server can have these words:
 //!
 //! * its state: `relayed`, `disconnected`, `down`, `legacy` or `legacy-silent`; `draining`, `closed`, `no-browsers`
-//! * what alice has there: `running`, `suspended`, `other-profile`, `reserved`; `capital` for a session of Alice
+//! * what alice has there: `running`, `suspended`, `other-profile`, `other-running`, `reserved`; `capital` for a session of Alice
 //! * `bob` for a session of another user
 
 use std::time::Duration;
@@ -240,7 +240,12 @@ pub(super) fn with_facts<T>(
         .collect();
     let limit = number("profile-limit=")
         .map_or_else(String::new, |max| format!("broker-max-sessions={max}"));
-    let profile = profile(&format!("host={}\n{limit}", hosts.join(",")));
+    let kind = format!(
+        "rootless={}\npublished={}",
+        has("rootless"),
+        has("published")
+    );
+    let profile = profile(&format!("host={}\n{kind}\n{limit}", hosts.join(",")));
     let (legacy, mesh): (Vec<_>, Vec<_>) = servers
         .iter()
         .partition(|words| words.iter().any(|word| word.starts_with("legacy")));
@@ -296,7 +301,11 @@ pub(super) fn with_facts<T>(
 
 fn mesh_server(words: &[&str]) -> TestServer {
     let has = |word| words.contains(&word);
-    let of_profile = profile_id(if has("other-profile") { "other" } else { "p" });
+    let of_profile = profile_id(if has("other-profile") || has("other-running") {
+        "other"
+    } else {
+        "p"
+    });
     let sessions = records(words[0], words)
         .into_iter()
         .map(|record| proto::Session {
@@ -348,7 +357,7 @@ fn mesh_server(words: &[&str]) -> TestServer {
 fn records(server: &str, words: &[&str]) -> Vec<SessionRecord> {
     let record = |word: &&str| {
         let (user, state) = match *word {
-            "running" => ("alice", 'R'),
+            "running" | "other-running" => ("alice", 'R'),
             "suspended" | "other-profile" => ("alice", 'S'),
             "capital" => ("Alice", 'S'),
             "bob" => ("bob", 'S'),

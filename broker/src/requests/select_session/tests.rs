@@ -406,3 +406,19 @@ fn presence_follows_the_view_and_all_replies() {
         assert_eq!(found, expected, "{farm} {replies:?}");
     }
 }
+
+#[test]
+fn application_does_not_suspend_the_desktop_of_another_profile() {
+    let asked = "admit s1 existing patiently: running";
+    let taken = format!("{asked}, suspend s1: ok, {asked} => resume on s1");
+    check("", &[("s1 other-running", &taken)]);
+    for kind in ["rootless", "published"] {
+        check(
+            kind,
+            &[
+                ("s1 other-running", &format!("{asked} => resume on s1")),
+                ("s1 running", &taken),
+            ],
+        );
+    }
+}
