@@ -8,7 +8,7 @@
 //!
 //! No step connects to sshd, which would count that against the address of this host.
 
-mod account;
+pub(crate) mod account;
 mod cleaner;
 mod folders;
 mod limit;
@@ -279,6 +279,8 @@ impl Steps {
                 .folders
                 .missing_role(user)
                 .await);
+        } else if home.answer() == Some(&FolderState::Missing) {
+            failure = self.0.folders.missing_role(user).await;
         }
         results
             .push(failure.unwrap_or_else(|| folders::of_home(&account.dir, &home, !ages.hangs())));

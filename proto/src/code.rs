@@ -159,7 +159,7 @@ codes! {
         Always("raise max_connections of PostgreSQL");
     /// x2goserver uses PostgreSQL, and a user has no password for it. Only in `check-login`.
     DatabaseRoleMissing = "database-role-missing", Error, stops_logins: true,
-        Always("on an X2Go server, run x2godbadmin --adduser with the name of the account");
+        Always("on an X2Go server, run mkhomedir_helper if the home is missing, and then x2godbadmin --adduser, each with the name of the account");
     /// The directory service of a host is offline, or its client has stopped.
     DirectoryDown = "directory-down", Error, stops_logins: true,
         Always("check the directory servers, and on this host: systemctl status sssd nslcd winbind");

@@ -69,11 +69,7 @@ fn sessions_in_postgresql_are_offered_and_survive_the_move_to_sqlite() {
     let site = up();
     let lab = &site.lab;
 
-    site.script(S1, "rm ~carol/.x2go/pgsqlpass");
-    wait_until(|| {
-        let checked = run(lab, "x2gobrokerctl check-login carol");
-        Progress::when(checked.contains("x2godbadmin --adduser"), || checked)
-    });
+    check_accounts(&site);
 
     sql(lab, "x2gouser_alice", FORGED);
     wait_until(|| {
@@ -182,4 +178,31 @@ fn move_sessions(lab: &Lab, ids: &[&str]) {
 fn sql(lab: &Lab, role: &str, text: &str) -> String {
     let psql = ["psql", "-U", role, "-d", "x2go_sessions", "-Atc", text];
     lab.exec(DATABASE_HOST, "root", &psql).unwrap()
+}
+
+/// Accounts without a role are named before their first login, and those that SQLite refuses before a move.
+fn check_accounts(site: &LabSite) {
+    let lab = &site.lab;
+    for script in [
+        "mv /home/carol /home/away",
+        "mv /home/away /home/carol; rm ~carol/.x2go/pgsqlpass",
+    ] {
+        site.script(S1, script);
+        wait_until(|| {
+            let checked = run(lab, "x2gobrokerctl check-login carol");
+            Progress::when(checked.contains("x2godbadmin --adduser"), || checked)
+        });
+    }
+    sql(
+        lab,
+        "postgres",
+        r#"CREATE ROLE "x2gouser_eva lang"; CREATE ROLE "x2gouser_CORP\ben""#,
+    );
+    let mover = program("x2gobroker-move-sessions");
+    let said = site.script(S1, &format!("{mover} --dry-run 2>&1; ! {mover} 2>&1"));
+    assert!(
+        said.contains("here: eva lang\n") && said.contains("here: eva lang. Rename"),
+        "{said}"
+    );
+    sql(lab, "postgres", r#"DROP ROLE "x2gouser_eva lang""#);
 }

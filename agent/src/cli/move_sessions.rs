@@ -12,13 +12,14 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Parser;
 use runtime::distribution::Distribution;
 use runtime::process::{block_on, finish};
 
 use crate::host;
 use crate::inventory::{Backend, Connection, PostgresServer};
+use crate::steps::account::suits_sqlite;
 use tables::Tables;
 
 /// Migrate an X2Go server's sessions from PostgreSQL to SQLite.
@@ -33,6 +34,9 @@ pub struct Cli {
     /// List the sessions without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Migrate even if PostgreSQL has accounts whose names x2goserver refuses with SQLite. They lose access to this server.
+    #[arg(long)]
+    force: bool,
 }
 
 /// The files and the name of the server whose sessions are moved.
@@ -67,6 +71,18 @@ pub fn main() -> ExitCode {
 
 fn run(cli: &Cli) -> anyhow::Result<()> {
     let server = Server::this_host()?;
+    let stranded = runtime::printable(&block_on(server.stranded_accounts())?.join(", "));
+    if !stranded.is_empty() {
+        let text = format!(
+            "with SQLite, x2goserver accepts only names with ASCII letters, digits and ._-@, so these accounts could neither \
+             start nor resume sessions here: {stranded}"
+        );
+        ensure!(
+            cli.dry_run || cli.force,
+            "nothing was changed: {text}. Rename them, or add --force"
+        );
+        writeln!(io::stderr(), "x2gobroker-move-sessions: warning: {text}")?;
+    }
     if cli.dry_run {
         let sessions = block_on(server.list())?;
         print(&sessions, "to move; nothing was changed")?;
@@ -117,6 +133,25 @@ impl Server {
         let transaction = connection.client.transaction().await?;
         let tables = Tables::read(&transaction, &self.hostname).await?;
         Ok(tables.sessions())
+    }
+
+    /// Returns the accounts that can use this server now, but could not after the move.
+    async fn stranded_accounts(&self) -> anyhow::Result<Vec<String>> {
+        if Backend::read(&self.x2gosql)? == Backend::Sqlite {
+            return Ok(Vec::new());
+        }
+        let connection = self.connect().await?;
+        let rows = connection
+            .client
+            .query(ACCOUNTS, &[])
+            .await
+            .context("can't read the roles in PostgreSQL")?;
+        let mut names = rows
+            .iter()
+            .map(|row| row.try_get(0))
+            .collect::<Result<Vec<String>, _>>()?;
+        names.retain(|name| !suits_sqlite(name));
+        Ok(names)
     }
 
     /// Moves the sessions. Also moves those that an earlier run has left.
@@ -228,6 +263,7 @@ fn replace(path: &Path, change: impl FnOnce(&str) -> String) -> io::Result<()> {
 /// x2goserver's role with write access to the sessions of all users. Others, even superusers,
 /// delete nothing: rewrite rules of the schema prevent it.
 const ROLE: &str = "x2godbuser";
+const ACCOUNTS: &str = "SELECT substr(rolname::text, 10) FROM pg_catalog.pg_roles WHERE rolname ~ '^x2gouser_' ORDER BY 1";
 /// If this host fails during the move, PostgreSQL must release the locks soon, since no server of
 /// the farm can start sessions until then.
 const SETTINGS: &str = "SET lock_timeout = 10000; SET statement_timeout = 30000; \

@@ -35,11 +35,16 @@ pub(super) async fn look_up(user: &Username) -> (Option<User>, StepResult) {
     found.await.unwrap_or_else(failed)
 }
 
-/// Returns a failure if x2goserver starts no session for such an account.
-pub(super) fn unsupported(name: &str, home: &Path, uses_sqlite: bool) -> Option<StepResult> {
+/// Returns whether x2goserver accepts this name with its SQLite backend.
+pub(crate) fn suits_sqlite(name: &str) -> bool {
     // It drops other characters from the session's ID, and then finds that the ID is not the user's.
     let is_kept = |letter: char| letter.is_ascii_alphanumeric() || "._-@".contains(letter);
-    let text = if uses_sqlite && !name.replacen('\\', "", 1).chars().all(is_kept) {
+    name.replacen('\\', "", 1).chars().all(is_kept)
+}
+
+/// Returns a failure if x2goserver starts no session for such an account.
+pub(super) fn unsupported(name: &str, home: &Path, uses_sqlite: bool) -> Option<StepResult> {
+    let text = if uses_sqlite && !suits_sqlite(name) {
         "x2goserver accepts only names with ASCII letters, digits and ._-@"
     } else if !home.as_os_str().is_ascii() {
         "x2goserver accepts only ASCII characters in the path of the home"

@@ -19,7 +19,7 @@ impl Authenticator {
         if !config.require_password || config.mechanism == Mechanism::None {
             return vec![Step::Password.passed("this broker needs no password")];
         }
-        let not_checked = Step::Password.unknown("not checked; x2gobroker-testauth does that");
+        let not_checked = Step::Password.unknown(NOT_CHECKED);
         if config.mechanism != Mechanism::Pam {
             return vec![not_checked];
         }
@@ -70,5 +70,8 @@ impl Authenticator {
     }
 }
 
+/// X2Go Client sends a password to the broker in UTF-8, but to sshd in Latin-1.
+const NOT_CHECKED: &str = "not checked; x2gobroker-testauth does that. With non-ASCII characters, X2Go Client fails at sshd; \
+    change the password, or use broker-session-autologin";
 /// SSSD can need seconds to fetch the groups of a user and the group policies.
 const DEADLINE: Duration = Duration::from_secs(13);

@@ -269,9 +269,11 @@ impl ServerFailure {
     }
 
     fn is_about_home(&self) -> bool {
-        self.cause
-            .as_ref()
-            .is_some_and(|cause| cause.is_of(Step::Home) && !cause.has_code(&Code::UserFileWrong))
+        self.cause.as_ref().is_some_and(|cause| {
+            cause.is_of(Step::Home)
+                && !cause.has_code(&Code::UserFileWrong)
+                && !cause.has_code(&Code::DatabaseRoleMissing)
+        })
     }
 
     fn sentence(&self) -> String {
