@@ -93,7 +93,8 @@ impl Farm {
         for index in
             (0..3).filter(|index| target.map_or(*index != source, |target| target == *index))
         {
-            let (host, own) = (&self.hosts[index], &before[index]);
+            let host = &self.hosts[index];
+            let own = &before[index];
             // A file that the source lacks stays.
             let copied =
                 [0, 1, 2].map(|file| before[source][file].clone().or_else(|| own[file].clone()));
