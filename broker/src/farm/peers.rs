@@ -133,8 +133,10 @@ impl Peers {
     /// Compares notes with all brokers now.
     pub async fn compare_with_all(&self) {
         self.update_known();
-        let asked = self.active().into_iter();
-        join_all(asked.map(|peer| self.compare_with(peer))).await;
+        // Right after a start, gossip may not call a broker live yet.
+        let mut asked = self.known().clone();
+        asked.retain(|peer| peer.is_active() || peer.status.is_none());
+        join_all(asked.into_iter().map(|peer| self.compare_with(peer))).await;
         self.feed.flush().await;
     }
 
@@ -245,16 +247,6 @@ impl Peers {
     fn client(&self, replica: &Endpoint) -> PeerClient<Transport> {
         let transport = self.feed.network().to_replica(replica);
         PeerClient::new(transport).max_decoding_message_size(MAX_ANSWER_BYTES)
-    }
-
-    /// Returns the brokers that may be serving clients.
-    fn active(&self) -> Vec<Peer> {
-        let known = self.known();
-        known
-            .iter()
-            .filter(|peer| peer.is_active())
-            .cloned()
-            .collect()
     }
 
     /// Announces a login that needs a place under a limit, and returns those that go first. Without `usage`,

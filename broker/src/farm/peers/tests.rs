@@ -1,4 +1,4 @@
-//! Two brokers that compete for a slot right after one has started.
+//! Two brokers, right after one has started.
 
 use std::io;
 use std::net::SocketAddr;
@@ -105,4 +105,12 @@ async fn later_login_counts_the_earlier_one_if_either_broker_knows_the_other() {
             "{known:?}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_comparison_includes_a_broker_that_gossip_has_only_listed() {
+    let (new, link) = broker("a", Some("b"));
+    link.to.set(broker("b", None).0).unwrap();
+    new.compare_with_all().await;
+    assert_eq!(new.status(), Some(super::PeerStatus::WithoutServers));
 }
