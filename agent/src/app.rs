@@ -6,7 +6,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ use crate::check::{self, Server};
 use crate::config::{Config, Expiry};
 use crate::expiry::forgotten::Forgotten;
 use crate::expiry::idle::IdleSessions;
-use crate::expiry::{drain_warnings, evacuation};
+use crate::expiry::{disconnected, drain_warnings, evacuation};
 use crate::host::load::users::UserMeter;
 use crate::host::load::{self, LoadReader};
 use crate::inventory::{Inventory, SessionDatabase};
@@ -47,6 +47,7 @@ use crate::operations::{ACT_TIMEOUT, Operations};
 use crate::queue::Queue;
 use crate::service::displays::report_browsers;
 use crate::service::farm_sessions::FarmSessions;
+use crate::service::local_starts::{self, LocalStarts};
 use crate::service::tunnel::Tunnels;
 use crate::service::xpra::{XpraStarter, report_sessions};
 use crate::service::{ADMISSION_LOG_PERIOD, AgentService, MAX_WATCHES};
@@ -179,6 +180,11 @@ impl App {
                 rest.stop_token(),
             ),
         );
+        let correcting = disconnected::run(inventory.clone(), shim.clone());
+        let stop = rest.stop_token();
+        rest.add("disconnected sessions", async move {
+            stop.run_until_cancelled(correcting).await;
+        });
         let (listed_names, logins) = ListedNames::new(&config);
         rest.add(
             "names in the configuration",
@@ -227,12 +233,13 @@ impl App {
             report_browsers(inventory.clone(), rest.stop_token()),
         );
         let tunnels = Tunnels::new(Arc::clone(&proofs), xpra.clone(), serving.stop_token());
+        let queue = add_queue(&mut serving, &config, &inventory);
         let service = AgentService {
             node: node.clone(),
             inventory: inventory.clone(),
             steps,
             admission_lines: runtime::LogLimit::new(ADMISSION_LOG_PERIOD),
-            queue: Queue::new(available_parallelism().map_or(1, usize::from)).into(),
+            queue,
             operations,
             desktops,
             limited_profiles: config.suspended_limits.profiles(),
@@ -333,6 +340,27 @@ impl App {
         tokio::join!(self.rest.stop(GRACE), self.serving.stop(GRACE));
         tracing::info!("agent stopped");
     }
+}
+
+/// Creates the queue of logins, and adds the socket through which x2gostartagent enters it.
+fn add_queue(parts: &mut Parts, config: &Config, inventory: &Inventory) -> Arc<Mutex<Queue>> {
+    let n_cores = available_parallelism().map_or(1, usize::from);
+    let queue = Arc::new(Mutex::new(Queue::new(n_cores)));
+    let path = config
+        .file
+        .sessions_socket
+        .with_file_name(local_starts::SOCKET_NAME);
+    match LocalSocket::bind(&path, 0o666) {
+        Ok(socket) => {
+            let starts = LocalStarts::new(Arc::clone(&queue), inventory.clone());
+            parts.add("socket of starts", starts.run(socket, parts.stop_token()));
+        }
+        Err(error) => {
+            let error = runtime::chain_text(&error);
+            tracing::warn!(error, "the starts of X2Go Client do not wait in line");
+        }
+    }
+    queue
 }
 
 /// Adds the tasks that tell users of drains and crashes, and deliver and store all notices.

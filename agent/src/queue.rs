@@ -1,8 +1,9 @@
-//! The queue in which logins of browsers wait for sshd and x2goserver.
+//! The queue in which logins of browsers wait for sshd and x2goserver, and the starts of other clients for x2goserver.
 //!
 //! sshd drops connections while ten others are not authenticated (`MaxStartups`), and x2gocleansessions removes a
 //! session whose start takes more than ten seconds. The queue is on the server, because any broker can send a login.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use proto::{SessionProfileId, Username, v1};
@@ -15,7 +16,7 @@ pub struct Queue {
     tickets: Vec<Ticket>,
     max_starts: usize,
     max_logins: usize,
-    /// How many scripts of x2goserver start or resume a session.
+    /// How many scripts of x2goserver start or resume a session, without the scripts that have a ticket.
     n_scripts: usize,
     counted_at: Option<Instant>,
 }
@@ -27,8 +28,17 @@ pub struct Needs {
     /// Whether sshd may wait for a person.
     pub person: bool,
     pub x2goserver: bool,
+    /// Set if it waits inside x2gostartagent, and so is past the login files.
+    pub script: Option<Priority>,
     /// The profile of a new session.
     pub profile: Option<SessionProfileId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    Normal,
+    /// It waits for all other starts, but only its own kind waits for it.
+    Low,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,7 +90,12 @@ impl Queue {
     }
 
     pub fn set_scripts(&mut self, n_scripts: usize) {
-        self.n_scripts = n_scripts;
+        let in_scripts = self
+            .tickets
+            .iter()
+            .filter(|ticket| ticket.needs.script.is_some());
+        let users = BTreeSet::from_iter(in_scripts.map(|ticket| &ticket.user));
+        self.n_scripts = n_scripts.saturating_sub(users.len());
     }
 
     pub fn contains(&self, user: &Username, number: u64) -> bool {
@@ -161,6 +176,7 @@ impl Queue {
         let mut n_logins = 0;
         let mut n_people = 0;
         let mut n_starts = 0;
+        let mut n_low_starts = 0;
         let mut served = Vec::new();
         let (running, waiting): (Vec<_>, Vec<_>) = self
             .tickets
@@ -172,13 +188,15 @@ impl Queue {
                 sshd,
                 person,
                 x2goserver,
+                script,
                 ..
             } = ticket.needs;
+            let is_low = script == Some(Priority::Low);
             let is_blocked = (sshd && n_logins >= self.max_logins)
                 // One place stays free of people.
                 || (person && n_people >= (self.max_logins - 1).max(1))
                 || (x2goserver && n_starts >= self.max_starts)
-                || served.contains(&ticket.user);
+                || (is_low && n_starts + n_low_starts >= self.max_starts) || served.contains(&ticket.user);
             if ticket.turn_since.is_none() && is_blocked {
                 continue;
             }
@@ -187,7 +205,9 @@ impl Queue {
             n_logins += usize::from(sshd);
             n_people += usize::from(person);
             let age = now.saturating_duration_since(since);
-            if x2goserver && age < LOGIN_GRACE {
+            if is_low {
+                n_low_starts += 1;
+            } else if script.is_some() || (x2goserver && age < LOGIN_GRACE) {
                 n_starts += 1;
             } else if x2goserver && age < START_TIMEOUT && n_scripts > 0 {
                 n_scripts -= 1;
@@ -198,12 +218,31 @@ impl Queue {
     }
 }
 
+impl Needs {
+    pub(crate) const NOTHING: Self = Self {
+        sshd: false,
+        person: false,
+        x2goserver: false,
+        script: None,
+        profile: None,
+    };
+
+    pub(crate) fn of_script(priority: Priority) -> Self {
+        Self {
+            x2goserver: true,
+            script: Some(priority),
+            ..Self::NOTHING
+        }
+    }
+}
+
 impl From<&v1::TakeTurnRequest> for Needs {
     fn from(request: &v1::TakeTurnRequest) -> Self {
         Self {
             sshd: request.needs_sshd,
             person: request.needs_sshd && request.asks_person,
             x2goserver: request.needs_x2goserver,
+            script: None,
             profile: SessionProfileId::parse(&request.profile).ok(),
         }
     }
@@ -233,8 +272,8 @@ mod tests {
     use proto::Username;
 
     use super::{
-        DEFAULT_MAX_STARTUPS, LOGIN_GRACE, MAX_TICKETS, Needs, Queue, QueueFull, START_TIMEOUT,
-        TICKET_LIFE,
+        DEFAULT_MAX_STARTUPS, LOGIN_GRACE, MAX_TICKETS, Needs, Priority, Queue, QueueFull,
+        START_TIMEOUT, TICKET_LIFE,
     };
 
     const MAX_LOGINS: usize = DEFAULT_MAX_STARTUPS / 2;
@@ -242,26 +281,24 @@ mod tests {
         sshd: true,
         person: false,
         x2goserver: true,
+        script: None,
         profile: None,
     };
     const LOGGED_IN: Needs = Needs {
         sshd: false,
         person: false,
         x2goserver: true,
+        script: None,
         profile: None,
     };
     const RELOAD: Needs = Needs {
         sshd: true,
         person: false,
         x2goserver: false,
+        script: None,
         profile: None,
     };
-    const DONE: Needs = Needs {
-        sshd: false,
-        person: false,
-        x2goserver: false,
-        profile: None,
-    };
+    const DONE: Needs = Needs::NOTHING;
 
     fn user(number: usize) -> Username {
         Username::parse(&format!("user{number}")).unwrap()
@@ -371,6 +408,42 @@ mod tests {
             };
             assert_eq!((0..60).map(|n| second * n).find(gets_turn), Some(limit));
         }
+    }
+
+    #[test]
+    fn waiting_scripts_pass_a_slow_login_file_but_not_each_other() {
+        let (mut queue, begun) = (Queue::new(2), now());
+        queue.call(&user(1), 1, LOGGED_IN, begun).unwrap();
+        let positions = [0, 1, 2].map(|n_periods| {
+            let now = begun + LOGIN_GRACE * n_periods;
+            let found = [2, 3].map(|number| {
+                queue
+                    .call(&user(number), 1, Needs::of_script(Priority::Normal), now)
+                    .unwrap()
+            });
+            queue.set_scripts(2);
+            found
+        });
+        assert_eq!(positions, [[1, 2], [0, 1], [0, 1]]);
+    }
+
+    #[test]
+    fn start_with_low_priority_holds_up_only_its_own_kind() {
+        let mut queue = Queue::new(2);
+        let now = now();
+        let mut call = |number, priority| {
+            queue
+                .call(&user(number), 1, Needs::of_script(priority), now)
+                .unwrap()
+        };
+        assert_eq!(
+            [
+                call(1, Priority::Low),
+                call(2, Priority::Low),
+                call(3, Priority::Normal)
+            ],
+            [0, 1, 0]
+        );
     }
 
     #[test]

@@ -3,12 +3,13 @@
 //! Each handler checks the caller's role, parses the request, calls the inventory or another
 //! part of the agent, and converts the result to a response.
 //!
-//! The agent has two other interfaces: [`tunnel`] connects xpra gateways to the sessions that [`xpra`]
-//! finds or starts, and [`farm_sessions`] answers `x2golistsessions`.
+//! The agent has three other interfaces: [`tunnel`] connects xpra gateways to the sessions that [`xpra`]
+//! finds or starts, [`farm_sessions`] answers `x2golistsessions`, and [`local_starts`] paces `x2gostartagent`.
 
 pub(crate) mod displays;
 mod drain;
 pub mod farm_sessions;
+pub mod local_starts;
 mod operate;
 mod status;
 mod steps;
@@ -53,8 +54,7 @@ pub struct AgentService {
     pub(crate) node: NodeId,
     pub(crate) inventory: Inventory,
     pub(crate) steps: Steps,
-    /// The logins of browsers.
-    pub(crate) queue: Mutex<Queue>,
+    pub(crate) queue: Arc<Mutex<Queue>>,
     pub(crate) operations: Operations,
     pub(crate) desktops: Desktops,
     /// The profiles that `suspended_session_limits` names. Only brokers know whether they exist.

@@ -176,6 +176,18 @@ impl ShimClient {
             .ok_or(ShimError::InvalidAnswer)
     }
 
+    /// Has x2goserver record the suspension of a session, if x2goagent says that it is suspended.
+    pub(crate) async fn record_suspension(
+        &self,
+        user: &Username,
+        session: &SessionId,
+    ) -> Result<(), ShimError> {
+        let operands = [user.as_str(), "recordsuspension", session.as_str()];
+        self.run(&self.listings, Kind::Task, &operands)
+            .await
+            .map(drop)
+    }
+
     /// Returns the time since the last input at a display of `user`.
     pub(crate) async fn idle_time(
         &self,

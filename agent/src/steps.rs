@@ -18,6 +18,7 @@ mod user_files;
 mod users;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -144,6 +145,11 @@ impl Steps {
         self.0.sshd.max_startups()
     }
 
+    /// See [`proto::StartReport::obstacles`].
+    pub(crate) fn obstacles(&self) -> BTreeMap<Username, Code> {
+        locked(&self.0.stopped).obstacles()
+    }
+
     /// Runs all steps for one user, in their order.
     pub(crate) async fn of_login(&self, user: &Username, target: Target) -> Vec<StepResult> {
         if !self.0.are_needed {
@@ -165,6 +171,7 @@ impl Steps {
             sshd.keys_of(user),
             cleaner.step(),
         );
+        locked(&self.0.stopped).examined_home(user, &self.unless_skipped(results.clone()));
         // It explains a missing account.
         if let Some(outage) = name_service.outage().await {
             results.insert(0, account::of_outage(&outage));
@@ -249,6 +256,16 @@ impl Steps {
         self.0.folders.note_home(&account.dir);
         let admitted = self.0.sshd.of_user(&account).await;
         (Some(account), vec![found, admitted])
+    }
+
+    /// Returns whether the user's home is certainly full or read-only.
+    async fn has_unwritable_home(&self, user: &Username) -> bool {
+        let _permit = self.0.probing.acquire().await;
+        let home = folders::probe(self.0.shim.home(user)).await;
+        matches!(
+            home.answer(),
+            Some(FolderState::Full | FolderState::ReadOnly)
+        )
     }
 
     /// Runs all steps that depend on the user.

@@ -20,3 +20,12 @@ if [ -n "${X2GO_SESSION-}" ] && [ -x /usr/lib/x2gobroker/x2gobroker-screen ]; th
         ;;
     esac
 fi
+
+# X2Go Client runs each command in a login shell of its own.
+# shellcheck disable=SC3028 # Other shells than bash leave it unset.
+case ${BASH_EXECUTION_STRING-} in
+'echo "X2GODATABEGIN:'*)
+    # shellcheck source=/dev/null
+    [ ! -r /usr/lib/x2gobroker/client-commands ] || . /usr/lib/x2gobroker/client-commands
+    ;;
+esac

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::code::Code;
 use crate::profile::SessionProfileId;
 use crate::user::Username;
 use crate::v1;
@@ -15,6 +16,8 @@ pub struct StartReport {
     pub failed: Vec<FailedStart>,
     /// When a session of each profile last began that has lasted, in milliseconds since 1970.
     pub working: BTreeMap<SessionProfileId, u64>,
+    /// The users who get no session because of their account or their home, each with the cause.
+    pub obstacles: BTreeMap<Username, Code>,
 }
 
 /// A user whom a server admitted, but who got no session that lasted.
@@ -94,9 +97,14 @@ impl From<&StartReport> for v1::StartReport {
                 profile: profile.to_string(),
                 time: *time,
             });
+        let obstacles = report.obstacles.iter().map(|(user, code)| v1::Obstacle {
+            user: user.to_string(),
+            code: code.to_string(),
+        });
         Self {
             failed: report.failed.iter().map(Into::into).collect(),
             working: working.collect(),
+            obstacles: obstacles.collect(),
         }
     }
 }
@@ -106,11 +114,20 @@ impl From<v1::StartReport> for StartReport {
     fn from(wire: v1::StartReport) -> Self {
         let failed = wire.failed.iter().take(MAX_FAILED_STARTS);
         let working = wire.working.iter().take(MAX_WORKING_PROFILES);
+        let obstacles = wire.obstacles.iter().take(MAX_FAILED_STARTS);
         Self {
             failed: failed.filter_map(FailedStart::from_wire).collect(),
             working: working
                 .filter_map(|entry| {
                     Some((SessionProfileId::parse(&entry.profile).ok()?, entry.time))
+                })
+                .collect(),
+            obstacles: obstacles
+                .filter_map(|entry| {
+                    Some((
+                        Username::parse(&entry.user).ok()?,
+                        Code::from_wire(&entry.code),
+                    ))
                 })
                 .collect(),
         }

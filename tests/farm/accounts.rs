@@ -40,7 +40,7 @@ fn sessions_start_in_accounts_of_a_directory_and_of_a_saved_session() {
     check_saved_session(&site);
 }
 
-/// A directory user starts a session, and is denied in every spelling.
+/// A directory user starts a session, loses the connection, and is denied in every spelling.
 fn check_directory_user(site: &LabSite) {
     for (user, sees_closed) in [
         (DIRECTORY_USERS[0], false),
@@ -62,12 +62,18 @@ fn check_directory_user(site: &LabSite) {
     desktop.wait_until_seen("XTerm").unwrap();
 
     // The broker finds the session by the full name.
-    wait_until(|| {
-        let answer = site.caller.list(BROKER, user).answer.unwrap();
-        let farm = answer.profile("farm");
-        let status = farm.and_then(|farm| farm.option("status"));
-        Progress::when(status == Some("R"), || format!("status {status:?}"))
-    });
+    let wait_for_status = |expected| {
+        wait_until(|| {
+            let answer = site.caller.list(BROKER, user).answer.unwrap();
+            let farm = answer.profile("farm");
+            let status = farm.and_then(|farm| farm.option("status"));
+            Progress::when(status == Some(expected), || format!("status {status:?}"))
+        });
+    };
+    wait_for_status("R");
+    // x2gocleansessions does not find the state of this session.
+    site.script(CLIENT_HOST, "pkill -KILL -x 'x2goclient|nxproxy'");
+    wait_for_status("S");
 }
 
 /// A session file of X2Go Client is the session profile of the broker.

@@ -368,11 +368,6 @@ export -p | grep -E 'PULSE_CLIENTCONFIG|PIPEWIRE_REMOTE' >~/sound-settings
 LANG=C.UTF-8 exec xterm -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'
 "#;
 
-/// Replaces the patient x2gocleansessions of a server with Debian 12 by the usual one, which removes a start after ten seconds.
-pub(crate) const IMPATIENT_CLEANER: &str = "
-while pkill -KILL -x x2gocleansessio; do sleep 0.1; done
-x2gocleansessions </dev/null >/dev/null 2>&1";
-
 pub(crate) const PROFILES: &str = "\
 [DEFAULT]
 command=/usr/local/bin/desk

@@ -78,7 +78,7 @@ pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
     }
     separate_accounts::check_both_directions(&first);
     check_journal_limit(&first);
-    check_package_scripts(&first, &server);
+    check_package_scripts(lab, &first, &server);
     if let Some(name) = lab.brokers().get(1) {
         let second = boot(lab, *name, &system);
         let install = "apt-get install ./x2gobroker-{ca,common,daemon}_*.deb";
@@ -116,7 +116,8 @@ fn check_journal_limit(first: &Booted<'_>) {
 }
 
 /// An update leaves a service running that would not start again, and a reinstallation restores what a removal has undone.
-fn check_package_scripts(first: &Booted<'_>, server: &Booted<'_>) {
+/// In between, X2Go Client starts sessions as on any server.
+fn check_package_scripts(lab: &Lab, first: &Booted<'_>, server: &Booted<'_>) {
     for (host, package, unit, file) in [
         (first, "daemon", "daemon", "x2gobroker.conf"),
         (server, "agent", "agentd", "x2gobroker-agentd.toml"),
@@ -153,6 +154,11 @@ fn check_package_scripts(first: &Booted<'_>, server: &Booted<'_>) {
     );
     assert!(said.contains("sshd is not reloaded"), "{said}");
     assert_ne!(settings(), before);
+    start_x2goserver(server);
+    let mut desktop = Desktop::log_in_without_broker(lab, HostName::server(1), "bob").unwrap();
+    desktop.wait_until_seen("XTerm").unwrap();
+    shell(server, "pkill -u bob x2goagent");
+    drop(desktop);
     // The agent's account must not choose where sshd looks for keys.
     shell(
         server,

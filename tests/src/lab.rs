@@ -50,7 +50,10 @@ pub use systemd::Booted;
 pub use web_ca::{WebCa, WebCertificate};
 pub use x2goclient::{Desktop, Login};
 
-pub use x2goserver::{ListedSession, PAUSE_IDLE_CLEANER, PERL_WITHOUT_CHECKS};
+pub use x2goserver::{
+    ListedSession, NO_PRIORITY_FOR_STARTS, PAUSE_IDLE_CLEANER, PERL_WITHOUT_CHECKS,
+    PRIORITY_FOR_STARTS,
+};
 
 use crate::process::{Process, run};
 use crate::wait::now;

@@ -39,7 +39,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-use workarounds::{defer, focus, hook, screen_saver};
+use workarounds::{defer, focus, hook, screen_saver, start};
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
@@ -53,6 +53,9 @@ struct Options {
     /// Wait until a session that is being started or resumed accepts a client. A hook of x2goserver uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     wake: Option<SessionId>,
+    /// Print a line when this x2gostartagent may start its session, and keep its turn until it ends.
+    #[arg(long, value_name = "PID")]
+    hold_turn: Option<u32>,
     /// Wait until x2gocleansessions has finished with a suspended session. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     await_cleaner: Option<SessionId>,
@@ -94,6 +97,10 @@ fn main() -> ExitCode {
             wake: Some(session),
             ..
         } => runtime::process::block_on(hook::wake(&session)),
+        Options {
+            hold_turn: Some(script),
+            ..
+        } => runtime::process::block_on(start::hold_turn(script)),
         Options {
             await_cleaner: Some(session),
             ..

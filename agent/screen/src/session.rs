@@ -64,9 +64,9 @@ impl Session {
         program: &str,
         folder: &Path,
     ) -> Result<Self> {
-        // Otherwise, x2goserver would record the broker's address.
+        // Without X2GO_CLIENT, x2goserver would record the broker's address.
         let line = format!(
-            "PATH={SYSTEM_PATH}; {QUIET_PERL} X2GO_CLIENT={} {WITH_SHORTCUTS} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
+            "PATH={SYSTEM_PATH}; {QUIET_PERL} X2GOBROKER_HAS_TURN=1 X2GO_CLIENT={} {WITH_SHORTCUTS} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
             request.client,
             request.size,
             quote(&[name_of(program), request.clipboard.mode()]),

@@ -148,6 +148,7 @@ fn do_task(dropped: &Dropped, target: &Target, task: &Task) -> Result<(), Refusa
             run(Program::SuspendAnySession, &[id.as_str()])
         }
         Task::SuspendSession(id) => run(Program::SuspendSession, &[id.as_str()]),
+        Task::RecordSuspension(id) => run(Program::SuspendAnySession, &[id.as_str(), "record"]),
         Task::TerminateSession(id) => run(Program::TerminateSession, &[id.as_str()]),
         Task::KillSession(id) => {
             hung::kill_session(dropped, id)?;

@@ -50,6 +50,8 @@ pub enum Task {
     KillSession(SessionId),
     /// Prints whether a session of the user has crashed, and frees its display. x2gobroker does not have this task.
     CheckCrash(SessionId),
+    /// Has x2goserver record that a session has suspended itself.
+    RecordSuspension(SessionId),
     /// Ends an xpra session of the user. x2gobroker does not have this task.
     TerminateXpra(Display),
     /// Shows a text in a session of the user. x2gobroker does not have this task.
@@ -152,6 +154,10 @@ impl Task {
             b"checkcrash" => {
                 let [id] = exactly(rest)?;
                 Ok(Self::CheckCrash(SessionId::parse(user, id)?))
+            }
+            b"recordsuspension" => {
+                let [id] = exactly(rest)?;
+                Ok(Self::RecordSuspension(SessionId::parse(user, id)?))
             }
             b"showmessage" => with_message(Self::ShowMessage, user, rest),
             b"closemessage" => with_message(Self::CloseMessage, user, rest),

@@ -72,8 +72,8 @@ pub struct Cli {
     /// exit. Used by x2gobroker-sshd-settings.service after each change.
     #[arg(long, group = "change")]
     follow_sshd: bool,
-    /// Prepare x2goserver for simultaneous starts, and exit. This adds a line for random displays and ports to
-    /// /etc/x2go/x2goagent.options. If /etc/x2go/x2goserver.conf has the default agent-startup-time, it raises that to 60 seconds, and
+    /// Prepare x2goserver for simultaneous starts, and exit. This adds a line to /etc/x2go/x2goagent.options, with which
+    /// starts take turns, do not collide, and are faster for X2Go Client. If /etc/x2go/x2goserver.conf has the default agent-startup-time, it raises that to 60 seconds, and
     /// restarts x2gocleansessions. Sessions continue. --leave undoes both changes.
     #[arg(long, group = "change")]
     tune_x2goserver: bool,

@@ -102,7 +102,8 @@ keys! {
     pub keys: KeysMode = KeysMode::Files,
     /// Socket for sshd's key lookups with `keys = "command"`.
     pub keys_socket: PathBuf = PathBuf::from(KEYS_SOCKET),
-    /// Socket through which `x2golistsessions` lists a user's sessions on other servers.
+    /// Socket through which `x2golistsessions` lists a user's sessions on other servers. Starts wait
+    /// for their turn at `starts.sock` in the same folder. Both programs use only the default path.
     pub sessions_socket: PathBuf = PathBuf::from(SESSIONS_SOCKET),
     /// Restrict temporary keys to the client address seen by the broker (`from=`), except for
     /// browsers and behind a profile's SSH proxy. Do not enable this if clients reach the broker or

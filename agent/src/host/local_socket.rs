@@ -9,11 +9,30 @@ use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// Runs `answer` for each client until `stop`, with its connection and user ID, for at most a
-/// second. Closes further connections of a user who has `max_of_user` already.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Further clients wait in the kernel's queue.
+    pub max_clients: usize,
+    /// Further connections of a user are closed.
+    pub max_of_user: usize,
+    /// For each connection.
+    pub timeout: Duration,
+}
+
+impl Limits {
+    /// Enough for a burst of logins, in which sshd sends a query for each key that a client tries. Such clients time out
+    /// after a second, too.
+    pub const QUERIES: Self = Self {
+        max_clients: 64,
+        max_of_user: 64,
+        timeout: Duration::from_secs(1),
+    };
+}
+
+/// Runs `answer` for each client until `stop`, with its connection and user ID.
 pub async fn serve<F>(
     socket: LocalSocket,
-    max_of_user: usize,
+    limits: Limits,
     answer: impl Fn(UnixStream, u32) -> F,
     stop: CancellationToken,
 ) where
@@ -33,15 +52,14 @@ pub async fn serve<F>(
                 user_of_task.remove(&task);
                 continue;
             }
-            // Further clients wait in the kernel's queue, and time out after a second.
-            accepted = socket.accept(), if clients.len() < MAX_CLIENTS => accepted,
+            accepted = socket.accept(), if clients.len() < limits.max_clients => accepted,
         };
         let uid = peer.uid();
         let n_of_user = user_of_task.values().filter(|user| **user == uid).count();
-        if n_of_user >= max_of_user {
+        if n_of_user >= limits.max_of_user {
             continue;
         }
-        let answered = tokio::time::timeout(ANSWER_TIMEOUT, answer(stream, uid));
+        let answered = tokio::time::timeout(limits.timeout, answer(stream, uid));
         let task = clients.spawn(async move {
             let answered = answered.await;
             tracing::debug!(uid, ?answered, "answered a local program");
@@ -49,8 +67,3 @@ pub async fn serve<F>(
         user_of_task.insert(task.id(), uid);
     }
 }
-
-/// Enough for a burst of logins. sshd sends a query for each key that a client tries.
-pub const MAX_CLIENTS: usize = 64;
-/// The clients time out after a second, too.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Listening sockets of this host, from the kernel (sock_diag(7)).
+//! The sockets of this host, from the kernel (sock_diag(7)).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -48,6 +48,20 @@ fn unix_listeners_with(show_flags: ShowFlags, mut found: impl FnMut(&Path, u32))
 
 /// Returns the TCP ports on which anything listens.
 pub fn tcp_ports() -> io::Result<BTreeSet<u16>> {
+    let ports = local_tcp_ports(&inet::StateFlags::LISTEN)?;
+    // The agent itself listens. A kernel without the module tcp_diag lists nothing, and reports no error.
+    if ports.is_empty() {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    Ok(ports)
+}
+
+/// Returns the local ports of all established TCP connections.
+pub(crate) fn connected_tcp_ports() -> io::Result<BTreeSet<u16>> {
+    local_tcp_ports(&inet::StateFlags::ESTABLISHED)
+}
+
+fn local_tcp_ports(states: &inet::StateFlags) -> io::Result<BTreeSet<u16>> {
     let mut ports = BTreeSet::new();
     for (family, socket_id) in [
         (AF_INET, SocketId::new_v4()),
@@ -57,7 +71,7 @@ pub fn tcp_ports() -> io::Result<BTreeSet<u16>> {
             family,
             protocol: IPPROTO_TCP,
             extensions: ExtensionFlags::empty(),
-            states: inet::StateFlags::LISTEN,
+            states: states.clone(),
             socket_id,
         });
         query(request, |socket| {
@@ -65,10 +79,6 @@ pub fn tcp_ports() -> io::Result<BTreeSet<u16>> {
                 ports.insert(socket.header.socket_id.source_port);
             }
         })?;
-    }
-    // The agent itself listens. A kernel without the module tcp_diag lists nothing, and reports no error.
-    if ports.is_empty() {
-        return Err(io::ErrorKind::Unsupported.into());
     }
     Ok(ports)
 }

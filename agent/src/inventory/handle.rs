@@ -165,6 +165,12 @@ impl Inventory {
         }
     }
 
+    /// Adds the time that the user's x2gostartagent has waited for its turn.
+    pub(crate) fn postpone_reservation(&self, user: &Username, waited: Duration) {
+        let (mut state, now) = self.lock();
+        state.postpone_reservation(user, waited, now.instant);
+    }
+
     /// Waits briefly until a new reservation of the user is saved, if it counts for a limit.
     pub async fn wait_until_saved(&self, user: &Username) {
         if self.lock().0.has_unsaved {
@@ -348,6 +354,13 @@ impl Inventory {
     /// Notes that a login check fails for a user, so that their failed start is not held against this server.
     pub(crate) fn excuse(&self, user: &Username) {
         self.change(|state, now| state.starts.excuse(user, now.instant));
+    }
+
+    /// See [`proto::StartReport::obstacles`].
+    pub(crate) fn set_obstacles(&self, obstacles: BTreeMap<Username, proto::Code>) {
+        if self.snapshot().starts.obstacles != obstacles {
+            self.change(|state, _| state.starts.obstacles = obstacles);
+        }
     }
 
     /// Adds what a broker has seen of the users of failed starts on other servers.

@@ -14,13 +14,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::Keys;
 use crate::host;
-use crate::host::local_socket::{MAX_CLIENTS, serve};
+use crate::host::local_socket::{Limits, serve};
 
 /// Answers queries until `stop`.
 pub async fn answer_sshd(socket: LocalSocket, keys: Keys, stop: CancellationToken) {
     let own_uid = nix::unistd::geteuid().as_raw();
     let answer = |stream, uid| answer(stream, uid, own_uid, keys.clone());
-    serve(socket, MAX_CLIENTS, answer, stop).await;
+    serve(socket, Limits::QUERIES, answer, stop).await;
 }
 
 async fn answer(mut stream: UnixStream, uid: u32, own_uid: u32, keys: Keys) -> io::Result<()> {

@@ -1,11 +1,7 @@
 //! The two changes to x2goserver's settings with which starts succeed on a busy server.
 //!
-//! x2gostartagent tries the lowest free display, and ports that depend only on the current second. It gives up after ten
-//! collisions. It reads `x2goagent.options` after it has chosen both starting points, so a line there can make them random.
-//! Symptom: simultaneous starts fail with "Unable to find free display port". Affects x2goserver 4.1.0.3 and 4.1.0.6.
-//!
-//! It also mistakes the port of an outgoing connection for a free one. So that line chooses from the part of its range
-//! below Linux's ephemeral ports. Symptom: a start fails with "X2Go Agent terminated unexpectedly". Affects both versions.
+//! A line in `x2goagent.options` makes x2gostartagent read `deploy/x2goserver/tuning`, which chooses displays and ports,
+//! and paces the starts. That line also turns on the shortcuts for X2Go Client.
 //!
 //! x2gocleansessions removes the record of a start that takes over ten seconds. In 4.1.0.6, that time is a setting.
 //! Symptom: X2Go Client shows a desktop that is missing from x2golistsessions, and that can never be resumed.
@@ -53,8 +49,8 @@ pub(crate) fn plan(facts: &TuningFacts) -> Result<Plan> {
         .with_context(|| format!("{SERVER_SETTINGS} is missing"))?;
     let mut plan = Plan::default();
     plan.apply(
-        edit(options, add_random_ports),
-        format!("Added a line to {AGENT_OPTIONS}, so that simultaneous starts do not collide\n"),
+        edit(options, add_line),
+        format!("Added a line to {AGENT_OPTIONS}, so that sessions start sooner, and simultaneous starts succeed\n"),
     );
     match edit(settings, raise_startup_time) {
         Some(raise) => plan.apply(
@@ -81,7 +77,7 @@ pub(super) fn undo(facts: &TuningFacts) -> Vec<Change> {
     let options = facts
         .agent_options
         .iter()
-        .filter_map(|file| edit(file, remove_random_ports));
+        .filter_map(|file| edit(file, remove_line));
     let settings = facts
         .server_settings
         .iter()
@@ -100,10 +96,9 @@ pub(crate) fn notes() -> Vec<String> {
         ))
     };
     let mut notes = Vec::new();
-    if settings(AGENT_OPTIONS)
-        .is_some_and(|lines| !lines.iter().any(|line| line.contains("X2GO_PORT=")))
+    if settings(AGENT_OPTIONS).is_some_and(|lines| !lines.iter().any(|line| line.contains(TUNING)))
     {
-        notes.push("simultaneous starts can fail for lack of a display; run: x2gobroker-agentd --tune-x2goserver".to_owned());
+        notes.push("X2Go Client could start sooner, and simultaneous starts can fail; run: x2gobroker-agentd --tune-x2goserver".to_owned());
     }
     if settings(SERVER_SETTINGS).is_some_and(|lines| lines.iter().any(|line| line == DEFAULT_TIME))
     {
@@ -116,12 +111,12 @@ pub(crate) fn notes() -> Vec<String> {
 }
 
 /// The line is the first, so that the operator's own values override it.
-fn add_random_ports(lines: &mut Lines) {
-    remove_random_ports(lines);
-    lines.insert(0, format!("{RANDOM_PORTS} {ADDED}").into());
+fn add_line(lines: &mut Lines) {
+    remove_line(lines);
+    lines.insert(0, format!("[ ! -r {TUNING} ] || . {TUNING} {ADDED}").into());
 }
 
-fn remove_random_ports(lines: &mut Lines) {
+fn remove_line(lines: &mut Lines) {
     lines.retain(|line| !line.trim_ascii_end().ends_with(ADDED.as_bytes()));
 }
 
@@ -168,8 +163,7 @@ type Lines = Vec<Vec<u8>>;
 
 const AGENT_OPTIONS: &str = "/etc/x2go/x2goagent.options";
 const SERVER_SETTINGS: &str = "/etc/x2go/x2goserver.conf";
-/// bash has `SRANDOM` only from version 5.1.
-const RANDOM_PORTS: &str = r"X2GO_PORT=$((50 + RANDOM % 900)); grep -qs '^\s*port_randomization.*host-based' /etc/x2go/x2goserver.conf || SSH_PORT=$((30000 + RANDOM % 2700))";
+const TUNING: &str = "/usr/lib/x2gobroker/tuning";
 const ADDED: &str = "# Added by x2gobroker-agentd --tune-x2goserver";
 const RAISED: &str = "# Raised by x2gobroker-agentd --tune-x2goserver";
 const DEFAULT_TIME: &str = "agent-startup-time=10";
@@ -184,15 +178,15 @@ mod tests {
     use std::time::Duration;
 
     use super::{
-        RAISED, SERVER_SETTINGS, add_random_ports, raise_startup_time, remove_random_ports,
+        RAISED, SERVER_SETTINGS, TUNING, add_line, raise_startup_time, remove_line,
         restore_startup_time, rewrite,
     };
 
     #[test]
-    fn released_line_is_recognised() {
+    fn released_line_is_replaced() {
         let line = include_bytes!("../../../tests/data/released/5d7334f9/tuning-line.txt");
-        assert_eq!(rewrite(line, add_random_ports), line);
-        assert_eq!(rewrite(line, remove_random_ports), b"");
+        assert_eq!(rewrite(line, add_line), rewrite(b"", add_line));
+        assert_eq!(rewrite(line, remove_line), b"");
     }
 
     #[test]
@@ -227,33 +221,65 @@ mod tests {
     #[tokio::test]
     async fn choices_of_the_operator_stay_and_removal_restores_the_file() {
         let folder = tempfile::tempdir().unwrap();
-        let settings = folder.path().join("settings");
-        for (own, method, expected) in [
-            (&b"# f\xfcr alle"[..], "pure-random", "random random "),
-            (b"", "host-based", "random 2 "),
-            (b"X2GO_PORT=3\nSSH_PORT=4\n", "pure-random", "3 4 "),
+        let [settings, tuning] =
+            ["settings", "tuning"].map(|name| folder.path().join(name).display().to_string());
+        let packaged = include_str!("../../../deploy/x2goserver/tuning");
+        fs::write(
+            &tuning,
+            packaged
+                .replace(SERVER_SETTINGS, &settings)
+                .replace("/etc/x2go/x2gosql/sql", &settings),
+        )
+        .unwrap();
+        let display = 50 + u64::from(nix::unistd::getuid().as_raw()) * 7 % 900;
+        for (own, setting, file, display, ports) in [
+            (
+                &b"# f\xfcr alle"[..],
+                "#port_randomization=host-based",
+                tuning.as_str(),
+                display,
+                30_000..32_700,
+            ),
+            (b"", "backend=postgres", &tuning, display, 15_000..32_700),
+            (
+                b"",
+                "port_randomization=\"host-based\"",
+                &tuning,
+                display,
+                2..3,
+            ),
+            (b"X2GO_PORT=3\nSSH_PORT=4\n", "", &tuning, 3, 4..5),
+            (b"", "", "/nonexistent", 1, 2..3),
         ] {
-            fs::write(
-                &settings,
-                format!("#port_randomization=host-based\nport_randomization=\"{method}\"\n"),
-            )
-            .unwrap();
-            let tuned = rewrite(own, add_random_ports);
-            assert_eq!(rewrite(&tuned, add_random_ports), tuned);
-            let text = String::from_utf8_lossy(&tuned)
-                .replace(SERVER_SETTINGS, settings.to_str().unwrap());
+            fs::write(&settings, setting).unwrap();
+            let tuned = rewrite(own, add_line);
+            assert_eq!(rewrite(&tuned, add_line), tuned);
+            assert_eq!(rewrite(&tuned, remove_line), own);
+            let text = String::from_utf8_lossy(&tuned).replace(TUNING, file);
             let script = format!(
-                "X2GO_PORT=1 SSH_PORT=2; {text}\nfor it in $X2GO_PORT $SSH_PORT; do ((it < 50)) || it=random; printf \"$it \"; done"
+                "RANDOM=1; for _ in {{1..40}}; do X2GO_PORT=1 SSH_PORT=2; {text}\n[ $X2GO_PORT = {display} ]; echo $SSH_PORT; done"
             );
-            let found = runtime::program::run(
+            let output = runtime::program::run(
                 "bash",
-                &["-c", &script],
+                &["-ec", &script],
                 Stdio::null(),
                 Duration::from_secs(240),
             )
             .await;
-            assert_eq!(found.unwrap(), expected);
-            assert_eq!(rewrite(&tuned, remove_random_ports), own);
+            let mut found: Vec<usize> = output
+                .unwrap()
+                .lines()
+                .map(|port| port.parse().unwrap())
+                .collect();
+            found.sort_unstable();
+            assert!(
+                found.iter().all(|port| ports.contains(port)),
+                "{setting}: {found:?}"
+            );
+            assert!(
+                found[39] - found[0] >= ports.len() / 2,
+                "{setting}: {found:?}"
+            );
         }
     }
 }

@@ -57,7 +57,11 @@ impl FarmSessions {
     pub async fn run(self, socket: LocalSocket, stop: CancellationToken) {
         let warnings = Arc::new(LogLimit::new(WARN_PERIOD));
         let answer = |stream, uid| self.clone().answer(stream, uid, Arc::clone(&warnings));
-        local_socket::serve(socket, MAX_OF_USER, answer, stop).await;
+        let limits = local_socket::Limits {
+            max_of_user: MAX_OF_USER,
+            ..local_socket::Limits::QUERIES
+        };
+        local_socket::serve(socket, limits, answer, stop).await;
     }
 
     async fn answer(

@@ -73,7 +73,9 @@ impl AgentService {
             || self.proofs.check(&caller, &user, proof).await.is_ok()
             || self.operator(&caller, proof).await.is_ok();
         let steps = if is_allowed {
-            self.steps.of_login(&user, target.into()).await
+            let steps = self.steps.of_login(&user, target.into()).await;
+            self.inventory.set_obstacles(self.steps.obstacles());
+            steps
         } else {
             let mut steps = vec![Step::Account.unknown(UNPROVEN)];
             steps.extend(self.steps.of_target(target.into()).await);

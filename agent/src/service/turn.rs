@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use proto::v1;
@@ -14,7 +15,7 @@ use super::AgentService;
 use super::status::ServiceError;
 use crate::access::authorise::{Rpc, authorise};
 use crate::host;
-use crate::queue::Needs;
+use crate::queue::{Needs, Queue};
 
 impl AgentService {
     pub(super) async fn try_take_turn(
@@ -44,11 +45,7 @@ impl AgentService {
             // A new session takes its profile from the reservation, before the user's next turn changes that.
             self.inventory.refresh_user(&user).await;
         }
-        if locked(&self.queue).begin_count(Instant::now().into_std())
-            && let Ok(Some(n_scripts)) = timeout(COUNT_TIMEOUT, host::look(count_scripts)).await
-        {
-            locked(&self.queue).set_scripts(n_scripts);
-        }
+        update_script_count(&self.queue).await;
         let now = Instant::now().into_std();
         let mut queue = locked(&self.queue);
         queue.set_max_startups(self.steps.max_startups());
@@ -59,6 +56,14 @@ impl AgentService {
             position: position.try_into().unwrap_or(u32::MAX),
             refusal: None,
         })
+    }
+}
+
+pub(super) async fn update_script_count(queue: &Mutex<Queue>) {
+    if locked(queue).begin_count(Instant::now().into_std())
+        && let Ok(Some(n_scripts)) = timeout(COUNT_TIMEOUT, host::look(count_scripts)).await
+    {
+        locked(queue).set_scripts(n_scripts);
     }
 }
 

@@ -48,7 +48,11 @@ impl ShimClient {
 
     /// Returns whether the user had no home, and PAM has now created one.
     pub(super) async fn creates_home(&self, user: &Username) -> bool {
-        if !matches!(self.home(user).await, Ok(FolderState::Missing)) {
+        // The steps of a login look at the same home at about this time.
+        if !matches!(
+            self.home(user).await,
+            Ok(FolderState::Missing) | Err(ShimError::AlreadyRunning)
+        ) {
             return false;
         }
         let operands = [user.as_str(), "createhome"];

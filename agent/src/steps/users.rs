@@ -34,8 +34,36 @@ impl StoppedUsers {
         self.update(user, found.or(before.filter(is_open)).cloned());
     }
 
+    /// Like [`Self::examined`], for a user who may never have tried to log in. Only the home counts.
+    pub(super) fn examined_home(&mut self, user: &Username, results: &[StepResult]) {
+        let is_about_home = |result: &StepResult| result.has_code(&Code::HomeUnusable);
+        let was_unusable = self
+            .0
+            .get(user)
+            .is_some_and(|(before, _)| is_about_home(before));
+        if was_unusable || results.iter().any(is_about_home) {
+            self.examined(user, results);
+        }
+    }
+
+    /// See [`proto::StartReport::obstacles`].
+    pub(super) fn obstacles(&self) -> BTreeMap<Username, Code> {
+        let slow = self.0.iter().filter(|(_, (failure, _))| is_slow(failure));
+        slow.filter_map(|(user, (failure, _))| {
+            Some((user.clone(), failure.outcome.code()?.clone()))
+        })
+        .collect()
+    }
+
     fn update(&mut self, user: &Username, failure: Option<StepResult>) {
         let at = self.0.remove(user).map_or_else(Instant::now, |(_, at)| at);
+        // Users see such a failure in their list of profiles, so it takes the place of another one.
+        if self.0.len() >= MAX_USERS
+            && failure.as_ref().is_some_and(is_slow)
+            && let Some((other, _)) = self.0.iter().find(|(_, (failure, _))| !is_slow(failure))
+        {
+            self.0.remove(&other.clone());
+        }
         if let Some(failure) = failure.filter(|_| self.0.len() < MAX_USERS) {
             self.0.insert(user.clone(), (failure, at));
         }
@@ -91,7 +119,12 @@ impl StoppedUsers {
 fn is_slow(failure: &StepResult) -> bool {
     matches!(
         failure.outcome.code(),
-        Some(Code::AccountExpired | Code::HomeUnusable | Code::UserFileWrong)
+        Some(
+            Code::AccountExpired
+                | Code::HomeUnusable
+                | Code::UserFileWrong
+                | Code::DatabaseRoleMissing
+        )
     )
 }
 

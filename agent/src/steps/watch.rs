@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use proto::{Code, Problem, StepResult, Username};
+use proto::{Code, Problem, Step, StepResult, Username};
 use runtime::{Board, locked};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -34,8 +34,15 @@ impl Steps {
             found: Mutex::default(),
         };
         // Each has its own pace, and one that hangs does not delay the others.
-        let all = async { tokio::join!(watch.programs(), watch.folders(), watch.users()) };
-        let _stopped = stop.run_until_cancelled(all).await;
+        let all = async {
+            tokio::join!(
+                watch.programs(),
+                watch.folders(),
+                watch.homes(),
+                watch.users()
+            )
+        };
+        let _stopped = stop.run_until_cancelled(Box::pin(all)).await;
     }
 }
 
@@ -66,6 +73,27 @@ impl Watch {
             // After a login, so that the next user does not meet the same fault.
             sleep(MIN_FOLDERS_PAUSE).await;
             let _or_due = timeout(FOLDERS_PAUSE - MIN_FOLDERS_PAUSE, logins.changed()).await;
+        }
+    }
+
+    /// Looks at the home of each user who is about to start a session. With a full home, X2Go Client is back within seconds
+    /// for its list of profiles, which should then name the cause.
+    async fn homes(&self) {
+        if self.steps.0.skipped.contains(&Step::Home) {
+            return;
+        }
+        let mut snapshots = self.inventory.snapshots();
+        let mut before = BTreeSet::new();
+        while snapshots.changed().await.is_ok() {
+            let reserved = snapshots.borrow_and_update().reserved.clone();
+            for user in reserved.difference(&before) {
+                if self.inventory.snapshot().reserved.contains(user)
+                    && self.steps.has_unwritable_home(user).await
+                {
+                    self.examine(user, true).await;
+                }
+            }
+            before = reserved;
         }
     }
 
@@ -118,6 +146,7 @@ impl Watch {
             self.inventory.excuse(user);
         }
         locked(&steps.0.stopped).examined(user, &results);
+        self.inventory.set_obstacles(steps.obstacles());
     }
 
     fn publish(&self) {
@@ -135,6 +164,7 @@ impl Watch {
         // First the cause, so that operators never see the state without it.
         self.board.report("steps of a login", problems);
         self.inventory.set_logins_would_fail(would_fail);
+        self.inventory.set_obstacles(self.steps.obstacles());
     }
 }
 

@@ -22,7 +22,7 @@ pub struct Listed<'a> {
     pub autologin: bool,
     /// Whether clients see all hosts of the profile, because its query mode is `NONE`.
     pub shows_all_hosts: bool,
-    /// A few words about a notice that the user has not seen, to be shown beside the name.
+    /// A few words about a notice that the user has not seen, or about a fault, to be shown beside the name.
     pub remark: Option<String>,
     /// Its hosts to which nobody may be sent.
     pub revoked_hosts: Vec<&'a ProfileHost>,

@@ -1,10 +1,10 @@
-//! Remarks beside the names of profiles, about notices that no desktop has shown.
+//! Remarks beside the names of profiles, about notices that no desktop has shown, and about faults that stop a start.
 //!
 //! The protocol has no field for messages, and X2Go Client has room for a few words only. They are the broker's own,
 //! so that no server can put a text into the answer.
 
-use proto::Username;
 use proto::notice::{Cause, Kind, Notice};
+use proto::{Code, Username};
 
 use super::list_sessions::Listed;
 use crate::farm::view::FarmView;
@@ -49,6 +49,32 @@ pub(super) fn add_remarks(
                 && view.servers_of(profile).position(node).is_some()
         });
         listed.remark = first.map(|(_, notice)| remark(notice, now));
+    }
+}
+
+/// Names the fault that a server has found in the user's account or home, unless a profile has another remark.
+pub(super) fn add_obstacles(profiles: &mut [Listed<'_>], view: &FarmView, user: &Username) {
+    let found: Vec<_> = view
+        .nodes()
+        .filter(|server| server.reachability.is_streaming())
+        .filter_map(|server| Some((&server.node, obstacle(server.starts.obstacles.get(user)?)?)))
+        .collect();
+    for listed in profiles.iter_mut().filter(|listed| listed.remark.is_none()) {
+        let first = found.iter().find(|(node, _)| match &listed.session {
+            Some(session) => session.server == **node,
+            None => view.servers_of(listed.profile).position(node).is_some(),
+        });
+        listed.remark = first.map(|(_, words)| (*words).to_owned());
+    }
+}
+
+fn obstacle(cause: &Code) -> Option<&'static str> {
+    match cause {
+        Code::HomeUnusable => Some("home full or unusable"),
+        Code::AccountExpired => Some("account expired"),
+        Code::UserFileWrong => Some("problem with your files"),
+        Code::DatabaseRoleMissing => Some("account not set up"),
+        _ => None,
     }
 }
 

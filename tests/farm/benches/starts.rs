@@ -4,22 +4,23 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use tests::lab::{CLIENT_HOST, Desktop, Lab, Login};
+use tests::lab::{CLIENT_HOST, Desktop, Lab, Login, NO_PRIORITY_FOR_STARTS};
 use tests::wait::{Progress, now, wait_until};
 
 use super::browser_figures::median;
 use crate::browser_desktop::class::open_at_once;
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{
-    FRONT_DOOR, PROFILES, SERVER, in_session, only_session, replace_desk, up_with,
+    FRONT_DOOR, PROFILES, SERVER, in_session, only_session, replace_desk, up_on_debian_12, up_with,
 };
 use crate::mesh::{operate_farm, program};
 use crate::site::{BROKER, LabSite};
 use crate::versions::{share_optimised, share_released_optimised};
+use crate::x2goserver_starts::start_and_resume_at_once;
 
 #[test]
 #[ignore = "needs root and X2Go software; bench"]
-fn desktop_is_usable_sooner_than_in_x2go_client() {
+fn both_clients_have_a_usable_desktop_sooner_than_on_an_untuned_server() {
     let site = up_optimised(share_optimised);
     fs::write(site.lab.shared().join("echo.py"), include_str!("echo.py")).unwrap();
     replace_desk(&site, TERMINAL);
@@ -27,58 +28,82 @@ fn desktop_is_usable_sooner_than_in_x2go_client() {
     user.does(&format!(
         "resize(800, 600), log_in('{FRONT_DOOR}', 'alice')"
     ));
-    let mut times = BTreeMap::<_, [Vec<Duration>; 2]>::new();
+    let mut times = BTreeMap::<_, [Vec<Duration>; 3]>::new();
+    let mut measure = |column: usize, open: &dyn Fn(&Step) -> Duration| {
+        for step in &STEPS {
+            times.entry(step.name).or_default()[column].push(open(step));
+        }
+    };
     for _ in 0..5 {
-        for Step {
-            name,
-            button,
-            colours: [before, after],
-            end,
-        } in STEPS
-        {
-            user.does(&format!(
-                "visit('{FRONT_DOOR}'), devices.see_in_list('{button}')"
-            ));
-            let begun = now();
-            user.does(&format!(
-                "click('{button}'), run('python3', '/lab/echo.py', '{before}', '{after}')"
-            ));
-            times.entry(name).or_default()[0].push(begun.elapsed());
-            finish(&site, end);
-        }
-        for Step {
-            name,
-            button,
-            colours: [before, after],
-            end,
-        } in STEPS
-        {
-            // The client chooses the profile as soon as it has the list.
-            let by_id = ["--no-menu", "--sessionid=office"];
-            let mut client =
-                Desktop::log_in_with(&site.lab, Login::new("alice", ""), &by_id).unwrap();
-            let begun = now();
-            if button == "Resume" {
-                client.wait_for_choice().unwrap();
-                client.press_resume_when_asked().unwrap();
-            }
-            client
-                .run(&["python3", "/lab/echo.py", before, after])
-                .unwrap();
-            times.entry(name).or_default()[1].push(begun.elapsed());
-            finish(&site, end);
-            site.script(CLIENT_HOST, "pkill -KILL -x x2goclient || true");
-        }
+        measure(0, &|step| time_in_browser(&site, &user, step));
+        measure(1, &|step| time_in_x2go_client(&site, step));
+        site.script(
+            SERVER,
+            "sed -i.tuned /tune-x2goserver/d /etc/x2go/x2goagent.options",
+        );
+        measure(2, &|step| time_in_x2go_client(&site, step));
+        site.script(
+            SERVER,
+            "cd /etc/x2go; mv x2goagent.options.tuned x2goagent.options",
+        );
     }
-    for (name, [browser, client]) in &times {
-        println!("FIGURE {name}: browser {browser:.1?}, X2Go Client {client:.1?}");
+    for (name, [browser, client, peer]) in times {
+        println!(
+            "FIGURE {name}: browser {browser:.2?}, X2Go Client {client:.2?}, untuned {peer:.2?}"
+        );
+        assert!(browser.iter().max() < peer.iter().min());
+        let peer = median(peer);
+        let ratios = [browser, client].map(|times| median(times).div_duration_f64(peer));
+        println!("FIGURE {name}: ratios of the medians {ratios:.2?}");
+        assert!(ratios[1] < if name == "new" { 0.6 } else { 1.0 });
     }
-    let ratios = times.into_values().map(|[browser, client]| {
-        assert!(browser.iter().max() < client.iter().min());
-        median(browser).div_duration_f64(median(client))
-    });
-    let ratios = Vec::from_iter(ratios);
-    println!("FIGURE ratios of the medians: {ratios:.2?}");
+}
+
+fn time_in_browser(site: &LabSite, user: &User<'_>, step: &Step) -> Duration {
+    let Step {
+        button,
+        colours: [before, after],
+        ..
+    } = step;
+    user.does(&format!(
+        "visit('{FRONT_DOOR}'), devices.see_in_list('{button}')"
+    ));
+    let begun = now();
+    user.does(&format!(
+        "click('{button}'), run('python3', '/lab/echo.py', '{before}', '{after}')"
+    ));
+    let took = begun.elapsed();
+    finish(site, step.end);
+    took
+}
+
+fn time_in_x2go_client(site: &LabSite, step: &Step) -> Duration {
+    // The client chooses the profile as soon as it has the list.
+    let by_id = ["--no-menu", "--sessionid=office"];
+    let mut client = Desktop::log_in_with(&site.lab, Login::new("alice", ""), &by_id).unwrap();
+    let begun = now();
+    if step.button == "Resume" {
+        client.wait_for_choice().unwrap();
+        client.press_resume_when_asked().unwrap();
+    }
+    let [before, after] = step.colours;
+    client
+        .run(&["python3", "/lab/echo.py", before, after])
+        .unwrap();
+    let took = begun.elapsed();
+    finish(site, step.end);
+    site.script(CLIENT_HOST, "pkill -KILL -x x2goclient || true");
+    took
+}
+
+#[test]
+#[ignore = "needs root and X2Go software; bench"]
+fn thirty_x2go_clients_start_at_once_and_resume() {
+    let site = up_on_debian_12(1, PROFILES, |lab| replace_programs(lab, share_optimised));
+    println!(
+        "FIGURE 30 desktops of X2Go Client: {:.0?}",
+        start_and_resume_at_once(&site, 30)
+    );
 }
 
 #[test]
@@ -96,17 +121,21 @@ type Share = fn(&Lab, &str) -> String;
 
 /// Starts a farm in which `share` provides the programs that take part in a start.
 fn up_optimised(share: Share) -> LabSite {
-    up_with(1, PROFILES, |lab| {
-        for (host, name) in [
-            (BROKER, "x2gobroker-daemon"),
-            (SERVER, "x2gobroker-agentd"),
-            (SERVER, "x2gobroker-screen"),
-        ] {
-            let from = share(lab, name);
-            lab.exec(host, "root", &["mount", "--bind", &from, &program(name)])
-                .unwrap();
-        }
-    })
+    up_with(1, PROFILES, |lab| replace_programs(lab, share))
+}
+
+fn replace_programs(lab: &Lab, share: Share) {
+    lab.exec(SERVER, "root", &["sh", "-ec", NO_PRIORITY_FOR_STARTS])
+        .unwrap();
+    for (host, name) in [
+        (BROKER, "x2gobroker-daemon"),
+        (SERVER, "x2gobroker-agentd"),
+        (SERVER, "x2gobroker-screen"),
+    ] {
+        let from = share(lab, name);
+        lab.exec(host, "root", &["mount", "--bind", &from, &program(name)])
+            .unwrap();
+    }
 }
 
 /// Runs a command of x2goserver on the session, and waits until the server is quiet. If a client ends during a suspension,

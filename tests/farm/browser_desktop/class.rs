@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests::lab::farm_user;
+use tests::lab::{NO_PRIORITY_FOR_STARTS, farm_user};
 use tests::wait::now;
 
 use super::tab::Tab;
@@ -13,10 +13,10 @@ use crate::site::{BROKER, LabSite};
 /// All click at once, on a server with sshd's defaults and a slow directory.
 pub(crate) fn class_gets_its_desktops(n_pupils: u32) {
     let site = up_on_debian_12(2, PROFILES, |lab| {
-        for script in [SLOW_DIRECTORY, super::IMPATIENT_CLEANER] {
-            lab.exec(SERVER, "root", &["sh", "-ec", script]).unwrap();
-        }
+        lab.exec(SERVER, "root", &["sh", "-ec", SLOW_DIRECTORY])
+            .unwrap();
     });
+    site.script(SERVER, NO_PRIORITY_FOR_STARTS);
     let (tabs, took) = open_at_once(&site, n_pupils);
     println!("FIGURE {n_pupils} desktops after {took:.0?}");
     assert!(tabs.iter().any(|tab| tab.has_seen("in line")));

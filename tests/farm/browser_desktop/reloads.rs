@@ -77,7 +77,6 @@ fn reloads_and_further_tabs_lead_to_the_same_desktop() {
 #[ignore = "needs root and X2Go software; all"]
 fn start_that_x2gocleansessions_removes_is_repeated() {
     let site = up_on_debian_12(1, PROFILES, |_| {});
-    site.script(SERVER, super::IMPATIENT_CLEANER);
     let gate = Gate::before(&site, "start");
     let tab = Tab::open(&site.lab, BROKER, "alice", OFFICE);
     gate.wait_until_reached();
@@ -85,8 +84,6 @@ fn start_that_x2gocleansessions_removes_is_repeated() {
         let sessions = site.lab.sessions(SERVER, "alice").unwrap();
         Progress::when(sessions.is_empty(), || format!("{sessions:?}"))
     });
-    // The next start must not depend on the speed of this machine.
-    site.lab.stop_session_cleaner(SERVER).unwrap();
     gate.open();
     tab.wait_for("picture");
     let session = only_session(&site, "R");

@@ -42,7 +42,7 @@ fn hung_session_is_named_and_can_be_ended_without_a_trace() {
     user.does("click('End the session'), see('run programs there')");
     let left = site.script(
         SERVER,
-        "set +e; pgrep -a x2goagent; ls /tmp/.X5?-lock /tmp/.X11-unix/X5? 2>&-; true",
+        "set +e; pgrep -a x2goagent; n=$(tr -d : <~alice/display); ls /tmp/.X$n-lock /tmp/.X11-unix/X$n 2>&-; true",
     );
     assert_eq!(left, "");
     site.script(

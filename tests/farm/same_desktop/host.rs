@@ -37,6 +37,7 @@ impl<'a> Host<'a> {
         let host = Self { lab, system, rows };
         host.apply(rows, When::Before, "");
         host.shell(SET_UP);
+        host.shell(tests::lab::PRIORITY_FOR_STARTS);
         host.wait_until_ready();
         host
     }
@@ -50,12 +51,9 @@ impl<'a> Host<'a> {
             self.add_user(user, home.rows);
         }
 
-        // On a busy machine, the cleaner would remove X2Go Client's start.
-        self.signal_cleaner("STOP");
         let first_tab = self.open(second, "started");
         let first_client = self.connect(first, "started");
         first_tab.wait_for("picture");
-        self.signal_cleaner("CONT");
         let oracle = self.look(first, pastes.then_some("started"));
         for row in &rows {
             assert!(
@@ -141,10 +139,6 @@ impl<'a> Host<'a> {
             "not blamed",
         );
         self.wait_until_ready();
-    }
-
-    fn signal_cleaner(&self, signal: &str) {
-        self.shell(&format!("pkill -{signal} -x x2gocleansessio"));
     }
 
     fn apply(&self, rows: &[Row], when: When, user: &str) {

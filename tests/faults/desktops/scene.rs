@@ -315,6 +315,7 @@ impl Scene<'_> {
         for second in 0..=14 {
             for queue in self.farm.wires.queues.lock().unwrap().values_mut() {
                 let needs = Needs {
+                    script: None,
                     sshd: second < 4,
                     person: false,
                     x2goserver: second < 14,

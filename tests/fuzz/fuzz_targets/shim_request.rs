@@ -33,11 +33,12 @@ enum Input<'a> {
     Command(&'a [u8]),
 }
 
-const SESSION_TASKS: [&str; 9] = [
+const SESSION_TASKS: [&str; 10] = [
     "suspendsession",
     "terminatesession",
     "killsession",
     "checkcrash",
+    "recordsuspension",
     "showmessage",
     "closemessage",
     "connectxpra",
@@ -110,6 +111,7 @@ fn check_request(request: &Request, content: &[u8]) {
         Task::SuspendSession(id)
         | Task::TerminateSession(id)
         | Task::KillSession(id)
+        | Task::RecordSuspension(id)
         | Task::CheckCrash(id) => {
             check_session(user, id);
         }

@@ -75,21 +75,9 @@ impl Lab {
     }
 
     /// Starts or restarts x2gocleansessions on a server.
-    ///
-    /// Unless the tuning has raised its limit, which Debian 12 can't, it forgets starts that take over ten seconds, as on a
-    /// busy machine. Such a cleaner gets its next list of sessions only while none is starting.
     pub fn start_session_cleaner(&self, server: HostName) -> anyhow::Result<()> {
         self.stop_session_cleaner(server)?;
-        let settings = fs::read_to_string(self.outside_path(server, "/etc/x2go/x2goserver.conf")?)?;
-        if settings.contains("\nagent-startup-time=60") {
-            self.exec(server, "root", &["x2gocleansessions"])?;
-        } else {
-            self.exec(
-                server,
-                "root",
-                &["unshare", "--mount", "sh", "-ec", PATIENT_CLEANER],
-            )?;
-        }
+        self.exec(server, "root", &["x2gocleansessions"])?;
         self.exec(server, "root", &["sh", "-ec", PAUSE_IDLE_CLEANER])
             .map(drop)
     }
@@ -124,6 +112,7 @@ pub(crate) fn set_up(lab: &mut Lab, name: HostName) -> anyhow::Result<()> {
         lab.exec(name, "root", &["x2godbadmin", "--createdb"])?;
     }
     lab.start_session_cleaner(name)?;
+    lab.exec(name, "root", &["sh", "-ec", PRIORITY_FOR_STARTS])?;
     let mut sshd = lab.start(name, "root", "sshd", &["/usr/sbin/sshd", "-D", "-e"])?;
     sshd.wait_for_log(&["Server listening"])?;
     lab.add_service(name, sshd)
@@ -175,16 +164,21 @@ pub const PAUSE_IDLE_CLEANER: &str = "
         } </dev/null >/dev/null 2>&1 &
     fi";
 
-/// Runs in a mount namespace of its own, so all other programs get the list as usual.
-const PATIENT_CLEANER: &str = r#"
-    list=$(x2gopath libexec)/x2golistsessions_sql
-    cp "$list" "$list.now"
-    printf '%s\n' '#!/bin/sh' \
-        'while pgrep -x x2gostartagent >/dev/null; do sleep 1; done' \
-        'exec "$0.now" "$@"' >"$list.later"
-    chmod 755 "$list.later"
-    mount --bind "$list.later" "$list"
-    exec x2gocleansessions"#;
+/// A script for a server whose x2gocleansessions may allow only ten seconds. Its starts then do not wait for the processes of
+/// other tests, which a real server would not have.
+pub const PRIORITY_FOR_STARTS: &str = r#"
+    mkfifo -m 666 /run/starts
+    echo 'grep -qs agent-startup-time=60 /etc/x2go/x2goserver.conf || echo $$ 1<>/run/starts' >>/etc/x2go/x2goagent.options
+    while read -r script; do
+        (
+            set +e
+            renice -n -10 "$script"; echo -10 >"/proc/$script/autogroup"
+            tail --pid "$script" -s 0.2 -f /dev/null
+            for agent in $(pgrep x2goagent); do renice -n 0 "$agent"; echo 0 >"/proc/$agent/autogroup"; done
+        ) &
+    done <>/run/starts >/dev/null 2>&1 &"#;
+/// For tests of simultaneous starts, and for benches.
+pub const NO_PRIORITY_FOR_STARTS: &str = "sed -i /run.starts/d /etc/x2go/x2goagent.options";
 /// The path that `x2godbadmin --createdb` uses.
 const SESSION_DATABASE: &str = "/var/lib/x2go/x2go_sessions";
 /// Works with SQLite and PostgreSQL.

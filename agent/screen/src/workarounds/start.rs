@@ -1,14 +1,42 @@
-//! The workaround for starts that x2gocleansessions gives up.
+//! The workarounds for starts that x2gocleansessions gives up.
 
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use agent::config::SESSIONS_SOCKET;
+use agent::service::local_starts::{CONNECTION_TIMEOUT, SOCKET_NAME};
 use anyhow::{Result, bail};
 use proto::screen::ScreenRequest;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixStream;
 use tokio::process::Child;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::processes::is_running;
 use crate::session::Session;
+
+/// Prints a line when the process `script` may start a session, and keeps its turn until it ends. Without an agent, it
+/// fails at once, and the script goes on.
+pub(crate) async fn hold_turn(script: u32) -> Result<()> {
+    let turn = async {
+        let socket = Path::new(SESSIONS_SOCKET).with_file_name(SOCKET_NAME);
+        let mut agent = UnixStream::connect(socket).await?;
+        agent.read_u8().await?;
+        writeln!(io::stdout())?;
+        let _closed = agent.read_u8().await;
+        Ok(())
+    };
+    let end_of_script = async {
+        while is_running(script) {
+            sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        result = timeout(CONNECTION_TIMEOUT, turn) => result?,
+        () = end_of_script => Ok(()),
+    }
+}
 
 /// Starts a session, and returns it with the nxproxy that `attach` has started.
 ///
@@ -38,3 +66,4 @@ pub(crate) async fn start_until_listed(
 /// x2gocleansessions allows ten seconds, and counts whole ones.
 const SAFE_START: Duration = Duration::from_secs(8);
 const MAX_STARTS: usize = 3;
+const PAUSE: Duration = Duration::from_millis(100);

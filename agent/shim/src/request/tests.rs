@@ -60,6 +60,10 @@ fn command_line_matches_x2gobroker_with_additions() {
             as_alice(Task::TerminateSession(session())),
         ),
         (
+            &["alice", "recordsuspension", ID],
+            as_alice(Task::RecordSuspension(session())),
+        ),
+        (
             &["alice", "checkcrash", ID],
             as_alice(Task::CheckCrash(session())),
         ),

@@ -169,6 +169,21 @@ impl State {
         reservation.until = now + RESERVATION_LIFE;
     }
 
+    pub(in crate::inventory) fn postpone_reservation(
+        &mut self,
+        user: &Username,
+        waited: Duration,
+        now: Instant,
+    ) {
+        let own = [self.reservations.get_mut(user), self.offered.get_mut(user)];
+        for reservation in own.into_iter().flatten() {
+            let later = (reservation.until + waited).min(now + RESERVATION_LIFE);
+            reservation.until = reservation.until.max(later);
+            // A user who gives up and asks again has not tried this server.
+            reservation.awaited_since = reservation.awaited_since.and(Some(now));
+        }
+    }
+
     /// Adds a reservation of an earlier agent process. `until` is in seconds since 1970.
     pub(super) fn restore_reservation(
         &mut self,

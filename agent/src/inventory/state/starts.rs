@@ -5,8 +5,8 @@ use std::mem;
 use std::time::{Duration, Instant};
 
 use proto::{
-    Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED, SessionId,
-    SessionProfileId, StartReport, Username,
+    Code, Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED,
+    SessionId, SessionProfileId, StartReport, Username,
 };
 use runtime::milliseconds;
 
@@ -23,6 +23,8 @@ pub(in crate::inventory) struct Starts {
     worked: Option<Instant>,
     /// See [`StartReport::working`].
     working: BTreeMap<SessionProfileId, u64>,
+    /// See [`StartReport::obstacles`].
+    pub(in crate::inventory) obstacles: BTreeMap<Username, Code>,
     /// Users for whom a login check has lately failed, and when.
     stopped: BTreeMap<Username, Instant>,
     /// When the software of this server last changed, since 1970-01-01 UTC.
@@ -179,6 +181,7 @@ impl Starts {
                 .map(|failure| failure.start.clone())
                 .collect(),
             working: self.working.clone(),
+            obstacles: self.obstacles.clone(),
         }
     }
 

@@ -108,10 +108,9 @@ fn cost_of(event: &WatchEvent) -> Duration {
     let n_profiles = event.profiles.len() / 16;
     let n_notices = event.notices.len() + event.withdrawn_notices.len();
     // A report repeats all of its entries, too.
-    let n_reported = event
-        .starts
-        .as_ref()
-        .map_or(0, |all| all.failed.len() + all.working.len());
+    let n_reported = event.starts.as_ref().map_or(0, |all| {
+        all.failed.len() + all.working.len() + all.obstacles.len()
+    });
     let n_starts = event.failed_starts.len() + n_reported / 16;
     let n_entries = n_changed + n_starts + n_problems + n_profiles + n_notices;
     PER_MESSAGE + PER_ENTRY * u32::try_from(n_entries).unwrap_or(u32::MAX)
