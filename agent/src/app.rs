@@ -243,6 +243,7 @@ impl App {
             operations,
             desktops,
             limited_profiles: config.suspended_limits.profiles(),
+            idle_limited_profiles: config.idle_limits.profiles(),
             keys: keys.clone(),
             browser_sshd,
             members: mesh.members.clone(),

@@ -59,6 +59,8 @@ pub struct AgentService {
     pub(crate) desktops: Desktops,
     /// The profiles that `suspended_session_limits` names. Only brokers know whether they exist.
     pub(crate) limited_profiles: Vec<String>,
+    /// The same for `idle_session_limits`.
+    pub(crate) idle_limited_profiles: Vec<String>,
     /// Temporary keys.
     pub(crate) keys: Keys,
     /// Whether and how this server can show desktops in browsers.

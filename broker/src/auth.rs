@@ -40,7 +40,7 @@ use pki::IdentityWatch;
 use proto::Secret;
 use proto::logins::LoginRules;
 use proto::v1::ProofBasis;
-use proto::{AccountCheck, BrokerUser, Dialogue, NodeId, PamVerdict, Username};
+use proto::{AccountCheck, BrokerUser, Dialogue, LoginClient, NodeId, PamVerdict, Username};
 use runtime::Clock;
 use runtime::ended_logins::{Login, Scope};
 use std::net::IpAddr;
@@ -76,6 +76,8 @@ pub struct Authenticator {
     site: Arc<str>,
     /// Where its AUTHIDs are valid.
     audience: Arc<str>,
+    /// None for the operator page.
+    client_kind: Option<LoginClient>,
 }
 
 struct Parts {
@@ -114,6 +116,7 @@ impl Authenticator {
             parts: Arc::new(parts),
             site: "".into(),
             audience: "".into(),
+            client_kind: Some(LoginClient::X2GoClient),
         }
     }
 
@@ -124,6 +127,7 @@ impl Authenticator {
             parts: Arc::clone(&self.parts),
             site: site.into(),
             audience: site.into(),
+            client_kind: self.client_kind,
         }
     }
 
@@ -132,8 +136,20 @@ impl Authenticator {
         Self {
             // Names of brokers have no spaces.
             audience: format!("{USER_PAGE}{}", self.site).into(),
+            client_kind: Some(LoginClient::Browser),
             ..self.clone()
         }
+    }
+
+    pub(crate) fn at_operator_page(&self) -> Self {
+        Self {
+            client_kind: None,
+            ..self.at("operator page")
+        }
+    }
+
+    pub(crate) fn client_kind(&self) -> Option<LoginClient> {
+        self.client_kind
     }
 
     pub(crate) fn is_at_user_page(&self) -> bool {
@@ -239,7 +255,14 @@ impl Authenticator {
         let Source { client, peer } = source.into();
         let without_password = peer.is_some().then(|| peer::without_password(config));
         let config = without_password.as_ref().unwrap_or(config);
-        let report = Report::new(&self.parts.audit, &self.site, config, credentials, client);
+        let report = Report::new(
+            &self.parts.audit,
+            &self.site,
+            self.client_kind,
+            config,
+            credentials,
+            client,
+        );
         let preset = preset::of(&config.authid).await;
 
         let login = match decision::login(logins, credentials, peer.as_ref()) {
@@ -437,7 +460,14 @@ impl Authenticator {
                 Ok(Ok((proof, first)))
             }
         };
-        let report = Report::new(&self.parts.audit, &self.site, config, credentials, client);
+        let report = Report::new(
+            &self.parts.audit,
+            &self.site,
+            self.client_kind,
+            config,
+            credentials,
+            client,
+        );
         let (proof, first) = match checks.run(report, attempt, user, change).await? {
             Ok(changed) => changed,
             Err(why) => return keep(why),

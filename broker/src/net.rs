@@ -1,10 +1,9 @@
-//! Sockets and addresses of clients, limits of connections, and an HTTP client.
+//! Sockets and addresses of clients, and limits of connections.
 
 mod address;
 mod basic_login;
 pub mod connection_limits;
 mod forwarded;
-pub mod http_client;
 pub(crate) mod probe;
 pub mod socket;
 pub mod websocket;

@@ -1,6 +1,7 @@
 //! What operators see of the farm, for the metrics, the operator page, and `x2gobrokerctl` through a
 //! gRPC service.
 
+mod attempts;
 mod check_login;
 pub(crate) mod comparison;
 pub mod events;
@@ -14,6 +15,7 @@ mod simulate;
 mod summary;
 pub mod text;
 pub mod usage;
+mod verdicts;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -41,7 +43,8 @@ use crate::farm::{authorise, check_started};
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::telemetry::audit::{Field, Record};
-pub use check_login::{CheckError, LoginChecker, StepRow, conclusion, step_rows, stopping_broker};
+pub(crate) use attempts::keep_resolving_names;
+pub use check_login::{CheckError, LoginChecker, stopping_broker};
 use health::OwnHealth;
 pub use overview::Overview;
 pub use problems::problems_in;
@@ -49,6 +52,7 @@ use report::UnknownServer;
 pub use report::live_state;
 pub use server_state::ServerState;
 pub use summary::summary;
+pub use verdicts::{LoginReport, ProfileVerdict, StepRow, Verdict};
 
 /// Answers operators from the farm view, and removes servers from it that they say are gone.
 #[derive(Debug)]

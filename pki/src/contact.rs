@@ -55,17 +55,22 @@ impl CaOutage {
         replace(&dir.join(OUTAGE), "")
     }
 
-    /// Returns the CA that a problem of this kind names. A server chooses its text, so the date must be one, too.
-    pub fn address_in(problem: &Problem) -> Option<&str> {
-        let (date, rest) = problem
-            .text
-            .strip_prefix("logins fail from ")?
-            .split_once(" on, because the CA at ")?;
-        let is_outage = problem.code == Code::CaUnreachable && parse_rfc3339(date).is_some();
-        rest.split(' ').next().filter(|_| is_outage)
+    /// Returns the CA's address and the deadline, if this is a problem of this kind.
+    pub fn facts_in(problem: &Problem) -> Option<(&str, u64)> {
+        match &problem.cause {
+            _ if problem.code != Code::CaUnreachable => None,
+            Some(address) => (problem.deadline > 0).then_some((address, problem.deadline)),
+            // Version 0.4.0 sends only this sentence.
+            None => {
+                let (date, rest) = problem
+                    .text
+                    .strip_prefix("logins fail from ")?
+                    .split_once(" on, because the CA at ")?;
+                Some((rest.split(' ').next()?, parse_rfc3339(date)?.as_secs()))
+            }
+        }
     }
 
-    /// The text begins with the date, so that the most urgent one of many sorts first.
     pub(crate) fn problem(&self) -> Problem {
         let Self { address, why, .. } = self;
         let deadline = rfc3339(self.deadline);
@@ -73,7 +78,10 @@ impl CaOutage {
             "logins fail from {deadline} on, because the CA at {address} can't be reached to renew certificates and \
              to send revocations ({why})"
         );
-        Problem::new(Code::CaUnreachable, text)
+        Problem {
+            deadline: self.deadline.as_secs(),
+            ..Problem::new(Code::CaUnreachable, text).with_cause(address)
+        }
     }
 }
 

@@ -34,6 +34,7 @@ mod certificate;
 pub mod cli;
 mod contact;
 mod exposed_keys;
+pub mod http_client;
 mod identity;
 mod join;
 mod join_token;

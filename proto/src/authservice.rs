@@ -162,6 +162,13 @@ impl PamAnswer {
     }
 }
 
+impl PamPolicy {
+    /// Returns whether the site has a second factor: in PAM, in SSSD, or at its OpenID provider.
+    pub fn has_second_factor(&self) -> bool {
+        !self.factors.is_empty() || self.sign_on_replaces_factors
+    }
+}
+
 impl v1::SignOnAnswer {
     /// Returns an answer that lets nobody in.
     pub fn refusal(result: v1::SignOnResult, reason: impl fmt::Display) -> Self {

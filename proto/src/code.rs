@@ -110,6 +110,9 @@ codes! {
     /// An agent knows no broker.
     BrokerUnknown = "broker-unknown", Error, stops_logins: false,
         Always("let a broker join the farm, or write the name of one into the key seeds and restart x2gobroker-agentd");
+    /// Browsers do not get a session profile.
+    BrowsersExcluded = "browsers-excluded", Error, stops_logins: false,
+        General("use X2Go Client, or change the setting");
     /// Servers of a browser profile with sound lack a working sound server, so browsers play nothing.
     BrowsersSilent = "browsers-silent", Warning, stops_logins: false,
         Always("install pulseaudio there, or pipewire and wireplumber; or set sound = no in the profile; \
@@ -392,6 +395,12 @@ codes! {
     /// Single sign-on is turned on, but its settings or the provider cannot be used.
     SignOnFails = "sign-on-fails", Error, stops_logins: false,
         General("see /usr/share/doc/x2gobroker-common/docs/single-sign-on.md");
+    /// Single sign-on has no `--group`, and a broker has local accounts with sudo and without a password.
+    SignOnOpensAdmins = "sign-on-opens-admins", Warning, stops_logins: false,
+        Always("repeat x2gobroker-setup sign-on with --group and the group of your users");
+    /// A user is in none of the groups to which single sign-on is limited.
+    SignOnRefuses = "sign-on-refuses", Error, stops_logins: false,
+        General("add the user to the group if they need single sign-on");
     /// An agent could not create the socket for `x2golistsessions --all-servers`.
     SocketMissing = "socket-missing", Warning, stops_logins: false,
         Always("set sessions_socket to a path where the agent can write, and restart x2gobroker-agentd");

@@ -14,6 +14,7 @@ mod drain;
 mod duration;
 mod key_grant;
 mod labels;
+mod login_client;
 mod login_proof;
 pub mod logins;
 mod node;
@@ -55,6 +56,7 @@ pub use key_grant::{
     ADD_KEY_TIMEOUT, KEY_LIFE, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,
 };
 pub use labels::{LabelCondition, LabelError, Labels};
+pub use login_client::LoginClient;
 pub use login_proof::{LoginFacts, LoginProof, MAX_SKEW, SecretDigest};
 pub use node::{
     Counts, Generation, Load, NodeId, NodeIdError, NodeState, RESERVATION_LIFE, Readiness,

@@ -28,6 +28,10 @@ pub struct Problem {
     pub remedy: String,
     /// Unix time; 0 if unknown.
     pub since: u64,
+    /// Tells different faults with the same code and place apart. None if the problem comes from version 0.4.0 or older.
+    pub cause: Option<String>,
+    /// When logins will fail, as Unix time; 0 if there is no such time.
+    pub deadline: u64,
 }
 
 /// What a problem is about, other than a setting. On the wire, it is the key.
@@ -63,6 +67,8 @@ impl Problem {
             subject: None,
             text: text.into(),
             since: 0,
+            cause: Some(String::new()),
+            deadline: 0,
         }
     }
 
@@ -83,6 +89,15 @@ impl Problem {
     pub fn about(self, subject: Subject) -> Self {
         Self {
             subject: Some(subject),
+            ..self
+        }
+    }
+
+    /// Hosts share a line in a summary only if their problems have the same cause.
+    #[must_use]
+    pub fn with_cause(self, cause: impl Into<String>) -> Self {
+        Self {
+            cause: Some(cause.into()),
             ..self
         }
     }
@@ -174,6 +189,7 @@ impl Problem {
             key: wire.key.as_deref().map(short_line),
             text: short_line(&wire.text),
             remedy: short_line(&wire.remedy),
+            cause: wire.cause.as_deref().map(short_line),
             ..wire
         })
     }
@@ -216,6 +232,8 @@ impl From<v1::Problem> for Problem {
             text: wire.text,
             remedy: wire.remedy,
             since: wire.since,
+            cause: wire.cause,
+            deadline: wire.deadline,
         }
     }
 }
@@ -237,6 +255,8 @@ impl From<Problem> for v1::Problem {
             text: problem.text,
             remedy: problem.remedy,
             since: problem.since,
+            cause: problem.cause,
+            deadline: problem.deadline,
         }
     }
 }
@@ -360,8 +380,9 @@ mod tests {
             key: Some("seeds b1:7465".to_owned()),
             ..wire("port-closed", "error", "no connection", remedy)
         };
-        let problem = Problem::new(Code::PortClosed, "no connection")
+        let mut problem = Problem::new(Code::PortClosed, "no connection")
             .about(Subject::Seed("b1:7465".to_owned()));
+        problem.cause = None;
         assert_eq!(format!("{problem:#}"), "seeds b1:7465: no connection");
         assert_eq!(Problem::from(released.clone()), problem);
         assert_eq!(v1::Problem::from(problem), released);

@@ -25,6 +25,9 @@ pub enum Step {
     /// On the broker: the ACL of the profile allows the user.
     #[serde(skip)]
     Acl,
+    /// On the broker: this kind of client gets the profile, or the server.
+    #[serde(skip)]
+    Client,
     /// The server has an agent that answers, and takes new sessions.
     #[serde(skip)]
     Server,
@@ -81,11 +84,12 @@ pub enum Outcome {
 }
 
 impl Step {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::User,
         Self::Password,
         Self::Pam,
         Self::Acl,
+        Self::Client,
         Self::Server,
         Self::Name,
         Self::Port,
@@ -105,6 +109,7 @@ impl Step {
             Self::Password => "password",
             Self::Pam => "pam",
             Self::Acl => "acl",
+            Self::Client => "client",
             Self::Server => "server",
             Self::Name => "name",
             Self::Port => "port",
@@ -217,9 +222,15 @@ impl StepResult {
             Outcome::Warning(code) => (code, Severity::Warning),
             Outcome::Passed | Outcome::Unknown => return None,
         };
+        // Only this step names the host. The others describe a fault in the same words everywhere.
+        let cause = if self.is_of(Step::Name) {
+            ""
+        } else {
+            &self.text
+        };
         Some(Problem {
             severity,
-            ..Problem::new(code.clone(), &self.text)
+            ..Problem::new(code.clone(), &self.text).with_cause(cause)
         })
     }
 

@@ -21,6 +21,7 @@ mod packages;
 mod repositories;
 mod retirement;
 mod rolling_update;
+mod screen_lock;
 mod second_factor;
 mod sign_on;
 mod spare_ca;

@@ -3,7 +3,7 @@
 use tests::lab::{HostName, Lab};
 use tests::wait::{Progress, wait_until};
 
-use crate::mesh::operate_farm;
+use crate::mesh::{PROFILES_PATH, operate_farm};
 use crate::operator_page::{install_scripts, save_pictures};
 use crate::site::{BROKER, LabSite, PROFILES, Setup};
 
@@ -13,11 +13,15 @@ fn page_tells_why_users_are_refused_or_slow() {
     let site = LabSite::up(Setup {
         brokers: 2,
         servers: 3,
-        settings: &[("operators", "group", "x2gobroker-operators")],
-        profiles: &format!("{PROFILES}\n[cad]\nname=CAD\nhost=s1\nacl-users-allow=alice\n"),
+        settings: &[
+            ("operators", "group", "x2gobroker-operators"),
+            ("http", "browser-desktops", "yes"),
+        ],
+        profiles: &format!("{PROFILES}{FURTHER_PROFILES}"),
         ..Setup::default()
     });
     let second = HostName::broker(2);
+    site.script(second, &format!("sed -i '/^.new.$/,$d' {PROFILES_PATH}"));
     let (_desktop, session) = site.start_session(BROKER, "bob", "Farm");
     let _busy = site
         .lab
@@ -52,7 +56,15 @@ fn page_tells_why_users_are_refused_or_slow() {
     site.lab
         .exec(BROKER, "root", &["/usr/bin/python3", script, Lab::SHARED])
         .unwrap();
-    for page in ["user", "brokers", "list", "manage", "usage"] {
+    for page in [
+        "user",
+        "from-home",
+        "in-browser",
+        "brokers",
+        "list",
+        "manage",
+        "usage",
+    ] {
         save_pictures(
             &site.lab,
             &[&format!("{page}-1280"), &format!("{page}-390")],
@@ -70,6 +82,13 @@ fn page_tells_why_users_are_refused_or_slow() {
         "{usage}"
     );
 
+    site.script(session.server, "pkill -STOP x2goagent");
+    let checked = operate("check-login bob --profile Farm");
+    assert!(
+        checked.starts_with("The desktop of bob") && checked.contains(&session.id),
+        "{checked}"
+    );
+
     operate("drain s3");
     wait_until(|| Progress::when(operate("status s3").contains("draining"), String::new));
     site.script(HostName::server(3), "pkill -x x2gobroker-agen");
@@ -77,4 +96,22 @@ fn page_tells_why_users_are_refused_or_slow() {
     wait_until(|| Progress::when(status().contains("after a drain"), status));
 }
 
+const FURTHER_PROFILES: &str = "
+[cad]
+name=CAD
+host=s1
+acl-users-allow=alice
+[hr]
+name=Payroll
+host=s1
+acl-clients-allow=192.0.2.0/24
+[lab]
+name=Optics
+host=s1
+rootless=false
+broker-session-autologin=no
+[new]
+name=Statistics
+host=s1
+";
 const ASK_FOR_CODES: &str = "echo 'auth required pam_google_authenticator.so secret=/srv/codes/${USER} user=root' >>/etc/pam.d/x2gobroker";

@@ -101,7 +101,7 @@ fn check_push(first: &Booted<'_>, second: &Booted<'_>) {
     wait_for_text(
         first,
         "x2gobrokerctl check-login alice --profile cad 2>&1 || :",
-        "broker2 decides differently about [cad]",
+        "The brokers disagree about ",
     );
     let said = shell(second, "! x2gobroker-setup --push 2>&1");
     assert!(said.contains("were missed: broker1"), "{said}");

@@ -23,7 +23,8 @@ def main(url, folder=None):
 
     browser.driver.get(f"{url}user?name=bob")
     browser.click("Check whether a login would work")
-    browser.wait_for("No step stops bob on 2 of 2 servers")
+    browser.wait_for("bob can use Farm")
+    browser.click("All steps on the brokers")
     browser.wait_for("PAM's account step accepts the user")
     browser.picture("check")
     print("logged in", flush=True)

@@ -41,12 +41,10 @@ fn servers_are_not_ready_while_a_login_would_fail_and_check_login_names_the_step
         "[team] acl failed the user is not in acl-groups-allow in line 8",
     );
     assert_has(&healthy, "[farm] s2 home ok /home/alice");
+    assert_has(&healthy, "alice can use farm.");
+    assert!(healthy.ends_with("exit 0"), "{healthy}");
     assert_has(
-        &healthy,
-        "No step stops alice on 2 of 2 servers in the profiles. exit 0",
-    );
-    assert_has(
-        &ctl(&site, "check-login carol"),
+        &ctl(&site, "check-login carol --all"),
         "[team] acl ok allowed by acl-groups-allow in line 8",
     );
 
@@ -69,7 +67,7 @@ fn check_faults_of_users(site: &LabSite) {
         &stopped,
         "[farm] s2 account failed the account expired on 2020-01-01; extend",
     );
-    assert_has(&stopped, "A login of carol would work on no server.");
+    assert_has(&stopped, "carol would get no desktop with farm, team.");
     assert!(stopped.ends_with("exit 1"), "{stopped}");
     let json = ctl(site, "check-login carol --profile team --json");
     let json = serde_json::Deserializer::from_str(&json)

@@ -7,7 +7,7 @@ use tests::wait::{Progress, wait_until};
 
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{PROFILES, up_with_settings, wait_until_typed};
-use crate::mesh::{STATE, operate_farm};
+use crate::mesh::{PROFILES_PATH, STATE, operate_farm};
 use crate::second_factor::at_sshd::{set_sshd, wait_for_ctl};
 use crate::site::{BROKER, CONFIG, LabSite};
 use provider::{LEMONLDAP, PAGE, SECRET, add_names, setup_command, sign_on};
@@ -61,10 +61,10 @@ fn provider_lets_only_ordinary_users_reach_their_desktops() {
     user.pictures("sign-on-list");
     user.does("click('Log out'), see('Log in with single sign-on')");
     check_second_factor(site, user);
+    check_group(site, user);
 
-    user.does(&format!(
-        "visit('{PAGE}desktop?profile=office'), click('Log in with single sign-on'), desktop()"
-    ));
+    sign_on_anew(user, "desktop?profile=office");
+    user.does("desktop()");
     assert!(site.logged(BROKER, &["sign-on finished"]).is_empty());
     provider.kill().unwrap();
     wait_until(|| {
@@ -119,6 +119,11 @@ fn doctor_names_the_ways_around_the_factor_of_a_provider() {
         set(key, safe);
         wait_for_ctl(site, "doctor", skipped, false);
     }
+    set_sshd(site, "PasswordAuthentication yes", "");
+    on_brokers(&format!(
+        "printf '[outside]\\nhost=s1 (192.0.2.1:2201)\\n' >>{PROFILES_PATH}"
+    ));
+    wait_for_ctl(site, "doctor", "accepts the password alone", true);
 }
 
 fn set_up(site: &LabSite) {
@@ -158,19 +163,20 @@ fn set_up(site: &LabSite) {
     }
 }
 
+/// Returns the code block that contains this text.
+pub(crate) fn block_in_manual(part: &str) -> &'static str {
+    let mut blocks = include_str!("../../docs/single-sign-on.md")
+        .split("```")
+        .skip(1)
+        .step_by(2);
+    blocks.find(|block| block.contains(part)).unwrap()
+}
+
 /// The recipe stays in place, so the sign-ons that follow come from outside. alice is an operator.
 fn check_recipe_against_passwords(site: &LabSite) {
-    let manual = include_str!("../../docs/single-sign-on.md");
-    let block = |part| {
-        manual
-            .split("```")
-            .skip(1)
-            .step_by(2)
-            .find(|block| block.contains(part))
-            .unwrap()
-    };
-    let rules = block("-:ALL:ALL").replace("10.20.0.0/16", &format!("{}/32", Lab::address(BROKER)));
-    let line = block("pam_access.so").trim();
+    let rules = block_in_manual("-:ALL:ALL")
+        .replace("10.20.0.0/16", &format!("{}/32", Lab::address(BROKER)));
+    let line = block_in_manual("pam_access.so").trim();
     site.script(SECOND, &format!("echo '{rules}' >/etc/x2go/broker/passwords.access; sed -i '1i {line}' /etc/pam.d/x2gobroker"));
     for (from, user, expected) in [
         (BROKER, "bob", "granted"),
@@ -197,11 +203,13 @@ fn check_second_factor(site: &LabSite, user: &User<'_>) {
         SECOND,
         "echo 'auth required pam_google_authenticator.so' >>/etc/pam.d/x2gobroker",
     );
-    user.does("click('Log in with single sign-on'), see('does not work at the moment')");
+    sign_on_anew(user, "");
+    user.does("see('does not work at the moment')");
     let said = as_root(site, SECOND, &format!("! {setup} 2>&1"));
     assert!(said.contains("--acr or --waive-second-factor"), "{said}");
     as_root(site, SECOND, &format!("{setup} --acr loa-4"));
-    user.does("click('Log in with single sign-on'), see('needs a stronger sign-on')");
+    sign_on_anew(user, "");
+    user.does("see('needs a stronger sign-on')");
     let said = as_root(
         site,
         SECOND,
@@ -209,6 +217,55 @@ fn check_second_factor(site: &LabSite, user: &User<'_>) {
     );
     assert!(said.contains("settings have --acr loa-4"), "{said}");
     as_root(site, SECOND, &format!("{setup} --acr loa-4 --acr loa-2"));
+}
+
+/// An account as cloud images have it is named until there is a group.
+fn check_group(site: &LabSite, user: &User<'_>) {
+    let setup = format!("{} --acr loa-2", setup_command(LEMONLDAP));
+    site.script(
+        SECOND,
+        "useradd cloud; echo 'cloud ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers; groupadd desktops",
+    );
+    for (command, expected) in [
+        (setup.clone(), "of the same names: cloud;"),
+        (
+            "! x2gobroker check-config".to_owned(),
+            "of the same names: cloud;",
+        ),
+        (
+            setup.replace("desk.test", "desk.test:1"),
+            "desk.test:1/sessions/ can't be reached",
+        ),
+        (format!("! {setup} --group desktop"), "no group desktop;"),
+        (
+            format!("{setup} --group desktops --require aud=x2go"),
+            "screen lock",
+        ),
+        (
+            format!("! {setup}"),
+            "settings have --group desktops --require aud=x2go",
+        ),
+    ] {
+        let said = as_root(site, SECOND, &format!("{command} 2>&1"));
+        assert!(said.contains(expected), "{command}: {said}");
+    }
+    sign_on_anew(user, "");
+    user.does("see('this account has no access')");
+    wait_for_ctl(
+        site,
+        "check-login alice",
+        "is not in the group desktops",
+        true,
+    );
+    site.script(SECOND, "usermod --append --groups desktops alice");
+}
+
+/// Signs alice on at this page, without a session at the provider. With one, LemonLDAP::NG's pages would depend on its age.
+fn sign_on_anew(user: &User<'_>, page: &str) {
+    user.does(&format!(
+        "visit('{LEMONLDAP}?logout=1'), visit('{PAGE}{page}')"
+    ));
+    sign_on(user, "alice");
 }
 
 fn as_root(site: &LabSite, broker: HostName, script: &str) -> String {

@@ -106,6 +106,15 @@ fn users_reach_only_their_own_xpra_sessions_on_another_host() {
     // Each login is in the audit log.
     let granted = ["audit", "authentication", "alice", "granted"];
     assert_eq!(gateway.log_lines(&granted).len(), 1 + names.len());
+    site.script(
+        CLIENT_HOST,
+        "curl -sk -u bob:wrong https://broker1:14500/Sessions",
+    );
+    wait_until(|| {
+        let explained = operate_farm(lab, &["explain", "bob"]);
+        let is_refusal = |line: &str| line.contains("with xpra: ") && line.contains("password");
+        Progress::when(explained.lines().any(is_refusal), || explained.clone())
+    });
     // Clients send their command line, and the gateway must not forward it.
     for process in [&gateway, &sessions[0], &sessions[1]] {
         let leaked = process.log_lines(&[&password("alice")]);

@@ -111,6 +111,35 @@ fn link_to_a_desktop_survives_but_other_sites_cannot_open_it() {
 }
 
 #[test]
+fn refusal_asks_the_provider_for_a_new_login_until_one_succeeds() {
+    let (farm, _codes) = up(PLAN);
+    let is_kept = |answer: &HttpResponse| {
+        let cookie = cookies(answer)
+            .into_iter()
+            .find(|cookie| cookie.starts_with(NEW_LOGIN));
+        cookie.map(|cookie| !cookie.contains("Max-Age=0"))
+    };
+    let mut attempt = Attempt::begin(farm.http, "", "same-origin");
+    assert_eq!(is_kept(&attempt.finish("code=no-such-user")), Some(true));
+    for cookie in [NEW_LOGIN, "other=1"] {
+        let answer = farm
+            .client()
+            .get_with("/sessions/authorize", &[&format!("Cookie: {cookie}")])
+            .unwrap();
+        assert_eq!(
+            answer
+                .header("location")
+                .unwrap()
+                .ends_with("&prompt=login"),
+            cookie == NEW_LOGIN
+        );
+    }
+    attempt.cookie += &format!("; {NEW_LOGIN}");
+    assert_eq!(is_kept(&attempt.finish("error=access_denied")), None);
+    assert_eq!(is_kept(&attempt.finish("code=alice")), Some(false));
+}
+
+#[test]
 fn abandoned_attempts_do_not_pile_up() {
     let (farm, _codes) = up(PLAN);
     let attempts = [(); 4].map(|()| Attempt::begin(farm.http, "", "none"));
@@ -249,7 +278,7 @@ fn assert_stops(answer: &HttpResponse, text: &str) {
     assert!(
         cookies(answer)
             .iter()
-            .all(|cookie| cookie.contains("Max-Age=0"))
+            .all(|cookie| cookie.contains("Max-Age=0") || cookie.starts_with(NEW_LOGIN))
     );
 }
 
@@ -309,6 +338,7 @@ fn answer(question: PamQuestion, codes: &mut Vec<String>) -> Option<PamAnswer> {
     })
 }
 
+const NEW_LOGIN: &str = "__Host-x2go-new-login=1";
 const PLAN: Plan = Plan {
     servers: &[],
     profiles: Some(

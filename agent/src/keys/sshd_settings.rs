@@ -134,7 +134,10 @@ impl Revision {
             text: written.all_text() + &saved.unwrap_or_default(),
             folder,
             factors: further_factors("sshd"),
-            asks_for_factor: !reached_factors("sshd").is_empty(),
+            // Local accounts do not reach SSSD's factor.
+            asks_for_factor: reached_factors("sshd")
+                .iter()
+                .any(|module| module != "pam_sss"),
         }
     }
 }

@@ -52,6 +52,7 @@ impl AgentService {
         Ok(v1::MissingProgramsResponse {
             missing: looking.await.unwrap_or_default(),
             limited_profiles: self.limited_profiles.clone(),
+            idle_limited_profiles: self.idle_limited_profiles.clone(),
             runs_steps: self.steps.are_needed(),
         })
     }

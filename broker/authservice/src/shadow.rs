@@ -23,8 +23,12 @@ pub(crate) struct Entry {
 impl Entry {
     pub(crate) fn read(name: &str) -> Option<Self> {
         let shadow = Zeroizing::new(std::fs::read("/etc/shadow").ok()?);
+        Self::find_today(&shadow, name)
+    }
+
+    pub(crate) fn find_today(shadow: &[u8], name: &str) -> Option<Self> {
         let today = Clock::system().since_epoch().as_secs() / DAY.as_secs();
-        Self::find(&shadow, name, today)
+        Self::find(shadow, name, today)
     }
 
     fn find(shadow: &[u8], name: &str, today: u64) -> Option<Self> {
@@ -42,6 +46,10 @@ impl Entry {
                 has_expired,
             })
         })
+    }
+
+    pub(crate) fn is_open_without_password(&self) -> bool {
+        !self.has_expired && self.password.len() < SHORTEST_HASH
     }
 
     /// `!` without a hash after it is an account that never had a password, and may log in with a key or a ticket.

@@ -2,6 +2,8 @@
 //! the user's name from the provider, so the broker can't choose who logs in.
 
 mod account;
+mod admins;
+mod outcomes;
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -9,13 +11,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
-use proto::{PamAnswer, PamPolicy, PamVerdict};
+use proto::{PamAnswer, PamPolicy, PamVerdict, Problem};
 use runtime::locked;
 use runtime::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::pam::PamOptions;
+use outcomes::Outcomes;
 
 /// Runs `x2gobroker-oidc`. The settings are read for each request.
 #[derive(Debug)]
@@ -28,8 +31,9 @@ pub(crate) struct SignOn {
     /// Requests during a check of the provider wait for its result.
     checking: Semaphore,
     last_check: Mutex<Option<Observation>>,
-    /// The provider has refused the client secret, and has accepted nobody since.
-    client_refusal: Mutex<Option<Observation>>,
+    /// From the time of the last check.
+    open_admins: Mutex<Option<Problem>>,
+    outcomes: Mutex<Outcomes>,
 }
 
 /// An answer of the provider, which holds only for these settings.
@@ -48,7 +52,12 @@ impl SignOn {
             active: Semaphore::new(MAX_ACTIVE),
             checking: Semaphore::new(1),
             last_check: Mutex::default(),
-            client_refusal: Mutex::default(),
+            open_admins: Mutex::default(),
+            outcomes: Mutex::new(Outcomes::new(
+                SignOnSettings::load(Path::new(SETTINGS_FILE))
+                    .ok()
+                    .flatten(),
+            )),
         }
     }
 
@@ -57,23 +66,26 @@ impl SignOn {
         let mut policy = self.pam.policy();
         if let Ok(Some(settings)) = SignOnSettings::load(Path::new(SETTINGS_FILE)) {
             policy.sign_on_digest = settings.digest();
-            policy.sign_on_replaces_factors = settings.replaces_factors();
+            policy.sign_on_replaces_factors = settings.has_second_factor();
+            policy.sign_on_groups = settings.group;
         }
         policy
     }
 
     /// Says where a sign-on begins, and what keeps it from working. It never grants anything.
     pub(crate) async fn describe(&self) -> PamAnswer {
-        let mut client_refusal = None;
+        let mut problem = None;
         let checked = async {
             let settings = self.settings()?;
-            client_refusal = recall(&self.client_refusal, &settings);
-            self.check_provider(&settings).await
+            let answer = self.check_provider(&settings).await?;
+            problem = locked(&self.outcomes)
+                .problem(&settings)
+                .or_else(|| locked(&self.open_admins).clone());
+            anyhow::Ok(answer)
         };
         let answer = checked.await.unwrap_or_else(SignOnAnswer::unavailable);
-        let problem = helper::problem_in(&answer).or_else(|| helper::problem_in(&client_refusal?));
         PamAnswer {
-            problems: Vec::from_iter(problem),
+            problems: Vec::from_iter(helper::problem_in(&answer).or(problem)),
             sign_on: Some(Box::new(answer)),
             ..PamVerdict::Refused.into()
         }
@@ -88,7 +100,9 @@ impl SignOn {
         let identified = async {
             let settings = self.settings()?;
             let answer = self.redeem(&settings, callback).await?;
-            anyhow::Ok(account::admit(&settings, answer, account::look_up, account_step).await)
+            let answer = account::admit(&settings, answer, account::look_up, account_step).await;
+            locked(&self.outcomes).add(&settings, &answer);
+            anyhow::Ok(answer)
         };
         identified.await.unwrap_or_else(SignOnAnswer::unavailable)
     }
@@ -114,6 +128,7 @@ impl SignOn {
             page_url: settings.page_url(),
             ..helper::run(settings, None).await
         };
+        *locked(&self.open_admins) = settings.group.is_empty().then(admins::problem).flatten();
         let lifetime = if answer.is_accepted() {
             SUCCESS_LIFETIME
         } else {
@@ -134,13 +149,8 @@ impl SignOn {
             .ok()
             .context(BUSY)?;
         let answer = helper::run(settings, Some(callback)).await;
-        match answer.result() {
-            SignOnResult::Accepted => *locked(&self.client_refusal) = None,
-            SignOnResult::ClientRefused => {
-                remember(&self.client_refusal, settings, &answer, runtime::DAY);
-            }
-            SignOnResult::Unavailable => *locked(&self.last_check) = None,
-            _ => {}
+        if answer.result() == SignOnResult::Unavailable {
+            *locked(&self.last_check) = None;
         }
         Ok(answer)
     }

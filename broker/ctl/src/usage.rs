@@ -13,6 +13,7 @@ use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report, Row};
 use proto::v1::{UsageRequest, UsageResponse};
 use runtime::Clock;
 use serde_json::json;
+use time::Date;
 use tonic::Code;
 
 use crate::agent::{Agent, explain};
@@ -24,7 +25,7 @@ pub(crate) struct Options {
     /// Comma-separated list of what a row is for: user, profile, server or day.
     #[arg(long, value_name = "KEYS", value_delimiter = ',', default_value = "user", value_parser = key)]
     by: Vec<Key>,
-    /// First day: a date such as 2026-12-01, or a number of days before today.
+    /// First day: a date such as 2026-12-01, or a number of days before today, such as 7 or 7d.
     #[arg(long, value_name = "DAY", default_value = "29")]
     since: String,
     /// Last day, in the same form.
@@ -105,17 +106,50 @@ async fn ask(replicas: &Replicas, server: Server, time: &Range<u64>) -> Result<U
 impl Options {
     fn days(&self) -> Result<Vec<(String, Range<u64>)>> {
         let mut days = runtime::local_days(KEPT_DAYS, Clock::system().now().as_secs());
-        let [first, last] = [&self.since, &self.until].map(|text| {
-            let index = match text.parse() {
-                Ok(n_days) => (0..days.len()).nth_back(n_days),
-                Err(_) => days.iter().position(|(date, _)| date == text),
-            };
-            index.with_context(|| format!("{text:?} is none of the last {KEPT_DAYS} days; write a date such as 2026-12-01, or 1 for yesterday"))
-        });
-        let wanted = first?..=last?;
+        let today = days
+            .last()
+            .and_then(|(date, _)| parse_date(date))
+            .context("today's date is unknown")?;
+        let wanted = parse_day(&self.since, today)?..=parse_day(&self.until, today)?;
         ensure!(!wanted.is_empty(), "--since is later than --until");
-        Ok(days.drain(wanted).collect())
+        days.retain(|(date, _)| parse_date(date).is_some_and(|date| wanted.contains(&date)));
+        let (first, _) = days
+            .first()
+            .with_context(|| format!("the history has only the last {KEPT_DAYS} days"))?;
+        if parse_date(first).as_ref() != Some(wanted.start()) {
+            note(
+                PROGRAM,
+                &format!(
+                    "the history has only the last {KEPT_DAYS} days, so this report begins on {first}"
+                ),
+            );
+        }
+        Ok(days)
     }
+}
+
+/// Parses a date, or a time before today in whole days.
+fn parse_day(text: &str, today: Date) -> Result<Date> {
+    let span = proto::parse_duration(text).or_else(|| proto::parse_duration(&format!("{text}d")));
+    let whole_days = span.filter(|span| span.as_secs() % runtime::DAY.as_secs() == 0);
+    parse_date(text)
+        .or_else(|| today.checked_sub(whole_days?.try_into().ok()?))
+        .with_context(|| {
+            format!("{text:?} is not a day; write a date such as 2026-12-01, or 7d for a week ago")
+        })
+}
+
+fn parse_date(text: &str) -> Option<Date> {
+    let [year, month, day] = Vec::from_iter(text.trim().split('-'))[..] else {
+        return None;
+    };
+    let year = year.parse().ok().filter(|year| *year >= 1970)?;
+    Date::from_calendar_date(
+        year,
+        month.parse::<u8>().ok()?.try_into().ok()?,
+        day.parse().ok()?,
+    )
+    .ok()
 }
 
 fn to_json(keys: &[Key], row: &Row) -> BTreeMap<&'static str, serde_json::Value> {
@@ -156,4 +190,25 @@ fn key(text: &str) -> Result<Key, &'static str> {
         .into_iter()
         .find(|key| key.name() == text)
         .ok_or("expected user, profile, server or day")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{parse_date, parse_day};
+
+    #[test]
+    fn days_are_read_as_people_write_them() {
+        let today = parse_date("2026-12-08").unwrap();
+        for text in ["7", "7d", "1w", "7 days", "2026-12-01", "2026-12-1"] {
+            assert_eq!(
+                parse_day(text, today).unwrap().to_string(),
+                "2026-12-01",
+                "{text}"
+            );
+        }
+        assert_eq!(parse_day("0", today).unwrap(), today);
+        for text in ["", "5h", "-1", "1-12-26", "2026-02-30", "99999999999"] {
+            parse_day(text, today).unwrap_err();
+        }
+    }
 }

@@ -120,6 +120,7 @@ impl Clients {
         debug!(user = %runtime::log_name(&login.name), client = %origin.address, "logged in");
         let mut decision =
             audit_record("decision", &login.name, origin.address).with(Field::Task, "xpra");
+        let name = login.name.clone();
         let session = self.find_session(&login, origin).await;
         let connected = match session {
             Ok(session) => {
@@ -130,6 +131,9 @@ impl Clients {
         };
         let refusal = connected.as_ref().err();
         self.logins.audit.take(with_result(decision, refusal));
+        if refusal.is_some() {
+            self.logins.attempts.add(&name, origin.address, refusal);
+        }
         connected
     }
 

@@ -11,6 +11,7 @@
 //! [`codec`], [`packet`], [`hello`] and [`challenge`] are pure. Each connection is one task, so a
 //! session that hangs delays only its own client.
 
+mod attempts;
 mod browser;
 pub mod challenge;
 mod choice;
@@ -59,7 +60,7 @@ use broker::process::Phase;
 use broker::scripts::Scripts;
 use broker::telemetry::audit::{Audit, AuditTarget, AuditWriter};
 use pki::{Reloader, Role, https_client_config, open_member};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -89,6 +90,7 @@ pub(crate) struct Gateway {
     status: Option<StatusServer>,
     phase: watch::Sender<Phase>,
     audit_writer: AuditWriter,
+    queued_attempts: mpsc::Receiver<proto::v1::ReportAttemptRequest>,
 }
 
 /// Why the gateway can't start.
@@ -162,6 +164,7 @@ impl Gateway {
             AuditTarget::Log | AuditTarget::File(_) => AuditTarget::Log,
         };
         let (audit, audit_writer) = Audit::new(target, host_name, Clock::system());
+        let (attempts, queued_attempts) = attempts::AttemptReports::new();
         let failures = Arc::new(SharedFailures::new(farm.clone()));
         let clients = Arc::new(Clients {
             logins: Logins {
@@ -170,6 +173,7 @@ impl Gateway {
                 passwords: Passwords::new(&config.authservice_socket),
                 guard: Guard::new(Arc::clone(&failures)),
                 audit,
+                attempts,
                 farm: farm.clone(),
                 groups: GroupsHandle::from_system(),
                 scripts: Scripts::default(),
@@ -215,6 +219,7 @@ impl Gateway {
             status: StatusServer::bind(gateway.status, phase_watch, metrics),
             phase,
             audit_writer,
+            queued_attempts,
         })
     }
 
@@ -240,6 +245,7 @@ impl Gateway {
             let failures = Arc::clone(&self.failures);
             services.spawn(async move { failures.follow(idx).await });
         }
+        services.spawn(attempts::deliver(self.queued_attempts, self.failures));
         let served = CancellationToken::new();
         // The records go to the log, so there is no file to open again after a signal.
         let hangups = None;

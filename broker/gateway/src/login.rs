@@ -17,6 +17,7 @@ use broker::telemetry::audit::{Audit, Field, Record};
 use proto::{BrokerUser, Secret};
 use tracing::{error, warn};
 
+use crate::attempts::AttemptReports;
 use crate::challenge::Challenge;
 use crate::demands::LiveDemands;
 use crate::farm::{Farm, Ticket};
@@ -38,6 +39,7 @@ pub(crate) struct Logins {
     pub(crate) passwords: Passwords,
     pub(crate) guard: Guard<SharedFailures>,
     pub(crate) audit: Audit,
+    pub(crate) attempts: AttemptReports,
     /// None if the gateway does not belong to a farm.
     pub(crate) farm: Option<Farm>,
     pub(crate) groups: GroupsHandle,
@@ -151,6 +153,7 @@ impl Logins {
         let record =
             audit_record("authentication", name, address).with(Field::Mechanism, mechanism);
         self.audit.take(with_result(record, checked.as_ref().err()));
+        self.attempts.add(name, address, checked.as_ref().err());
         checked
     }
 

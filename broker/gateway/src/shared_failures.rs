@@ -66,6 +66,15 @@ impl SharedFailures {
             .map_err(io::Error::other)
     }
 
+    /// Returns the connected replicas to try for a report.
+    pub(crate) fn replicas(&self) -> Vec<Channel> {
+        self.followed()
+            .values()
+            .take(MAX_REPORTS)
+            .cloned()
+            .collect()
+    }
+
     fn followed(&self) -> MutexGuard<'_, BTreeMap<usize, Channel>> {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -92,8 +101,7 @@ impl FailureCounts for SharedFailures {
         if let LoginNews::LetIn(_) = news {
             return self.learn(news);
         }
-        let replicas: Vec<Channel> = self.followed().values().cloned().collect();
-        for replica in replicas.into_iter().take(MAX_REPORTS) {
+        for replica in self.replicas() {
             let mut client = ReplicaClient::new(replica);
             let reported = client.report_logins(v1::LoginNews::from(news));
             if let Ok(Ok(_)) = timeout(REPORT_TIMEOUT, reported).await {

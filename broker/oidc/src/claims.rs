@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
+use proto::v1::{SignOnAnswer, SignOnResult};
+use runtime::sign_on::SignOnSettings;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -20,10 +22,12 @@ impl Claims {
         self.get(claim)?.as_str().filter(|text| !text.is_empty())
     }
 
-    /// Returns whether [`name_in`] needs no further claims.
+    /// Returns whether [`name_in`] needs no further claims. A `upn` only looks like a mail address: administrators assign it.
     pub(crate) fn suffice_for(&self, claim: &str) -> bool {
         self.text(claim).is_some_and(|name| {
-            !(claim == "email" || name.contains('@')) || self.get("email_verified").is_some()
+            claim == "upn"
+                || !(claim == "email" || name.contains('@'))
+                || self.get("email_verified").is_some()
         })
     }
 
@@ -35,8 +39,31 @@ impl Claims {
             .map(|flag| flag == true || flag == "true")
     }
 
+    /// Returns the refusal of an ID token that lacks what the site requires.
+    pub(crate) fn unmet_requirement(&self, settings: &SignOnSettings) -> Option<SignOnAnswer> {
+        if let Err(error) = self.check_acr(&settings.acr) {
+            return Some(SignOnAnswer::refusal(SignOnResult::TooWeak, error));
+        }
+        let (claim, values) = settings
+            .required_claims()
+            .into_iter()
+            .find(|(claim, values)| !self.get(claim).is_some_and(|found| has_any(found, values)))?;
+        let result = match claim {
+            "acr" | "amr" => SignOnResult::TooWeak,
+            _ => SignOnResult::AccountRefused,
+        };
+        let found = self
+            .get(claim)
+            .map_or_else(|| "no such claim".to_owned(), Value::to_string);
+        let reason = format!(
+            "the ID token needs {claim}={}, but has {found}",
+            values.join(" or ")
+        );
+        Some(SignOnAnswer::refusal(result, reason))
+    }
+
     /// A provider may ignore the `acr_values` in the request, so only its answer counts.
-    pub(crate) fn check_acr(&self, accepted: &[String]) -> Result<()> {
+    fn check_acr(&self, accepted: &[String]) -> Result<()> {
         let acr = self.text("acr").unwrap_or_default();
         ensure!(
             accepted.is_empty() || accepted.iter().any(|value| value == acr),
@@ -44,6 +71,15 @@ impl Claims {
             accepted.join(" or ")
         );
         Ok(())
+    }
+}
+
+fn has_any(found: &Value, wanted: &[&str]) -> bool {
+    match found {
+        Value::String(text) => wanted.contains(&text.as_str()),
+        Value::Bool(_) | Value::Number(_) => wanted.contains(&found.to_string().as_str()),
+        Value::Array(list) => list.iter().any(|entry| has_any(entry, wanted)),
+        Value::Null | Value::Object(_) => false,
     }
 }
 

@@ -1,52 +1,51 @@
-//! HTTPS requests to the provider, limited in time and size. Redirects are not followed: they could disclose the
-//! client secret.
+//! HTTPS requests to the provider, limited in time and size.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
-use http::uri::Authority;
-use http::{Method, Request, Response, Uri};
+use http::header::{ACCEPT, CONTENT_TYPE, LOCATION};
+use http::{Method, Response, Uri};
 use http_body_util::{BodyExt as _, Limited};
-use hyper::body::{Bytes, Incoming};
-use hyper::client::conn::http1::handshake;
-use hyper_util::rt::TokioIo;
+use hyper::body::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use pki::http_client::{HttpClient, request_for};
 use runtime::distribution::system_roots;
 use runtime::sign_on::{SETTINGS_FILE, SignOnSettings};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{self, CertificateError, ClientConfig};
+use tokio_rustls::rustls::{self, CertificateError};
 
 pub(crate) struct HttpsClient {
-    tls: Arc<ClientConfig>,
-    proxy: Option<Uri>,
+    client: HttpClient,
     /// For all requests together.
     deadline: Instant,
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for T {}
-
-/// Dropping it closes the connections.
-type Connections = JoinSet<hyper::Result<()>>;
-
 impl HttpsClient {
     pub(crate) fn new(settings: &SignOnSettings) -> Result<Self> {
         let proxy = settings.proxy.as_deref().map(str::parse).transpose();
+        let tls = match &settings.provider_ca {
+            Some(text) => pki::https_client_config_from_pem(text, SETTINGS_FILE.as_ref())?,
+            None => pki::https_client_config(system_roots())?,
+        };
         Ok(Self {
-            tls: match &settings.provider_ca {
-                Some(text) => pki::https_client_config_from_pem(text, SETTINGS_FILE.as_ref())?,
-                None => pki::https_client_config(system_roots())?,
+            client: HttpClient {
+                tls: Some(tls),
+                proxy: proxy.context("the proxy is not a URL")?,
             },
-            proxy: proxy.context("the proxy is not a URL")?,
             deadline: Instant::now() + TIMEOUT,
         })
+    }
+
+    /// Gets a public document. Only such a request follows redirects, and only on the same server.
+    pub(crate) async fn get_public(&self, url: &str) -> Result<Response<Bytes>> {
+        let mut response = self.request(url, None, None).await?;
+        for _ in 0..MAX_REDIRECTS {
+            let Some(next) = redirect_within(&origin_of(url)?, &response) else {
+                break;
+            };
+            response = self.request(&next, None, None).await?;
+        }
+        Ok(response)
     }
 
     /// Posts a form, or gets the page if there is none. `authorization` is the value of that header.
@@ -72,35 +71,16 @@ impl HttpsClient {
         form: Option<String>,
     ) -> Result<Response<Bytes>> {
         let url = https_url(url)?;
-        let server = url.authority().context("the URL has no host")?;
-        let mut request = Request::get(url.path_and_query().map_or("/", |path| path.as_str()))
-            .header(HOST, server.as_str())
-            .header(USER_AGENT, "x2gobroker")
-            .header(ACCEPT, "application/json, */*;q=0.1");
-        if let Some(authorization) = authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
+        let mut request =
+            request_for(&url, authorization).header(ACCEPT, "application/json, */*;q=0.1");
         if form.is_some() {
             request = request
                 .method(Method::POST)
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
         let request = request.body(form.unwrap_or_default())?;
-
-        let mut connections = Connections::new();
-        let stream: Box<dyn Stream> = match &self.proxy {
-            Some(proxy) => {
-                let tunnel = tunnel(proxy, server, &mut connections).await;
-                Box::new(tunnel.with_context(|| format!("the proxy {proxy}"))?)
-            }
-            None => Box::new(connect(server, 443).await?),
-        };
-        let name = ServerName::try_from(bare_host(server).to_owned())?;
-        let stream = TlsConnector::from(Arc::clone(&self.tls))
-            .connect(name, stream)
-            .await
-            .map_err(with_advice)?;
-        let (head, body) = send(stream, request, &mut connections).await?.into_parts();
+        let answer = self.client.send(&url, request).await.map_err(with_advice)?;
+        let (head, body) = answer.response.into_parts();
         let body = Limited::new(body, MAX_BODY_BYTES)
             .collect()
             .await
@@ -134,45 +114,21 @@ pub(crate) fn encode(value: &str) -> String {
     utf8_percent_encode(value, RESERVED).to_string()
 }
 
-async fn tunnel(
-    proxy: &Uri,
-    server: &Authority,
-    connections: &mut Connections,
-) -> Result<impl Stream + use<>> {
-    let stream = connect(proxy.authority().context("its URL has no host")?, 80).await?;
-    let target = format!("{}:{}", server.host(), server.port_u16().unwrap_or(443));
-    let request = Request::connect(&target)
-        .header(HOST, &target)
-        .body(String::new())?;
-    let response = send(stream, request, connections).await?;
-    ensure!(
-        response.status().is_success(),
-        "it answers {}",
-        response.status()
-    );
-    Ok(TokioIo::new(hyper::upgrade::on(response).await?))
+/// Returns `https://HOST[:PORT]`.
+pub(crate) fn origin_of(url: &str) -> Result<String> {
+    let url = https_url(url)?;
+    Ok(format!(
+        "https://{}",
+        url.authority().context("the URL has no host")?
+    ))
 }
 
-async fn connect(server: &Authority, default_port: u16) -> Result<TcpStream> {
-    let stream =
-        TcpStream::connect((bare_host(server), server.port_u16().unwrap_or(default_port))).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
-}
-
-async fn send(
-    stream: impl Stream,
-    request: Request<String>,
-    connections: &mut Connections,
-) -> Result<Response<Incoming>> {
-    let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
-    connections.spawn(connection.with_upgrades());
-    Ok(sender.send_request(request).await?)
-}
-
-/// Removes the brackets around an IPv6 address.
-fn bare_host(server: &Authority) -> &str {
-    server.host().trim_matches(['[', ']'])
+fn redirect_within(origin: &str, response: &Response<Bytes>) -> Option<String> {
+    let location = response.headers().get(LOCATION)?.to_str().ok()?;
+    let path = location.strip_prefix(origin).unwrap_or(location);
+    let is_followed =
+        response.status().is_redirection() && path.starts_with('/') && !path.starts_with("//");
+    is_followed.then(|| format!("{origin}{path}"))
 }
 
 fn with_advice(error: std::io::Error) -> anyhow::Error {
@@ -186,6 +142,7 @@ fn with_advice(error: std::io::Error) -> anyhow::Error {
     }
 }
 
+const MAX_REDIRECTS: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A token with 200 groups has about 15 KB.
 const MAX_BODY_BYTES: usize = 256 << 10;

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::claims::{Claims, name_in};
-use crate::client::{HttpsClient, encode, encode_fields, https_url};
+use crate::client::{HttpsClient, encode, encode_fields, https_url, origin_of};
 use crate::token::{self, KeySet};
 
 /// The error is the answer that refuses the sign-on.
@@ -60,7 +60,7 @@ impl<'a> Provider<'a> {
                 "{}/.well-known/openid-configuration",
                 settings.issuer.trim_end_matches('/')
             );
-            let response = client.request(&url, None, None).await?;
+            let response = client.get_public(&url).await?;
             let metadata: Metadata = parse(&response).context(url)?;
             ensure!(
                 metadata.issuer == settings.issuer,
@@ -86,6 +86,14 @@ impl<'a> Provider<'a> {
                 "the provider publishes no key for signatures",
             ));
         }
+        let endpoint = &self.metadata.token_endpoint;
+        if origin_of(endpoint).ok() != origin_of(&self.settings.issuer).ok() {
+            // A proxy or a firewall may allow only the issuer's host. Any answer will do.
+            self.client
+                .request(endpoint, None, None)
+                .await
+                .map_err(SignOnAnswer::unavailable)?;
+        }
         Ok(SignOnAnswer {
             result: SignOnResult::Accepted.into(),
             authorization_url: self.authorization_url(),
@@ -108,35 +116,44 @@ impl<'a> Provider<'a> {
             return Err(invalid("the callback does not name this issuer"));
         }
         let tokens = self.redeem(&callback.code, &attempt).await?;
-        // Only now, so that they include a key that is as new as the token.
-        let keys = self.get(&metadata.jwks_uri, None).await?;
-        let token = token::verify(&tokens.id_token, &keys, settings, &attempt.nonce()).map_err(
-            |error| {
-                let seconds = self.clock_difference_seconds;
-                invalid(&format!(
-                    "the ID token is not valid: {error} (the clocks differ by {seconds} s)"
-                ))
-            },
-        )?;
-        let user_info = self.user_info(&token, &tokens.access_token).await?;
-        let name = name_in(
-            &Vec::from_iter(iter::once(&token).chain(&user_info)),
-            &settings.claim,
-        );
-        let name = name
-            .map_err(|error| SignOnAnswer::refusal(SignOnResult::NoName, error))?
-            .to_owned();
-        match token.check_acr(&settings.acr) {
-            Ok(()) => Ok(SignOnAnswer {
+        let token = self.verify(&tokens.id_token).await.map_err(affecting_all)?;
+        if token.text("nonce") != Some(&attempt.nonce()) {
+            return Err(invalid("the ID token is not valid: it has another nonce"));
+        }
+        let name = self.name_of(&token, &tokens.access_token).await;
+        match token.unmet_requirement(settings) {
+            Some(refusal) => Err(SignOnAnswer {
+                name: name?,
+                ..refusal
+            }),
+            None => Ok(SignOnAnswer {
                 result: SignOnResult::Accepted.into(),
-                name,
+                name: name?,
                 ..SignOnAnswer::default()
             }),
-            Err(error) => Err(SignOnAnswer {
-                name,
-                ..SignOnAnswer::refusal(SignOnResult::TooWeak, error)
-            }),
         }
+    }
+
+    async fn verify(&self, id_token: &str) -> Result<Claims> {
+        // Only now, so that they include a key that is as new as the token.
+        let keys = self.get(&self.metadata.jwks_uri, None).await?;
+        token::verify(id_token, &keys, self.settings).map_err(|error| {
+            let seconds = self.clock_difference_seconds;
+            invalid(&format!(
+                "the ID token is not valid: {error} (the clocks differ by {seconds} s)"
+            ))
+        })
+    }
+
+    async fn name_of(&self, token: &Claims, access_token: &str) -> Result<String> {
+        let user_info = self
+            .user_info(token, access_token)
+            .await
+            .map_err(affecting_all)?;
+        let sources = Vec::from_iter(iter::once(token).chain(&user_info));
+        name_in(&sources, &self.settings.claim)
+            .map(str::to_owned)
+            .map_err(|error| SignOnAnswer::refusal(SignOnResult::NoName, error))
     }
 
     fn authorization_url(&self) -> String {
@@ -177,17 +194,18 @@ impl<'a> Provider<'a> {
             ("code_verifier", &verifier),
         ];
         let methods = self.metadata.token_endpoint_auth_methods_supported.as_ref();
-        let authorization =
-            if methods.is_none_or(|all| all.iter().any(|method| method == "client_secret_basic")) {
-                let credentials = format!("{}:{}", encode(client_id), encode(client_secret));
-                Some(format!("Basic {}", STANDARD.encode(credentials)))
-            } else {
-                fields.extend([
-                    ("client_id", client_id.as_str()),
-                    ("client_secret", client_secret),
-                ]);
-                None
-            };
+        let authorization = if !self.settings.secret_in_form
+            && methods.is_none_or(|all| all.iter().any(|method| method == "client_secret_basic"))
+        {
+            let credentials = format!("{}:{}", encode(client_id), encode(client_secret));
+            Some(format!("Basic {}", STANDARD.encode(credentials)))
+        } else {
+            fields.extend([
+                ("client_id", client_id.as_str()),
+                ("client_secret", client_secret),
+            ]);
+            None
+        };
         let url = &self.metadata.token_endpoint;
         let response = self
             .client
@@ -198,14 +216,12 @@ impl<'a> Provider<'a> {
             && let Ok(TokenError { error }) = serde_json::from_slice(response.body())
         {
             return Err(match error.as_str() {
-                "invalid_client" | "unauthorized_client" => SignOnAnswer::refusal(
-                    SignOnResult::ClientRefused,
-                    format!(
-                        "the provider refuses the client ID, the client secret, or the way it is sent: {error}"
-                    ),
-                ),
+                "invalid_client" | "unauthorized_client" => client_refused(&error),
                 _ => invalid(&format!("the provider refuses the code: {error}")),
             });
+        }
+        if response.status() == StatusCode::UNAUTHORIZED {
+            return Err(client_refused(response.status().as_str()));
         }
         parse(&response)
             .with_context(|| url.clone())
@@ -228,11 +244,28 @@ impl<'a> Provider<'a> {
     }
 
     async fn get<T: DeserializeOwned>(&self, url: &str, authorization: Option<&str>) -> Result<T> {
-        let response = self.client.request(url, authorization, None).await;
+        let response = match authorization {
+            Some(_) => self.client.request(url, authorization, None).await,
+            None => self.client.get_public(url).await,
+        };
         response
             .and_then(|response| parse(&response).with_context(|| url.to_owned()))
             .map_err(SignOnAnswer::unavailable)
     }
+}
+
+fn affecting_all(refusal: SignOnAnswer) -> SignOnAnswer {
+    SignOnAnswer {
+        may_affect_all: true,
+        ..refusal
+    }
+}
+
+fn client_refused(error: &str) -> SignOnAnswer {
+    let reason = format!(
+        "the provider refuses the client ID, the client secret, or the way it is sent: {error}"
+    );
+    affecting_all(SignOnAnswer::refusal(SignOnResult::ClientRefused, reason))
 }
 
 fn invalid(reason: &str) -> SignOnAnswer {

@@ -1,8 +1,10 @@
 //! Verification of ID tokens, as in section 3.1.3.7 of OpenID Connect Core.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
 use runtime::Clock;
 use runtime::sign_on::SignOnSettings;
@@ -31,25 +33,28 @@ impl KeySet {
                 )
             })
             .filter(move |key| id.is_none() || key.common.key_id.as_deref() == id)
-            .filter_map(|key| DecodingKey::from_jwk(&key).ok())
+            .filter_map(decoding_key)
             .filter(|key| key.family() != AlgorithmFamily::Hmac)
     }
 }
 
-/// Returns the claims of a token that the provider has just issued to this client, for the attempt with this nonce.
-pub(crate) fn verify(
-    token: &str,
-    keys: &KeySet,
-    settings: &SignOnSettings,
-    nonce: &str,
-) -> Result<Claims> {
+/// Some providers put a zero before the modulus, see section 6.3.1.1 of RFC 7518.
+fn decoding_key(mut key: Jwk) -> Option<DecodingKey> {
+    if let AlgorithmParameters::RSA(rsa) = &mut key.algorithm {
+        let bytes = URL_SAFE_NO_PAD.decode(&rsa.n).ok()?.into_iter();
+        rsa.n = URL_SAFE_NO_PAD.encode(Vec::from_iter(bytes.skip_while(|byte| *byte == 0)));
+    }
+    DecodingKey::from_jwk(&key).ok()
+}
+
+/// Returns the claims of a token that the provider has just issued to this client. The caller must compare its nonce.
+pub(crate) fn verify(token: &str, keys: &KeySet, settings: &SignOnSettings) -> Result<Claims> {
     let claims = decode_signed(token, keys, settings)?;
     ensure!(
         claims.text("iss") == Some(&settings.issuer),
         "it has another issuer"
     );
     ensure!(claims.text("sub").is_some(), "it has no sub");
-    ensure!(claims.text("nonce") == Some(nonce), "it has another nonce");
     let is_for_us = match claims.get("azp") {
         Some(party) => *party == *settings.client_id,
         None => claims
@@ -76,7 +81,7 @@ fn decode_signed(token: &str, keys: &KeySet, settings: &SignOnSettings) -> Resul
         .ok()
         .filter(|header| header.alg.family() != AlgorithmFamily::Hmac);
     let header = header.context(
-        "it is not signed with a public key; at the provider, choose RS256 without encryption",
+        "it is not signed with a supported public-key algorithm; at the provider, choose RS256 without encryption",
     )?;
     let mut validation = Validation::new(header.alg);
     validation.set_required_spec_claims(&["aud", "exp"]);

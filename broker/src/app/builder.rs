@@ -42,6 +42,7 @@ use crate::live_config::reload::{SettingsReloader, reload_settings};
 use crate::operator_service::Overview;
 use crate::operator_service::events::ReplicaClients;
 use crate::operator_service::health::OwnHealth;
+use crate::operator_service::keep_resolving_names;
 use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::requests::FarmServices;
@@ -68,6 +69,10 @@ impl Builder<'_> {
         let (audit, writer) = Audit::new(target, self.mesh.node.as_str(), self.clock.clone());
         let writing = writer.run(Some(hangups()?), self.parts.stop_token());
         self.parts.add("audit log", writing);
+        self.parts.add(
+            "names in attempts",
+            keep_resolving_names(audit.clone(), self.parts.stop_token()),
+        );
         Ok(audit)
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use proto::BrokerUser;
+use proto::{BrokerUser, LoginClient};
 use tracing::{debug, info};
 
 use super::proof::{Credentials, WhyDenied};
@@ -34,6 +34,7 @@ impl Report {
     pub(super) fn new(
         audit: &Audit,
         site: &str,
+        client_kind: Option<LoginClient>,
         config: &AuthConfig,
         credentials: &Credentials,
         client: IpAddr,
@@ -41,6 +42,7 @@ impl Report {
         Self {
             audit: audit.clone(),
             record: Record::of("authentication", site, credentials, client)
+                .by_client(client_kind)
                 .with(Field::Mechanism, config.mechanism.as_str()),
             user: credentials.user.clone(),
             client,

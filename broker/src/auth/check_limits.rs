@@ -4,10 +4,13 @@
 //! network with many addresses: a /64 network counts as one address, and a /48 network as one site.
 //! The limits also ensure that wrong passwords are counted before the next ones are checked.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use proto::BrokerUser;
+use runtime::locked;
 
 use crate::keyed_limiter::{KeyedLimiter, Permit};
 use crate::net::{network_of, site_of};
@@ -85,36 +88,73 @@ impl CheckLimits {
 }
 
 /// Limiters for single sign-on, where the user is known only afterwards.
+///
+/// Anybody can send false callbacks, so an address begins with few places. Each success earns it credit for further ones,
+/// up to as many as passwords have.
 #[derive(Debug)]
 pub(super) struct SignOnLimits {
     queue: KeyedLimiter<IpAddr>,
     addresses: KeyedLimiter<IpAddr>,
     sites: KeyedLimiter<IpAddr>,
+    addresses_without_credit: KeyedLimiter<IpAddr>,
+    sites_without_credit: KeyedLimiter<IpAddr>,
+    credit: Mutex<HashMap<IpAddr, usize>>,
 }
 
 impl Default for SignOnLimits {
     fn default() -> Self {
         Self {
             queue: KeyedLimiter::new(MAX_QUEUED, MAX_QUEUED_OF_SITE),
-            addresses: KeyedLimiter::per_key(SIGN_ONS_PER_ADDRESS),
-            sites: KeyedLimiter::per_key(2 * SIGN_ONS_PER_ADDRESS),
+            addresses: KeyedLimiter::per_key(PER_ADDRESS),
+            sites: KeyedLimiter::per_key(PER_SITE),
+            addresses_without_credit: KeyedLimiter::per_key(SIGN_ONS_PER_ADDRESS),
+            sites_without_credit: KeyedLimiter::per_key(2 * SIGN_ONS_PER_ADDRESS),
+            credit: Mutex::default(),
         }
     }
 }
 
 impl SignOnLimits {
     /// Waits for the permits to ask the authservice; returns None if the queue is full, and after a timeout.
-    pub(super) async fn acquire(&self, client: IpAddr) -> Option<[Permit; 2]> {
-        let _queued = self.queue.try_acquire(site_of(client))?;
+    pub(super) async fn acquire(&self, client: IpAddr) -> Option<Vec<Permit>> {
+        let site = site_of(client);
+        let _queued = self.queue.try_acquire(site)?;
         let permits = async {
-            [
-                self.addresses.acquire(network_of(client)).await,
-                self.sites.acquire(site_of(client)).await,
-            ]
+            let mut permits = vec![self.addresses.acquire(network_of(client)).await];
+            let few = [
+                self.addresses_without_credit
+                    .acquire(network_of(client))
+                    .await,
+                self.sites_without_credit.acquire(site).await,
+            ];
+            // With credit, these places pass on to the next request at once.
+            if !self.use_credit(site) {
+                permits.extend(few);
+            }
+            permits.push(self.sites.acquire(site).await);
+            permits
         };
         tokio::time::timeout(ACQUIRE_TIMEOUT, permits).await.ok()
     }
+
+    pub(super) fn note_success(&self, client: IpAddr) {
+        let mut by_site = locked(&self.credit);
+        if by_site.len() >= MAX_QUEUED {
+            by_site.clear();
+        }
+        let credit = by_site.entry(site_of(client)).or_default();
+        *credit = PER_ADDRESS.min(*credit + CREDIT_FOR_SUCCESS);
+    }
+
+    fn use_credit(&self, site: IpAddr) -> bool {
+        let mut by_site = locked(&self.credit);
+        let credit = by_site.get_mut(&site).filter(|credit| **credit > 0);
+        credit.map(|credit| *credit -= 1).is_some()
+    }
 }
+
+/// A sign-on has three requests, and the rest lets the number of places grow.
+const CREDIT_FOR_SUCCESS: usize = 5;
 
 /// An eighth of what the authservice runs concurrently. Each takes a few round trips to the provider.
 const SIGN_ONS_PER_ADDRESS: usize = 4;
@@ -190,6 +230,30 @@ mod tests {
         );
         held.clear();
         assert!(limits.acquire(&user("alice"), DESK, false).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lecture_behind_one_address_signs_on_and_false_callbacks_soon_have_few_places_again() {
+        let limits = &super::SignOnLimits::default();
+        let n_served = async |are_right: bool| {
+            let callbacks = (0..200).map(async |_| {
+                let _permits = limits.acquire(DESK).await?;
+                tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+                if are_right {
+                    limits.note_success(DESK);
+                }
+                Some(())
+            });
+            futures_util::future::join_all(callbacks)
+                .await
+                .iter()
+                .flatten()
+                .count()
+        };
+        let n_false = n_served(false).await;
+        assert_eq!(n_false, 13 * super::SIGN_ONS_PER_ADDRESS);
+        assert_eq!(n_served(true).await, 200);
+        assert!(n_served(false).await <= n_false + PER_ADDRESS);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
+use pki::http_client;
 use pki::https_client_config;
 use proto::{BrokerUser, Secret};
 use runtime::distribution::system_roots;
@@ -23,7 +24,6 @@ use zeroize::Zeroizing;
 
 use crate::config::HttpsGetConfig;
 use crate::keyed_limiter::KeyedLimiter;
-use crate::net::http_client;
 
 /// Client of the web servers that check passwords.
 #[derive(Debug)]

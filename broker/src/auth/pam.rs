@@ -176,7 +176,7 @@ impl Pam {
     }
 
     /// Asks where a single sign-on begins, and what keeps it from working.
-    pub(crate) async fn describe_sign_on(&self) -> Result<PamAnswer, PamError> {
+    pub async fn describe_sign_on(&self) -> Result<PamAnswer, PamError> {
         let request = v1::ProofRequest {
             basis: v1::ProofBasis::SignOn.into(),
             ..v1::ProofRequest::default()

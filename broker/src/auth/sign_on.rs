@@ -45,12 +45,16 @@ impl Authenticator {
         let finish = async move {
             let result = authenticator.redeem(&config, callback, client).await;
             authenticator.report_sign_on(client, result.as_ref());
-            if result.is_err() {
+            if result.is_ok() {
+                authenticator.parts.sign_on_limits.note_success(client);
+            } else {
                 sleep(REFUSAL_DELAY).await;
             }
             result
         };
-        self.within_limits(client, Box::pin(finish)).await?
+        self.within_limits(client, Box::pin(finish))
+            .await
+            .inspect_err(|refusal| self.report_sign_on(client, Err(refusal)))?
     }
 
     /// Runs a step in its own task, so that a client can't free its permits by hanging up.
@@ -128,6 +132,7 @@ impl Authenticator {
         result: Result<&Credentials, &SignOnAnswer>,
     ) {
         let record = Record::new("authentication", &self.site, client)
+            .by_client(self.client_kind)
             .with(Field::Mechanism, "pam")
             .with(Field::By, "single sign-on");
         self.parts.audit.take(match result {

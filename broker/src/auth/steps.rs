@@ -9,6 +9,17 @@ use super::Authenticator;
 use crate::config::{AuthConfig, Mechanism};
 
 impl Authenticator {
+    /// Returns the groups to which single sign-on is limited; none if it is not, or if that is unknown.
+    pub(crate) async fn sign_on_groups(&self) -> Vec<String> {
+        self.parts
+            .passwords
+            .pam
+            .policy()
+            .await
+            .unwrap_or_default()
+            .sign_on_groups
+    }
+
     /// Returns the results of [`Step::Password`] and [`Step::Pam`]. They count neither as a login nor as a failure.
     pub(crate) async fn check_steps(
         &self,

@@ -28,7 +28,7 @@ pub(crate) fn of_servers(settings: &Settings, view: &FarmView) -> Vec<Problem> {
     }
     let profiles = settings.profiles().into_iter().flat_map(|all| all.iter());
     let servers = profiles
-        .filter(|profile| profile.browser.is_some())
+        .filter(|profile| profile.browser.is_ok())
         .flat_map(|profile| profile.hosts.iter().map(move |host| (profile, host)))
         .filter_map(|(profile, host)| Some((profile, view.node(view.hosts().resolve(host)?)?)))
         .filter(|(_, server)| server.reachability.is_streaming());
@@ -36,7 +36,7 @@ pub(crate) fn of_servers(settings: &Settings, view: &FarmView) -> Vec<Problem> {
         servers.partition(|(profile, server)| server.serves_browsers(profile));
     let with_sound = open
         .into_iter()
-        .filter(|(profile, _)| profile.browser.as_ref().is_some_and(|it| it.has_sound));
+        .filter(|(profile, _)| profile.browser.as_ref().is_ok_and(|it| it.has_sound));
     let silent = silent(with_sound.map(|(_, server)| server.as_ref()));
     let unserved = unserved(closed.into_iter().map(|(_, server)| server.as_ref()));
     unserved.into_iter().chain(silent).collect()
@@ -69,16 +69,7 @@ fn viewer(novnc: &Path) -> Option<Problem> {
 fn unserved<'a>(servers: impl Iterator<Item = &'a NodeView>) -> Option<Problem> {
     let mut by_obstacle: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for server in servers {
-        let obstacle = match &server.browser_sshd {
-            Ok(_) if server.installs_keys => {
-                "sshd accepts no temporary keys; run x2gobrokerctl doctor there"
-            }
-            Ok(_) => "temporary keys are off or fail; run x2gobrokerctl doctor there",
-            Err(obstacle) if obstacle.is_empty() => {
-                "update the agent, and install x2gobroker-browser"
-            }
-            Err(obstacle) => obstacle,
-        };
+        let obstacle = server.browser_obstacle();
         let names = by_obstacle.entry(obstacle).or_default();
         names.insert(server.node.as_str());
     }

@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::v1::{BrokerFactors, MissingProgramsRequest, MissingProgramsResponse};
-use proto::{Code, NodeId, Problem};
+use proto::{Code, NodeId, PamPolicy, Problem};
 use runtime::nearest;
-use runtime::pam_stack::reached_factors;
+use runtime::pam_stack::{SERVICES, factors};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -89,6 +90,7 @@ impl KeyUse {
         let browser = profile
             .browser
             .as_ref()
+            .ok()
             .filter(|_| settings.frontends.novnc.is_some());
         let login = browser.map(|options| options.login);
         let browsers_have_factor =
@@ -134,18 +136,11 @@ impl ProgramCheck {
             .collect();
         // Only the authservice knows its PAM service, and can read all of its files.
         let policy = self.runtime.block_on(self.pam.policy());
-        let provider_has_factor = policy
-            .as_ref()
-            .is_some_and(|it| it.sign_on_replaces_factors);
-        let servers = servers_of(&all, &self.feed.view(), provider_has_factor);
-        let factors = match policy {
-            Some(policy) => policy
-                .factors
-                .into_iter()
-                .map(|factor| factor.module)
-                .collect(),
-            None => reached_factors(pam::SERVICE),
-        };
+        let policy = policy.unwrap_or_else(|| PamPolicy {
+            factors: factors(&SERVICES.map(PathBuf::from), pam::SERVICE),
+            ..PamPolicy::default()
+        });
+        let servers = servers_of(&all, &self.feed.view(), policy.sign_on_replaces_factors);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.answers.retain(|node, _| servers.contains_key(node));
         state.doubtful.retain(|node, _| servers.contains_key(node));
@@ -165,7 +160,7 @@ impl ProgramCheck {
         for node in next {
             if let Some(server) = servers.get(&node) {
                 let link = server.link.clone();
-                let needs = server.needs(&resolved.certain, &factors);
+                let needs = server.needs(&resolved.certain, &policy);
                 match server.names.intersection(&resolved.doubtful).next() {
                     Some(name) => state.doubtful.insert(node.clone(), name.clone()),
                     None => state.doubtful.remove(&node),
@@ -187,8 +182,15 @@ impl ProgramCheck {
             };
             // Errors in a file can hide profiles.
             if !all.iter().any(|settings| settings.are_old) {
-                let limited = answer.limited_profiles.iter().take(MAX_LIMITED);
-                problems.extend(limited.filter_map(|id| unknown_profile(node, id, &profiles)));
+                for (table, ids) in [
+                    ("suspended_session_limits", &answer.limited_profiles),
+                    ("idle_session_limits", &answer.idle_limited_profiles),
+                ] {
+                    let limited = ids.iter().take(MAX_LIMITED);
+                    problems.extend(
+                        limited.filter_map(|id| unknown_profile(node, table, id, &profiles)),
+                    );
+                }
             }
             // The profiles may have changed since the answer.
             let missing: Vec<&str> = answer
@@ -220,7 +222,7 @@ impl Server {
     fn needs(
         &self,
         resolved: &BTreeMap<String, bool>,
-        factors: &BTreeSet<String>,
+        policy: &PamPolicy,
     ) -> MissingProgramsRequest {
         // One that works keeps the server useful.
         let names = self
@@ -234,17 +236,18 @@ impl Server {
             name: name.map(|(name, _)| name.clone()).unwrap_or_default(),
             name_resolves: name.map(|(_, resolves)| *resolves),
             factors: self.keys.check.map(|check| BrokerFactors {
-                modules: factors
+                modules: policy
+                    .factors
                     .iter()
                     .filter(|_| check == Check::Pam)
-                    .cloned()
+                    .map(|factor| factor.module.clone())
                     .collect(),
             }),
             browsers_have_only_keys: self.keys.browsers_have_only_keys,
             exposed_ports: self
                 .exposed_ports
                 .iter()
-                .filter(|_| !factors.is_empty())
+                .filter(|_| policy.has_second_factor())
                 .map(|port| u32::from(*port))
                 .collect(),
         }
@@ -349,7 +352,12 @@ fn doubtful_names(names: &BTreeMap<NodeId, String>) -> Option<Problem> {
 }
 
 /// Returns a warning if no profile has the ID in a limit of a server.
-fn unknown_profile(node: &NodeId, id: &str, profiles: &[&SessionProfile]) -> Option<Problem> {
+fn unknown_profile(
+    node: &NodeId,
+    table: &str,
+    id: &str,
+    profiles: &[&SessionProfile],
+) -> Option<Problem> {
     let id = proto::reason_line(id);
     let is_meant = |text: &str| text.to_lowercase() == id.to_lowercase();
     if profiles.iter().any(|profile| is_meant(profile.id.as_str())) {
@@ -365,7 +373,7 @@ fn unknown_profile(node: &NodeId, id: &str, profiles: &[&SessionProfile]) -> Opt
         None => Code::ProfileUnknown.remedy().to_owned(),
     };
     let problem = Problem {
-        key: Some(format!("suspended_session_limits \"profile {id}\"")),
+        key: Some(format!("{table} \"profile {id}\"")),
         ..Problem::new(
             Code::ProfileUnknown,
             "there is no such session profile, so this limit has no effect",
@@ -401,7 +409,12 @@ mod tests {
                 Some("write the name of its section in the session profiles"),
             ),
         ] {
-            let found = unknown_profile(&NodeId::parse("s1").unwrap(), id, &profiles);
+            let found = unknown_profile(
+                &NodeId::parse("s1").unwrap(),
+                "suspended_session_limits",
+                id,
+                &profiles,
+            );
             assert_eq!(found.map(|it| it.remedy).as_deref(), expected, "{id}");
         }
     }

@@ -224,6 +224,10 @@ impl Origin {
         let raw = RawConfig::new(self, &config, &defaults);
         let mut values = Vec::new();
         for &(section, keys) in SECTIONS.iter().chain(&[(ENV, SETTINGS)]) {
+            // A farm can have a gateway on only some brokers.
+            if section == "gateway" && raw.text(section, "login").is_empty() {
+                continue;
+            }
             if has_free_names(section) {
                 let entries = raw.keys_of(section).into_iter();
                 let lines =

@@ -32,6 +32,10 @@ struct Entry {
 enum EntryKind {
     /// Only this broker has it, such as the logins that it has handled.
     Local,
+    /// A local one with the reasons for a server.
+    Placement,
+    /// A local one about a user who got no server or no desktop.
+    Refusal,
     /// A local one that a late session can prove wrong.
     MissedStart,
     /// A local one after which the same user gets the next server with a desktop to view.
@@ -70,10 +74,19 @@ impl History {
         locked(&self.entries).len()
     }
 
-    /// Adds a login, with the server and the reasons for it, or another request of a user. `server` is empty if
-    /// the user got none.
+    /// Adds a login, or another request of a user.
     pub fn login(&self, user: &Username, server: &str, why: String) {
         self.add(user.as_str(), server, why, EntryKind::Local);
+    }
+
+    /// Adds why a user was sent to this server.
+    pub(crate) fn placed(&self, user: &Username, server: &str, why: String) {
+        self.add(user.as_str(), server, why, EntryKind::Placement);
+    }
+
+    /// Adds why a user got no desktop. `server` is empty if the user got no server.
+    pub(crate) fn refused(&self, user: &Username, server: &str, why: String) {
+        self.add(user.as_str(), server, why, EntryKind::Refusal);
     }
 
     /// Adds that a user who was sent to a server has started no session there.
@@ -177,6 +190,9 @@ impl History {
             text,
             // Different for each event, because operators ask for the events after the last one they saw.
             time: now.max(last_time.saturating_add(1)),
+            is_refusal: matches!(kind, EntryKind::Refusal | EntryKind::MissedStart),
+            is_placement: kind == EntryKind::Placement,
+            ..Event::default()
         };
         entries.push_back(Entry { event, kind });
     }

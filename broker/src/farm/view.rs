@@ -98,11 +98,25 @@ impl NodeView {
     /// Returns whether a broker can log in there for a user, and show a desktop in a browser.
     #[must_use]
     pub fn serves_browsers(&self, profile: &SessionProfile) -> bool {
-        let login = profile.browser.as_ref().map(|options| options.login);
+        let login = profile.browser.as_ref().ok().map(|options| options.login);
         self.browser_sshd.as_ref().is_ok_and(|sshd| {
             login == Some(BrowserLogin::Password)
                 || (self.installs_keys && sshd.login_key.is_some())
         })
+    }
+
+    /// Returns the reason, if [`Self::serves_browsers`] is false.
+    pub(crate) fn browser_obstacle(&self) -> &str {
+        match &self.browser_sshd {
+            Ok(_) if self.installs_keys => {
+                "sshd accepts no temporary keys; run x2gobrokerctl doctor there"
+            }
+            Ok(_) => "temporary keys are off or fail; run x2gobrokerctl doctor there",
+            Err(obstacle) if obstacle.is_empty() => {
+                "update the agent, and install x2gobroker-browser"
+            }
+            Err(obstacle) => obstacle,
+        }
     }
 
     /// Returns how many more sessions its limit allows. None if it has none.

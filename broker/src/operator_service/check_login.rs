@@ -1,4 +1,4 @@
-//! The steps of a login for one user, as operators ask for them and read them.
+//! The steps of a login for one user, on all brokers and for the client that the user has last used.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pki::Role;
-use proto::operator::{BrokerCheck, CheckLoginRequest, CheckLoginResponse, ProfileCheck};
-use proto::{Step, StepResult, UsernameError, v1};
+use proto::operator::{
+    BrokerCheck, CheckLoginRequest, CheckLoginResponse, Event, EventsRequest, ProfileCheck,
+    SessionsRequest,
+};
+use proto::{LoginClient, Step, StepResult, UsernameError, v1};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -26,6 +29,9 @@ pub trait LoginChecker: Debug + Send + Sync {
 
     /// Returns the session profiles that logins get.
     fn profiles(&self) -> Arc<SessionProfiles>;
+
+    /// Returns whether browsers get desktops.
+    fn shows_desktops(&self) -> bool;
 }
 
 /// Why no step was run.
@@ -35,8 +41,10 @@ pub enum CheckError {
     User(#[from] UsernameError),
     #[error("invalid client: {0}")]
     Client(#[from] AddrParseError),
-    #[error("there is no session profile {0}; give the name of its section")]
+    #[error("there is no session profile {0} on this broker; give its ID or its name")]
     NoProfile(String),
+    #[error("the kind of client must be x2goclient or browser")]
+    ClientKind,
     #[error("the default backend is disabled, so nobody can log in")]
     NoBackend,
 }
@@ -44,6 +52,77 @@ pub enum CheckError {
 impl Overview {
     /// Runs the steps here and on the servers, and compares those of brokers with all other brokers.
     pub(crate) async fn check_login(
+        &self,
+        here: &dyn LoginChecker,
+        request: &CheckLoginRequest,
+    ) -> Result<CheckLoginResponse, CheckError> {
+        let mut request = request.clone();
+        let profiles = here.profiles();
+        let mut named = profiles
+            .iter()
+            .filter(|profile| proto::is_same_in_any_case(&profile.name, &request.profile));
+        // Older brokers know profiles only by their IDs.
+        if let (None, Some(only), None) =
+            (profiles.get(&request.profile), named.next(), named.next())
+            && !request.profile.is_empty()
+        {
+            request.profile = only.id.to_string();
+        }
+        let last_attempt = self.last_attempt(&request).await;
+        if let Some(attempt) = &last_attempt {
+            if request.client.is_empty() {
+                request.client.clone_from(&attempt.client);
+            }
+            // Without desktops, the user's page only lists sessions.
+            let is_browser = LoginClient::parse(&attempt.client_kind) == Some(LoginClient::Browser);
+            if request.client_kind.is_empty() && is_browser && here.shows_desktops() {
+                request.client_kind.clone_from(&attempt.client_kind);
+            }
+        }
+        let own_sessions = SessionsRequest {
+            user: proto::BrokerUser::parse(&request.user)?.to_string(),
+            with_load: true,
+            ..SessionsRequest::default()
+        };
+        let (check, sessions) = tokio::join!(
+            self.check_on_all_brokers(here, &request),
+            self.find_sessions(own_sessions)
+        );
+        let check = check?;
+        Ok(CheckLoginResponse {
+            broker: self.replica.to_string(),
+            last_attempt,
+            hung_sessions: sessions
+                .into_iter()
+                .flatten()
+                .filter(|session| session.hangs)
+                .collect(),
+            ..check
+        })
+    }
+
+    /// Logins to the operator page do not count.
+    async fn last_attempt(&self, request: &CheckLoginRequest) -> Option<Event> {
+        if !request.uses_last_attempt {
+            return None;
+        }
+        let wanted = EventsRequest {
+            user: request.user.clone(),
+            limit: 1,
+            ..EventsRequest::default()
+        };
+        let attempts = self
+            .events(&wanted)
+            .await
+            .attempts
+            .into_iter()
+            .map(|attempt| attempt.event);
+        attempts
+            .filter(|attempt| !attempt.client_kind.is_empty())
+            .max_by_key(|attempt| attempt.time)
+    }
+
+    async fn check_on_all_brokers(
         &self,
         here: &dyn LoginChecker,
         request: &CheckLoginRequest,
@@ -67,8 +146,26 @@ impl Overview {
             }
         }));
         let (check, answers) = tokio::join!(here.check_login(request), join_all(asked));
-        let mut check = check?;
-        for (broker, answer) in answers {
+        let is_offered = answers.iter().any(|(_, answer)| matches!(answer, Ok(Ok(theirs)) if !open_profiles(theirs.get_ref()).is_empty()));
+        let mut check = match check {
+            Err(CheckError::NoProfile(_)) if is_offered => {
+                let request = CheckLoginRequest {
+                    profile: String::new(),
+                    only_here: true,
+                    ..request.clone()
+                };
+                CheckLoginResponse {
+                    profiles: Vec::new(),
+                    would_work: false,
+                    ..here.check_login(&request).await?
+                }
+            }
+            check => check?,
+        };
+        for (broker, mut answer) in answers {
+            if let Ok(Ok(theirs)) = &mut answer {
+                add_exclusions(theirs.get_mut(), &check);
+            }
             let unknown = |why: &str| vec![Step::User.unknown(runtime::printable(why)).into()];
             let disputed_profiles = match &answer {
                 Ok(Ok(theirs)) => &open_profiles(&check) ^ &open_profiles(theirs.get_ref()),
@@ -76,6 +173,11 @@ impl Overview {
                 Ok(Err(status)) if status.code() == Code::InvalidArgument => open_profiles(&check),
                 _ => BTreeSet::new(),
             };
+            let mut profiles = match &answer {
+                Ok(Ok(theirs)) => theirs.get_ref().profiles.clone(),
+                _ => Vec::new(),
+            };
+            profiles.retain(|profile| disputed_profiles.contains(&profile.profile));
             let steps = match answer {
                 Ok(Ok(theirs)) => differences(&check, theirs.into_inner()),
                 Ok(Err(status)) if status.code() == Code::PermissionDenied => {
@@ -88,6 +190,7 @@ impl Overview {
                 broker,
                 steps,
                 disputed_profiles: Vec::from_iter(disputed_profiles),
+                profiles,
             });
         }
         check.would_work &= stopping_broker(&check).is_none();
@@ -97,7 +200,9 @@ impl Overview {
 
 /// Returns the profiles that a broker would give the user.
 fn open_profiles(check: &CheckLoginResponse) -> BTreeSet<String> {
-    let is_open = |profile: &&ProfileCheck| !check.steps.iter().chain(&profile.acl).any(has_failed);
+    let is_open = |profile: &&ProfileCheck| {
+        !check.steps.iter().any(has_failed) && refusal_of(profile).is_none()
+    };
     check
         .profiles
         .iter()
@@ -106,7 +211,31 @@ fn open_profiles(check: &CheckLoginResponse) -> BTreeSet<String> {
         .collect()
 }
 
-fn has_failed(step: &v1::StepResult) -> bool {
+/// Returns the step because of which the user does not see a profile.
+pub(super) fn refusal_of(profile: &ProfileCheck) -> Option<&v1::StepResult> {
+    profile
+        .acl
+        .iter()
+        .chain(&profile.client)
+        .find(|step| has_failed(step))
+}
+
+/// Brokers up to version 0.4.0 ignore the kind of client, which must not look like a disagreement.
+fn add_exclusions(theirs: &mut CheckLoginResponse, own: &CheckLoginResponse) {
+    for profile in theirs
+        .profiles
+        .iter_mut()
+        .filter(|_| theirs.client_kind.is_empty())
+    {
+        let same = own
+            .profiles
+            .iter()
+            .find(|own| own.profile == profile.profile);
+        profile.client = same.and_then(|own| own.client.clone());
+    }
+}
+
+pub(super) fn has_failed(step: &v1::StepResult) -> bool {
     StepResult::from(step.clone()).has_failed()
 }
 
@@ -122,7 +251,7 @@ fn differences(own: &CheckLoginResponse, theirs: CheckLoginResponse) -> Vec<v1::
             Step::User
                 .failed(
                     proto::Code::AclDenies,
-                    "no session profile is open to the user",
+                    "none of these session profiles is open to the user",
                 )
                 .into(),
         );
@@ -167,106 +296,6 @@ pub fn stopping_broker(check: &CheckLoginResponse) -> Option<(&str, String)> {
 
 /// A broker waits for PAM.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// A step in a table.
-#[derive(Clone, Debug)]
-pub struct StepRow {
-    /// `broker`, the name of another broker, a profile in brackets, or a server after its profile.
-    pub place: String,
-    pub result: StepResult,
-}
-
-/// Returns a row for each step. Without `with_all`, a server has rows only for its state and for what did not pass.
-pub fn step_rows(check: &CheckLoginResponse, with_all: bool) -> Vec<StepRow> {
-    let row = |place: &str, result: &v1::StepResult| StepRow {
-        place: place.to_owned(),
-        result: result.clone().into(),
-    };
-    let mut rows: Vec<_> = check
-        .steps
-        .iter()
-        .map(|result| row("broker", result))
-        .collect();
-    for other in &check.other_brokers {
-        rows.extend(other.steps.iter().map(|result| row(&other.broker, result)));
-        if other.steps.is_empty() {
-            rows.push(row(
-                &other.broker,
-                &Step::User
-                    .passed("all steps and ACLs have the same results there")
-                    .into(),
-            ));
-        }
-    }
-    for profile in &check.profiles {
-        let place = format!("[{}]", profile.profile);
-        rows.extend(profile.acl.iter().map(|acl| row(&place, acl)));
-        for server in &profile.servers {
-            let place = format!("{place} {}", server.server);
-            let all = server.steps.iter().map(|result| row(&place, result));
-            let shown = all
-                .enumerate()
-                .filter(|(idx, row)| with_all || *idx == 0 || !row.result.has_passed());
-            rows.extend(shown.map(|(_, row)| row));
-        }
-    }
-    rows
-}
-
-/// Says where a login would work, or where it would stop, and whether the brokers agree.
-pub fn conclusion(check: &CheckLoginResponse) -> String {
-    let mut text = verdict(check);
-    for other in dissenters(check) {
-        let profiles = runtime::printable(&other.disputed_profiles.join("], ["));
-        text += &format!(
-            " The brokers disagree: {} decides differently about [{profiles}].",
-            other.broker
-        );
-    }
-    text
-}
-
-fn dissenters(check: &CheckLoginResponse) -> impl Iterator<Item = &BrokerCheck> {
-    check
-        .other_brokers
-        .iter()
-        .filter(|other| !other.disputed_profiles.is_empty())
-}
-
-fn verdict(check: &CheckLoginResponse) -> String {
-    let user = &check.user;
-    if let Some(failed) = check.steps.iter().find(|step| has_failed(step)) {
-        return format!(
-            "A login of {user} would stop on the broker: {}.",
-            failed.text
-        );
-    }
-    if let Some((broker, why)) = stopping_broker(check) {
-        return format!("A login of {user} would stop on {broker}: {why}.");
-    }
-    let has_none = open_profiles(check).is_empty();
-    let servers = check.profiles.iter().flat_map(|profile| &profile.servers);
-    let n_working = servers.clone().filter(|server| server.would_work).count();
-    let n_unchecked: u64 = check
-        .profiles
-        .iter()
-        .map(|profile| u64::from(profile.unchecked_servers))
-        .sum();
-    let rest = match n_unchecked {
-        0 => String::new(),
-        more => format!(" {more} more were not checked; name one profile."),
-    };
-    match (n_working, servers.count()) {
-        _ if has_none && dissenters(check).next().is_some() => {
-            format!("This broker gives {user} no session profile.")
-        }
-        _ if has_none => format!("{user} may use no session profile."),
-        (0, _) => format!("A login of {user} would work on no server.{rest}"),
-        (n_working, n_all) => {
-            format!("No step stops {user} on {n_working} of {n_all} servers in the profiles.{rest}")
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests {

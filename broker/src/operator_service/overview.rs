@@ -162,6 +162,9 @@ impl Overview {
     /// Returns the events of this replica.
     pub(crate) async fn own_events(&self, mut wanted: EventsRequest) -> EventsResponse {
         let account = self.account_name(&wanted.user).await;
+        if account.is_some() {
+            super::attempts::resolve_names(&self.audit).await;
+        }
         let attempts = self.audit.attempts_of(&wanted.user, account.as_deref());
         wanted.user = account.unwrap_or(wanted.user);
         EventsResponse {

@@ -8,14 +8,16 @@ use proto::Problem;
 use super::text::by_hosts;
 use crate::farm::names::first_names;
 
-/// Like [`by_hosts`], but many hosts share a line also if their texts differ in names and numbers. Errors come first,
+/// Like [`by_hosts`], but many hosts share a line if their problems have the same code, place and cause. Errors come first,
 /// and among them those of the most hosts.
 pub fn summary(problems: &[Problem]) -> Vec<(String, &Problem)> {
     let mut similar = BTreeMap::<_, Vec<&Problem>>::new();
     for problem in problems {
-        let shape = problem.to_string().replace(&problem.host, "");
-        let words = shape.split(' ').filter(|word| !is_number_or_address(word));
-        let key = (problem.severity, &problem.code, String::from_iter(words));
+        let cause = problem
+            .cause
+            .clone()
+            .unwrap_or_else(|| cause_in_text(problem));
+        let key = (problem.severity, problem.place_on_host(), cause);
         similar.entry(key).or_default().push(problem);
     }
     let (mut lines, mut others) = (Vec::new(), Vec::new());
@@ -25,7 +27,7 @@ pub fn summary(problems: &[Problem]) -> Vec<(String, &Problem)> {
             .iter()
             .min_by_key(|problem| split_number(&problem.host));
         match example.filter(|example| {
-            hosts.len() > MAX_SEPARATE && pki::CaOutage::address_in(example).is_none()
+            hosts.len() > MAX_SEPARATE && pki::CaOutage::facts_in(example).is_none()
         }) {
             Some(example) => {
                 let names = format!(
@@ -42,6 +44,14 @@ pub fn summary(problems: &[Problem]) -> Vec<(String, &Problem)> {
     lines.extend(by_hosts(others).into_iter().map(|line| (0, line)));
     lines.sort_by_key(|(n_hosts, (_, problem))| (problem.severity, Reverse(*n_hosts)));
     lines.into_iter().map(|(_, line)| line).collect()
+}
+
+/// For older hosts, which send no cause: the sentence without its names and numbers.
+fn cause_in_text(problem: &Problem) -> String {
+    let text = problem.to_string().replace(&problem.host, "");
+    text.split(' ')
+        .filter(|word| !is_number_or_address(word))
+        .collect()
 }
 
 fn is_number_or_address(word: &str) -> bool {
@@ -95,12 +105,47 @@ mod tests {
     use super::summary;
 
     #[test]
-    fn lost_rack_is_one_line_above_the_rest() {
+    fn fields_decide_whatever_the_wording() {
+        let problem = |number: u64, code, cause| {
+            Problem::new(code, "x".repeat(number.try_into().unwrap()))
+                .with_cause(cause)
+                .on_host(&format!("s{number}"))
+        };
+        let mut problems = Vec::from_iter((1..=7).map(|number| {
+            problem(
+                number,
+                Code::HostUnreachable,
+                if number < 7 { "timeout" } else { "no route" },
+            )
+        }));
+        let hosts = Vec::from_iter(summary(&problems).into_iter().map(|(hosts, _)| hosts));
+        assert_eq!(hosts, ["6 hosts (s1 to s6), such as s1", "s7"]);
+
+        problems = Vec::from_iter((1..=3).map(|number| Problem {
+            deadline: 100 - number,
+            ..problem(number, Code::CaUnreachable, "ca:7467")
+        }));
+        problems[0].cause = None;
+        problems[0].text =
+            "logins fail from 2027-01-01T00:00:00Z on, because the CA at ca:7467 can't be reached"
+                .to_owned();
+        let lines = summary(&problems);
+        assert!(
+            matches!(&lines[..], [(_, first)] if first.host == "s3"),
+            "{lines:?}"
+        );
+    }
+
+    #[test]
+    fn lost_rack_of_older_hosts_is_one_line_above_the_rest() {
         let lost = |number: u32, cause: &str| {
             let text = format!("no connection to agent/s{number} at 10.0.0.{number}:7464: {cause}");
             let problem =
                 Problem::new(Code::HostUnreachable, text).with_remedy(format!("check s{number}"));
-            problem.on_host(&format!("s{number}"))
+            Problem {
+                cause: None,
+                ..problem.on_host(&format!("s{number}"))
+            }
         };
         let mut problems = vec![lost(1, "slow").as_warning(), lost(2, "no route")];
         problems.extend((95..=193).chain([7]).map(|number| lost(number, "timeout")));

@@ -87,13 +87,13 @@ pub fn by_hosts<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Vec<(Str
     let mut groups = BTreeMap::new();
     for problem in problems {
         // An outage of the CA is one problem, although each host has its own date. The first one is shown.
-        let key = CaOutage::address_in(problem).ok_or((
-            problem.place_on_host(),
-            &problem.text,
-            &problem.remedy,
-        ));
+        let key = CaOutage::facts_in(problem)
+            .map(|(address, _deadline)| address)
+            .ok_or((problem.place_on_host(), &problem.text, &problem.remedy));
         let (worst, hosts) = groups.entry(key).or_insert((problem, BTreeSet::new()));
-        if (&problem.text, problem.severity) < (&worst.text, worst.severity) {
+        if (CaOutage::facts_in(problem), problem.severity)
+            < (CaOutage::facts_in(worst), worst.severity)
+        {
             *worst = problem;
         }
         hosts.insert(problem.host.as_str());

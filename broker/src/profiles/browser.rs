@@ -34,16 +34,21 @@ pub enum BrowserLogin {
     Password,
 }
 
-/// Returns None if the profile forbids browsers, or starts something else than a desktop of the user.
+/// Fails with the reason if the profile forbids browsers, or starts something else than a desktop of the user.
 pub(super) fn browser_options(
     reader: &mut SectionReader<'_>,
     options: &[Arc<ClientOption>],
     keys: &ProfileKeys,
-) -> Option<BrowserOptions> {
-    let login = login(reader)?;
-    if !permission(reader).unwrap_or(keys.wanted != Some(false) || login == BrowserLogin::Password)
-    {
-        return None;
+) -> Result<BrowserOptions, String> {
+    let login = login(reader).ok_or("broker-browser-login is invalid")?;
+    match permission(reader) {
+        Some(false) => return Err("broker-browser excludes them".to_owned()),
+        None if keys.wanted == Some(false) && login != BrowserLogin::Password => {
+            return Err(
+                "it turns broker-session-autologin off, and lacks broker-browser=yes".to_owned(),
+            );
+        }
+        _ => {}
     }
     if let Some(obstacle) = obstacle(options) {
         // A permission in [DEFAULT] is for those profiles that suit browsers.
@@ -53,7 +58,7 @@ pub(super) fn browser_options(
                 format!("browsers do not get this profile; {obstacle}"),
             );
         }
-        return None;
+        return Err(obstacle);
     }
     let text = |key| text_of(options, key).unwrap_or_default();
     let keyboard = match text("variant") {
@@ -65,7 +70,7 @@ pub(super) fn browser_options(
         let text = "write both, client, server or none; browsers get no clipboard";
         reader.warning(entry, text);
     }
-    Some(BrowserOptions {
+    Ok(BrowserOptions {
         command: text_of(options, "command").unwrap_or("TERMINAL").to_owned(),
         keyboard: keyboard.filter(|_| flag_of(options, "usekbd")),
         clipboard: clipboard.unwrap_or_default(),
@@ -145,7 +150,7 @@ mod tests {
 
     fn options(lines: &str) -> Option<BrowserOptions> {
         let (profiles, _) = SessionProfiles::parse("p", &format!("[a]\nhost=s1\n{lines}")).unwrap();
-        profiles.get("a").unwrap().browser.clone()
+        profiles.get("a").unwrap().browser.clone().ok()
     }
 
     #[test]

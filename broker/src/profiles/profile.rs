@@ -36,8 +36,8 @@ pub struct SessionProfile {
     pub acl: Acl,
     pub(crate) acl_lines: AclLines,
     pub keys: ProfileKeys,
-    /// None if browsers do not get the profile.
-    pub browser: Option<BrowserOptions>,
+    /// The error says why browsers do not get the profile.
+    pub browser: Result<BrowserOptions, String>,
     /// The names of its hosts, separated by commas, as sent to clients.
     pub host_names: Arc<str>,
     /// How agents are queried; `None` for the backend's mode.

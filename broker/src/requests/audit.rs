@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use proto::LoginClient;
 use tokio::time::Instant;
 
 use super::reply::{Answer, Reply};
@@ -38,10 +39,13 @@ impl Decision {
             Task::ClientEvent => "clientevent",
             Task::Other => "other",
         };
-        let mut record =
-            Record::of("decision", site, &request.credentials, client).with(Field::Task, task);
+        let mut record = Record::of("decision", site, &request.credentials, client)
+            .with(Field::Task, task)
+            .by_client(Some(LoginClient::X2GoClient));
         if request.browser.is_some() {
-            record = record.with(Field::Through, "browser");
+            record = record
+                .with(Field::Through, "browser")
+                .by_client(Some(LoginClient::Browser));
         }
         let mut decision = Self {
             audit: audit.clone(),

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use proto::operator::{CheckLoginRequest, CheckLoginResponse, ProfileCheck, ServerCheck};
 use proto::v1::{LoginProof, LoginTarget};
-use proto::{BrokerUser, Code, NodeId, Readiness, Step, StepResult, Username};
+use proto::{BrokerUser, Code, LoginClient, NodeId, Readiness, Step, StepResult, Username};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::Broker;
 use super::access::Access;
+use crate::access::GroupName;
 use crate::farm::view::FarmView;
 use crate::live_config::Backend;
 use crate::operator_service::{CheckError, LoginChecker, failed_starts};
@@ -25,6 +26,9 @@ use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 struct Plan<'a> {
     profile: &'a SessionProfile,
     acl: StepResult,
+    /// Why this kind of client does not get the profile.
+    exclusion: Option<StepResult>,
+    is_for_browser: bool,
     /// A server without a live agent has no question.
     servers: Vec<(&'a ProfileHost, Option<Question>)>,
     n_unchecked: usize,
@@ -39,6 +43,10 @@ impl LoginChecker for Broker {
         self.settings().profiles().cloned().unwrap_or_default()
     }
 
+    fn shows_desktops(&self) -> bool {
+        self.settings().frontends.novnc.is_some()
+    }
+
     async fn check_login(
         &self,
         request: &CheckLoginRequest,
@@ -48,12 +56,21 @@ impl LoginChecker for Broker {
             "" => None,
             client => Some(client.parse()?),
         };
+        let kind = match LoginClient::parse(&request.client_kind) {
+            Some(kind @ (LoginClient::X2GoClient | LoginClient::Browser)) => kind,
+            None if request.client_kind.is_empty() => LoginClient::X2GoClient,
+            _ => return Err(CheckError::ClientKind),
+        };
         let settings = self.settings();
         let backend = settings.backend("").ok_or(CheckError::NoBackend)?;
         let is_wanted = |profile: &&SessionProfile| {
-            request.profile.is_empty() || profile.id.as_str() == request.profile
+            request.profile.is_empty()
+                || proto::is_same_in_any_case(&profile.name, &request.profile)
         };
-        let profiles: Vec<_> = backend.profiles.iter().filter(is_wanted).collect();
+        let profiles: Vec<_> = match backend.profiles.get(&request.profile) {
+            Some(by_id) => vec![by_id],
+            None => backend.profiles.iter().filter(is_wanted).collect(),
+        };
         if profiles.is_empty() && !request.profile.is_empty() {
             return Err(CheckError::NoProfile(runtime::printable(&request.profile)));
         }
@@ -81,13 +98,18 @@ impl LoginChecker for Broker {
             }
         }
         steps.insert(0, found);
+        if kind == LoginClient::Browser {
+            steps.extend(self.refusal_of_sign_on(&user).await);
+        }
         Ok(CheckLoginResponse {
             user: user.to_string(),
             would_work: !steps.iter().any(StepResult::has_failed)
                 && profiles.iter().any(|it| it.would_work),
             steps: steps.into_iter().map(Into::into).collect(),
             profiles,
-            other_brokers: Vec::new(),
+            client: request.client.clone(),
+            client_kind: kind.name().to_owned(),
+            ..CheckLoginResponse::default()
         })
     }
 }
@@ -148,6 +170,46 @@ impl Broker {
         (n_of_user >= max_of_user as usize).then_some("max-sessions-per-user")
     }
 
+    async fn refusal_of_sign_on(&self, user: &BrokerUser) -> Option<StepResult> {
+        let methods = self.settings().frontends.login_methods;
+        let groups = self.authenticator.sign_on_groups().await;
+        if !methods.has_sign_on() || groups.is_empty() {
+            return None;
+        }
+        for group in &groups {
+            if self
+                .directory
+                .groups
+                .is_member(user, &GroupName::parse(group).ok()?)
+                .await
+                .ok()?
+            {
+                return None;
+            }
+        }
+        let text = format!(
+            "single sign-on refuses the user, who is not in the group {}",
+            groups.join(" or ")
+        );
+        Some(if methods.has_password() {
+            Step::Client.warning(Code::SignOnRefuses, text)
+        } else {
+            Step::Client.failed(Code::SignOnRefuses, text)
+        })
+    }
+
+    fn exclusion_of_browsers(&self, profile: &SessionProfile) -> Option<StepResult> {
+        let why = if self.shows_desktops() {
+            profile.browser.as_ref().err()?
+        } else {
+            "browser-desktops is off"
+        };
+        Some(Step::Client.failed(
+            Code::BrowsersExcluded,
+            format!("browsers do not get this profile: {why}"),
+        ))
+    }
+
     async fn check_profiles(
         &self,
         backend: &Backend,
@@ -161,6 +223,7 @@ impl Broker {
         let access = Access::load_all(&self.directory, user, address, backend).await;
         let view = self.services.feed.view();
         let mut n_left = if request.only_here { 0 } else { MAX_SERVERS };
+        let is_for_browser = LoginClient::parse(&request.client_kind) == Some(LoginClient::Browser);
         let mut planned = Vec::new();
         for profile in profiles.iter().take(MAX_PROFILES) {
             let mut acl = access.explain(profile, client.is_some());
@@ -174,7 +237,10 @@ impl Broker {
                 );
                 acl = Step::Acl.warning(Code::LimitExceeded, text);
             }
-            let hosts: &[ProfileHost] = if acl.has_failed() {
+            let exclusion = self
+                .exclusion_of_browsers(profile)
+                .filter(|_| is_for_browser);
+            let hosts: &[ProfileHost] = if acl.has_failed() || exclusion.is_some() {
                 &[]
             } else {
                 &profile.hosts
@@ -196,6 +262,8 @@ impl Broker {
             planned.push(Plan {
                 profile,
                 acl,
+                exclusion,
+                is_for_browser,
                 n_unchecked: hosts.len() - servers.len(),
                 servers,
             });
@@ -214,6 +282,9 @@ impl Plan<'_> {
         for (host, question) in self.servers {
             let answer = question.as_ref().and_then(|question| answers.get(question));
             let mut steps = vec![of_state(view, host)];
+            if self.is_for_browser {
+                steps.extend(of_browsers(view, self.profile, host));
+            }
             steps.extend(answer.into_iter().flatten().cloned());
             steps.extend(question.and_then(|(node, account, _)| {
                 failed_starts::of_user(view, view.node(&node)?, &account)
@@ -228,6 +299,8 @@ impl Plan<'_> {
             profile: self.profile.id.to_string(),
             would_work: servers.iter().any(|server| server.would_work),
             acl: Some(self.acl.into()),
+            name: self.profile.name.clone(),
+            client: self.exclusion.map(Into::into),
             servers,
             unchecked_servers: u32::try_from(self.n_unchecked).unwrap_or(u32::MAX),
         }
@@ -268,6 +341,25 @@ async fn ask_agents<'a>(
         answers.insert(question, steps.unwrap_or_else(failed));
     }
     answers
+}
+
+/// Returns why a server can't show this profile in a browser.
+fn of_browsers(
+    view: &FarmView,
+    profile: &SessionProfile,
+    host: &ProfileHost,
+) -> Option<StepResult> {
+    let why = match view.hosts().resolve(host).and_then(|node| view.node(node)) {
+        Some(server) if server.serves_browsers(profile) || !server.reachability.is_live() => {
+            return None;
+        }
+        Some(server) => server.browser_obstacle(),
+        None => "they need an agent in the mesh",
+    };
+    Some(Step::Client.failed(
+        Code::BrowsersUnserved,
+        format!("browsers get no desktop here: {why}"),
+    ))
 }
 
 /// Returns the result of [`Step::Server`].

@@ -1,13 +1,13 @@
-//! gRPC service for agents and xpra gateways: the sessions of a user on all servers.
+//! gRPC service for agents and xpra gateways: the sessions of a user on all servers, and the logins at gateways.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use pki::Role;
 use proto::v1::farm_server::Farm;
 use proto::v1::{
     self, UserSessionsRequest, UserSessionsResponse, XpraSessionsRequest, XpraSessionsResponse,
 };
-use proto::{BrokerUser, Client, Session, Username};
+use proto::{BrokerUser, Client, LoginClient, Session, Username};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -15,6 +15,7 @@ use super::Broker;
 use crate::farm::xpra_sessions::xpra_sessions;
 use crate::farm::{authorise, check_started};
 use crate::process::Phase;
+use crate::telemetry::audit::{Access, Attempt};
 
 /// Answers agents and gateways.
 #[derive(Debug)]
@@ -54,6 +55,30 @@ impl Farm for FarmService {
             })
             .collect();
         Ok(Response::new(UserSessionsResponse { sessions }))
+    }
+
+    async fn report_attempt(
+        &self,
+        request: Request<v1::ReportAttemptRequest>,
+    ) -> Result<Response<v1::ReportAttemptResponse>, Status> {
+        authorise(&request, &[Role::Gateway])?;
+        let v1::ReportAttemptRequest {
+            user,
+            client,
+            refusal,
+        } = request.into_inner();
+        let client: IpAddr = client
+            .parse()
+            .map_err(|_syntax| Status::invalid_argument("invalid client address"))?;
+        self.broker.authenticator.audit().add_attempt(Attempt {
+            user: username(&user)?.to_string(),
+            client: client.to_canonical(),
+            client_kind: Some(LoginClient::Xpra),
+            access: refusal.map_or(Access::LoggedIn, |why| {
+                Access::Refused(proto::reason_line(&why))
+            }),
+        });
+        Ok(Response::new(v1::ReportAttemptResponse {}))
     }
 
     async fn xpra_sessions(

@@ -85,7 +85,7 @@ pub(super) async fn give_key(
         let Some(agent @ SelectedAgent::Mesh(node)) = &selected.agent else {
             return GivenKey::Nothing;
         };
-        let options = profile.browser.as_ref();
+        let options = profile.browser.as_ref().ok();
         if options.is_some_and(|options| options.login == BrowserLogin::Password) {
             return GivenKey::Nothing;
         }

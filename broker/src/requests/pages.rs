@@ -125,7 +125,7 @@ impl PageGate {
     /// Operators need no session profile. The caller checks their group.
     pub fn for_operators(broker: &Broker) -> Self {
         let broker = Broker {
-            authenticator: broker.authenticator.at("operator page"),
+            authenticator: broker.authenticator.at_operator_page(),
             ..broker.clone()
         };
         Self {
@@ -356,6 +356,7 @@ impl PageGate {
     /// Starts the audit record of a decision.
     pub fn record(&self, client: IpAddr) -> Record {
         Record::new("decision", self.broker.authenticator.site(), client)
+            .by_client(self.broker.authenticator.client_kind())
     }
 
     pub fn audit(&self, record: Record) {

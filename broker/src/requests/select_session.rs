@@ -69,7 +69,7 @@ pub(super) async fn select_session(
     )
     .await;
     let suits_client =
-        |profile: &&SessionProfile| request.browser.is_none() || profile.browser.is_some();
+        |profile: &&SessionProfile| request.browser.is_none() || profile.browser.is_ok();
     let Some(profile) = profile
         .filter(|profile| access.may_use(profile))
         .filter(suits_client)
@@ -243,7 +243,7 @@ fn report_no_server(
     let why = &none.why;
     if let Some(user) = user {
         let history = services.feed.history();
-        history.login(user, "", format!("got no server: {why}"));
+        history.refused(user, "", format!("got no server: {why}"));
     }
     let user = user.map(tracing::field::display);
     if none.cause.is_limit() {

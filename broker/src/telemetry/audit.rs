@@ -11,6 +11,7 @@ mod field;
 mod record;
 mod writer;
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -18,8 +19,8 @@ use proto::operator::Event;
 use runtime::{Clock, locked};
 use tokio::sync::mpsc;
 
-pub(crate) use attempts::Access;
 use attempts::Attempts;
+pub(crate) use attempts::{Access, Attempt};
 pub use field::Field;
 pub use record::Record;
 pub(crate) use record::ascii;
@@ -75,11 +76,32 @@ impl Audit {
             .unwrap_or_default()
     }
 
+    /// Shows an attempt to operators, without a record.
+    pub(crate) fn add_attempt(&self, attempt: Attempt) {
+        if let Some(queue) = &self.0 {
+            locked(&queue.attempts).add(attempt, runtime::milliseconds(queue.clock.since_epoch()));
+        }
+    }
+
+    /// Returns names in attempts whose accounts are not known yet.
+    pub(crate) fn unresolved_names(&self, max_names: usize) -> Vec<String> {
+        self.0
+            .as_ref()
+            .map(|queue| locked(&queue.attempts).unresolved(max_names))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn resolve_names(&self, by_typed_name: &HashMap<String, String>) {
+        if let Some(queue) = &self.0 {
+            locked(&queue.attempts).resolve(by_typed_name);
+        }
+    }
+
     /// Queues a record. Never blocks: if the queue is full, the record is lost and counted.
     pub fn take(&self, record: Record) {
         let Some(queue) = &self.0 else { return };
         if let Some(attempt) = record.attempt() {
-            locked(&queue.attempts).add(attempt, runtime::milliseconds(queue.clock.since_epoch()));
+            self.add_attempt(attempt);
         }
         let Some(lines) = &queue.lines else { return };
         let line = record.into_line(&queue.replica, &queue.clock);

@@ -120,7 +120,7 @@ impl<G: DesktopGate> DesktopServices<G> {
         };
         let error = failure.details();
         let event = format!("got no desktop in a browser on {node}: {error}");
-        self.feed.history().login(user, node.as_str(), event);
+        self.feed.history().refused(user, node.as_str(), event);
         if FAILURES.record(node.clone()).is_some() {
             warn!(%user, %client, %node, error, "a browser got no desktop");
         }

@@ -32,6 +32,7 @@ use crate::frontend::https::sites::{Site, Sites};
 use crate::frontend::https::{ConnectionLimits, HttpServer};
 use crate::net::TrustedProxies;
 use crate::net::socket::Socket;
+use crate::operator_service::LoginReport;
 use crate::web::common::{STYLE, login_scripts, protect, render};
 use pages::{AllProblemsPage, CheckPage, DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
 use sessions::{Operator, Sessions};
@@ -235,6 +236,9 @@ async fn check_login(
         profile: field("profile"),
         proof: operator.proof.clone(),
         only_here: false,
+        client_kind: field("client_kind"),
+        // The form always sends a kind, and its empty address means any.
+        uses_last_attempt: field("client_kind").is_empty(),
     };
     match page
         .sources
@@ -244,6 +248,8 @@ async fn check_login(
     {
         Ok(check) => render(&CheckPage {
             frame: page.frame(&operator),
+            report: LoginReport::new(&check),
+            profile: request.profile,
             check,
         }),
         Err(error) => page.problem(&operator, StatusCode::BAD_REQUEST, error.to_string()),

@@ -12,6 +12,7 @@ mod offers;
 mod own_sessions;
 mod pages;
 mod password;
+mod provider_login;
 mod scripts;
 mod sign_on;
 mod socket;

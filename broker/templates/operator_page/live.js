@@ -16,6 +16,7 @@ async function update() {
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     for (const part of parts) {
       const next = page.getElementById(part.id);
+      if (part.querySelector("details[open]")) continue;
       if (next && next.innerHTML !== part.innerHTML) replace(part, next);
     }
   } catch {

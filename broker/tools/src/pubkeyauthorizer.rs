@@ -10,11 +10,11 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker::cli::program::{block_on, end_tool, parse};
 use broker::cli::terminal::{note, print};
 use broker::legacy_agents::agent_key::{AgentKey, merge};
-use broker::net::http_client::{self, ClientConfig};
 use clap::Parser;
 use http::Uri;
 use http::header::LOCATION;
 use http_body_util::{BodyExt as _, Limited};
+use pki::http_client::{self, ClientConfig};
 use runtime::AgentAccount;
 
 use crate::account::{AccountOptions, SshFolder};

@@ -34,6 +34,11 @@ pub fn factors(directories: &[PathBuf], service: &str) -> Vec<PamFactor> {
     factors
 }
 
+/// Returns whether a service asks SSSD, whose directory can demand a factor that no file of PAM shows.
+pub fn uses_sssd(directories: &[PathBuf], service: &str) -> bool {
+    Walk::new(directories, service).uses_sssd
+}
+
 /// Returns whether a factor of a service needs a file for this user that does not exist. Homes are not searched.
 pub fn lacks_enrolment(directories: &[PathBuf], service: &str, user: &str) -> bool {
     let is_missing = |pattern: &String| {
@@ -100,6 +105,7 @@ struct Walk {
     /// The earlier rules that can skip the next one.
     jumps: Vec<Jump>,
     n_files: usize,
+    uses_sssd: bool,
 }
 
 /// A rule that can skip later ones.
@@ -149,7 +155,9 @@ impl Walk {
                     self.advance();
                 }
                 _ => {
-                    let is_factor = !rule.is_in(FOR_PASSWORDS) && !rule.is_in(WITHOUT_QUESTIONS);
+                    self.uses_sssd |= rule.is_in("sss");
+                    let is_factor = rule.is_factor_of_sssd()
+                        || !(rule.is_in(FOR_PASSWORDS) || rule.is_in(WITHOUT_QUESTIONS));
                     if is_factor && need(line, "auth").is_some() {
                         self.user_files.extend(rule.user_file().map(str::to_owned));
                         self.add_factor(&rule, rules.peek().map(|(_, next)| next));
@@ -172,6 +180,10 @@ impl Walk {
         let module = rule.module();
         let mut exemptions =
             BTreeSet::from_iter(self.jumps.iter().map(|jump| jump.condition.as_str()));
+        if rule.is_factor_of_sssd() {
+            // The modules before it know only local passwords.
+            exemptions.remove(PASSWORD);
+        }
         self.all.insert(module.to_owned());
         if !exemptions.contains(PASSWORD) {
             self.reached.insert(module.to_owned());
@@ -228,6 +240,13 @@ impl<'a> Rule<'a> {
     fn is_in(&self, modules: &str) -> bool {
         let name = self.module().trim_start_matches("pam_");
         modules.split(' ').any(|listed| listed == name)
+    }
+
+    fn is_factor_of_sssd(&self) -> bool {
+        self.is_in("sss")
+            && ["use_2fa", "require_cert_auth"]
+                .iter()
+                .any(|option| self.arguments.contains(option))
     }
 
     /// Returns what PAM does for each result of the module.
@@ -506,6 +525,34 @@ mod tests {
             );
             let unreached = super::unreached_factor(&[folder.path().to_owned()], "own");
             assert_eq!(unreached.is_some(), expected == 0, "{first}");
+        }
+    }
+
+    #[test]
+    fn sssd_is_a_factor_if_its_line_says_so() {
+        let folder = tempfile::tempdir().unwrap();
+        let directories = [folder.path().to_owned()];
+        for (option, n_factors) in [
+            ("use_first_pass", 0),
+            ("use_2fa", 1),
+            ("require_cert_auth", 1),
+        ] {
+            for before in [
+                "auth required",
+                "auth [success=2 default=ignore] pam_unix.so\nauth [success=1 default=ignore]",
+            ] {
+                fs::write(
+                    folder.path().join("service"),
+                    format!("{before} pam_sss.so {option}\n"),
+                )
+                .unwrap();
+                assert_eq!(
+                    super::factors(&directories, "service").len(),
+                    n_factors,
+                    "{before} {option}"
+                );
+                assert!(super::uses_sssd(&directories, "service"));
+            }
         }
     }
 }

@@ -23,7 +23,15 @@ impl ConnectError {
             "no connection to {role}/{node} at {}: {cause}",
             self.address
         );
-        Problem::new(code, text).with_remedy(remedy).on_host(node)
+        let kind = match &self.source {
+            HandshakeFailure::Network(error) => error.kind(),
+            HandshakeFailure::TimedOut { .. } => io::ErrorKind::TimedOut,
+            _ => io::ErrorKind::Other,
+        };
+        Problem::new(code, text)
+            .with_remedy(remedy)
+            .with_cause(format!("{role} {kind:?}"))
+            .on_host(node)
     }
 }
 

@@ -80,7 +80,8 @@ fn both_providers_lead_both_browsers_to_a_desktop_on_a_released_server() {
             "sed -i 's/{SECRET}/outdated/; s/^lowercase.*/lowercase = true/' /etc/x2go/broker/sign-on.toml"
         ),
     );
-    users[0].does("click('Log in with single sign-on'), see('does not work at the moment')");
+    sign_on(&users[0], "alice");
+    users[0].does("see('does not work at the moment')");
     for problem in ["the client secret", "differ: /etc/x2go/broker/sign-on.toml"] {
         wait_for_output(&[&first], DOCTOR, problem);
     }

@@ -87,7 +87,7 @@ impl<'a> Host<'a> {
 
         for user in [first, second] {
             let steps = self.shell(&format!("x2gobrokerctl check-login '{user}'"));
-            assert!(steps.contains("No step stops"), "{steps}");
+            assert!(steps.contains(" can use "), "{steps}");
             self.shell(&format!("echo exit >/srv/probe/$(id -u '{user}')/ask"));
         }
         self.wait_for(

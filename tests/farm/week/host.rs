@@ -33,11 +33,11 @@ impl<'a> Host<'a> {
         host
     }
 
-    pub(super) fn shell(&self, script: &str) -> String {
+    pub(crate) fn shell(&self, script: &str) -> String {
         shell(&self.system, script)
     }
 
-    pub(super) fn restart(&self, unit: &str) {
+    pub(crate) fn restart(&self, unit: &str) {
         self.shell(&format!("systemctl restart {unit}"));
         wait_until_ready(&self.system, "broker1");
     }

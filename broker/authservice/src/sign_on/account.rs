@@ -1,9 +1,10 @@
 //! From the name that the provider sends to an account that may log in.
 
+use std::ffi::CString;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use nix::unistd::User;
+use nix::unistd::{User, getgrouplist};
 use proto::v1::{SignOnAnswer, SignOnResult};
 use proto::{PamAnswer, PamVerdict, Username, controls_display, split_domain};
 use runtime::sign_on::SignOnSettings;
@@ -15,13 +16,15 @@ use tokio::time::timeout;
 pub(super) struct Lookup {
     account: Option<Account>,
     first_ordinary_uid: u32,
+    /// Whether the account is in one of the wanted groups.
+    is_member: bool,
 }
 
 /// Decides about the user in an answer of `x2gobroker-oidc`. A refusal has the last name that was tried.
 pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
     settings: &SignOnSettings,
     answer: SignOnAnswer,
-    look_up: fn(&str) -> Result<Lookup>,
+    look_up: fn(&str, &[String]) -> Result<Lookup>,
     account_step: impl FnOnce(String) -> F,
 ) -> SignOnAnswer {
     let refuse = |name: &str, result, reason: &str| SignOnAnswer {
@@ -31,16 +34,20 @@ pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
     let name = local_name(settings, &answer.name);
     if !answer.is_accepted() {
         let name = name.as_ref().map_or(answer.name.as_str(), Username::as_str);
-        return refuse(name, answer.result(), &answer.reason);
+        return SignOnAnswer {
+            may_affect_all: answer.may_affect_all,
+            ..refuse(name, answer.result(), &answer.reason)
+        };
     }
     let name = match name {
         Ok(name) => name,
         Err(error) => return refuse(&answer.name, SignOnResult::NoAccount, &error.to_string()),
     };
     let wanted = name.clone();
+    let groups = settings.group.clone();
     let lookup = timeout(
         LOOKUP_TIMEOUT,
-        spawn_blocking(move || look_up(wanted.as_str())),
+        spawn_blocking(move || look_up(wanted.as_str(), &groups)),
     )
     .await;
     let Ok(Ok(Ok(lookup))) = lookup else {
@@ -71,6 +78,13 @@ pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
             );
         }
     };
+    if !settings.group.is_empty() && !lookup.is_member {
+        let reason = format!(
+            "the account is not in the group {}",
+            settings.group.join(" or ")
+        );
+        return refuse(&name, SignOnResult::AccountRefused, &reason);
+    }
     match account_step(name.clone())
         .await
         .map(|answer| answer.verdict)
@@ -100,7 +114,7 @@ pub(super) async fn admit<F: Future<Output = Option<PamAnswer>>>(
 }
 
 /// Can block.
-pub(super) fn look_up(name: &str) -> Result<Lookup> {
+pub(super) fn look_up(name: &str, groups: &[String]) -> Result<Lookup> {
     let login_defs = runtime::files::read_optional(target::LOGIN_DEFS.as_ref())?;
     let account = User::from_name(name)?.map(|user| Account {
         name: user.name,
@@ -109,8 +123,16 @@ pub(super) fn look_up(name: &str) -> Result<Lookup> {
         home: user.dir,
         shell: user.shell,
     });
+    let mut is_member = false;
+    if let Some(account) = account.as_ref().filter(|_| !groups.is_empty()) {
+        let own = getgrouplist(&CString::new(account.name.as_str())?, account.group.into())?;
+        // Unlike nix, uzers reads groups of any size.
+        let mut wanted = groups.iter().filter_map(uzers::get_group_by_name);
+        is_member = wanted.any(|group| own.contains(&group.gid().into()));
+    }
     Ok(Lookup {
         account,
+        is_member,
         first_ordinary_uid: target::first_ordinary_uid(&login_defs),
     })
 }
@@ -144,7 +166,7 @@ mod tests {
 
     use super::*;
 
-    fn directory(name: &str) -> Result<Lookup> {
+    fn directory(name: &str, groups: &[String]) -> Result<Lookup> {
         let id = match name {
             "offline" => anyhow::bail!("the directory is down"),
             "stranger" => None,
@@ -163,6 +185,7 @@ mod tests {
         Ok(Lookup {
             account,
             first_ordinary_uid: 1000,
+            is_member: name == "alice" && groups == ["staff"],
         })
     }
 
@@ -210,6 +233,20 @@ mod tests {
         }
         assert_eq!(decide(&settings, Accepted, "alias").await.name, "alice");
         assert_eq!(decide(&settings, TooWeak, "alice").await.result(), TooWeak);
+    }
+
+    #[tokio::test]
+    async fn only_members_of_the_required_group_are_admitted() {
+        let settings = SignOnSettings {
+            group: vec!["staff".to_owned()],
+            ..SignOnSettings::default()
+        };
+        for (name, expected) in [("alice", Accepted), ("admin", AccountRefused)] {
+            assert_eq!(decide(&settings, Accepted, name).await.result(), expected);
+        }
+        let groups = ["no-such-group", "root"].map(str::to_owned);
+        assert!(look_up("root", &groups).unwrap().is_member);
+        assert!(!look_up("root", &groups[..1]).unwrap().is_member);
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod habits;
 mod mock;
 
 use std::time::Duration;
@@ -255,7 +256,10 @@ async fn faults_of_the_provider_are_named() {
             it.settings.provider_ca = Some(other.cert.pem());
         }),
         ("length limit", |it| it.delivery = Delivery::Padded),
-        ("307", |it| it.delivery = Delivery::Redirected),
+        ("127.0.0.1:0", |scenario| {
+            scenario.callback = None;
+            scenario.metadata["token_endpoint"] = json!("https://127.0.0.1:0/");
+        }),
         ("no answer within", |it| it.delivery = Delivery::Never),
     ];
     assert_refused(SignOnResult::Unavailable, cases).await;

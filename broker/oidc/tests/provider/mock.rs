@@ -56,7 +56,10 @@ pub(crate) enum Delivery {
     Normal,
     Never,
     Padded,
-    Redirected,
+    /// A path, and its new location.
+    Moved(&'static str, &'static str),
+    /// For one path.
+    BareStatus(&'static str, u16),
     WithHeaders(&'static [(&'static str, &'static str)]),
 }
 
@@ -123,15 +126,19 @@ async fn respond(
     match delivery {
         Delivery::Never => std::future::pending().await,
         Delivery::Padded => body += &" ".repeat(1 << 20),
-        Delivery::Redirected if head.uri.query().is_none() => {
-            response = response.status(307).header("location", "?moved");
+        Delivery::Moved(path, location) if head.uri == path => {
+            response = response.status(307).header("location", location);
+        }
+        Delivery::BareStatus(path, status) if head.uri == path => {
+            response = response.status(status);
+            body.clear();
         }
         Delivery::WithHeaders(headers) => {
             for (name, value) in headers {
                 response = response.header(*name, *value);
             }
         }
-        Delivery::Normal | Delivery::Redirected => {}
+        Delivery::Normal | Delivery::Moved(..) | Delivery::BareStatus(..) => {}
     }
     Ok(response.body(body).unwrap())
 }
@@ -182,7 +189,7 @@ impl Scenario {
     }
 
     fn answer(&mut self, path: &str, authorization: &str, form: &str) -> Value {
-        match path {
+        match path.trim_end_matches('/') {
             "/.well-known/openid-configuration" => self.metadata.clone(),
             "/keys" => json!({"keys": self.keys}),
             "/token" => self.redeem(authorization, form),
@@ -194,7 +201,7 @@ impl Scenario {
     fn redeem(&mut self, authorization: &str, form: &str) -> Value {
         let has = |field: &str| form.split('&').any(|found| found == field);
         let is_client = match self.metadata["token_endpoint_auth_methods_supported"] {
-            Value::Null => {
+            Value::Null if !self.settings.secret_in_form => {
                 authorization
                     == format!(
                         "Basic {}",

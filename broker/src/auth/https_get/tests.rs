@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use http::Uri;
+use pki::http_client;
 use proto::{BrokerUser, Secret};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,7 +17,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::{HttpsGet, HttpsGetError, basic, is_accepted};
 use crate::auth::testing::Farm;
 use crate::config::HttpsGetConfig;
-use crate::net::http_client;
 
 /// A web server that accepts alice with `pw:ä`, and answers other requests with `other`. Its
 /// certificate is that of a farm member, so it is not valid for an IP address.
@@ -99,7 +99,8 @@ async fn status(web: &Web, password: &str) -> u16 {
     let alice = BrokerUser::parse("alice").unwrap();
     let credentials = basic(&alice, &Secret::new(password.to_owned()));
     let url = url(pki::MEMBER_DNS_NAME, web.port);
-    let answer = http_client::send(stream, &url, Some(&credentials)).await;
+    let request = http_client::request_for(&url, Some(&credentials)).body(String::new());
+    let answer = http_client::send_on(stream, request.unwrap()).await;
     answer.unwrap().response.status().as_u16()
 }
 

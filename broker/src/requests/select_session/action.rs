@@ -111,6 +111,11 @@ pub(super) enum Effect<'a> {
         server: String,
         text: String,
     },
+    /// The same, with the reasons for the selected server.
+    ExplainPlacement {
+        server: String,
+        text: String,
+    },
     CountRefusal(&'static str),
     CountSecondDesktop,
     /// A legacy server gets a new session.

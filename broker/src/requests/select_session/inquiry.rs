@@ -458,6 +458,7 @@ fn offer(facts: &Facts<'_>, server: Server<'_>, sessions: Vec<SessionRecord>) ->
         .profile
         .browser
         .as_ref()
+        .ok()
         .filter(|_| applicant.is_browser());
     Selected {
         resume: make_resumable(sessions, &address).collect(),

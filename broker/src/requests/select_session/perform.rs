@@ -84,6 +84,9 @@ impl<'a> Performer<'_, 'a> {
             Effect::Explain { server, text } => {
                 feed.history().login(self.applicant.user, &server, text);
             }
+            Effect::ExplainPlacement { server, text } => {
+                feed.history().placed(self.applicant.user, &server, text);
+            }
             Effect::CountRefusal(reason) => requests.refused(reason),
             Effect::CountSecondDesktop => requests.second_desktop(),
             Effect::PlaceOnLegacy(server) => legacy_agents::record_placement(legacy_agents, server),

@@ -61,7 +61,8 @@ impl<'a> Progress<'a> {
         }
         info!(%user, profile = %profile.id, %node, why, "session placed");
         let server = node.to_string();
-        self.effects.push(Effect::Explain { server, text: why });
+        self.effects
+            .push(Effect::ExplainPlacement { server, text: why });
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use proto::LoginClient;
 use runtime::Clock;
 use serde::Serializer as _;
 use serde_json::{Serializer, Value};
@@ -17,6 +18,7 @@ use super::field::Field;
 pub struct Record {
     fields: Vec<(&'static str, Value)>,
     access: Option<Access>,
+    client_kind: Option<LoginClient>,
 }
 
 impl Record {
@@ -44,12 +46,21 @@ impl Record {
         Self {
             fields: Vec::with_capacity(N_FIELDS),
             access: None,
+            client_kind: None,
         }
     }
 
     /// Lets operators see this in the view of its user.
     pub(crate) fn shown_as(self, access: Option<Access>) -> Self {
         Self { access, ..self }
+    }
+
+    /// Only for the view of its user.
+    pub(crate) fn by_client(self, client_kind: Option<LoginClient>) -> Self {
+        Self {
+            client_kind,
+            ..self
+        }
     }
 
     pub(super) fn attempt(&self) -> Option<Attempt> {
@@ -73,7 +84,8 @@ impl Record {
         Some(Attempt {
             access,
             user: text(Field::User)?.to_owned(),
-            client: text(Field::Client)?.to_owned(),
+            client: text(Field::Client)?.parse().ok()?,
+            client_kind: self.client_kind,
         })
     }
 

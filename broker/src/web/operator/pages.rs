@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use proto::Problem;
 use proto::operator::{CheckLoginResponse, Replica, Server, Session};
+use proto::{LoginClient, Problem, Step};
 
 use crate::operator_service::events::Events;
 use crate::operator_service::text::{ago, client, details, each_host, hang, remaining, user_load};
-use crate::operator_service::{ServerState, conclusion, step_rows, summary};
+use crate::operator_service::{LoginReport, ServerState, StepRow, summary};
 
 /// What all pages show.
 #[derive(Debug)]
@@ -71,6 +71,22 @@ pub(super) struct UserPage {
 pub(super) struct CheckPage {
     pub(super) frame: Frame,
     pub(super) check: CheckLoginResponse,
+    pub(super) report: LoginReport,
+    /// The only profile that was checked; empty for all.
+    pub(super) profile: String,
+}
+
+impl CheckPage {
+    fn is_for_browser(&self) -> bool {
+        LoginClient::parse(&self.check.client_kind) == Some(LoginClient::Browser)
+    }
+
+    /// The verdicts already show where ACLs differ.
+    fn broker_problems(&self) -> Vec<&StepRow> {
+        let rows = self.report.broker_steps.iter();
+        rows.filter(|row| !row.result.has_passed() && !row.result.is_of(Step::Acl))
+            .collect()
+    }
 }
 
 /// Asks for the details of a new drain, or whether to end the current one.

@@ -13,6 +13,7 @@ use proto::Secret;
 use tracing::info;
 
 use super::own_sessions::User;
+use super::provider_login::ProviderLogin;
 use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Credentials, Terms, WhyDenied};
 use crate::frontend::https::ClientAddress;
@@ -83,7 +84,11 @@ pub(super) async fn log_out(
         page.gate.log_out(&credentials, client);
     }
     let expired = format!("{COOKIE}=; Max-Age=0");
-    ([(header::SET_COOKIE, expired)], Redirect::to("./")).into_response()
+    let mut response = ([(header::SET_COOKIE, expired)], Redirect::to("./")).into_response();
+    if page.gate.settings().frontends.login_methods.has_sign_on() {
+        ProviderLogin::New.store(&mut response);
+    }
+    response
 }
 
 impl UserPage {

@@ -42,7 +42,7 @@ impl<'a> Offers<'a> {
         let profiles = backend.map(|backend| {
             let allowed = user.servers.profiles.iter();
             let allowed = allowed.filter_map(|id| backend.profiles.get(id.as_str()));
-            allowed.filter(|it| it.browser.is_some()).collect()
+            allowed.filter(|it| it.browser.is_ok()).collect()
         });
         Self { profiles, view }
     }

@@ -16,6 +16,7 @@ use runtime::sign_on::SignOnAttempt;
 use tracing::info;
 
 use super::login::new_cookie;
+use super::provider_login::ProviderLogin;
 use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Terms, WhyDenied};
 use crate::config::Branding;
@@ -59,11 +60,12 @@ pub(super) async fn to_provider(
         let provider = page.gate.begin_sign_on(client).await?;
         let attempt = SignOnAttempt::begin().map_err(SignOnAnswer::unavailable)?;
         let url = format!(
-            "{}&state={}&nonce={}&code_challenge={}&code_challenge_method=S256",
+            "{}&state={}&nonce={}&code_challenge={}&code_challenge_method=S256{}",
             provider.authorization_url,
             attempt.state(),
             attempt.nonce(),
-            attempt.code_challenge()
+            attempt.code_challenge(),
+            ProviderLogin::read(&headers).parameter()
         );
         let pending = PendingSignOn {
             attempt,
@@ -124,7 +126,12 @@ pub(super) async fn callback(
             code,
             issuer: field(query, "iss"),
         };
-        let login = page.log_in_with(callback, &pending, client).await;
+        let mut login = page.log_in_with(callback, &pending, client).await;
+        if let Ok(response) = &mut login
+            && ProviderLogin::read(&headers) == ProviderLogin::New
+        {
+            ProviderLogin::Any.store(response);
+        }
         login.unwrap_or_else(|refusal| page.show_refusal(&refusal, &pending.link))
     };
     (
@@ -201,7 +208,7 @@ impl UserPage {
                 "The password of the account “{name}” has expired. Change it first, or ask your administrator."
             ),
             SignOnResult::TooWeak => {
-                "This site needs a stronger sign-on, such as one with a second factor. Log out at the sign-on service, and try again."
+                "This site needs a stronger sign-on, such as one with a second factor. Try again."
             }
             SignOnResult::NoName => {
                 "The sign-on service has sent no user name, or has not verified your mail address."
@@ -212,7 +219,11 @@ impl UserPage {
                 "Single sign-on does not work at the moment. Try again later."
             }
         };
-        (status, self.login_form(text, "", link)).into_response()
+        let mut response = (status, self.login_form(text, "", link)).into_response();
+        if status == StatusCode::FORBIDDEN && refusal.result() != SignOnResult::Invalid {
+            ProviderLogin::New.store(&mut response);
+        }
+        response
     }
 }
 

@@ -44,7 +44,8 @@ pub(super) async fn page(
     let view = page.feed.view();
     let id = field(uri.query().unwrap_or_default().as_bytes(), "profile");
     let profile = Offers::new(&settings, &view, &user).profile(&id);
-    let Some((profile, options)) = profile.and_then(|it| Some((it, it.browser.as_ref()?))) else {
+    let Some((profile, options)) = profile.and_then(|it| Some((it, it.browser.as_ref().ok()?)))
+    else {
         let list = page.list(&user, "You may not open this desktop in a browser.");
         return (StatusCode::NOT_FOUND, list).into_response();
     };

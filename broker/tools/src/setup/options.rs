@@ -92,7 +92,7 @@ pub(crate) struct Setup {
     #[arg(long, requires = "from")]
     pub(super) replace: bool,
 
-    /// With --from, replace this host's SSH host keys with those of the other broker, for clients that use SSH; see SSH HOST KEYS.
+    /// With --from, replace this host's SSH host keys with the other broker's keys, for clients that use SSH; see SSH HOST KEYS.
     /// Whoever knows the present keys will see a changed key. With --export, add the keys.
     #[arg(long, requires = "transfer")]
     pub(super) ssh_host_keys: bool,

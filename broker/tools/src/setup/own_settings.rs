@@ -46,7 +46,7 @@ impl OwnSettings {
             kept.push("its own proxy for single sign-on".to_owned());
             return Ok(settings.to_toml()?.into());
         }
-        let (mut theirs, own) = (Settings(theirs), Settings(own.to_vec()));
+        let [mut theirs, own] = [theirs, own.to_vec()].map(Settings);
         for key in self.keys_in(path) {
             let host_value = |settings: &Settings| {
                 settings

@@ -1,5 +1,7 @@
 //! `x2gobroker-setup sign-on`: checks an OpenID provider, and stores the settings for it.
 
+mod checks;
+
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
@@ -8,14 +10,13 @@ use broker::cli::terminal::print;
 use broker::config::Config;
 use clap::Args;
 use pki::provision::{Change, Executor, FileFacts, Host, Plan, RunOptions};
-use proto::v1::{SignOnCallback, SignOnResult};
 use runtime::files::{PRIVATE, directory_of};
-use runtime::sign_on::{SETTINGS_FILE, SignOnAttempt, SignOnSettings, helper};
+use runtime::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
 
 use super::bundle::{Bundle, File, ensure_only_root_writes};
+use super::edit;
 use super::facts::{configuration, origin};
 use super::output::PROGRAM;
-use super::{edit, factors};
 
 #[derive(Debug, Args)]
 pub(super) struct SignOnOptions {
@@ -34,6 +35,16 @@ pub(super) struct SignOnOptions {
     /// The claim that names the account, such as preferred_username. Users must not be able to change it.
     #[arg(long, value_name = "NAME", required = true)]
     claim: Option<String>,
+
+    /// Open only the accounts in this group. Repeat the option for more groups. Without it, single sign-on opens every
+    /// regular account, including local administrators.
+    #[arg(long, value_name = "GROUP")]
+    group: Vec<String>,
+
+    /// Refuse ID tokens in which this claim neither is nor lists this value, such as hd=example.org or amr=mfa. Repeat the
+    /// option for more claims. Values of the same claim are alternatives.
+    #[arg(long, value_name = "CLAIM=VALUE")]
+    require: Vec<String>,
 
     /// Accept only names that end in @DOMAIN, and remove that ending.
     #[arg(long, value_name = "DOMAIN")]
@@ -70,7 +81,7 @@ pub(super) struct SignOnOptions {
 
     /// Turn single sign-on off, and remove its settings. Users stay logged in.
     #[arg(long, conflicts_with_all = ["issuer", "client_id", "public_url", "claim", "domain", "lowercase", "scope", "acr",
-          "waive_second_factor", "hide_password_form", "proxy", "provider_ca"])]
+          "waive_second_factor", "hide_password_form", "proxy", "provider_ca", "group", "require"])]
     off: bool,
 
     #[command(flatten)]
@@ -98,7 +109,11 @@ impl SignOnOptions {
         let name = host.name_of(&origin(host)?.config_file);
         executor
             .finish(self.plan(&name, host.file(&name)?.as_ref(), settings)?)
-            .await
+            .await?;
+        if !self.off && !self.run.dry_run {
+            checks::ask_authservice(host, &configuration(host)?).await;
+        }
+        Ok(())
     }
 
     /// `name` is the path of the configuration. The broker must never offer a sign-on that has no settings.
@@ -127,7 +142,7 @@ impl SignOnOptions {
             PRIVATE,
         );
         let report = format!(
-            "The provider answers. Wrote {SETTINGS_FILE}, and set sign-on = {mode} in {}\nIn a few seconds, try it at {}\n{NEXT_STEP}",
+            "The provider answers. Wrote {SETTINGS_FILE}, and set sign-on = {mode} in {}\nIn a few seconds, try it at {}\n{SCREEN_LOCK}{NEXT_STEP}",
             name.display(),
             settings.page_url()
         );
@@ -146,8 +161,10 @@ impl SignOnOptions {
         }
         let mut settings = self.settings()?;
         settings.validate()?;
-        self.refuse_dropped_restrictions(host, config)?;
-        settings.check_factors(&factors::policy(host, config).await.factors)?;
+        self.refuse_dropped_restrictions(host, config, &settings)?;
+        checks::restrictions(&settings)?;
+        checks::factors(host, config, &settings).await?;
+        checks::public_url(host, config, &settings).await?;
         print(&format!(
             "Register this redirect URI at the provider:\n  {}\n",
             settings.redirect_uri()
@@ -156,18 +173,35 @@ impl SignOnOptions {
             bail!(problem.text);
         }
         settings.client_secret = read_secret().context("the client secret can't be read")?;
-        check_secret(&settings).await?;
+        checks::secret(&mut settings).await?;
         Ok(settings)
     }
 
     /// Somebody who only wants to replace the secret may not know the earlier options.
-    fn refuse_dropped_restrictions(&self, host: &Host, config: &Config) -> Result<()> {
+    fn refuse_dropped_restrictions(
+        &self,
+        host: &Host,
+        config: &Config,
+        new: &SignOnSettings,
+    ) -> Result<()> {
         let Ok(Some(earlier)) = SignOnSettings::load(&host.path(SETTINGS_FILE)) else {
             return Ok(());
         };
         let mut dropped = Vec::new();
         if self.acr.is_empty() {
             dropped.extend(earlier.acr.iter().map(|acr| format!("--acr {acr}")));
+        }
+        if self.group.is_empty() {
+            dropped.extend(earlier.group.iter().map(|group| format!("--group {group}")));
+        }
+        for (claim, values) in earlier.required_claims() {
+            if !new.required_claims().contains_key(claim) {
+                dropped.extend(
+                    values
+                        .iter()
+                        .map(|value| format!("--require {claim}={value}")),
+                );
+            }
         }
         if self.domain.is_none() {
             dropped.extend(earlier.domain.map(|domain| format!("--domain {domain}")));
@@ -205,6 +239,9 @@ impl SignOnOptions {
                 .to_owned(),
             claim: self.claim.clone().unwrap_or_default(),
             domain: self.domain.clone(),
+            group: self.group.clone(),
+            require: self.require.clone(),
+            secret_in_form: false,
             lowercase: self.lowercase,
             scope: self.scope.clone(),
             acr: self.acr.clone(),
@@ -249,21 +286,10 @@ fn read_secret() -> Result<String> {
     Ok(secret.to_owned())
 }
 
-/// Sends a made-up code. Most providers check the client first.
-async fn check_secret(settings: &SignOnSettings) -> Result<()> {
-    let attempt = SignOnAttempt::begin()?;
-    let callback = SignOnCallback {
-        secret: attempt.0.to_vec(),
-        code: runtime::hex(&runtime::random_bytes::<32>()?),
-        issuer: settings.issuer.clone(),
-    };
-    let answer = helper::run(settings, Some(callback)).await;
-    ensure!(answer.result() == SignOnResult::Invalid, answer.reason);
-    Ok(())
-}
-
 const KEY: edit::Key<'static> = ("http", "sign-on");
 const HEADING: &str = "# Single sign-on; see x2gobroker-setup(8). Only root may read this file.\n";
 const TURNED_OFF: &str = "# Single sign-on is off; see x2gobroker-setup(8).\n";
-const NEXT_STEP: &str = "On each further broker, run: x2gobroker-setup --from THIS-HOST\n";
+const NEXT_STEP: &str = "If you have further brokers, run: x2gobroker-setup --push\n";
+const SCREEN_LOCK: &str = "A desktop's screen lock asks for the Unix password. If your users have none, turn the lock off for them; \
+    see \"Screen locks\" in /usr/share/doc/x2gobroker-common/docs/single-sign-on.md\n";
 const MAX_SECRET_BYTES: usize = 1024;

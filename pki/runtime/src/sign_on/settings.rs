@@ -1,5 +1,6 @@
 //! The settings for single sign-on. Only root can read or change their file.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -36,6 +37,16 @@ pub struct SignOnSettings {
     pub proxy: Option<String>,
     /// Certificates in PEM format, which are trusted instead of the system's.
     pub provider_ca: Option<String>,
+    // Version 0.4.0 refuses a file with any of the following keys, so they are written only when set.
+    /// Unless this is empty, the account must be in one of these groups.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub group: Vec<String>,
+    /// Each as `CLAIM=VALUE`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub require: Vec<String>,
+    /// Use `client_secret_post`, even if the provider offers `client_secret_basic`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub secret_in_form: bool,
 }
 
 impl SignOnSettings {
@@ -99,12 +110,37 @@ impl SignOnSettings {
         let is_word = |text: &String| !text.is_empty() && !text.contains(char::is_whitespace);
         ensure!(self.acr.iter().all(is_word), "each acr must be one word");
         ensure!(
+            self.group.concat().len() <= MAX_GROUPS_BYTES,
+            "there are too many groups; use one that contains the others"
+        );
+        let is_trimmed = |text: &str| !text.is_empty() && text == text.trim();
+        ensure!(
+            self.group.iter().all(|name| is_trimmed(name)),
+            "each group must be a name"
+        );
+        ensure!(
+            self.require.iter().all(|rule| rule
+                .split_once('=')
+                .is_some_and(|(claim, value)| is_trimmed(claim) && is_trimmed(value))),
+            "each require must have the form CLAIM=VALUE"
+        );
+        ensure!(
             self.domain
                 .iter()
                 .all(|domain| is_word(domain) && !domain.contains('@')),
             "domain must be a name such as example.org"
         );
         Ok(())
+    }
+
+    /// Returns the accepted values of each claim that an ID token must have.
+    pub fn required_claims(&self) -> BTreeMap<&str, Vec<&str>> {
+        let mut claims = BTreeMap::<_, Vec<_>>::new();
+        for rule in &self.require {
+            let (claim, value) = rule.split_once('=').unwrap_or((rule, ""));
+            claims.entry(claim).or_default().push(value);
+        }
+        claims
     }
 
     pub fn to_toml(&self) -> Result<String> {
@@ -122,6 +158,15 @@ impl SignOnSettings {
     /// Returns whether the provider may take the place of second factors.
     pub fn replaces_factors(&self) -> bool {
         !self.acr.is_empty() || self.waive_second_factor
+    }
+
+    /// Returns whether these settings show that the provider asks for a second factor.
+    pub fn has_second_factor(&self) -> bool {
+        self.replaces_factors()
+            || self
+                .required_claims()
+                .keys()
+                .any(|claim| ["acr", "amr"].contains(claim))
     }
 
     /// Fails if sign-on would get around these factors of the broker's PAM service.
@@ -150,11 +195,17 @@ impl SignOnSettings {
             waive_second_factor,
             proxy: _,
             provider_ca,
+            group,
+            require,
+            secret_in_form: _,
         } = self;
         // Brokers of different versions compare this text.
-        let text = format!(
+        let mut text = format!(
             "{issuer} {client_id} {public_url} {claim} {domain:?} {lowercase} {scope:?} {acr:?} {waive_second_factor} {provider_ca:?}"
         );
+        if !group.is_empty() || !require.is_empty() {
+            text += &format!(" {group:?} {require:?}");
+        }
         hex(&sha256::<8>(text.as_bytes()))
     }
 }
@@ -178,6 +229,8 @@ fn is_plain_url(url: &str, scheme: &str) -> bool {
 }
 
 pub const SETTINGS_FILE: &str = "/etc/x2go/broker/sign-on.toml";
+/// The names must fit into an answer of the authservice.
+const MAX_GROUPS_BYTES: usize = 500;
 const MAX_URL_BYTES: usize = 500;
 
 #[cfg(test)]
@@ -201,6 +254,13 @@ mod tests {
             ("claim = 'uid'", "", "claim is missing"),
             ("claim", "arc = ['mfa']\nclaim", "line 5 "),
             ("claim", "acr = ['']\nclaim", "each acr"),
+            ("claim", "group = ['']\nclaim", "each group"),
+            ("claim", "require = ['hd']\nclaim", "each require"),
+            (
+                "claim",
+                "require = ['hd = example.org']\nclaim",
+                "each require",
+            ),
             ("claim", "domain = ''\nclaim", "domain must"),
             (
                 "claim",
@@ -228,6 +288,13 @@ mod tests {
         assert_eq!(settings.acr, ["strong"]);
         let (_comment, values) = text.split_once('\n').unwrap();
         assert_eq!(settings.to_toml().unwrap(), values);
+    }
+
+    #[test]
+    fn brokers_compare_groups_and_required_claims() {
+        for line in ["group = ['staff']", "require = ['hd=example.org']"] {
+            assert_ne!(with(line).digest(), with("").digest());
+        }
     }
 
     #[test]

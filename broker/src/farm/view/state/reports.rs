@@ -213,7 +213,7 @@ impl FarmState {
             None => self.history.start_missed(&failed.user, node),
             Some(seconds) => {
                 let text = format!("on {node}: the session ended after {seconds} s");
-                self.history.login(&failed.user, node.as_str(), text);
+                self.history.refused(&failed.user, node.as_str(), text);
             }
         }
     }

@@ -65,6 +65,7 @@ fn events() -> Events {
             user: user.to_owned(),
             node: node.to_owned(),
             text: text.to_owned(),
+            ..Event::default()
         },
     };
     let down = "down, with 8 running and 2 suspended sessions";

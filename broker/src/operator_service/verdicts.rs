@@ -1,0 +1,430 @@
+//! The result of a login check as operators read it: a headline, a verdict for each profile, and the steps behind them.
+
+use proto::operator::{BrokerCheck, CheckLoginResponse, ProfileCheck, Session};
+use proto::{Code, LoginClient, Outcome, Step, StepResult, v1};
+use runtime::printable;
+
+use super::check_login::{has_failed, refusal_of};
+use super::text::hang;
+use crate::farm::names::first_names;
+
+#[derive(Debug)]
+pub struct LoginReport {
+    pub headline: String,
+    /// For which client the report holds.
+    pub assumption: String,
+    /// The steps that are the same for all profiles.
+    pub broker_steps: Vec<StepRow>,
+    /// The worst ones first.
+    pub profiles: Vec<ProfileVerdict>,
+}
+
+#[derive(Debug)]
+pub struct ProfileVerdict {
+    pub id: String,
+    /// As users see it.
+    pub name: String,
+    pub verdict: Verdict,
+    pub reason: String,
+    pub steps: Vec<StepRow>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// The user would get no desktop.
+    Fails,
+    /// It depends on the broker that the client reaches.
+    Varies,
+    /// The user does not see the profile.
+    Missing,
+    /// It depends on something that was not checked.
+    Unknown,
+    Works,
+}
+
+/// A step in a table.
+#[derive(Clone, Debug)]
+pub struct StepRow {
+    /// `broker`, the name of another broker, a profile in brackets, or a server after its profile.
+    pub place: String,
+    pub result: StepResult,
+}
+
+impl Verdict {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Fails => "fails",
+            Self::Varies => "varies",
+            Self::Missing => "missing",
+            Self::Unknown => "unknown",
+            Self::Works => "works",
+        }
+    }
+
+    pub fn is_bad(self) -> bool {
+        self < Self::Unknown
+    }
+}
+
+impl StepRow {
+    fn new(place: &str, result: &v1::StepResult) -> Self {
+        Self {
+            place: place.to_owned(),
+            result: result.clone().into(),
+        }
+    }
+
+    pub fn is_warning(&self) -> bool {
+        matches!(self.result.outcome, Outcome::Warning(_))
+    }
+
+    /// Sorts failures first, then warnings, and passed steps last.
+    pub fn urgency(&self) -> impl Ord + use<> {
+        let result = &self.result;
+        (
+            result.has_passed(),
+            result.is_unknown(),
+            !result.has_failed(),
+        )
+    }
+}
+
+impl LoginReport {
+    pub fn new(check: &CheckLoginResponse) -> Self {
+        let mut profiles =
+            Vec::from_iter(check.profiles.iter().map(|profile| judge(check, profile)));
+        for other in &check.other_brokers {
+            for profile in &other.profiles {
+                if profiles.iter().all(|known| known.id != profile.profile) {
+                    let reason = format!(
+                        "{} lacks this profile, but {} offers it; {PUSH}",
+                        own_name(check),
+                        other.broker
+                    );
+                    profiles.push(ProfileVerdict::new(profile, Verdict::Varies, &reason));
+                }
+            }
+        }
+        profiles.sort_by_key(|profile| profile.verdict);
+        Self {
+            headline: headline(check, &profiles),
+            assumption: assumption(check),
+            broker_steps: broker_steps(check),
+            profiles,
+        }
+    }
+}
+
+impl ProfileVerdict {
+    fn new(profile: &ProfileCheck, verdict: Verdict, reason: &str) -> Self {
+        let id = profile.profile.clone();
+        let place = format!("[{id}]");
+        let mut steps = Vec::from_iter(
+            profile
+                .acl
+                .iter()
+                .chain(&profile.client)
+                .map(|step| StepRow::new(&place, step)),
+        );
+        for server in &profile.servers {
+            let place = format!("{place} {}", server.server);
+            steps.extend(server.steps.iter().map(|step| StepRow::new(&place, step)));
+        }
+        steps.sort_by_key(StepRow::urgency);
+        Self {
+            name: printable(if profile.name.is_empty() {
+                &id
+            } else {
+                &profile.name
+            }),
+            id,
+            verdict,
+            reason: printable(reason),
+            steps,
+        }
+    }
+}
+
+/// The first obstacle on the user's way decides.
+fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
+    let with = |verdict, reason: &str| ProfileVerdict::new(profile, verdict, reason);
+    if let Some(reason) = dispute(check, profile) {
+        return with(Verdict::Varies, &reason);
+    }
+    if let Some(refusal) = refusal_of(profile) {
+        return with(Verdict::Missing, &refusal.text);
+    }
+    if check.steps.iter().any(has_failed) {
+        return with(
+            Verdict::Fails,
+            &format!("the login stops on {}", own_name(check)),
+        );
+    }
+    if let Some(session) = check
+        .hung_sessions
+        .iter()
+        .find(|session| may_belong_to(session, profile))
+    {
+        return with(
+            Verdict::Fails,
+            &format!("the session {} on {} hangs", session.id, session.node),
+        );
+    }
+    let failure = profile.servers.iter().find_map(|server| {
+        let failed = server.steps.iter().find(|step| has_failed(step))?;
+        Some(format!("{}: {}", server.server, failed.text))
+    });
+    let n_servers = profile.servers.len();
+    let n_working = profile
+        .servers
+        .iter()
+        .filter(|server| server.would_work)
+        .count();
+    let acl = profile
+        .acl
+        .clone()
+        .map(StepResult::from)
+        .filter(|acl| !acl.has_passed());
+    match (acl, failure) {
+        _ if n_working == 0 && profile.unchecked_servers > 0 => with(
+            Verdict::Unknown,
+            "too many servers; check this profile alone",
+        ),
+        (_, failure) if n_working == 0 => with(
+            Verdict::Fails,
+            failure.as_deref().unwrap_or("it has no server"),
+        ),
+        (Some(acl), _) => with(Verdict::Unknown, &acl.text),
+        (None, Some(failure)) => with(
+            Verdict::Works,
+            &format!("on {n_working} of {n_servers} servers; not on {failure}"),
+        ),
+        (None, None) => {
+            let names = first_names(profile.servers.iter().map(|server| server.server.as_str()));
+            with(Verdict::Works, &format!("on {names}"))
+        }
+    }
+}
+
+/// Describes how another broker decides differently.
+fn dispute(check: &CheckLoginResponse, profile: &ProfileCheck) -> Option<String> {
+    let other = check
+        .other_brokers
+        .iter()
+        .find(|other| other.disputed_profiles.contains(&profile.profile))?;
+    let theirs = other
+        .profiles
+        .iter()
+        .find(|theirs| theirs.profile == profile.profile);
+    let [here, there] = [own_name(check), &other.broker];
+    Some(match (refusal_of(profile), theirs.map(refusal_of)) {
+        (Some(refusal), _) => format!("{there} offers it, but on {here}, {}", refusal.text),
+        (None, Some(Some(refusal))) => {
+            format!("{here} offers it, but on {there}, {}", refusal.text)
+        }
+        (None, Some(None)) if check.steps.iter().any(has_failed) => {
+            format!("{there} offers it, but the login stops on {here}")
+        }
+        (None, None) if !check.broker.is_empty() && stopping_step(other).is_none() => {
+            format!("{there} lacks this profile, but {here} offers it; {PUSH}")
+        }
+        (None, _) => format!("{here} offers it, but {there} does not"),
+    })
+}
+
+/// Returns a step that stops the user at another broker before any profile counts.
+fn stopping_step(other: &BrokerCheck) -> Option<StepResult> {
+    let mut steps = other.steps.iter().cloned().map(StepResult::from);
+    steps.find(|step| {
+        step.has_failed() && !step.is_of(Step::Acl) && !step.has_code(&Code::AclDenies)
+    })
+}
+
+fn may_belong_to(session: &Session, profile: &ProfileCheck) -> bool {
+    match session.profile.as_str() {
+        "" => profile
+            .servers
+            .iter()
+            .any(|server| server.server == session.node),
+        id => id == profile.profile,
+    }
+}
+
+/// Older brokers send no name.
+fn own_name(check: &CheckLoginResponse) -> &str {
+    if check.broker.is_empty() {
+        "this broker"
+    } else {
+        &check.broker
+    }
+}
+
+fn headline(check: &CheckLoginResponse, profiles: &[ProfileVerdict]) -> String {
+    let user = &check.user;
+    if let Some(failed) = check.steps.iter().find(|step| has_failed(step)) {
+        return format!(
+            "A login of {user} would stop on the broker: {}.",
+            failed.text
+        );
+    }
+    if let Some((broker, why)) = check
+        .other_brokers
+        .iter()
+        .find_map(|other| Some((&other.broker, stopping_step(other)?.text)))
+    {
+        return format!("A login of {user} would stop on {broker}: {why}.");
+    }
+    let names = |verdict| {
+        let wanted = Vec::from_iter(profiles.iter().filter(|profile| profile.verdict == verdict));
+        (!wanted.is_empty())
+            .then(|| first_names(wanted.iter().map(|profile| profile.name.as_str())))
+    };
+    if profiles
+        .iter()
+        .all(|profile| profile.verdict == Verdict::Missing)
+        && profiles.len() != 1
+    {
+        return format!("{user} may use no session profile.");
+    }
+    let is_relevant = |session: &&Session| {
+        check
+            .profiles
+            .iter()
+            .any(|profile| may_belong_to(session, profile))
+    };
+    let sentences = [
+        check.hung_sessions.iter().find(is_relevant).and_then(hang),
+        names(Verdict::Fails).map(|names| format!("{user} would get no desktop with {names}.")),
+        names(Verdict::Varies).map(|names| format!("The brokers disagree about {names}.")),
+        names(Verdict::Missing).map(|names| format!("{user} does not see {names}.")),
+        names(Verdict::Unknown).map(|names| format!("The result for {names} is not certain.")),
+        names(Verdict::Works).map(|names| format!("{user} can use {names}.")),
+    ];
+    Vec::from_iter(sentences.into_iter().flatten()).join(" ")
+}
+
+fn assumption(check: &CheckLoginResponse) -> String {
+    let Some(kind) = LoginClient::parse(&check.client_kind) else {
+        return "Checked for X2Go Client. This broker is too old to consider browsers or the user's last attempt.".to_owned();
+    };
+    let attempt = check.last_attempt.as_ref().filter(|attempt| {
+        attempt.client == check.client && attempt.client_kind == check.client_kind
+    });
+    let source = match attempt {
+        Some(attempt) if attempt.is_refusal => ", as in the last attempt, which was refused",
+        Some(_) => ", as in the last attempt",
+        None => "",
+    };
+    match check.client.as_str() {
+        "" => format!("Checked for {kind}, without an address."),
+        address => format!("Checked for {kind} at {address}{source}."),
+    }
+}
+
+fn broker_steps(check: &CheckLoginResponse) -> Vec<StepRow> {
+    let mut rows = Vec::from_iter(check.steps.iter().map(|step| StepRow::new("broker", step)));
+    for other in &check.other_brokers {
+        rows.extend(
+            other
+                .steps
+                .iter()
+                .map(|step| StepRow::new(&other.broker, step)),
+        );
+        if other.steps.is_empty() && other.disputed_profiles.is_empty() {
+            let same = Step::User.passed("all steps and ACLs have the same results there");
+            rows.push(StepRow::new(&other.broker, &same.into()));
+        }
+    }
+    rows.sort_by_key(StepRow::urgency);
+    rows
+}
+
+const PUSH: &str = "on the broker with the right profiles, run: x2gobroker-setup --push";
+
+#[cfg(test)]
+mod tests {
+    use proto::Code;
+    use proto::operator::{BrokerCheck, ServerCheck};
+
+    use super::{CheckLoginResponse, LoginReport, ProfileCheck, Session, Step};
+
+    /// Each server works, or is down.
+    fn profile(name: &str, servers: &[bool]) -> ProfileCheck {
+        let server = |(would_work, number): (&bool, u8)| ServerCheck {
+            server: format!("s{number}"),
+            would_work: *would_work,
+            steps: Vec::from_iter(
+                (!would_work).then(|| Step::Server.failed(Code::ServerDown, "it is down").into()),
+            ),
+        };
+        ProfileCheck {
+            profile: name.to_lowercase(),
+            name: name.to_owned(),
+            acl: Some(Step::Acl.passed("").into()),
+            servers: servers.iter().zip(1..).map(server).collect(),
+            ..ProfileCheck::default()
+        }
+    }
+
+    #[test]
+    fn each_profile_has_one_verdict_and_the_worst_come_first() {
+        let denied = |name| ProfileCheck {
+            acl: Some(Step::Acl.failed(Code::AclDenies, "line 3 denies").into()),
+            ..profile(name, &[])
+        };
+        let mut check = CheckLoginResponse {
+            user: "bob".to_owned(),
+            broker: "b1".to_owned(),
+            profiles: vec![
+                profile("Office", &[true, false]),
+                ProfileCheck {
+                    acl: Some(Step::Acl.unknown("it depends").into()),
+                    ..profile("Campus", &[true])
+                },
+                denied("CAD"),
+                profile("Old", &[true]),
+                profile("Strict", &[true]),
+                profile("GPU", &[false]),
+            ],
+            other_brokers: vec![BrokerCheck {
+                broker: "b2".to_owned(),
+                disputed_profiles: ["old", "strict", "new"].map(str::to_owned).into(),
+                profiles: vec![denied("Strict"), profile("New", &[])],
+                ..BrokerCheck::default()
+            }],
+            ..CheckLoginResponse::default()
+        };
+        let report = LoginReport::new(&check);
+        let expected = [
+            "GPU fails s1: it is down",
+            "Old varies b2 lacks this profile",
+            "Strict varies b1 offers it, but on b2, line 3 denies",
+            "New varies b1 lacks this profile",
+            "CAD missing line 3 denies",
+            "Campus unknown it depends",
+            "Office works on 1 of 2 servers; not on s2: it is down",
+        ];
+        assert_eq!(report.profiles.len(), expected.len());
+        for (found, expected) in report.profiles.iter().zip(expected) {
+            let line = format!("{} {} {}", found.name, found.verdict.name(), found.reason);
+            assert!(line.starts_with(expected), "{line}");
+        }
+        assert!(
+            report
+                .headline
+                .starts_with("bob would get no desktop with GPU."),
+            "{report:?}"
+        );
+
+        check.hung_sessions.push(Session {
+            profile: "office".to_owned(),
+            hangs: true,
+            ..Session::default()
+        });
+        let report = LoginReport::new(&check);
+        assert!(
+            report.headline.contains("does not answer") && report.profiles[0].name == "Office",
+            "{report:?}"
+        );
+    }
+}
