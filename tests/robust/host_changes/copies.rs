@@ -254,12 +254,13 @@ fn push_brings_a_missed_renewal_and_fails_at_a_link_with_other_contents() {
     first.run(&format!(
         "{PUSH}; cmp {CERTIFICATE} ../127.0.0.2/{CERTIFICATE}; echo name=New >>{PROFILES}"
     ));
-    assert!(
-        first
-            .try_run(PUSH)
-            .unwrap_err()
-            .contains("were missed: 127.0.0.2.")
-    );
+    for option in ["--dry-run", ""] {
+        let said = first.try_run(&format!("{PUSH} {option}")).unwrap_err();
+        assert!(
+            said.contains("no copy replaces a link") && said.contains("were missed: 127.0.0.2."),
+            "{said}"
+        );
+    }
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub(super) async fn run(options: &Setup, source: &str) -> Result<()> {
     let facts = CopyFacts::read(host, &bundle, options).await?;
     executor.finish(plan(&facts, &bundle, options)?).await?;
     if options.run.dry_run {
-        return Ok(());
+        return check_links(&facts, options);
     }
     let config = &facts.config;
     if let Some(text) =
@@ -72,18 +72,24 @@ pub(super) async fn run(options: &Setup, source: &str) -> Result<()> {
     if let Some(text) = sign_on::check_copy(host).await {
         warn(text);
     }
+    check_links(&facts, options)?;
     if options.pushed {
-        let links = facts.files.differing_links.join(", ");
-        ensure!(
-            links.is_empty(),
-            "no copy replaces a link, so make the change yourself in {links}"
-        );
         return serving::wait(host, &options.run).await;
     }
     if options.ssh_host_keys {
         announce_host_keys(&facts, &bundle, source)?;
     }
     print_advice(host, &facts, &bundle, options).await
+}
+
+/// A push has missed a broker at which a link leads to other contents.
+fn check_links(facts: &CopyFacts, options: &Setup) -> Result<()> {
+    let links = facts.files.differing_links.join(", ");
+    ensure!(
+        !options.pushed || links.is_empty(),
+        "no copy replaces a link, so make the change yourself in {links}"
+    );
+    Ok(())
 }
 
 fn announce_host_keys(facts: &CopyFacts, bundle: &Bundle, source: &str) -> Result<()> {

@@ -93,7 +93,7 @@ pub(crate) struct Setup {
     pub(super) replace: bool,
 
     /// With --from, replace this host's SSH host keys with the other broker's keys, for clients that use SSH; see SSH HOST KEYS.
-    /// Whoever knows the present keys will see a changed key. With --export, add the keys.
+    /// Clients that know the present host keys will report a changed host key. With --export, add the SSH host keys.
     #[arg(long, requires = "transfer")]
     pub(super) ssh_host_keys: bool,
 
