@@ -2,7 +2,7 @@
 
 use tests::lab::{CLIENT_HOST, ClientRelease, Desktop, HostName, Lab, Login, password};
 use tests::process::Process;
-use tests::wait::now;
+use tests::wait::{Progress, now, wait_until};
 
 use crate::mesh::program;
 use crate::site::{BROKER, LabSite, Setup};
@@ -54,6 +54,28 @@ fn session_starts_over_ssh_with_password_key_kerberos_and_forced_command() {
             });
         }
     }
+}
+
+/// As when the directory is down while the broker starts.
+#[test]
+#[ignore = "needs root and X2Go software"]
+fn front_end_opens_when_its_group_appears() {
+    let site = LabSite::up(Setup {
+        servers: 1,
+        settings: &[("ssh", "group", "late")],
+        ssh: true,
+        ..Setup::default()
+    });
+    site.script(BROKER, "groupadd --users alice late");
+    let ssh = program("x2gobroker-ssh");
+    let list = |user| {
+        site.lab
+            .exec(BROKER, user, &[&ssh, "--task", "listsessions"])
+    };
+    let answer = wait_until(|| Progress::retry(list("alice")));
+    assert!(answer.contains("\nEND_USER_SESSIONS\n"), "{answer}");
+    let refused = format!("{:#}", list("bob").unwrap_err());
+    assert!(refused.contains("exit status: 126"), "{refused}");
 }
 
 fn check_access_control(site: &LabSite, [alice, bob, carol]: [&Person<'_>; 3]) {

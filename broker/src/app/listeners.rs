@@ -10,14 +10,14 @@ use listenfd::ListenFd;
 use runtime::socket::{BindError, LocalSocket};
 use tokio::net::TcpSocket;
 use tokio_rustls::rustls::ServerConfig;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::brokers::{AddedBroker, BrokerSet};
 use crate::access::accounts::Accounts;
 use crate::config::Config;
 use crate::frontend::https::sites::Sites;
 use crate::frontend::https::{ConnectionLimits, HttpServer};
-use crate::frontend::ssh::{SshFrontend, open_socket};
+use crate::frontend::ssh::{SshFrontend, SshSocket, SshSocketError, open_socket};
 use crate::net::socket::Socket;
 use crate::operator_service::Overview;
 use crate::process::Process;
@@ -29,7 +29,7 @@ use crate::web::operator::{OperatorPage, PageSources};
 pub(super) struct ClientSockets {
     pub(super) http: Vec<ClientSocket>,
     pub(super) operator_page: Option<OperatorPage>,
-    pub(super) ssh: Option<(LocalSocket, SshFrontend)>,
+    pub(super) ssh: Option<(SshSocket, SshFrontend)>,
     pub(super) http_server: HttpServer,
 }
 
@@ -76,15 +76,23 @@ fn bind_ssh(
     config: &Config,
     broker: Broker,
     accounts: Accounts,
-) -> Result<Option<(LocalSocket, SshFrontend)>> {
+) -> Result<Option<(SshSocket, SshFrontend)>> {
     if !config.ssh.enabled {
         return Ok(None);
     }
     let socket = match open_socket(&config.ssh.socket, &config.ssh.group) {
-        Ok(socket) => socket,
+        Ok(socket) => SshSocket::Open(socket),
         Err(error) if config.ssh.is_configured => {
             return Err(error)
                 .context("the socket for clients that connect over SSH can't be opened");
+        }
+        Err(SshSocketError::NoGroup(group)) if config.ssh.is_wanted => {
+            warn!(
+                group,
+                "the SSH front end is off until its group can be found"
+            );
+            let path = config.ssh.socket.clone();
+            SshSocket::WaitingForGroup { path, group }
         }
         Err(error) => {
             info!(

@@ -16,7 +16,7 @@ use proto::Secret;
 use tracing::{debug, info, warn};
 
 use message::{LocalAnswer, LocalRequest};
-pub use socket::{SshSocketError, open_socket};
+pub use socket::{SshSocket, SshSocketError, open_socket};
 
 use crate::access::accounts::Accounts;
 use crate::auth::{LocalPeer, Source};

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::unistd::{self, Uid};
-use runtime::socket::LocalSocket;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -14,8 +13,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::SshFrontend;
 use super::message::{LocalAnswer, MAX_ANSWER, MAX_REQUEST, receive, to_line};
+use super::{SshFrontend, SshSocket};
 use crate::keyed_limiter::{KeyedLimiter, Permit};
 use crate::net::socket::end_all;
 use crate::process::Phase;
@@ -24,11 +23,14 @@ impl SshFrontend {
     /// Serves until `stop` is cancelled. Then waits for running requests, for at most `grace`.
     pub async fn serve(
         self,
-        socket: LocalSocket,
+        socket: SshSocket,
         phase: watch::Receiver<Phase>,
         stop: CancellationToken,
         grace: Duration,
     ) {
+        let Some(socket) = stop.run_until_cancelled(socket.opened()).await else {
+            return;
+        };
         let limits = KeyedLimiter::new(MAX_TOTAL, MAX_PER_USER);
         let mut running = JoinSet::new();
         socket.announce("SSH");

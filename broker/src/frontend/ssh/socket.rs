@@ -6,9 +6,13 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use runtime::socket::{BindError, LocalSocket};
 use rustix::fs::{XattrFlags, setxattr};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tracing::error;
 
 use crate::access::system;
 
@@ -29,6 +33,41 @@ pub enum SshSocketError {
         group: String,
         source: io::Error,
     },
+}
+
+#[derive(Debug)]
+pub enum SshSocket {
+    Open(LocalSocket),
+    /// The group may be in a directory that did not answer when the broker started.
+    WaitingForGroup {
+        path: PathBuf,
+        group: String,
+    },
+}
+
+impl SshSocket {
+    /// Waits until the socket is open. After another error than a missing group, it never returns.
+    pub(super) async fn opened(self) -> LocalSocket {
+        let (path, group) = match self {
+            Self::Open(socket) => return socket,
+            Self::WaitingForGroup { path, group } => (path, group),
+        };
+        loop {
+            sleep(GROUP_INTERVAL).await;
+            let (path, group) = (path.clone(), group.clone());
+            match spawn_blocking(move || open_socket(&path, &group)).await {
+                Ok(Ok(socket)) => return socket,
+                Ok(Err(SshSocketError::NoGroup(_))) | Err(_) => {}
+                Ok(Err(error)) => {
+                    error!(
+                        error = runtime::chain_text(&error),
+                        "the SSH front end is off: its socket can't be opened"
+                    );
+                    return std::future::pending().await;
+                }
+            }
+        }
+    }
 }
 
 /// Opens a socket at `path` for the members of `group`.
@@ -87,6 +126,8 @@ fn allow_group(path: &Path, gid: u32) -> io::Result<()> {
 
 /// Access for the owner and the members of the group.
 const SOCKET_MODE: u32 = 0o660;
+/// A broker that has stepped aside takes clients again about as soon after its directory is back.
+const GROUP_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
