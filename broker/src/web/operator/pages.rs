@@ -81,11 +81,22 @@ impl CheckPage {
         LoginClient::parse(&self.check.client_kind) == Some(LoginClient::Browser)
     }
 
+    fn broker_failures(&self) -> Vec<&StepRow> {
+        Vec::from_iter(self.broker_problems().filter(|row| row.result.has_failed()))
+    }
+
+    /// These come after the verdicts, because most checks have one: the password is never tested.
+    fn broker_remarks(&self) -> Vec<&StepRow> {
+        Vec::from_iter(
+            self.broker_problems()
+                .filter(|row| !row.result.has_failed()),
+        )
+    }
+
     /// The verdicts already show where ACLs differ.
-    fn broker_problems(&self) -> Vec<&StepRow> {
+    fn broker_problems(&self) -> impl Iterator<Item = &StepRow> {
         let rows = self.report.broker_steps.iter();
         rows.filter(|row| !row.result.has_passed() && !row.result.is_of(Step::Acl))
-            .collect()
     }
 }
 
