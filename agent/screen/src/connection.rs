@@ -167,3 +167,44 @@ fn report(report: &Report) -> Result<()> {
 
 /// One owner may be leaving, and its successor may be replaced at once by another tab.
 const MAX_OWNERS: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::{OwnerLink, OwnerStatus, finish, wait_for_answer};
+
+    #[tokio::test]
+    async fn only_a_failure_of_the_owner_fails_the_connection() {
+        for (last, expected) in [
+            (None, Ok(())),
+            (Some(OwnerStatus::Ended), Ok(())),
+            (Some(OwnerStatus::Replaced), Ok(())),
+            (
+                Some(OwnerStatus::Hangs),
+                Err("the session does not respond"),
+            ),
+            (
+                Some(OwnerStatus::Failed("disk full".to_owned())),
+                Err("disk full"),
+            ),
+        ] {
+            let (mut own, mut owner) = OwnerLink::pair();
+            if let Some(status) = last {
+                owner.send(&status).await;
+            }
+            drop(owner);
+            let finished = finish(wait_for_answer(&mut own).await.unwrap());
+            assert_eq!(
+                finished.map_err(|error| error.to_string()),
+                expected.map_err(str::to_owned)
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn unknown_status_is_blamed_on_another_version() {
+        let (mut own, mut owner) = OwnerLink::pair();
+        owner.send(&"OfLaterVersion").await;
+        let error = wait_for_answer(&mut own).await.err().unwrap();
+        assert!(error.to_string().contains("another version"), "{error}");
+    }
+}

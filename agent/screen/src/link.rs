@@ -72,6 +72,12 @@ impl OwnerLink {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn pair() -> (Self, Self) {
+        let (first, second) = UnixStream::pair().unwrap();
+        (Self::new(first), Self::new(second))
+    }
+
     /// If the other side has gone, [`Self::receive`] says so.
     pub(super) async fn send(&mut self, message: &impl Serialize) {
         let mut line = serde_json::to_vec(message).unwrap_or_default();

@@ -29,6 +29,7 @@ mod session;
 mod sound;
 mod startup;
 mod umask;
+mod viewer;
 mod vnc_server;
 mod window;
 mod workarounds;

@@ -6,17 +6,18 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proto::screen::{LINGER, ScreenRequest, ScreenSession};
+use proto::screen::{ScreenRequest, ScreenSession};
 use tokio::net::UnixStream;
 use tokio::process::Child;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::runtime_dir::{OwnerListener, RuntimeDir};
 use super::session::{self, ClientState, Hangs, Session, allowed_clipboard};
 use super::sound::Sound;
+use super::viewer::{Handover, Viewer};
 use super::vnc_server::VncServer;
 use super::window::{self, Fit};
 use crate::workarounds::selections::hold_orphans;
@@ -36,13 +37,6 @@ struct Desktop {
 #[derive(Debug, thiserror::Error)]
 #[error("another client has the desktop")]
 struct Taken;
-
-/// Who watches the desktop.
-enum Viewer {
-    Attached(OwnerLink),
-    /// The desktop is suspended at this time, unless a connection comes.
-    Awaited(Instant),
-}
 
 /// Standard input is the socket of the first connection, and standard output the user's lock.
 pub(super) async fn run(stop: CancellationToken) -> Result<()> {
@@ -176,22 +170,15 @@ impl Desktop {
     /// Gives the desktop to a new connection. Returns a last status for the old one if the new one needs another owner.
     async fn accept(&mut self, mut new: OwnerLink, viewer: &mut Viewer) -> Option<OwnerStatus> {
         let request = read_request(&mut new).await.ok()?;
-        if ClientState::read(&self.session.id) == ClientState::Suspended {
-            return Some(OwnerStatus::Ended);
-        }
-        if let (Some(tab), Viewer::Attached(_)) = (request.tab, &viewer)
-            && tab.reconnects
-            && self
-                .request
-                .tab
-                .is_none_or(|attached| attached.id != tab.id)
-        {
-            new.send(&OwnerStatus::Taken).await;
-            return None;
-        }
-        // The VNC server and x2goagent enforce the rule that they were started with.
-        if request.clipboard != self.request.clipboard {
-            return Some(OwnerStatus::Replaced);
+        let state = ClientState::read(&self.session.id);
+        match viewer.choose((&self.request).into(), (&request).into(), state) {
+            Handover::Accept => {}
+            Handover::Refuse => {
+                new.send(&OwnerStatus::Taken).await;
+                return None;
+            }
+            Handover::AfterSuspension => return Some(OwnerStatus::Ended),
+            Handover::WithNewRule => return Some(OwnerStatus::Replaced),
         }
         let prepared = tokio::select! {
             prepared = self.session.display.set_layout(&request.keyboard) => prepared,
@@ -226,28 +213,6 @@ impl Desktop {
             self.session.record_suspension().await?;
         }
         Ok(())
-    }
-}
-
-impl Viewer {
-    async fn send(&mut self, status: &OwnerStatus) {
-        if let Self::Attached(link) = self {
-            link.send(status).await;
-        }
-    }
-
-    /// Returns when the connection orders a suspension, or was lost and has no successor. Can be cancelled.
-    async fn wait_until_gone(&mut self) {
-        loop {
-            match self {
-                Self::Attached(link) => match link.receive().await {
-                    Ok(Some(OwnerCommand::Suspend)) => return,
-                    Ok(Some(OwnerCommand::Show(_) | OwnerCommand::GoOn)) => {}
-                    Ok(None) | Err(_) => *self = Self::Awaited(Instant::now() + LINGER),
-                },
-                Self::Awaited(until) => return sleep_until(*until).await,
-            }
-        }
     }
 }
 
@@ -331,3 +296,32 @@ fn status_of(error: &anyhow::Error) -> OwnerStatus {
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// x2goagent waits as long for nxproxy.
 const WINDOW_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::{Hangs, OwnerCommand, OwnerLink, OwnerStatus, Taken, read_request, status_of};
+
+    #[tokio::test(start_paused = true)]
+    async fn connection_without_a_valid_request_does_not_hold_the_owner() {
+        for first in [
+            None,
+            Some(OwnerCommand::GoOn),
+            Some(OwnerCommand::Show(vec![0xff])),
+        ] {
+            let (mut own, mut other) = OwnerLink::pair();
+            if let Some(command) = first {
+                other.send(&command).await;
+            }
+            assert!(read_request(&mut own).await.is_err());
+        }
+    }
+
+    #[test]
+    fn cause_of_a_failure_reaches_the_connection() {
+        let status = |cause: anyhow::Error| status_of(&cause.context("no resume"));
+        assert!(matches!(status(Hangs.into()), OwnerStatus::Hangs));
+        assert!(matches!(status(Taken.into()), OwnerStatus::Taken));
+        let other = status(anyhow::anyhow!("disk full"));
+        assert!(matches!(other, OwnerStatus::Failed(why) if why == "no resume: disk full"));
+    }
+}
