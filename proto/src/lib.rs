@@ -12,6 +12,7 @@ mod codec;
 mod desktop;
 mod drain;
 mod duration;
+mod environment;
 mod key_grant;
 mod labels;
 mod login_client;
@@ -52,6 +53,7 @@ pub use drain::{
     MAX_DRAIN_MESSAGE_BYTES,
 };
 pub use duration::{parse_duration, parse_seconds};
+pub use environment::DesktopEnvironment;
 pub use key_grant::{
     ADD_KEY_TIMEOUT, KEY_LIFE, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,
 };

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getuid};
 use proto::screen::{Clipboard, ScreenRequest};
-use proto::{SessionId, SessionRecord};
+use proto::{DesktopEnvironment, SessionId, SessionRecord};
 use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -146,7 +146,8 @@ impl Session {
         } = self;
         let display = self.display.number;
         let id = quote(&[self.id.as_str()]);
-        let program = quote(&[&program.replace(' ', "X2GO_SPACE_CHAR")]);
+        let program =
+            quote(&[&DesktopEnvironment::translate(program).replace(' ', "X2GO_SPACE_CHAR")]);
         // Also without sound here: X2Go Client can only rewrite the file that this variable names.
         let line = format!(
             "PULSE_CLIENTCONFIG=$HOME/.x2go/C-{id}/{SOUND_SETTINGS} DISPLAY=:{display} \

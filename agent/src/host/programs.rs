@@ -2,10 +2,13 @@
 
 use std::path::Path;
 
+use proto::DesktopEnvironment;
+
 /// Returns whether x2goserver can't start the command of a session profile here. If the program may be in a
 /// folder that only logins know, the answer is no.
 pub(crate) fn is_missing(command: &str) -> bool {
-    if let Some((_, programs)) = DESKTOPS.iter().find(|(name, _)| *name == command) {
+    let of_desktop = DesktopEnvironment::named(command).map(|desktop| desktop.programs);
+    if let Some(programs) = of_desktop.or((command == "TERMINAL").then_some(&TERMINALS)) {
         return !programs.iter().any(|program| Path::new(program).exists());
     }
     let Some(program) = command.split_whitespace().next() else {
@@ -36,27 +39,7 @@ fn may_be_in_search_path(program: &str) -> bool {
     has_others || folders.any(|folder| folder.join(program).exists())
 }
 
-/// Names that x2goserver knows, and the programs of which it starts one. Measured with x2goserver 4.1.0.3.
-const DESKTOPS: [(&str, &[&str]); 12] = [
-    ("CINNAMON", &CINNAMON),
-    ("GNOME", &["/usr/bin/gnome-session"]),
-    ("ICEWM", &["/usr/bin/icewm-session"]),
-    ("KDE", &["/usr/bin/startplasma-x11", "/usr/bin/startkde"]),
-    ("LXDE", &["/usr/bin/startlxde"]),
-    ("LXQt", &["/usr/bin/startlxqt"]),
-    ("MATE", &["/usr/bin/mate-session"]),
-    ("OPENBOX", &["/usr/bin/openbox-session"]),
-    ("TERMINAL", &TERMINALS),
-    ("TRINITY", &TRINITY),
-    ("UNITY", &["/usr/bin/gnome-session"]),
-    ("XFCE", &["/usr/bin/xfce4-session"]),
-];
-const CINNAMON: [&str; 4] = [
-    "/usr/bin/cinnamon-session-cinnamon2d",
-    "/usr/bin/gnome-session-cinnamon2d",
-    "/usr/bin/gnome-session-cinnamon",
-    "/usr/bin/gnome-session",
-];
+/// x2goserver starts one of these for `TERMINAL`.
 const TERMINALS: [&str; 7] = [
     "/usr/bin/gnome-terminal",
     "/usr/bin/konsole",
@@ -65,12 +48,6 @@ const TERMINALS: [&str; 7] = [
     "/usr/bin/qterminal",
     "/usr/bin/rxvt",
     "/usr/bin/xterm",
-];
-const TRINITY: [&str; 4] = [
-    "/opt/trinity/bin/starttrinity",
-    "/opt/trinity/bin/starttde",
-    "/usr/bin/starttrinity",
-    "/usr/bin/start-q4os-x2go",
 ];
 const SYSTEM_FOLDERS: [&str; 4] = ["/bin/", "/opt/", "/snap/", "/usr/"];
 const FOLDERS: [&str; 7] = [

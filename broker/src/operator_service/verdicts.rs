@@ -180,12 +180,13 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
         .iter()
         .filter(|server| server.would_work)
         .count();
-    let acl = profile
-        .acl
-        .clone()
-        .map(StepResult::from)
-        .filter(|acl| !acl.has_passed());
-    match (acl, failure) {
+    let acl = profile.acl.clone().map(StepResult::from);
+    let of_servers = profile.servers.iter().flat_map(|server| &server.steps);
+    let doubt = acl.filter(|acl| !acl.has_passed()).or_else(|| {
+        let mut steps = of_servers.cloned().map(StepResult::from);
+        steps.find(|step| step.has_code(&Code::ProgramNeedsKDrive))
+    });
+    match (doubt, failure) {
         _ if n_working == 0 && profile.unchecked_servers > 0 => with(
             Verdict::Unknown,
             "too many servers; check this profile alone",
@@ -194,7 +195,7 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
             Verdict::Fails,
             failure.as_deref().unwrap_or("it has no server"),
         ),
-        (Some(acl), _) => with(Verdict::Unknown, &acl.text),
+        (Some(doubt), _) => with(Verdict::Unknown, &doubt.text),
         (None, Some(failure)) => with(
             Verdict::Works,
             &format!("on {n_working} of {n_servers} servers; not on {failure}"),

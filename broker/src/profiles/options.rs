@@ -1,5 +1,6 @@
 //! Options of a profile that clients receive, with their types and order.
 
+use proto::DesktopEnvironment;
 use runtime::nearest;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -256,15 +257,19 @@ fn is_off_in_words(key: &str, text: &str) -> bool {
 
 /// Writes the names of desktops as X2Go Client and x2goruncommand know them. Other commands stay unchanged.
 fn command_of(written: &str) -> String {
-    DESKTOPS
-        .iter()
-        .find(|desktop| desktop.eq_ignore_ascii_case(written))
-        .map_or(written, |desktop| *desktop)
+    desktop_names()
+        .find(|name| name.eq_ignore_ascii_case(written))
+        .unwrap_or(written)
         .to_owned()
 }
 
 fn is_desktop(command: &str) -> bool {
-    DESKTOPS.contains(&command)
+    desktop_names().any(|name| name == command)
+}
+
+fn desktop_names() -> impl Iterator<Item = &'static str> {
+    let environments = DesktopEnvironment::ALL.iter();
+    environments.map(|desktop| desktop.name).chain(["XDMCP"])
 }
 
 /// Parses an integer as Python does, with an optional sign, leading zeros and single underscores.
@@ -282,11 +287,6 @@ fn integer(text: &str) -> Option<i64> {
 
 /// Placeholder for the user name.
 const BROKER_USER: &str = "BROKER_USER";
-
-const DESKTOPS: &[&str] = &[
-    "KDE", "GNOME", "XFCE", "CINNAMON", "MATE", "LXDE", "LXQt", "TRINITY", "UNITY", "ICEWM",
-    "OPENBOX", "XDMCP",
-];
 
 /// The options that each answer contains, in this order. [`CLIENT_KEYS`](super::reference::CLIENT_KEYS) has their defaults.
 #[rustfmt::skip]

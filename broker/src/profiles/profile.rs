@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::{Code, LabelCondition, SessionProfileId};
+use proto::{Code, DesktopEnvironment, LabelCondition, SessionProfileId};
 
 use super::acl_lines::AclLines;
 use super::browser::{BrowserOptions, browser_options};
@@ -83,6 +83,11 @@ impl SessionProfile {
         }
     }
 
+    /// Returns why its desktop is likely to fail, if it needs KDrive and does not ask for that.
+    pub(crate) fn kdrive_warning(&self) -> Option<String> {
+        kdrive_warning(&self.options)
+    }
+
     /// Returns the text below its name on the user page; empty if there is none.
     pub(crate) fn description(&self) -> &str {
         options::text_of(&self.options, "description").unwrap_or_default()
@@ -159,6 +164,7 @@ impl SessionProfile {
         };
         let sshport = read_sshport(reader, &options);
         note_lan_speed(reader, &options);
+        note_missing_kdrive(reader, &options);
         let max_sessions = broker_keys::max_sessions(reader);
         let id = match id {
             Ok(id) if !reader.is_broken() => id,
@@ -196,6 +202,30 @@ fn note_lan_speed(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>])
         reader.parse_once(entry, "note", |reader| {
             let text = "at this speed, X2Go Client can crash a locked desktop by resuming it, unless the server has \
                 x2gobroker-agent newer than 0.4.0; speed=3 avoids that";
+            let note = reader.problem(entry, text).with_code(Code::SettingRisky);
+            reader.problems.push(note);
+        });
+    }
+}
+
+fn kdrive_warning(options: &[Arc<ClientOption>]) -> Option<String> {
+    if ["kdrive", "published"]
+        .iter()
+        .any(|key| options::flag_of(options, key))
+    {
+        return None;
+    }
+    DesktopEnvironment::warning(options::text_of(options, "command")?)
+}
+
+fn note_missing_kdrive(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>]) {
+    if let Some(warning) = kdrive_warning(options)
+        && let Some(entry) = reader.entry("command")
+    {
+        reader.parse_once(entry, "note", |reader| {
+            let text = format!(
+                "{warning}; set kdrive=true, and install xserver-x2gokdrive on the servers"
+            );
             let note = reader.problem(entry, text).with_code(Code::SettingRisky);
             reader.problems.push(note);
         });

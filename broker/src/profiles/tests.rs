@@ -445,6 +445,24 @@ fn lan_speed_gets_one_note_for_each_line_that_reaches_x2goagent() {
 }
 
 #[test]
+fn desktop_that_needs_kdrive_gets_a_note_and_stays_usable() {
+    for (text, n_notes) in [
+        ("[a]\ncommand=gnome", 1),
+        ("command=CINNAMON\n[a]\n[b]", 1),
+        ("command=GNOME\n[b]\nkdrive=true\n[a]", 1),
+        ("[a]\ncommand=GNOME\nkdrive=true", 0),
+        ("[a]\ncommand=GNOME\npublished=true", 0),
+        ("[a]\ncommand=KDE", 0),
+    ] {
+        let (profiles, problems) =
+            SessionProfiles::parse("p", &format!("[DEFAULT]\nhost=s1\n{text}")).unwrap();
+        assert_eq!(problems.len(), n_notes, "{text}: {problems:?}");
+        assert!(problems.iter().all(Problem::is_note), "{problems:?}");
+        assert!(profiles.get("a").is_some());
+    }
+}
+
+#[test]
 fn description_takes_prose_but_no_rule_or_setting() {
     let parse = |last: &str| {
         let text = format!(

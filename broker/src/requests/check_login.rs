@@ -286,6 +286,8 @@ impl Plan<'_> {
                 steps.extend(of_browsers(view, self.profile, host));
             }
             steps.extend(answer.into_iter().flatten().cloned());
+            let warning = self.profile.kdrive_warning();
+            steps.extend(warning.map(|text| Step::Desktop.warning(Code::ProgramNeedsKDrive, text)));
             steps.extend(question.and_then(|(node, account, _)| {
                 failed_starts::of_user(view, view.node(&node)?, &account)
             }));
