@@ -144,6 +144,7 @@ const HTTP: &[KeyDoc] = &[
     key("sign-on", "yes, no or only", "no", "Offer single sign-on on the user page. This enables the page regardless of user-page. With only, the page has no password form, and accepts no passwords. Set it with the sign-on command of x2gobroker-setup(8)."),
     key("page-title", "text", "My X2Go sessions", "Title of the user page."),
     key("page-logo", "path", "", "Logo on the user page: a PNG, JPEG, SVG or WebP file."),
+    key("page-color", "colour", "", "Colour of the links, buttons and icons on the user page, such as #8c1515. The page darkens or lightens it as far as text needs to stay readable."),
     key("login-notice", "text", "", "Plain text that the user page shows before the login. Indent any further lines."),
     key("help-url", "URL", "", "Link to your help desk, which the user page also shows with errors. It can be a web address, or begin with mailto: or tel:."),
     key("novnc-directory", "path", "the copy in the broker's package, or else /usr/share/novnc", "Installation directory of noVNC 1.3 or later, for browser-desktops."),

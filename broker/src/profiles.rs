@@ -26,7 +26,7 @@ mod unusable;
 mod written;
 mod zeroconf;
 
-pub use browser::{BrowserLogin, BrowserOptions};
+pub use browser::{BrowserExclusion, BrowserLogin, BrowserOptions};
 pub use file::{MAX_ANSWER_BYTES, MAX_INHERITED_KEYS, SessionProfiles};
 pub(crate) use host::HostKey;
 pub use host::{DEFAULT_SSH_PORT, HostError, ProfileHost};

@@ -24,7 +24,18 @@
 /**
  * The channel CONTROL, see agent/screen/src/relay.rs.
  * @typedef {{ sound: boolean, upload: boolean, download: boolean, folders?: boolean, paste?: boolean, copy?: boolean }} Capabilities
- * @typedef {{ do: "listen", codec: "opus" | "pcm" | null } | { do: "layout", name: string }} ControlCommand
+ * @typedef {{ do: "listen", codec: "opus" | "pcm" | null } | { do: "layout", name: string }
+ *   | { do: "activate", window: number } | { do: "launch", entry: number }} ControlCommand
+ */
+
+/**
+ * The channel APPLICATIONS, see agent/screen/src/applications.rs.
+ * @typedef {{ id: number, title: string, is_active: boolean }} ListedWindow
+ * @typedef {{ is: "entry", name: string, comment: string, icon: string | null }} MenuEntry
+ * @typedef {MenuEntry
+ *   | { is: "windows", windows: ListedWindow[] }
+ *   | { is: "menu", n_entries: number }
+ *   | { is: "failed", text: string }} ApplicationMessage
  */
 
 /**

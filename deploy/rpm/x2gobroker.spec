@@ -82,7 +82,7 @@ temporary SSH keys.
 Summary: X2Go session broker: desktops in a browser
 BuildArch: noarch
 Requires: x2gobroker-agent >= %{version}-%{release}, nxproxy, tigervnc-server-minimal
-Recommends: (pulseaudio or (wireplumber and pipewire-pulseaudio and pipewire-alsa)), x2goserver-xsession
+Recommends: openbox, (pulseaudio or (wireplumber and pipewire-pulseaudio and pipewire-alsa)), x2goserver-xsession
 
 %description browser
 Install this on each X2Go server whose desktops users should be able to open

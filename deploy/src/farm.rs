@@ -131,7 +131,7 @@ pub(crate) fn has_xpra_6() -> Result<bool> {
 /// The system in which the tests run.
 const DEBIAN_12: &str = "debian-12";
 /// The recipes in `tests/farm/systems`, each with the lowest tier that needs it.
-const SYSTEMS: [(&str, Tier); 12] = [
+const SYSTEMS: [(&str, Tier); 13] = [
     (DEBIAN_12, Tier::Ci),
     ("debian-13", Tier::Ci),
     ("desktops-13", Tier::Ci),
@@ -141,6 +141,7 @@ const SYSTEMS: [(&str, Tier); 12] = [
     ("browsers-13", Tier::All),
     ("desktops-12", Tier::All),
     ("directory-12", Tier::All),
+    ("gnome-13", Tier::All),
     ("legacy-12", Tier::All),
     ("ready-12", Tier::All),
     ("enterprise-linux", Tier::Release),

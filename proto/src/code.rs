@@ -318,7 +318,7 @@ codes! {
         Always("install them, or correct command or host of these profiles");
     /// A profile starts a desktop that does not run properly on x2goagent, such as GNOME.
     ProgramNeedsKDrive = "program-needs-kdrive", Warning, stops_logins: false,
-        Always("set kdrive=true in the profile, and install xserver-x2gokdrive on its servers; or use MATE or XFCE");
+        Always("set kdrive=true in the profile, and install x2goserver-x2gokdrive on its servers; or use MATE or XFCE");
     /// Within the last minute, an agent has refused the proof that a user has logged in.
     ProofRefused = "proof-refused", Warning, stops_logins: false,
         Always("for the cause, see on that server: journalctl -u x2gobroker-agentd -g 'refused to act'");

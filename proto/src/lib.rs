@@ -13,6 +13,7 @@ mod desktop;
 mod drain;
 mod duration;
 mod environment;
+mod icon;
 mod key_grant;
 mod labels;
 mod login_client;
@@ -54,6 +55,7 @@ pub use drain::{
 };
 pub use duration::{parse_duration, parse_seconds};
 pub use environment::DesktopEnvironment;
+pub use icon::icon_url;
 pub use key_grant::{
     ADD_KEY_TIMEOUT, KEY_LIFE, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,
 };
@@ -73,7 +75,7 @@ pub use reason::{controls_display, reason_line};
 pub use secret::Secret;
 pub use session::{
     Client, RecordError, Session, SessionId, SessionIdError, SessionKind, SessionRecord,
-    SessionState,
+    SessionState, program_name,
 };
 pub use spelling::spellings_of;
 pub use start::{

@@ -16,7 +16,7 @@ use prost::Message as _;
 
 use crate::PublicKey;
 use crate::v1::screen_request::Session as WireSession;
-use crate::{SessionId, SessionRecord, WireError, v1};
+use crate::{SessionId, SessionKind, SessionRecord, WireError, v1};
 
 /// The path of the program on X2Go servers.
 pub const PROGRAM: &str = "/usr/lib/x2gobroker/x2gobroker-screen";
@@ -64,6 +64,10 @@ pub struct BrowserSshd {
     pub ports: Vec<u16>,
     /// Whether the server lacks the programs that bring sound to browsers.
     pub lacks_sound: bool,
+    /// Whether it has a window manager for the applications in a browser.
+    pub shows_rootless: bool,
+    /// Whether it has the server and the client of KDrive.
+    pub shows_kdrive: bool,
 }
 
 /// The type of the key with which a broker logs in for a browser.
@@ -110,6 +114,8 @@ impl BrowserSshd {
             login_key,
             ports: ports.take(MAX_PORTS).collect(),
             lacks_sound: event.lacks_sound,
+            shows_rootless: event.shows_rootless,
+            shows_kdrive: event.shows_kdrive,
         })
     }
 
@@ -121,6 +127,8 @@ impl BrowserSshd {
                     sshd_needs_ecdsa: sshd.login_key == Some(LoginKeyType::Ecdsa),
                     sshd_ports: sshd.ports.iter().copied().map(u32::from).collect(),
                     lacks_sound: sshd.lacks_sound,
+                    shows_rootless: sshd.shows_rootless,
+                    shows_kdrive: sshd.shows_kdrive,
                     ..v1::WatchEvent::default()
                 };
                 sshd.host_key.as_str().clone_into(match sshd.login_key {
@@ -143,6 +151,21 @@ impl BrowserSshd {
             login_key: Some(LoginKeyType::default()),
             ports: Vec::new(),
             lacks_sound: false,
+            shows_rootless: false,
+            shows_kdrive: false,
+        }
+    }
+
+    /// Returns what the server needs to show sessions of this kind; None if it has everything.
+    pub fn remedy_for(&self, kind: SessionKind) -> Option<&'static str> {
+        if kind.is_kdrive() && !self.shows_kdrive {
+            Some(
+                "KDrive needs x2goserver-x2gokdrive, x2gokdriveclient and an agent newer than 0.4.0",
+            )
+        } else if kind.is_rootless() && !self.shows_rootless {
+            Some("applications need openbox and an agent newer than 0.4.0")
+        } else {
+            None
         }
     }
 }
@@ -207,8 +230,26 @@ pub enum Report {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScreenSession {
     /// With the command of a session profile.
-    Start(String),
+    Start(SessionKind, String),
     Resume(Box<SessionRecord>),
+}
+
+impl ScreenSession {
+    pub fn kind(&self) -> SessionKind {
+        match self {
+            Self::Start(kind, _) => *kind,
+            Self::Resume(record) => record.summary().kind().unwrap_or(SessionKind::Desktop),
+        }
+    }
+
+    /// Returns whether the user picks its programs from the server's menu.
+    pub fn is_published(&self) -> bool {
+        self.kind().is_rootless()
+            && match self {
+                Self::Start(_, command) => command == SessionKind::PUBLISHED,
+                Self::Resume(record) => record.summary().runs(SessionKind::PUBLISHED),
+            }
+    }
 }
 
 /// The size of a screen in pixels, within limits that X servers accept.
@@ -236,7 +277,11 @@ impl ScreenRequest {
     pub fn into_frame(self) -> Option<Vec<u8>> {
         let wire = v1::ScreenRequest {
             session: Some(match self.session {
-                ScreenSession::Start(command) => WireSession::Start(command),
+                ScreenSession::Start(SessionKind::Desktop, command) => WireSession::Start(command),
+                ScreenSession::Start(kind, command) => WireSession::StartOther(v1::OtherStart {
+                    kind: kind.letter().into(),
+                    command,
+                }),
                 ScreenSession::Resume(record) => WireSession::Resume((*record).into()),
             }),
             width: self.size.width,
@@ -264,7 +309,12 @@ impl ScreenRequest {
         let wire = v1::ScreenRequest::decode(bytes).or(Err(wrong("encoding")))?;
         Ok(Self {
             session: match wire.session.ok_or_else(|| wrong("session"))? {
-                WireSession::Start(command) => ScreenSession::Start(command),
+                WireSession::Start(command) => ScreenSession::Start(SessionKind::Desktop, command),
+                WireSession::StartOther(v1::OtherStart { kind, command }) => {
+                    let kind = kind.parse().ok().and_then(SessionKind::from_letter);
+                    let kind = kind.filter(|kind| *kind != SessionKind::Shadow);
+                    ScreenSession::Start(kind.ok_or_else(|| wrong("kind"))?, command)
+                }
                 WireSession::Resume(line) => ScreenSession::Resume(Box::new(line.try_into()?)),
             },
             size: Size::nearest(wire.width, wire.height),
@@ -470,7 +520,7 @@ mod tests {
             ("none", None),
         ] {
             let request = ScreenRequest {
-                session: ScreenSession::Start("MATE".to_owned()),
+                session: ScreenSession::Start(crate::SessionKind::Desktop, "MATE".to_owned()),
                 size: Size::nearest(0, 100_000),
                 keyboard: Keyboard::parse("ch(fr)").unwrap(),
                 clipboard: Clipboard::parse(mode).unwrap(),
@@ -491,6 +541,39 @@ mod tests {
             assert_eq!(read.size.to_string(), "200x8192");
         }
         assert!(ScreenRequest::from_bytes(b"").is_err());
+    }
+
+    #[test]
+    fn older_server_finds_no_session_in_a_request_for_another_kind() {
+        use prost::Message as _;
+
+        /// The fields in which version 0.4.0 looks for the session.
+        #[derive(PartialEq, prost::Message)]
+        struct Released {
+            #[prost(string, optional, tag = "1")]
+            start: Option<String>,
+            #[prost(string, optional, tag = "2")]
+            resume: Option<String>,
+        }
+        for letter in "DRPKAS".chars() {
+            let kind = crate::SessionKind::from_letter(letter).unwrap();
+            let request = ScreenRequest {
+                session: ScreenSession::Start(kind, "xterm".to_owned()),
+                size: Size::nearest(800, 600),
+                keyboard: Keyboard::default(),
+                clipboard: Clipboard::default(),
+                client: "::1".parse().unwrap(),
+                known: None,
+                tab: None,
+                has_sound: false,
+                files: Files::default(),
+            };
+            let frame = request.clone().into_frame().unwrap();
+            let read = ScreenRequest::from_bytes(&frame[2..]).ok();
+            assert_eq!(read, (letter != 'S').then_some(request));
+            let released = Released::decode(&frame[2..]).unwrap();
+            assert_eq!(released == Released::default(), letter != 'D');
+        }
     }
 
     #[test]

@@ -7,6 +7,6 @@ mod record;
 mod wire;
 
 pub use id::{SessionId, SessionIdError};
-pub use kind::SessionKind;
+pub use kind::{SessionKind, program_name};
 pub use public::{Client, Session, SessionState};
 pub use record::{RecordError, SessionRecord};

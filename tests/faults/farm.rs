@@ -252,6 +252,8 @@ impl Farm<'_> {
     fn set_limit(&self, limit: u32) {
         let host = |server| format!("{server} ({})", Lab::address(server));
         let text = self.schedule.profiles(limit, host);
+        // The simulated sessions are desktops.
+        let text = text.replace("command=TERMINAL", "command=MATE");
         let (profiles, _) = SessionProfiles::parse("profiles", &text).unwrap();
         let settings = Settings::new(&self.config, Arc::new(profiles));
         self.settings.send_replace(Arc::new(settings));

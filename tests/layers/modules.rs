@@ -263,6 +263,8 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "duration",
             "secret",
             "labels",
+            "environment",
+            "icon",
             "user",
             "profile",
             "public_key",

@@ -50,7 +50,7 @@ fn callback_needs_the_cookie_and_the_state_of_one_attempt() {
         .text();
     for expected in [
         "<span>alice</span>",
-        "<h3>Physics / Labs</h3>",
+        ">Physics / Labs</h3>",
         ">Optics</a>",
         "Lasers, &#60;lenses&#62;",
     ] {

@@ -78,7 +78,7 @@ fn read_request() -> Result<Vec<u8>> {
 
 /// Returns the sessions that have appeared since the broker has decided on a new one, as after a double click.
 fn uncounted_sessions(request: &ScreenRequest) -> Vec<SessionId> {
-    let (ScreenSession::Start(_), Some(known)) = (&request.session, &request.known) else {
+    let (ScreenSession::Start(..), Some(known)) = (&request.session, &request.known) else {
         return Vec::new();
     };
     let mut sessions = own_sessions();

@@ -6,17 +6,18 @@ use std::{fs, thread};
 
 use agent::host::display::socket_of;
 use nix::unistd::getuid;
-use proto::{SessionId, Username};
+use proto::SessionId;
 
 use crate::processes::is_running;
 use crate::session::{agent_of, read_state};
+use crate::session_id::{is_kdrive, own_name};
 
 /// Returns whether the session's x2goagent has gone without shutting down.
 pub(crate) fn has_crashed(session: &SessionId) -> bool {
     // The lock names the main process. Its children have the same command line, and can outlive it.
     let has_left_lock = stale_display(session).is_some();
     // KDrive is another X server, whose ways to end we have not examined.
-    !session.as_str().contains("_stK")
+    !is_kdrive(session)
         && (has_left_lock || agent_of(session).is_none())
         && is_crash(&read_state(session), has_left_lock)
 }
@@ -54,8 +55,7 @@ fn is_crash(last_state: &str, has_left_lock: bool) -> bool {
 
 /// Returns the session's display if a process of the user has ended without unlocking it.
 fn stale_display(session: &SessionId) -> Option<u32> {
-    let user = Username::parse(&std::env::var("USER").ok()?).ok()?;
-    let display = session.display(&user)?;
+    let display = session.display(&own_name()?)?;
     let lock = fs::symlink_metadata(lock_file(display)).ok()?;
     if !lock.is_file() || lock.uid() != getuid().as_raw() {
         return None;

@@ -22,6 +22,8 @@ pub(super) enum Channel {
     /// JSON: an order about files, or its answer.
     FileCommand = 5,
     FileData = 6,
+    /// JSON: the windows of a rootless session, and the menu of published applications.
+    Applications = 7,
 }
 
 /// The way to the page, for several threads.

@@ -5,6 +5,7 @@
 //! files for one browser, see [`proto::screen`]. The owner outlives its connections by some seconds, so that a
 //! reload starts and resumes nothing.
 
+mod applications;
 mod clipboard;
 mod commands;
 mod connection;
@@ -16,9 +17,13 @@ mod input;
 mod keymap;
 mod link;
 mod login;
+mod openbox;
 mod opus;
 mod owner;
+mod presentation;
 mod processes;
+mod proxy;
+mod published;
 mod recorder;
 mod relay;
 mod runtime_dir;
@@ -26,12 +31,14 @@ mod runtime_dir;
 #[path = "../../../tests/page/samples.rs"]
 mod samples;
 mod session;
+mod session_id;
 mod sound;
 mod startup;
 mod umask;
 mod viewer;
 mod vnc_server;
 mod window;
+mod window_list;
 mod workarounds;
 mod x11;
 

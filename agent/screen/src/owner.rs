@@ -5,21 +5,19 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use proto::screen::{ScreenRequest, ScreenSession};
 use tokio::net::UnixStream;
 use tokio::process::Child;
-use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
+use super::presentation::Presentation;
 use super::runtime_dir::{OwnerListener, RuntimeDir};
-use super::session::{self, ClientState, Hangs, Session, allowed_clipboard};
-use super::sound::Sound;
+use super::session::{ClientState, Hangs, Session, allowed_clipboard};
+use super::sound::{self, Sound};
 use super::viewer::{Handover, Viewer};
-use super::vnc_server::VncServer;
-use super::window::{self, Fit};
 use crate::workarounds::selections::hold_orphans;
 use crate::workarounds::start::start_until_listed;
 
@@ -29,9 +27,8 @@ struct Desktop {
     request: ScreenRequest,
     session: Session,
     proxy: Child,
-    fit: watch::Receiver<Fit>,
     sound: Sound,
-    vnc: VncServer,
+    presentation: Presentation,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -68,11 +65,9 @@ pub(super) async fn run(stop: CancellationToken) -> Result<()> {
     viewer.send(&last).await;
     // If this fails, x2goserver notices the suspension by itself. Until the end, new connections wait at the listener.
     let _failed = desktop.leave().await;
-    let display = desktop
-        .request
-        .clipboard
-        .allows_paste
-        .then(|| desktop.session.display.clone());
+    let has_orphans =
+        desktop.request.clipboard.allows_paste && !desktop.presentation.kind.is_kdrive();
+    let display = has_orphans.then(|| desktop.session.display.clone());
     drop(desktop);
     drop(listener);
     if let Some(display) = display {
@@ -96,12 +91,11 @@ impl Desktop {
             bail!(Taken);
         }
         // First, so that no session is started or taken from its client without a screen to show it on.
-        let vnc = VncServer::start(&request, runtime_dir.new_folder()?).await?;
-        let mut fit = window::keep_fitted(vnc.screen.display.connect()?)?;
+        let mut presentation = Presentation::start(&request, runtime_dir.new_folder()?).await?;
         let (session, proxy) = match &request.session {
-            ScreenSession::Start(program) => {
+            ScreenSession::Start(_, program) => {
                 let (session, proxy) =
-                    start(program, &request, &vnc, runtime_dir, &mut fit).await?;
+                    start(program, &request, &mut presentation, runtime_dir).await?;
                 request.clipboard = allowed_clipboard(&session.id, request.clipboard);
                 (session, proxy)
             }
@@ -115,8 +109,8 @@ impl Desktop {
                         bail!("the browser has left");
                     };
                 }
-                let mut session = Session::from_record(record, vnc.folder())?;
-                let proxy = resume(&mut session, &request, &vnc, &mut fit).await?;
+                let mut session = Session::from_record(record, presentation.vnc.folder())?;
+                let proxy = resume(&mut session, &request, &mut presentation).await?;
                 Sound::new(runtime_dir, &session.id)
                     .provide(request.has_sound)
                     .await;
@@ -128,18 +122,13 @@ impl Desktop {
             .store_cookie(&session.display.authority)
             .await?;
         session.display.set_layout(&request.keyboard).await?;
-        window::verify_resizes(
-            vnc.screen.display.clone(),
-            session.display.clone(),
-            fit.clone(),
-        );
+        presentation.verify_resizes(&session);
         Ok(Self {
             sound: Sound::new(runtime_dir, &session.id),
             request,
             session,
             proxy,
-            fit,
-            vnc,
+            presentation,
         })
     }
 
@@ -159,9 +148,9 @@ impl Desktop {
                     }
                 }
                 () = viewer.wait_until_gone() => return Ok(OwnerStatus::Ended),
-                () = window::wait_for_size_mismatch(&mut self.fit) => {
+                () = self.presentation.wait_for_size_mismatch() => {
                     self.proxy.kill().await?;
-                    self.proxy = resume(&mut self.session, &self.request, &self.vnc, &mut self.fit).await?;
+                    self.proxy = resume(&mut self.session, &self.request, &mut self.presentation).await?;
                 }
             }
         }
@@ -201,7 +190,7 @@ impl Desktop {
             session: self.session.id.to_string(),
             display: Some(self.session.display.clone()),
             session_display: self.session.display.name(),
-            screen: self.vnc.screen.clone(),
+            screen: self.presentation.vnc.screen.clone(),
             sound: self.sound.socket(),
         }
     }
@@ -231,55 +220,42 @@ async fn read_request(link: &mut OwnerLink) -> Result<ScreenRequest> {
 async fn start(
     program: &str,
     request: &ScreenRequest,
-    vnc: &VncServer,
+    presentation: &mut Presentation,
     runtime_dir: &RuntimeDir,
-    fit: &mut watch::Receiver<Fit>,
 ) -> Result<(Session, Child)> {
-    let (session, proxy) = start_until_listed(request, program, vnc.folder(), async |session| {
+    let folder = presentation.vnc.folder().to_owned();
+    let (session, proxy) = start_until_listed(request, program, &folder, async |session| {
         let sound = Sound::new(runtime_dir, &session.id);
-        tokio::join!(attach(session, vnc, fit), sound.provide(request.has_sound)).0
+        tokio::join!(
+            presentation.attach(session),
+            sound.provide(request.has_sound)
+        )
+        .0
     })
     .await?;
-    session.run_program(program, vnc.folder()).await?;
+    let environment = sound::environment(&session.id, presentation.kind);
+    session
+        .run_program(presentation.kind, program, &environment, &folder)
+        .await?;
     Ok((session, proxy))
 }
 
 async fn resume(
     session: &mut Session,
     request: &ScreenRequest,
-    vnc: &VncServer,
-    fit: &mut watch::Receiver<Fit>,
+    presentation: &mut Presentation,
 ) -> Result<Child> {
     let hung = session.wait_until_hung();
     let gone = session.wait_until_gone();
     let resumed = async {
-        session.resume(request, vnc.folder()).await?;
-        attach(session, vnc, fit).await
+        session.resume(request, presentation.vnc.folder()).await?;
+        presentation.reattach(session).await
     };
     tokio::select! {
         proxy = resumed => proxy,
         hangs = hung => Err(hangs.into()),
         () = gone => bail!("the session has ended"),
     }
-}
-
-/// Starts nxproxy, and returns it when the window of the session is on the screen.
-async fn attach(
-    session: &Session,
-    vnc: &VncServer,
-    fit: &mut watch::Receiver<Fit>,
-) -> Result<Child> {
-    let attached = async {
-        fit.wait_for(|fit| *fit == Fit::NoWindow).await?;
-        let mut proxy = session.start_proxy(vnc)?;
-        tokio::select! {
-            shown = fit.wait_for(|fit| *fit != Fit::NoWindow) => drop(shown?),
-            _ = proxy.wait() => bail!("nxproxy can't show the session: {}", session::proxy_error(vnc)),
-        }
-        Ok(proxy)
-    };
-    let attached = timeout(WINDOW_TIMEOUT, attached).await;
-    attached.context("the session opens no window")?
 }
 
 fn status_of(error: &anyhow::Error) -> OwnerStatus {
@@ -294,8 +270,6 @@ fn status_of(error: &anyhow::Error) -> OwnerStatus {
 
 /// A connection sends its request at once.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// x2goagent waits as long for nxproxy.
-const WINDOW_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

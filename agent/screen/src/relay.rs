@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::applications::Applications;
 use super::clipboard::Clipboard;
 use super::files::{self, Leftover};
 use super::frames::{Channel, Output, VncReader};
@@ -43,6 +44,8 @@ struct Extras {
     echoes: SyncSender<Vec<u8>>,
     files: SyncSender<(Channel, Vec<u8>)>,
     recorder: Option<Recorder>,
+    /// None for a desktop.
+    applications: Option<Applications>,
     runtime: Handle,
 }
 
@@ -70,6 +73,13 @@ enum ControlCommand {
     Layout {
         name: String,
     },
+    Activate {
+        window: u32,
+    },
+    /// With a position in the menu of published applications.
+    Launch {
+        entry: usize,
+    },
 }
 
 impl Relay {
@@ -80,6 +90,9 @@ impl Relay {
         let display = endpoints.display()?;
         let mut keymap = Keymap::new(&display, &endpoints.screen.display)?;
         let clipboard = Clipboard::start(display.connect()?)?;
+        if request.session.kind().is_kdrive() && request.clipboard.allows_copy {
+            Clipboard::start(endpoints.screen.display.connect()?)?.mirror(display.connect()?)?;
+        }
         let startup = StartupWatch::start(display.connect()?);
         let allows_paste = request.clipboard.allows_paste;
         let screen = endpoints.screen.display.connect()?;
@@ -135,7 +148,7 @@ impl Extras {
         output: &Output,
         activity: TransferActivity,
         leftover: &Leftover,
-    ) -> io::Result<Self> {
+    ) -> Result<Self> {
         let offer = Capabilities {
             sound: endpoints.sound.is_some(),
             upload: request.files.allows_upload,
@@ -153,8 +166,19 @@ impl Extras {
                 .iter()
                 .try_for_each(|echo| for_thread.send(Channel::Echo, &echo))
         });
+        let mut applications = None;
+        if request.session.kind().is_rootless() {
+            let started = applications.insert(Applications::start(
+                &endpoints.screen.display,
+                output.clone(),
+            )?);
+            if request.session.is_published() {
+                started.offer_menu(session.clone(), endpoints.display()?.number, output.clone());
+            }
+        }
         Ok(Self {
             endpoints,
+            applications,
             output: output.clone(),
             echoes,
             files: files::serve(
@@ -178,7 +202,7 @@ impl Extras {
                     self.handle(control);
                 }
             }
-            Channel::Vnc | Channel::Opus | Channel::Pcm => {}
+            Channel::Vnc | Channel::Opus | Channel::Pcm | Channel::Applications => {}
         }
     }
 
@@ -197,6 +221,13 @@ impl Extras {
                 let _failed = self
                     .runtime
                     .block_on(async { self.endpoints.display()?.set_layout(&keyboard).await });
+            }
+            ControlCommand::Activate { window } => self
+                .applications
+                .iter()
+                .for_each(|all| all.activate(window)),
+            ControlCommand::Launch { entry } => {
+                self.applications.iter().for_each(|all| all.launch(entry));
             }
         }
     }
@@ -237,6 +268,11 @@ mod tests {
         let layout = ControlCommand::Layout {
             name: "de".to_owned(),
         };
-        samples::expect("ControlCommand", listen.into_iter().chain([layout]));
+        let others = [
+            layout,
+            ControlCommand::Activate { window: 7 },
+            ControlCommand::Launch { entry: 0 },
+        ];
+        samples::expect("ControlCommand", listen.into_iter().chain(others));
     }
 }

@@ -2,25 +2,23 @@
 
 use std::fs;
 use std::future::pending;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, getuid};
+use nix::unistd::Pid;
 use proto::screen::{Clipboard, ScreenRequest};
-use proto::{DesktopEnvironment, SessionId, SessionRecord};
-use tokio::process::Child;
+use proto::{DesktopEnvironment, SessionId, SessionKind, SessionRecord, program_name};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::commands::{SYSTEM_PATH, command, internal_command, last_log_line, run};
+use super::commands::{SYSTEM_PATH, command, internal_command, run};
 use super::login::{self, quote};
 use super::processes::{Process, is_running, own_processes};
-use super::vnc_server::VncServer;
+use super::session_id::folder_of;
 use super::x11::Display;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
-use crate::workarounds::{QUIET_PERL, WITH_SHORTCUTS};
+use crate::workarounds::{QUIET_PERL, WITH_SHORTCUTS, kdrive, spool};
 
 /// A session of the user on this server.
 pub(super) struct Session {
@@ -28,7 +26,7 @@ pub(super) struct Session {
     /// With an authority file of its own, since login files can move the user's.
     pub(super) display: Display,
     agent_pid: u32,
-    graphics_port: u32,
+    pub(super) graphics_port: u32,
     sound_port: u32,
 }
 
@@ -64,12 +62,20 @@ impl Session {
         program: &str,
         folder: &Path,
     ) -> Result<Self> {
+        let kind = request.session.kind();
+        let for_kdrive = if kind.is_kdrive() {
+            kdrive::QUICK_RESIZES
+        } else {
+            ""
+        };
         // Without X2GO_CLIENT, x2goserver would record the broker's address.
         let line = format!(
-            "PATH={SYSTEM_PATH}; {QUIET_PERL} X2GOBROKER_HAS_TURN=1 X2GO_CLIENT={} {WITH_SHORTCUTS} x2gostartagent {} {LINK} unix-kde-depth_24 {KEYBOARD} D {}",
+            "PATH={SYSTEM_PATH}; {QUIET_PERL} {for_kdrive} X2GOBROKER_HAS_TURN=1 X2GO_CLIENT={} {WITH_SHORTCUTS} x2gostartagent {} {} unix-kde-depth_24 {KEYBOARD} {} {}",
             request.client,
             request.size,
-            quote(&[name_of(program), request.clipboard.mode()]),
+            link_of(kind),
+            kind.letter(),
+            quote(&[program_name(program), request.clipboard.mode()]),
         );
         let output = login::run("x2gostartagent", &line, folder).await;
         if output
@@ -80,8 +86,9 @@ impl Session {
         }
         let session =
             Self::parse(&output?, folder).context("x2gostartagent has started no session")?;
-        allow_other_displays(&folder_of(&session.id));
+        allow_other_displays(&session.id);
         forget_sshd(&folder_of(&session.id));
+        spool::create_folder(&folder_of(&session.id));
         Ok(session)
     }
 
@@ -99,22 +106,6 @@ impl Session {
                 sound_port: sound.parse().ok()?,
             })
         })
-    }
-
-    pub(super) fn start_proxy(&self, vnc: &VncServer) -> Result<Child> {
-        let display = self.display.number;
-        let port = self.graphics_port;
-        let folder = vnc.folder().display();
-        let cookie = runtime::hex(&self.display.cookie);
-        // In a file, because all users can read arguments.
-        let options = format!(
-            "nx/nx,root={folder},connect=localhost,port={port},cookie={cookie},retry=30:{display}"
-        );
-        fs::write(vnc.folder().join("options"), options)?;
-        let mut proxy = vnc.screen.display.command("nxproxy");
-        proxy.args(["-S", &format!("nx/nx,options={folder}/options:{display}")]);
-        proxy.stderr(fs::File::create(vnc.folder().join(PROXY_LOG))?);
-        proxy.spawn().context("nxproxy can't be started")
     }
 
     /// Returns false if x2goserver has no record of this session.
@@ -137,8 +128,14 @@ impl Session {
         let _or_no_link = fs::remove_file(link);
     }
 
-    /// Starts the programs of a new session, which need a connected x2goagent.
-    pub(super) async fn run_program(&self, program: &str, folder: &Path) -> Result<()> {
+    /// Starts the programs of a new session, which need a connected x2goagent. `environment` has assignments in bash.
+    pub(super) async fn run_program(
+        &self,
+        kind: SessionKind,
+        program: &str,
+        environment: &str,
+        folder: &Path,
+    ) -> Result<()> {
         let Self {
             agent_pid,
             sound_port,
@@ -146,32 +143,49 @@ impl Session {
         } = self;
         let display = self.display.number;
         let id = quote(&[self.id.as_str()]);
+        // x2goruncommand does not care which X server runs.
+        let kind = match kind {
+            SessionKind::KDrive => SessionKind::Desktop,
+            SessionKind::KDriveRootless if program == SessionKind::PUBLISHED => {
+                SessionKind::Published
+            }
+            SessionKind::KDriveRootless => SessionKind::Rootless,
+            other => other,
+        };
         let program =
             quote(&[&DesktopEnvironment::translate(program).replace(' ', "X2GO_SPACE_CHAR")]);
-        // Also without sound here: X2Go Client can only rewrite the file that this variable names.
         let line = format!(
-            "PULSE_CLIENTCONFIG=$HOME/.x2go/C-{id}/{SOUND_SETTINGS} DISPLAY=:{display} \
-             setsid --fork {WITH_SHORTCUTS} x2goruncommand {display} {agent_pid} {id} {sound_port} {program} nosnd D &>/dev/null"
+            "{environment} DISPLAY=:{display} setsid --fork {WITH_SHORTCUTS} x2goruncommand {display} {agent_pid} {id} {sound_port} {program} nosnd {} &>/dev/null",
+            kind.letter(),
         );
         login::run("x2goruncommand", &line, folder).await.map(drop)
     }
 
+    /// Returns when the X server has a client.
+    pub(super) async fn wait_until_running(&self) {
+        while read_state(&self.id) != "RUNNING" {
+            sleep(START_PAUSE).await;
+        }
+    }
+
     /// Lets x2goagent listen again. A running session is suspended first.
     pub(super) async fn resume(&mut self, request: &ScreenRequest, folder: &Path) -> Result<()> {
-        allow_other_displays(&folder_of(&self.id));
+        allow_other_displays(&self.id);
         self.restore_cookie().await;
         // This command ignores X2GO_CLIENT.
         let line = format!(
-            "PATH={SYSTEM_PATH}; {}; {QUIET_PERL} SSH_CLIENT='{} 0 0' {WITH_SHORTCUTS} x2goresume-session {} {} {LINK} {} {}",
+            "PATH={SYSTEM_PATH}; {}; {QUIET_PERL} SSH_CLIENT='{} 0 0' {WITH_SHORTCUTS} x2goresume-session {} {} {} {} {}",
             resume::WITHOUT_SETXKBMAP,
             request.client,
             quote(&[self.id.as_str()]),
             request.size,
+            link_of(request.session.kind()),
             resume::KEYBOARD,
             request.clipboard.mode(),
         );
         let output = login::run("x2goresume-session", &line, folder).await?;
         forget_sshd(&folder_of(&self.id));
+        spool::create_folder(&folder_of(&self.id));
         let mut ports = output
             .lines()
             .filter_map(|line| line.strip_prefix("gr_port="));
@@ -299,40 +313,23 @@ fn restrict_clipboard(profile: Clipboard, agent: &Process) -> Clipboard {
     }
 }
 
-/// Returns why nxproxy has ended.
-pub(super) fn proxy_error(vnc: &VncServer) -> String {
-    last_log_line(&vnc.folder().join(PROXY_LOG))
-}
-
-/// Returns x2goserver's folder for a session. The link to it is elsewhere if a login file changes `HOME`.
-pub(super) fn folder_of(id: &SessionId) -> PathBuf {
-    let link = std::env::home_dir()
-        .unwrap_or_default()
-        .join(format!(".x2go/C-{id}"));
-    let user = std::env::var("USER").unwrap_or_default();
-    let target = PathBuf::from(format!("/tmp/.x2go-{user}/C-{id}"));
-    let is_own = fs::symlink_metadata(&target).is_ok_and(|it| it.uid() == getuid().as_raw());
-    if is_own && !link.exists() {
-        target
+/// Returns the link type and the compression. Both ends are on one host, so compression only costs time.
+fn link_of(kind: SessionKind) -> &'static str {
+    if kind.is_kdrive() {
+        // KDrive always compresses. Losses would add to those of VNC.
+        "lan 16m-png-9"
     } else {
-        link
+        // A resume needs `workarounds::defer` with this.
+        "lan nopack"
     }
-}
-
-/// Returns the name of a command's program, which becomes part of the session ID.
-fn name_of(command: &str) -> &str {
-    let program = command.split(' ').next().unwrap_or_default();
-    program.rsplit('/').next().unwrap_or_default()
 }
 
 /// In the session's folder. Programs read it whenever they connect to a sound server.
 pub(super) const SOUND_SETTINGS: &str = ".pulse-client.conf";
-/// Both ends are on one host, so compression would only cost time. A resume needs [`crate::workarounds::defer`] with it.
-const LINK: &str = "lan nopack";
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: &str = "us auto 0";
-const PROXY_LOG: &str = "nxproxy.log";
 const LEAVING_TIMEOUT: Duration = Duration::from_secs(3);
+const START_PAUSE: Duration = Duration::from_millis(20);
 const END_PAUSE: Duration = Duration::from_millis(100);
 /// x2goagent answers within milliseconds, and within seconds if its memory was swapped out.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -341,7 +338,7 @@ const SUSPENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use super::{Clipboard, Pid, Process, Session, name_of, restrict_clipboard};
+    use super::{Clipboard, Pid, Process, Session, restrict_clipboard};
 
     #[test]
     fn stricter_clipboard_rule_wins() {
@@ -374,11 +371,5 @@ mod tests {
         assert_eq!(session.id.as_str(), "ann-50-1_stDMATE_dp24");
         assert_eq!((session.display.number, session.graphics_port), (50, 51214));
         assert!(Session::parse("50\n9b9c\n", "/".as_ref()).is_none());
-    }
-
-    #[test]
-    fn session_is_named_after_its_program() {
-        assert_eq!(name_of("MATE"), "MATE");
-        assert_eq!(name_of("/usr/bin/i3 -c /etc/i3/farm"), "i3");
     }
 }

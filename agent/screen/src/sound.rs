@@ -12,14 +12,16 @@ use std::time::Duration;
 
 use agent::host::browser_programs::{SoundSystem, missing_program};
 use anyhow::{Context as _, Result, ensure};
-use proto::SessionId;
 use proto::screen::PROGRAM;
+use proto::{SessionId, SessionKind};
 use tokio::time::{Instant, sleep};
 
 use crate::commands::command;
+use crate::login::quote;
 use crate::processes::folder_of_process;
 use crate::runtime_dir::RuntimeDir;
-use crate::session::{SOUND_SETTINGS, agent_of, folder_of};
+use crate::session::{SOUND_SETTINGS, agent_of};
+use crate::session_id::folder_of;
 pub(crate) use monitor::Monitor;
 use server::{PIPEWIRE_SOCKET, PULSE_SOCKET, START_PAUSE, SoundServer, listens};
 
@@ -110,6 +112,27 @@ pub(super) fn pipewire_remote(session: &SessionId) -> Result<String> {
         .folder
         .join(PIPEWIRE_SOCKET);
     Ok(socket.display().to_string())
+}
+
+/// Returns the assignments in bash with which a session's programs find their sound server.
+pub(super) fn environment(session: &SessionId, kind: SessionKind) -> String {
+    // Also without sound here: X2Go Client can only rewrite the file that this variable names.
+    let pulse = format!(
+        "PULSE_CLIENTCONFIG=$HOME/.x2go/C-{}/{SOUND_SETTINGS}",
+        quote(&[session.as_str()])
+    );
+    // A desktop gets this from Xsession, which does not run for applications.
+    let remote = kind
+        .is_rootless()
+        .then(|| pipewire_remote(session).ok())
+        .flatten();
+    match remote.filter(|remote| !remote.is_empty()) {
+        Some(remote) => format!(
+            "{pulse} PIPEWIRE_REMOTE=${{PIPEWIRE_REMOTE:-{}}}",
+            quote(&[&remote])
+        ),
+        None => pulse,
+    }
 }
 
 fn is_named(folder: &Path, session: &SessionId) -> bool {

@@ -3,7 +3,7 @@
 use std::fs;
 
 use nix::sys::stat::Mode;
-use proto::SessionId;
+use proto::{SessionId, SessionKind};
 
 use super::processes::{Process, folder_of_process, own_processes, parent_of, status_field};
 
@@ -16,11 +16,27 @@ pub(super) fn desktop_umask(session: &SessionId) -> Mode {
         arguments.any(|argument| argument.ends_with("x2goruncommand"))
             && arguments.any(|argument| argument == session.as_str())
     };
-    let mut generation = Vec::from_iter(processes.iter().filter(is_launcher));
+    let of_launcher = first_umask(&processes, processes.iter().filter(is_launcher).collect());
+    // Published applications are not started by the launcher.
+    let variable = format!("X2GO_SESSION={session}");
+    let is_published = |process: &&Process| {
+        let environment =
+            fs::read(folder_of_process(process.pid).join("environ")).unwrap_or_default();
+        session.as_str().contains(SessionKind::PUBLISHED)
+            && environment
+                .split(|byte| *byte == 0)
+                .any(|entry| entry == variable.as_bytes())
+    };
+    let of_published = || first_umask(&processes, processes.iter().filter(is_published).collect());
+    of_launcher.or_else(of_published).unwrap_or(PRIVATE)
+}
+
+/// Returns the strictest umask in the first generation of these processes and their descendants that has X clients.
+fn first_umask<'a>(processes: &'a [Process], mut generation: Vec<&'a Process>) -> Option<Mode> {
     for _ in 0..MAX_GENERATIONS {
         let clients = generation.iter().filter(|process| is_x_client(process));
         if let Some(strictest) = clients.copied().filter_map(umask_of).reduce(Mode::union) {
-            return strictest;
+            return Some(strictest);
         }
         let is_child = |process: &&Process| {
             let parent = parent_of(process.pid);
@@ -28,7 +44,7 @@ pub(super) fn desktop_umask(session: &SessionId) -> Mode {
         };
         generation = processes.iter().filter(is_child).collect();
     }
-    PRIVATE
+    None
 }
 
 fn is_x_client(process: &Process) -> bool {

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use proto::SessionKind;
 use proto::screen::Size;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -15,8 +16,8 @@ use x11rb::connection::Connection as _;
 use x11rb::errors::ReplyError;
 use x11rb::protocol::Event;
 use x11rb::protocol::xproto::{
-    ChangeWindowAttributesAux, ConfigureWindowAux, ConnectionExt as _, EventMask, Window,
-    WindowClass,
+    CONFIGURE_NOTIFY_EVENT, ChangeWindowAttributesAux, ConfigureNotifyEvent, ConfigureWindowAux,
+    ConnectionExt as _, EventMask, Window, WindowClass,
 };
 use x11rb::rust_connection::RustConnection;
 
@@ -25,15 +26,15 @@ use crate::x11::{Display, root_of};
 
 /// How the window of the session fits the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fit {
+pub(crate) enum Fit {
     NoWindow,
     Fits,
-    /// x2goagent is in full screen mode. It then takes the size of the screen only when it is resumed.
+    /// x2goagent takes the size of the screen only when it is resumed, as in its full screen mode.
     WrongSize,
 }
 
 /// Starts a thread that resizes the window with the screen, until the display is closed.
-pub(super) fn keep_fitted(x: RustConnection) -> Result<watch::Receiver<Fit>> {
+pub(super) fn keep_fitted(x: RustConnection, kind: SessionKind) -> Result<watch::Receiver<Fit>> {
     let root = root_of(&x)?;
     let events = EventMask::STRUCTURE_NOTIFY
         | EventMask::SUBSTRUCTURE_NOTIFY
@@ -51,6 +52,12 @@ pub(super) fn keep_fitted(x: RustConnection) -> Result<watch::Receiver<Fit>> {
                 }
                 Event::MapNotify(it) if desktop.is_none() && is_visible(&x, it.window) => {
                     desktop = Some(it.window);
+                }
+                // The client of KDrive asks for the size of each picture, also of an outdated one. Without an answer, it
+                // would take the request as granted, and resize the session.
+                Event::ConfigureRequest(it) if kind.is_kdrive() && desktop == Some(it.window) => {
+                    let _has_gone = refuse_request(&x, it.window);
+                    continue;
                 }
                 Event::UnmapNotify(it) if desktop == Some(it.window) => desktop = None,
                 Event::ConfigureNotify(it)
@@ -129,6 +136,21 @@ fn fit(x: &RustConnection, root: Window, window: Window) -> Result<Fit, ReplyErr
         .height(height);
     x.configure_window(window, &full)?.check()?;
     Ok(Fit::Fits)
+}
+
+/// Follows section 4.1.5 of the ICCCM.
+fn refuse_request(x: &RustConnection, window: Window) -> Result<(), ReplyError> {
+    let now = x.get_geometry(window)?.reply()?;
+    let unchanged = ConfigureNotifyEvent {
+        response_type: CONFIGURE_NOTIFY_EVENT,
+        event: window,
+        window,
+        width: now.width,
+        height: now.height,
+        ..ConfigureNotifyEvent::default()
+    };
+    x.send_event(false, window, EventMask::STRUCTURE_NOTIFY, unchanged)?
+        .check()
 }
 
 /// Longer than the pauses while a user drags the edge of a window.

@@ -7,13 +7,17 @@
 pub(crate) mod defer;
 pub(crate) mod focus;
 pub(crate) mod hook;
+pub(crate) mod kdrive;
 pub(crate) mod long_copy;
 mod nx_options;
+pub(crate) mod randr;
 pub(crate) mod resize;
 pub(crate) mod resume;
 pub(crate) mod screen_saver;
 pub(crate) mod selections;
 pub(crate) mod splash;
+pub(crate) mod spool;
+pub(crate) mod stacking;
 pub(crate) mod start;
 
 /// Runs a script of x2goserver with fewer processes.

@@ -16,7 +16,7 @@ use proto::screen::Keyboard;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use x11rb::connection::Connection as _;
-use x11rb::protocol::xproto::Window;
+use x11rb::protocol::xproto::{AtomEnum, ConnectionExt as _, Window};
 use x11rb::reexports::x11rb_protocol::xauth::{Family, get_auth};
 use x11rb::rust_connection::{DefaultStream, RustConnection};
 
@@ -47,6 +47,26 @@ pub(super) fn with_display<T: Send + 'static>(
 
 pub(crate) fn root_of(connection: &RustConnection) -> Result<Window> {
     Ok(connection.setup().roots.first().context("no screen")?.root)
+}
+
+/// Returns the start of a window's title.
+pub(crate) fn title_of(x: &RustConnection, window: Window) -> Result<String> {
+    const MAX_WORDS: u32 = 256;
+    let read = |name| {
+        anyhow::Ok(
+            x.get_property(false, window, name, AtomEnum::ANY, 0, MAX_WORDS)?
+                .reply()?
+                .value,
+        )
+    };
+    let utf_8 = read(x.intern_atom(false, b"_NET_WM_NAME")?.reply()?.atom)?;
+    if utf_8.is_empty() {
+        return Ok(read(AtomEnum::WM_NAME.into())?
+            .into_iter()
+            .map(char::from)
+            .collect());
+    }
+    Ok(String::from_utf8_lossy(&utf_8).into_owned())
 }
 
 impl Display {

@@ -10,7 +10,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::host;
-use crate::host::browser_programs::{SoundSystem, missing_program};
+use crate::host::browser_programs::{
+    KDRIVE, KDRIVE_CLIENT, OPENBOX, SoundSystem, has, missing_program,
+};
 use crate::shim_client::{ShimClient, ShimError};
 use crate::steps::Steps;
 
@@ -20,6 +22,8 @@ pub(crate) fn access(steps: &Steps, sound_fails: bool) -> BrowserAccess {
         Some(path) => Err(format!("{path} is missing; install x2gobroker-browser")),
         None => Ok(BrowserSshd {
             lacks_sound: sound_fails || SoundSystem::installed().next().is_none(),
+            shows_rootless: has(&[OPENBOX]),
+            shows_kdrive: has(&[KDRIVE, KDRIVE_CLIENT]),
             ..steps.sshd_for_browsers()?
         }),
     }

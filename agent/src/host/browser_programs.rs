@@ -12,7 +12,6 @@ pub enum SoundSystem {
 impl SoundSystem {
     /// PipeWire comes first, since it serves the programs for both.
     pub fn installed() -> impl Iterator<Item = Self> {
-        let has = |programs: &[&str]| programs.iter().all(|path| Path::new(path).exists());
         let pipewire = has(&[PIPEWIRE, WIREPLUMBER]).then_some(Self::PipeWire);
         pipewire
             .into_iter()
@@ -24,6 +23,10 @@ impl SoundSystem {
 pub fn missing_program() -> Option<&'static str> {
     let mut needed = OTHERS.into_iter().chain([vnc_server()]);
     needed.find(|path| !Path::new(path).exists())
+}
+
+pub(crate) fn has(programs: &[&str]) -> bool {
+    programs.iter().all(|path| Path::new(path).exists())
 }
 
 /// Debian has its own name for the server of TigerVNC.
@@ -41,6 +44,9 @@ const OTHERS: [&str; 6] = [
     "/usr/bin/xkbcomp",
     "/usr/bin/xauth",
 ];
+pub const OPENBOX: &str = "/usr/bin/openbox";
+pub(crate) const KDRIVE: &str = "/usr/bin/x2gokdrive";
+pub const KDRIVE_CLIENT: &str = "/usr/bin/x2gokdriveclient";
 pub const PULSEAUDIO: &str = "/usr/bin/pulseaudio";
 pub const PIPEWIRE: &str = "/usr/bin/pipewire";
 pub const WIREPLUMBER: &str = "/usr/bin/wireplumber";

@@ -53,7 +53,7 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         let session = Session::try_from(session.clone())?;
         let shadow = match session.kind() {
             Some(SessionKind::Shadow) => " (shadow)",
-            Some(SessionKind::Desktop | SessionKind::Rootless) | None => "",
+            _ => "",
         };
         text += &format!(
             "{} {} {}{shadow}\n",

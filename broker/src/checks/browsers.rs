@@ -1,6 +1,6 @@
 //! What the farm lacks to show desktops in browsers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use proto::{Code, Problem};
 use crate::farm::names::first_names;
 use crate::farm::view::{FarmView, NodeView};
 use crate::live_config::Settings;
+use crate::profiles::SessionProfile;
 
 /// Returns nothing unless `browser-desktops` is on.
 pub(crate) fn missing_viewer(settings: &Settings) -> Vec<Problem> {
@@ -18,16 +19,22 @@ pub(crate) fn missing_viewer(settings: &Settings) -> Vec<Problem> {
 
 /// Returns nothing unless `browser-desktops` is on.
 pub(crate) fn of_servers(settings: &Settings, view: &FarmView) -> Vec<Problem> {
+    let profiles = || settings.profiles().into_iter().flat_map(|all| all.iter());
+    let kinds: HashSet<_> = profiles()
+        .filter_map(|profile| Some(profile.browser.as_ref().ok()?.kind))
+        .collect();
     let is_complete = |server: &Arc<NodeView>| {
-        let sshd = server.browser_sshd.as_ref();
-        server.installs_keys && sshd.is_ok_and(|sshd| sshd.login_key.is_some() && !sshd.lacks_sound)
+        server.installs_keys
+            && server.browser_sshd.as_ref().is_ok_and(|sshd| {
+                let shows_all = kinds.iter().all(|kind| sshd.remedy_for(*kind).is_none());
+                sshd.login_key.is_some() && !sshd.lacks_sound && shows_all
+            })
     };
     // This spares most farms a look at each server of each profile.
     if settings.frontends.novnc.is_none() || view.nodes().all(is_complete) {
         return Vec::new();
     }
-    let profiles = settings.profiles().into_iter().flat_map(|all| all.iter());
-    let servers = profiles
+    let servers = profiles()
         .filter(|profile| profile.browser.is_ok())
         .flat_map(|profile| profile.hosts.iter().map(move |host| (profile, host)))
         .filter_map(|(profile, host)| Some((profile, view.node(view.hosts().resolve(host)?)?)))
@@ -38,8 +45,15 @@ pub(crate) fn of_servers(settings: &Settings, view: &FarmView) -> Vec<Problem> {
         .into_iter()
         .filter(|(profile, _)| profile.browser.as_ref().is_ok_and(|it| it.has_sound));
     let silent = silent(with_sound.map(|(_, server)| server.as_ref()));
-    let unserved = unserved(closed.into_iter().map(|(_, server)| server.as_ref()));
-    unserved.into_iter().chain(silent).collect()
+    let (lack_kind, lack_all): (Vec<_>, Vec<_>) = closed
+        .into_iter()
+        .partition(|(profile, server)| server.remedy_for_kind(profile).is_some());
+    let problems = [
+        unserved("get no desktops", &lack_all),
+        unserved("can't open some profiles", &lack_kind),
+        silent,
+    ];
+    problems.into_iter().flatten().collect()
 }
 
 fn silent<'a>(servers: impl Iterator<Item = &'a NodeView>) -> Option<Problem> {
@@ -66,10 +80,10 @@ fn viewer(novnc: &Path) -> Option<Problem> {
     Some(Problem::new(Code::NovncMissing, text).in_file(&path))
 }
 
-fn unserved<'a>(servers: impl Iterator<Item = &'a NodeView>) -> Option<Problem> {
+fn unserved(effect: &str, servers: &[(&SessionProfile, &Arc<NodeView>)]) -> Option<Problem> {
     let mut by_obstacle: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for server in servers {
-        let obstacle = server.browser_obstacle();
+    for (profile, server) in servers {
+        let obstacle = server.browser_obstacle(profile);
         let names = by_obstacle.entry(obstacle).or_default();
         names.insert(server.node.as_str());
     }
@@ -77,7 +91,7 @@ fn unserved<'a>(servers: impl Iterator<Item = &'a NodeView>) -> Option<Problem> 
     let parts = parts
         .map(|(obstacle, names)| format!("on {} ({obstacle})", first_names(names.into_iter())));
     let parts = Vec::from_iter(parts);
-    let text = format!("browsers get no desktops {}", parts.join(", and "));
+    let text = format!("browsers {effect} {}", parts.join(", and "));
     (!parts.is_empty()).then(|| Problem::new(Code::BrowsersUnserved, text))
 }
 

@@ -78,7 +78,10 @@ fn two_servers<'a>(
     desktops.iter().find_map(|(node, second)| {
         let profile = profiles.get(second.profile.as_ref()?.as_str())?;
         let (first_node, _) = desktops.iter().find(|(other, first)| {
+            // A desktop and several applications may run on different servers.
+            let are_desktops = !first.is_rootless() && !second.is_rootless();
             other != node
+                && (are_desktops || first.program() == second.program())
                 && first.started() <= second.started()
                 && view.servers_of(profile).position(other).is_some()
         })?;

@@ -2,12 +2,14 @@
 
 use std::path::PathBuf;
 
+use super::color::Color;
 use super::raw::RawConfig;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Branding {
     pub title: String,
     pub logo: Option<Logo>,
+    pub color: Option<Color>,
     /// Plain text, which is shown before the login.
     pub notice: String,
     pub help_url: Option<String>,
@@ -24,10 +26,25 @@ impl Branding {
         Self {
             title: raw.text("http", "page-title").to_owned(),
             logo: logo(raw),
+            color: color(raw),
             notice: raw.text("http", "login-notice").trim().to_owned(),
             help_url: help_url(raw),
         }
     }
+}
+
+fn color(raw: &mut RawConfig<'_>) -> Option<Color> {
+    let key = raw
+        .entry("http", "page-color")
+        .filter(|key| !key.value().is_empty())?;
+    let color = Color::parse(key.value());
+    if color.is_none() {
+        raw.warn(
+            key,
+            "this is ignored; write a colour in hexadecimal, such as #8c1515",
+        );
+    }
+    color
 }
 
 fn logo(raw: &mut RawConfig<'_>) -> Option<Logo> {

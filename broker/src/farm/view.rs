@@ -102,11 +102,20 @@ impl NodeView {
         self.browser_sshd.as_ref().is_ok_and(|sshd| {
             login == Some(BrowserLogin::Password)
                 || (self.installs_keys && sshd.login_key.is_some())
-        })
+        }) && self.remedy_for_kind(profile).is_none()
+    }
+
+    /// Returns what a server that shows desktops in browsers lacks for the profile's kind of session.
+    pub(crate) fn remedy_for_kind(&self, profile: &SessionProfile) -> Option<&'static str> {
+        let kind = profile.browser.as_ref().ok()?.kind;
+        self.browser_sshd.as_ref().ok()?.remedy_for(kind)
     }
 
     /// Returns the reason, if [`Self::serves_browsers`] is false.
-    pub(crate) fn browser_obstacle(&self) -> &str {
+    pub(crate) fn browser_obstacle(&self, profile: &SessionProfile) -> &str {
+        if let Some(remedy) = self.remedy_for_kind(profile) {
+            return remedy;
+        }
         match &self.browser_sshd {
             Ok(_) if self.installs_keys => {
                 "sshd accepts no temporary keys; run x2gobrokerctl doctor there"

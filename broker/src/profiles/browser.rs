@@ -2,16 +2,19 @@
 
 use std::sync::Arc;
 
+use proto::SessionKind;
 use proto::screen::{Clipboard, Files, Keyboard};
 
 use super::keys::ProfileKeys;
-use super::options::{ClientOption, flag_of, text_of};
+use super::literal::list_items;
+use super::options::{ClientOption, flag_of, kind_of, text_of};
 use super::section_reader::SectionReader;
 use crate::ini::flag;
 
-/// The settings of a profile whose desktop a browser may show.
+/// The settings of a profile whose sessions a browser may show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrowserOptions {
+    pub kind: SessionKind,
     /// The program of a new session.
     pub command: String,
     /// None leaves the layout to the browser.
@@ -34,23 +37,35 @@ pub enum BrowserLogin {
     Password,
 }
 
-/// Fails with the reason if the profile forbids browsers, or starts something else than a desktop of the user.
+/// Why browsers do not get a profile.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BrowserExclusion {
+    /// The user page does not list it.
+    #[error("{0}")]
+    Hidden(&'static str),
+    /// The user page lists it for X2Go Client.
+    #[error("{0}")]
+    NeedsClient(String),
+}
+
 pub(super) fn browser_options(
     reader: &mut SectionReader<'_>,
     options: &[Arc<ClientOption>],
     keys: &ProfileKeys,
-) -> Result<BrowserOptions, String> {
-    let login = login(reader).ok_or("broker-browser-login is invalid")?;
+) -> Result<BrowserOptions, BrowserExclusion> {
+    use BrowserExclusion::{Hidden, NeedsClient};
+    let login = login(reader).ok_or(Hidden("broker-browser-login is invalid"))?;
     match permission(reader) {
-        Some(false) => return Err("broker-browser excludes them".to_owned()),
+        Some(false) => return Err(Hidden("broker-browser excludes them")),
         None if keys.wanted == Some(false) && login != BrowserLogin::Password => {
-            return Err(
-                "it turns broker-session-autologin off, and lacks broker-browser=yes".to_owned(),
-            );
+            return Err(Hidden(
+                "it turns broker-session-autologin off, and lacks broker-browser=yes",
+            ));
         }
         _ => {}
     }
-    if let Some(obstacle) = obstacle(options) {
+    let allowed = allowed_kinds(reader);
+    if let Some(obstacle) = obstacle(options, &allowed) {
         // A permission in [DEFAULT] is for those profiles that suit browsers.
         if let Some(entry) = reader.section.get("broker-browser") {
             reader.warning(
@@ -58,7 +73,7 @@ pub(super) fn browser_options(
                 format!("browsers do not get this profile; {obstacle}"),
             );
         }
-        return Err(obstacle);
+        return Err(NeedsClient(obstacle));
     }
     let text = |key| text_of(options, key).unwrap_or_default();
     let keyboard = match text("variant") {
@@ -70,8 +85,14 @@ pub(super) fn browser_options(
         let text = "write both, client, server or none; browsers get no clipboard";
         reader.warning(entry, text);
     }
+    let command = if flag_of(options, "published") {
+        SessionKind::PUBLISHED
+    } else {
+        text_of(options, "command").unwrap_or("TERMINAL")
+    };
     Ok(BrowserOptions {
-        command: text_of(options, "command").unwrap_or("TERMINAL").to_owned(),
+        kind: kind_of(options),
+        command: command.to_owned(),
         keyboard: keyboard.filter(|_| flag_of(options, "usekbd")),
         clipboard: clipboard.unwrap_or_default(),
         has_sound: flag_of(options, "sound"),
@@ -91,8 +112,8 @@ fn files(reader: &mut SectionReader<'_>) -> Files {
     })
 }
 
-/// Returns why a browser can't show the session.
-fn obstacle(options: &[Arc<ClientOption>]) -> Option<String> {
+/// Returns why a browser can't or may not show the session.
+fn obstacle(options: &[Arc<ClientOption>], allowed: &[&str]) -> Option<String> {
     let text = |key| text_of(options, key).unwrap_or_default();
     if OTHER_COMMANDS.contains(&text("command")) {
         return Some(format!("only X2Go Client knows {}", text("command")));
@@ -100,8 +121,56 @@ fn obstacle(options: &[Arc<ClientOption>]) -> Option<String> {
     if !text("user").is_empty() {
         return Some("they need user=BROKER_USER".to_owned());
     }
-    let kind = OTHER_KINDS.iter().find(|key| flag_of(options, key))?;
-    Some(format!("they need {kind}=false"))
+    if let Some(key) = OTHER_PROTOCOLS.iter().find(|key| flag_of(options, key)) {
+        return Some(format!("they need {key}=false"));
+    }
+    let kind = kind_of(options);
+    let shape = match kind {
+        _ if flag_of(options, "published") => "published",
+        _ if kind.is_rootless() => "application",
+        _ => "desktop",
+    };
+    let mut needed = [shape]
+        .into_iter()
+        .chain(kind.is_kdrive().then_some("kdrive"));
+    let missing = needed.find(|word| !allowed.contains(word))?;
+    // A command such as startxfce4 is rootless by default, too.
+    let alternative = if missing == "application" {
+        "; for a desktop, they need rootless=false"
+    } else {
+        ""
+    };
+    Some(format!("broker-browser-kinds lacks {missing}{alternative}"))
+}
+
+/// Returns the words of `broker-browser-kinds` that are among [`KINDS`].
+fn allowed_kinds(reader: &mut SectionReader<'_>) -> Vec<&'static str> {
+    let Some(entry) = reader.entry("broker-browser-kinds") else {
+        return vec!["desktop"];
+    };
+    reader.parse_once(entry, "kinds", |reader| {
+        let mut allowed = Vec::new();
+        for word in list_items(&entry.value)
+            .iter()
+            .flat_map(|item| item.split_whitespace())
+        {
+            match KINDS
+                .into_iter()
+                .find(|kind| kind.eq_ignore_ascii_case(word))
+            {
+                Some(kind) if allowed.contains(&kind) => {}
+                Some(kind) => allowed.push(kind),
+                None => {
+                    let word = runtime::printable(word);
+                    reader.warning(
+                        entry,
+                        format!("{word} is ignored; the kinds are {}", KINDS.join(", ")),
+                    );
+                }
+            }
+        }
+        allowed
+    })
 }
 
 fn permission(reader: &mut SectionReader<'_>) -> Option<bool> {
@@ -132,14 +201,9 @@ fn login(reader: &mut SectionReader<'_>) -> Option<BrowserLogin> {
     }
 }
 
-/// Keys with which X2Go Client starts no ordinary desktop.
-const OTHER_KINDS: [&str; 5] = [
-    "rootless",
-    "published",
-    "kdrive",
-    "directrdp",
-    "directxdmcp",
-];
+const KINDS: [&str; 4] = ["desktop", "application", "published", "kdrive"];
+/// Keys with which X2Go Client starts no X2Go session.
+const OTHER_PROTOCOLS: [&str; 2] = ["directrdp", "directxdmcp"];
 /// Commands that X2Go Client itself interprets.
 const OTHER_COMMANDS: [&str; 3] = ["SHADOW", "RDP", "XDMCP"];
 
@@ -178,6 +242,51 @@ mod tests {
             ),
         ] {
             assert_eq!(options(lines).is_some(), expected, "{lines}");
+        }
+    }
+
+    #[test]
+    fn other_kinds_open_only_where_the_profile_lists_them() {
+        let all = "broker-browser-kinds=desktop, application, published, kdrive";
+        for (lines, permission, expected) in [
+            ("command=gimp", "", None),
+            ("command=gimp", "broker-browser=yes", None),
+            ("command=gimp", all, Some("Rgimp")),
+            ("command=gimp\nbroker-browser=no", all, None),
+            (
+                "command=gimp",
+                "broker-browser-kinds=Application",
+                Some("Rgimp"),
+            ),
+            ("command=gimp", "broker-browser-kinds=applications", None),
+            ("command=MATE", "broker-browser-kinds=application", None),
+            (
+                "command=MATE\npublished=yes",
+                "broker-browser-kinds=desktop application",
+                None,
+            ),
+            ("command=MATE\npublished=yes", all, Some("PPUBLISHED")),
+            ("command=GNOME\nkdrive=yes", "", None),
+            ("command=GNOME\nkdrive=yes", all, Some("KGNOME")),
+            (
+                "command=gimp\nkdrive=yes",
+                "broker-browser-kinds=desktop, kdrive",
+                None,
+            ),
+            (
+                "command=gimp\nkdrive=yes",
+                "broker-browser-kinds=application",
+                None,
+            ),
+            ("command=gimp\nkdrive=yes", all, Some("Agimp")),
+            ("published=yes\nkdrive=yes", all, Some("APUBLISHED")),
+            ("command=RDP", all, None),
+            ("directrdp=yes", all, None),
+        ] {
+            let found = options(&format!("{lines}\n{permission}"));
+            let found =
+                found.map(|options| format!("{}{}", options.kind.letter(), options.command));
+            assert_eq!(found.as_deref(), expected, "{lines}, {permission}");
         }
     }
 

@@ -27,7 +27,7 @@ pub(super) fn client_keys() -> impl Iterator<Item = &'static str> + Clone {
 #[rustfmt::skip]
 const OTHER_CLIENT_KEYS: &[&str] = &[
     "autoconnect", "autostart", "clipboard", "directrdpsettings", "directxdmcpsettings", "display", "forwardsshagent",
-    "icon", "key", "mimeboxaction", "mimeboxextensions", "rdpclient", "rdpoptions", "rdpport", "rdpserver",
+    "key", "mimeboxaction", "mimeboxextensions", "rdpclient", "rdpoptions", "rdpport", "rdpserver",
     "restoreexports", "sessiontitle", "setsessiontitle", "sshproxykeyfile", "sshproxytunnel", "sshproxytype",
     "sshproxyuser", "uniquehostkeyaliases", "usemimebox", "xdmcpclient", "xdmcpserver",
 ];

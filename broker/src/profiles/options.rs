@@ -1,6 +1,6 @@
 //! Options of a profile that clients receive, with their types and order.
 
-use proto::DesktopEnvironment;
+use proto::{DesktopEnvironment, SessionKind};
 use runtime::nearest;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -114,6 +114,17 @@ pub(super) fn flag_of(options: &[Arc<ClientOption>], key: &str) -> bool {
         OptionValue::Text(text) => flag(text) == Some(true),
         _ => false,
     })
+}
+
+/// Returns the kind of session that X2Go Client starts with these options, unless the command is `SHADOW`.
+pub(super) fn kind_of(options: &[Arc<ClientOption>]) -> SessionKind {
+    match ["kdrive", "published", "rootless"].map(|key| flag_of(options, key)) {
+        [false, false, false] => SessionKind::Desktop,
+        [false, false, true] => SessionKind::Rootless,
+        [false, true, _] => SessionKind::Published,
+        [true, false, false] => SessionKind::KDrive,
+        [true, ..] => SessionKind::KDriveRootless,
+    }
 }
 
 pub(super) fn number_of(options: &[Arc<ClientOption>], key: &str) -> Option<i64> {

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use proto::{Code, DesktopEnvironment, LabelCondition, SessionProfileId};
+use proto::{Code, DesktopEnvironment, LabelCondition, SessionKind, SessionProfileId};
 
 use super::acl_lines::AclLines;
-use super::browser::{BrowserOptions, browser_options};
+use super::browser::{BrowserExclusion, BrowserOptions, browser_options};
 use super::host::{DEFAULT_SSH_PORT, ProfileHost};
 use super::key_types::NOT_SET;
 use super::keys::{self, ProfileKeys};
@@ -36,8 +36,7 @@ pub struct SessionProfile {
     pub acl: Acl,
     pub(crate) acl_lines: AclLines,
     pub keys: ProfileKeys,
-    /// The error says why browsers do not get the profile.
-    pub browser: Result<BrowserOptions, String>,
+    pub browser: Result<BrowserOptions, BrowserExclusion>,
     /// The names of its hosts, separated by commas, as sent to clients.
     pub host_names: Arc<str>,
     /// How agents are queried; `None` for the backend's mode.
@@ -64,9 +63,8 @@ impl SessionProfile {
         options::text_of(&self.options, "published").and_then(flag) == Some(true)
     }
 
-    /// Whether it shows the windows of applications instead of a desktop.
-    pub(crate) fn is_rootless(&self) -> bool {
-        self.is_published() || options::flag_of(&self.options, "rootless")
+    pub(crate) fn kind(&self) -> SessionKind {
+        options::kind_of(&self.options)
     }
 
     /// Whether X2Go Client tries the user's broker password on the server.
@@ -91,6 +89,11 @@ impl SessionProfile {
     /// Returns the text below its name on the user page; empty if there is none.
     pub(crate) fn description(&self) -> &str {
         options::text_of(&self.options, "description").unwrap_or_default()
+    }
+
+    /// Returns the value of `icon`, which X2Go Client reads as an image in Base64.
+    pub(crate) fn icon(&self) -> &str {
+        options::text_of(&self.options, "icon").unwrap_or_default()
     }
 
     /// Returns the account for all users of the profile, if it sets one.
@@ -224,7 +227,7 @@ fn note_missing_kdrive(reader: &mut SectionReader<'_>, options: &[Arc<ClientOpti
     {
         reader.parse_once(entry, "note", |reader| {
             let text = format!(
-                "{warning}; set kdrive=true, and install xserver-x2gokdrive on the servers"
+                "{warning}; set kdrive=true, and install x2goserver-x2gokdrive on the servers"
             );
             let note = reader.problem(entry, text).with_code(Code::SettingRisky);
             reader.problems.push(note);

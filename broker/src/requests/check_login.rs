@@ -200,9 +200,9 @@ impl Broker {
 
     fn exclusion_of_browsers(&self, profile: &SessionProfile) -> Option<StepResult> {
         let why = if self.shows_desktops() {
-            profile.browser.as_ref().err()?
+            profile.browser.as_ref().err()?.to_string()
         } else {
-            "browser-desktops is off"
+            "browser-desktops is off".to_owned()
         };
         Some(Step::Client.failed(
             Code::BrowsersExcluded,
@@ -355,12 +355,12 @@ fn of_browsers(
         Some(server) if server.serves_browsers(profile) || !server.reachability.is_live() => {
             return None;
         }
-        Some(server) => server.browser_obstacle(),
+        Some(server) => server.browser_obstacle(profile),
         None => "they need an agent in the mesh",
     };
     Some(Step::Client.failed(
         Code::BrowsersUnserved,
-        format!("browsers get no desktop here: {why}"),
+        format!("browsers get no {} here: {why}", profile.kind().noun()),
     ))
 }
 

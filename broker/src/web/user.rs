@@ -5,6 +5,7 @@
 //! the login in a cookie, which is valid only here. An AUTHID contains the proof of the login that agents require,
 //! so this page reaches only the sessions of the user.
 
+mod card;
 mod commands;
 mod login;
 mod logo;
@@ -73,10 +74,7 @@ pub fn router(page: UserPage) -> Router {
         .route("/sessions/desktop/{file}", get(scripts::module))
         .route("/sessions/novnc/{*file}", get(scripts::module))
         .route("/sessions/socket", get(socket::upgrade))
-        .route(
-            "/sessions/style.css",
-            get(([(header::CONTENT_TYPE, "text/css")], STYLE)),
-        )
+        .route("/sessions/style.css", get(style))
         .route_layer(middleware::from_fn(protect))
         .route_layer(only_if(|config| config.user_page))
         .with_state(page)
@@ -99,6 +97,18 @@ async fn sessions(
         Some(user) => page.list(&user, ""),
         None => page.login_form("", "", &Uri::default()),
     }
+}
+
+async fn style(State(page): PageState) -> Response {
+    let of_site = page.gate.settings().frontends.branding.color.map(|color| {
+        format!(
+            ":root {{ --accent: #{}; }}\n@media (prefers-color-scheme: dark) {{ :root {{ --accent: #{}; }} }}\n",
+            color.on_light(),
+            color.on_dark()
+        )
+    });
+    let style = format!("{STYLE}{}", of_site.unwrap_or_default());
+    ([(header::CONTENT_TYPE, "text/css")], style).into_response()
 }
 
 /// For browsers that load a page again after a form.

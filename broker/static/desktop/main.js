@@ -1,10 +1,11 @@
 // Connects the modules of the desktop page with each other, and shows the state of the connection.
 
 import { Prompts } from "../prompts.js";
+import { ApplicationMenu, WindowList } from "./applications.js";
 import { Clipboard } from "./clipboard.js";
 import { Connection } from "./connection.js";
 import { FilePanel } from "./files.js";
-import { CONTROL, ECHO, FILE_DATA, FILE_ORDER, fromJson, OPUS, PCM, toJson, VNC } from "./frames.js";
+import { APPLICATIONS, CONTROL, ECHO, FILE_DATA, FILE_ORDER, fromJson, OPUS, PCM, toJson, VNC } from "./frames.js";
 import { Keyboard } from "./keyboard.js";
 import { clock, element, notify, offerLayouts, setting, store, stored } from "./page.js";
 import { Picture } from "./picture.js";
@@ -16,11 +17,12 @@ import { showWarning } from "./warning.js";
 
 const ORDER_TIMEOUT = 20_000;
 const KEY_EVENT = 4;
+const NOUN = document.body.dataset.noun ?? "desktop";
 /** @type {Record<import("./connection.js").Next, { label: string, run(): void }>} */
 const ACTIONS = {
   retry: { label: "Try again", run: () => connection.reopen() },
   open: { label: "Open it here", run: () => connection.open() },
-  start: { label: "Start a new desktop", run: () => connection.reopen() },
+  start: { label: NOUN === "desktop" ? "Start a new desktop" : "Start again", run: () => connection.reopen() },
   // Without a login, this address shows the form, which leads back here.
   login: { label: "Log in", run: () => location.assign(`desktop?${connection.wanted}`) },
 };
@@ -69,6 +71,11 @@ const connection = new Connection(new URLSearchParams(location.search), {
     }
     if (channel === OPUS || channel === PCM) sound.receive(channel, content);
     if (channel === FILE_ORDER || channel === FILE_DATA) files.receive(channel, content);
+    if (channel === APPLICATIONS) {
+      const message = /** @type {import("../messages.js").ApplicationMessage} */ (fromJson(content));
+      if (message.is === "windows") windowList?.show(message.windows);
+      menu?.receive(message);
+    }
   },
 });
 /** @type {Picture} */
@@ -84,6 +91,7 @@ const picture = new Picture({
     clipboard.attach();
     status.hidden = true;
     enableKeys(true);
+    menu?.focus();
   },
   onFailure: () => connection.end("The picture of the desktop can't be read.", "retry"),
   onCopy: (text) => clipboard.copied(text),
@@ -114,6 +122,8 @@ const clipboard = new Clipboard({
 });
 const sound = new Sound(connection.send);
 const files = new FilePanel();
+const windowList = document.getElementById("windows") && new WindowList(connection.send);
+const menu = document.getElementById("menu") && new ApplicationMenu(connection.send);
 
 /** @param {import("./connection.js").State} state */
 function showState(state) {
@@ -121,6 +131,8 @@ function showState(state) {
   prompts = null;
   picture.detach();
   showWarning("");
+  windowList?.show([]);
+  menu?.reset();
   accept({ sound: false, upload: false, download: false });
   files.attach(state.is === "ended" || (state.is === "shown" && !state.hasFrames) ? "ended" : "connecting");
   if (state.is === "shown") {
@@ -195,13 +207,13 @@ element("leave", HTMLElement).onclick = async (event) => {
   if (state.is !== "shown" || !state.place.server || event.ctrlKey || event.metaKey) return;
   event.preventDefault();
   if (files.nUnfinished && !confirm("Leave, and cancel the transfer of your files?")) return;
-  connection.end("You have left your desktop.", "open");
-  showText("Suspending your desktop…", null);
+  connection.end(`You have left your ${NOUN}.`, "open");
+  showText(`Suspending your ${NOUN}…`, null);
   await order("suspend", state.place);
   location.assign("./");
 };
 // A page in the browser's history must not keep the desktop running.
-addEventListener("pagehide", () => connection.end("You have left your desktop.", "open"));
+addEventListener("pagehide", () => connection.end(`You have left your ${NOUN}.`, "open"));
 // Browsers keep Ctrl+W for themselves. This lets them ask first.
 addEventListener("beforeunload", (event) => picture.isReady && (isControlDown || files.nUnfinished) && event.preventDefault());
 for (const type of ["keydown", "keyup", "blur"]) {

@@ -6,4 +6,6 @@ export const samples = [
   {"do":"listen","codec":"pcm"},
   {"do":"listen","codec":null},
   {"do":"layout","name":"de"},
+  {"do":"activate","window":7},
+  {"do":"launch","entry":0},
 ];

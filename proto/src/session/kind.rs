@@ -1,7 +1,5 @@
 //! The kind, display and start time of a session, parsed from its ID.
 
-use std::fmt;
-
 use super::id::SessionId;
 use crate::Username;
 
@@ -12,8 +10,64 @@ pub enum SessionKind {
     Desktop,
     /// `R`: only the windows of an application.
     Rootless,
+    /// `P`: like `R`, for the applications that the user picks from the server's menu.
+    Published,
+    /// `K`: like `D`, with the X server KDrive instead of x2goagent.
+    KDrive,
+    /// `A`: like `R` or `P`, with KDrive.
+    KDriveRootless,
     /// `S`: an existing desktop, to view or control it.
     Shadow,
+}
+
+impl SessionKind {
+    /// The program of a session with published applications.
+    pub const PUBLISHED: &str = "PUBLISHED";
+
+    /// Returns its type for x2gostartagent. The session's ID has it too, but `R` in place of `P`.
+    pub fn letter(self) -> char {
+        match self {
+            Self::Desktop => 'D',
+            Self::Rootless => 'R',
+            Self::Published => 'P',
+            Self::KDrive => 'K',
+            Self::KDriveRootless => 'A',
+            Self::Shadow => 'S',
+        }
+    }
+
+    pub fn from_letter(letter: char) -> Option<Self> {
+        let all = [
+            Self::Desktop,
+            Self::Rootless,
+            Self::Published,
+            Self::KDrive,
+            Self::KDriveRootless,
+            Self::Shadow,
+        ];
+        all.into_iter().find(|kind| kind.letter() == letter)
+    }
+
+    /// Returns whether the session has separate windows, which its client manages.
+    pub fn is_rootless(self) -> bool {
+        matches!(
+            self,
+            Self::Rootless | Self::Published | Self::KDriveRootless
+        )
+    }
+
+    pub fn is_kdrive(self) -> bool {
+        matches!(self, Self::KDrive | Self::KDriveRootless)
+    }
+
+    /// Returns what users call such a session.
+    pub fn noun(self) -> &'static str {
+        if self.is_rootless() {
+            "application"
+        } else {
+            "desktop"
+        }
+    }
 }
 
 /// Data from a session ID.
@@ -25,16 +79,27 @@ pub(super) struct Parts<'a> {
     pub(super) program: &'a str,
 }
 
+/// Returns the name of a command's program, which becomes part of the session ID.
+pub fn program_name(command: &str) -> &str {
+    let program = command.split(' ').next().unwrap_or_default();
+    program.rsplit('/').next().unwrap_or_default()
+}
+
 impl SessionId {
     /// Returns the number of the X display, if this is a session of `user`.
     pub fn display(&self, user: &Username) -> Option<u32> {
         Parts::of(self, user).map(|parts| parts.display)
     }
+
+    /// Returns the kind, if it is known and this is a session of `user`.
+    pub fn kind(&self, user: &Username) -> Option<SessionKind> {
+        Parts::of(self, user)?.kind
+    }
 }
 
 impl<'a> Parts<'a> {
     /// Parses the ID of a session of `user`. None if it does not have the form of x2goserver:
-    /// USER-DISPLAY-TIME_stTYPEPROGRAM_dpDEPTH, where TYPE is D, R or S (x2gostartagent(8)).
+    /// USER-DISPLAY-TIME_stTYPEPROGRAM_dpDEPTH, where TYPE is a [`SessionKind::letter`].
     pub(super) fn of(id: &'a SessionId, user: &Username) -> Option<Self> {
         // The user name and the text after the type can themselves look like a type.
         let rest = id
@@ -47,19 +112,24 @@ impl<'a> Parts<'a> {
         if !(is_number(display) && is_number(time)) {
             return None;
         }
+        let program = type_and_program
+            .get(1..)
+            .and_then(|rest| rest.rsplit_once("_dp"));
+        let program = program.map_or("", |(program, _depth)| program);
         Some(Self {
             display: display.parse().ok()?,
             started: time.parse().ok()?,
-            kind: match type_and_program.bytes().next() {
-                Some(b'D') => Some(SessionKind::Desktop),
-                Some(b'R') => Some(SessionKind::Rootless),
-                Some(b'S') => Some(SessionKind::Shadow),
-                _ => None,
+            kind: match type_and_program
+                .chars()
+                .next()
+                .and_then(SessionKind::from_letter)
+            {
+                Some(SessionKind::Rootless) if program == SessionKind::PUBLISHED => {
+                    Some(SessionKind::Published)
+                }
+                other => other,
             },
-            program: type_and_program
-                .get(1..)
-                .and_then(|program| program.rsplit_once("_dp"))
-                .map_or("", |(program, _depth)| program),
+            program,
         })
     }
 
@@ -71,16 +141,6 @@ impl<'a> Parts<'a> {
     }
 }
 
-impl fmt::Display for SessionKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Desktop => "desktop",
-            Self::Rootless => "rootless",
-            Self::Shadow => "shadow",
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Parts, SessionKind};
@@ -88,10 +148,13 @@ mod tests {
 
     #[test]
     fn kind_is_the_letter_after_the_numbers() {
-        use SessionKind::{Desktop, Rootless, Shadow};
+        use SessionKind::{Desktop, KDrive, KDriveRootless, Published, Rootless, Shadow};
         let cases = [
             ("alice", "alice-50-1795886231_stRxterm_dp24", Some(Rootless)),
             ("alice", "alice-51-1795886231_stDxterm_dp24", Some(Desktop)),
+            ("alice", "alice-50-1_stRPUBLISHED_dp24", Some(Published)),
+            ("alice", "alice-50-1_stKGNOME_dp24", Some(KDrive)),
+            ("alice", "alice-50-1_stAxterm_dp24", Some(KDriveRootless)),
             // Recorded in a lab: alice controls her own display 51.
             (
                 "alice",
@@ -122,6 +185,12 @@ mod tests {
             let parts = Parts::of(&id, &user);
             assert_eq!(parts.and_then(|parts| parts.kind), expected, "{id}");
         }
+    }
+
+    #[test]
+    fn session_is_named_after_its_program() {
+        assert_eq!(super::program_name("MATE"), "MATE");
+        assert_eq!(super::program_name("/usr/bin/i3 -c /etc/i3/farm"), "i3");
     }
 
     #[test]

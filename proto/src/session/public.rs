@@ -52,13 +52,23 @@ pub struct Client {
 impl Session {
     /// Returns the kind of the session; none if the ID has no known kind.
     pub fn kind(&self) -> Option<SessionKind> {
-        Parts::of(&self.id, &self.user)?.kind
+        self.id.kind(&self.user)
     }
 
     /// Returns whether X2Go clients can resume the session. They can't resume shadow sessions, which
     /// only show another one, and those of xpra.
     pub fn is_resumable(&self) -> bool {
         !self.id.is_xpra() && self.kind() != Some(SessionKind::Shadow)
+    }
+
+    pub fn is_rootless(&self) -> bool {
+        self.kind().is_some_and(SessionKind::is_rootless)
+    }
+
+    /// Returns whether the session's ID names the program of this command. x2goserver leaves some characters out.
+    pub fn runs(&self, command: &str) -> bool {
+        let plain = |name: &str| name.replace(|c: char| !c.is_ascii_alphanumeric(), "");
+        plain(self.program()) == plain(super::program_name(command))
     }
 
     /// Returns the program that the session was started for, such as `MATE`; empty if it is unknown.

@@ -55,6 +55,7 @@ impl DesktopGate for &Scene<'_> {
             server: selected.server,
             resume: selected.resume.into_iter().next(),
             options: BrowserOptions {
+                kind: proto::SessionKind::Desktop,
                 command: "MATE".to_owned(),
                 keyboard: None,
                 clipboard: Clipboard::default(),

@@ -42,7 +42,7 @@ impl Screen<'_> {
             .filter(|_| scene.script.peers == Peers::Current);
         scene.begin(Wait::Start);
         let session = match request.session {
-            ScreenSession::Start(_) => {
+            ScreenSession::Start(..) => {
                 let view = scene.replica.services.feed.view();
                 let readiness = &view.node(&node(server)).unwrap().state.readiness;
                 scene.check(

@@ -13,16 +13,15 @@ use anyhow::{Context as _, Result};
 use proto::SessionId;
 
 use super::nx_options::NxOptions;
-use crate::session::{agent_of, folder_of};
+use crate::session::agent_of;
 
 /// Keeps the next resume from using level 0. x2goserver has written that client's link type when it runs the hook.
 pub(crate) fn raise_level(session: &SessionId) -> Result<()> {
-    let folder = folder_of(session);
-    let (Some(mut options), Some(agent)) = (NxOptions::read(&folder), agent_of(session)) else {
+    let (Some(mut options), Some(agent)) = (NxOptions::read(session), agent_of(session)) else {
         return Ok(());
     };
     if set_level(&mut options, agent.option("-defer")) {
-        let written = options.write(&folder);
+        let written = options.write(session);
         written.context("the session's options can't be changed, so this resume may crash it")?;
     }
     Ok(())

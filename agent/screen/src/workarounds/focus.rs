@@ -9,7 +9,6 @@ use x11rb::protocol::xproto::{AtomEnum, ConnectionExt as _, InputFocus};
 use x11rb::rust_connection::RustConnection;
 
 use super::nx_options::NxOptions;
-use crate::session::folder_of;
 use crate::x11::{root_of, with_display};
 
 /// Gives the focus back to the active window, once the client of a resume has connected. Until then, the display does
@@ -20,7 +19,7 @@ use crate::x11::{root_of, with_display};
 ///
 /// Symptom: after a resume, keys go to the window under the pointer instead of the active one. Affects x2goagent 3.5.99.
 pub(crate) fn restore(session: &SessionId) -> Result<()> {
-    let Some(options) = NxOptions::read(&folder_of(session)) else {
+    let Some(options) = NxOptions::read(session) else {
         return Ok(());
     };
     with_display(

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 use super::nx_options::NxOptions;
 use crate::commands::{RUN_TIMEOUT, command, internal_command, run};
 use crate::processes::{Process, folder_of_process, own_processes, parent_of, processes_of};
-use crate::session::folder_of;
 
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.
@@ -97,7 +96,6 @@ fn is_in_unit_of_cleaner() -> bool {
 ///
 /// Symptom: "Connection refused" at a start or a resume. Affects x2goagent 3.5.99.
 pub(crate) async fn wake(session: &SessionId) -> Result<()> {
-    // Other X servers than x2goagent have other options.
     let Some((display, port)) = display_and_port(session) else {
         return Ok(());
     };
@@ -139,7 +137,7 @@ pub(crate) async fn defer_keymap(session: &SessionId) -> Result<()> {
                     .any(|script| Some(script.pid) == parent_of(process.pid))
         };
         if let Some(awaited) = others.iter().find(is_awaited) {
-            // KDrive has other options, and answers without a client.
+            // KDrive answers without a client.
             let Some((display, _port)) = display_and_port(session) else {
                 break;
             };
@@ -160,7 +158,7 @@ pub(crate) async fn defer_keymap(session: &SessionId) -> Result<()> {
 }
 
 fn display_and_port(session: &SessionId) -> Option<(u32, u16)> {
-    let options = NxOptions::read(&folder_of(session))?;
+    let options = NxOptions::read(session)?;
     Some((options.display, options.port()?))
 }
 

@@ -1,8 +1,11 @@
 //! The file `options` in a session's folder, which x2goagent reads at its start and at each resume. See nxagent(1).
 
 use std::io::{self, Write as _};
-use std::path::Path;
 use std::{fmt, fs};
+
+use proto::SessionId;
+
+use crate::session_id::{folder_of, is_kdrive};
 
 pub(super) struct NxOptions {
     /// Each has the form `name=value`.
@@ -11,9 +14,13 @@ pub(super) struct NxOptions {
 }
 
 impl NxOptions {
-    /// Returns None if the session has ended, or has another X server, such as KDrive.
-    pub(super) fn read(folder: &Path) -> Option<Self> {
-        Self::parse(&fs::read_to_string(folder.join(FILE)).ok()?)
+    /// Returns None if the session has ended, or runs on KDrive. That has such a file too, but other bugs: the brief
+    /// connections of our hooks would trigger one of them, see [`super::kdrive`].
+    pub(super) fn read(session: &SessionId) -> Option<Self> {
+        if is_kdrive(session) {
+            return None;
+        }
+        Self::parse(&fs::read_to_string(folder_of(session).join(FILE)).ok()?)
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
@@ -25,8 +32,9 @@ impl NxOptions {
     }
 
     /// Replaces the file. Writing in place would destroy it on a full disk.
-    pub(super) fn write(&self, folder: &Path) -> io::Result<()> {
-        let mut new = tempfile::NamedTempFile::new_in(folder)?;
+    pub(super) fn write(&self, session: &SessionId) -> io::Result<()> {
+        let folder = folder_of(session);
+        let mut new = tempfile::NamedTempFile::new_in(&folder)?;
         new.write_all(self.to_string().as_bytes())?;
         new.persist(folder.join(FILE))?;
         Ok(())

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use proto::SessionId;
+
 use super::nx_options::NxOptions;
 
 /// The keyboard arguments of x2goresume-session.
@@ -19,13 +21,13 @@ pub(crate) const WITHOUT_SETXKBMAP: &str = "setxkbmap() { :; }; export -f setxkb
 /// kinds do. It reads this option at each resume, so it also holds when X2Go Client takes the session back.
 ///
 /// Symptom: a desktop can't move between X2Go Client and a browser. Affects x2goagent 3.5.99.
-pub(crate) fn allow_other_displays(folder: &Path) {
-    if let Some(mut options) = NxOptions::read(folder)
+pub(crate) fn allow_other_displays(session: &SessionId) {
+    if let Some(mut options) = NxOptions::read(session)
         && options.get("tolerancechecks").is_none()
     {
         options.push("tolerancechecks=risky");
         // Without the change, similar displays still work.
-        let _unchanged = options.write(folder);
+        let _unchanged = options.write(session);
     }
 }
 

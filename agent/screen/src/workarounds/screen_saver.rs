@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::nx_options::NxOptions;
 use crate::processes::{Process, own_processes, parent_of, status_field};
-use crate::session::folder_of;
 
 /// Continues the stopped animation of a screen saver if the display does not answer during or after a resume.
 ///
@@ -21,7 +20,7 @@ use crate::session::folder_of;
 ///
 /// Symptom: now and then, a locked desktop freezes for good at a resume. Affects mate-screensaver 1.26.
 pub(crate) async fn continue_animation(session: &SessionId) -> Result<()> {
-    let Some(options) = NxOptions::read(&folder_of(session)) else {
+    let Some(options) = NxOptions::read(session) else {
         return Ok(());
     };
     if children_of_savers().is_empty() {

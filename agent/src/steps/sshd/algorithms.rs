@@ -31,10 +31,9 @@ pub(super) fn for_browsers(rules: &Rules, own_key: &Path) -> BrowserAccess {
         _ => LoginKeyType::Ecdsa,
     };
     Ok(BrowserSshd {
-        host_key,
         login_key: Some(login_key),
         ports: rules.ports().into_iter().collect(),
-        lacks_sound: false,
+        ..BrowserSshd::with_host_key(host_key)
     })
 }
 

@@ -359,10 +359,9 @@ fn suits_client(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) ->
 fn is_of_other_kind(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) -> bool {
     let Applicant { user, profile, .. } = facts.applicant;
     server.occupancy.get(user).sessions.iter().any(|session| {
-        let is_rootless = session.kind() != Some(proto::SessionKind::Desktop);
         session.id == record.id
             && session.profile.as_ref().is_some_and(|id| *id != profile.id)
-            && is_rootless != profile.is_rootless()
+            && session.is_rootless() != profile.kind().is_rootless()
     })
 }
 

@@ -13,6 +13,8 @@ macro_rules! modules {
 
 /// The path and the text of each module.
 const MODULES: &[(&str, &str)] = modules![
+    "desktop/applications.js",
+    "desktop/catalog.js",
     "desktop/clipboard.js",
     "desktop/connection.js",
     "desktop/files.js",

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
-use proto::{Code, NodeId, SessionId, SessionState, Step, StepResult};
+use proto::{
+    Code, DesktopEnvironment, NodeId, SessionId, SessionKind, SessionState, Step, StepResult,
+};
 
 use super::choice::find_session;
 use super::ssh::ScreenError;
@@ -26,8 +28,8 @@ pub(super) enum EndReason {
     TooSoon,
     #[error("{}", .0.sentence())]
     Server(Box<ServerFailure>),
-    #[error("You have opened this desktop in another browser window or in X2Go Client.")]
-    TakenOver,
+    #[error("You have opened this {} in another browser window or in X2Go Client.", .0.noun())]
+    TakenOver(SessionKind),
     /// With the reason.
     #[error("{0}")]
     Suspended(String),
@@ -41,6 +43,8 @@ pub(super) enum EndReason {
 pub(super) struct ServerFailure {
     node: NodeId,
     session: Option<SessionId>,
+    kind: SessionKind,
+    command: String,
     symptom: Symptom,
     /// The step of the login that explains it.
     cause: Option<StepResult>,
@@ -134,6 +138,8 @@ impl EndReason {
         Self::Server(Box::new(ServerFailure {
             node: desktop.node.clone(),
             session: desktop.resume.as_ref().map(|record| record.id.clone()),
+            kind: desktop.options.kind,
+            command: desktop.options.command.clone(),
             symptom,
             cause,
         }))
@@ -144,7 +150,7 @@ impl EndReason {
         let (was_starting, failure, outcome) = match observation {
             Observation::LoggedOut => return NoDesktop::LoggedOut.into(),
             Observation::BrowserGone => return Self::BrowserGone,
-            Observation::Replaced => return Self::TakenOver,
+            Observation::Replaced => return Self::TakenOver(desktop.options.kind),
             Observation::ScreenEnded {
                 shown_for,
                 has_started,
@@ -152,6 +158,7 @@ impl EndReason {
                 outcome,
             } => (!has_started && shown_for < SETTLED, failure, outcome),
         };
+        let noun = desktop.options.kind.noun();
         match (outcome, failure) {
             (
                 Some(SessionOutcome::Notice {
@@ -165,7 +172,7 @@ impl EndReason {
                 Some(ScreenError::Crashed),
             ) => Self::on_server(desktop, Symptom::Interrupted(ScreenError::Crashed), None),
             (Some(SessionOutcome::Notice { kind, cause, text }), _) => match (kind, cause) {
-                (Kind::Suspended, Cause::TakeOver) => Self::TakenOver,
+                (Kind::Suspended, Cause::TakeOver) => Self::TakenOver(desktop.options.kind),
                 (Kind::Suspended, _) => Self::Suspended(text),
                 _ => Self::Finished(text),
             },
@@ -177,9 +184,9 @@ impl EndReason {
             }
             (_, Some(error)) => Self::on_server(desktop, Symptom::Interrupted(error), None),
             (Some(SessionOutcome::Suspended), None) => {
-                Self::Suspended("Your desktop was suspended.".to_owned())
+                Self::Suspended(format!("Your {noun} was suspended."))
             }
-            (None, None) => Self::Suspended("Your desktop was suspended, or has ended.".to_owned()),
+            (None, None) => Self::Suspended(format!("Your {noun} was suspended, or has ended.")),
         }
     }
 
@@ -191,7 +198,7 @@ impl EndReason {
         };
         let next = match self {
             Self::NoDesktop(NoDesktop::LoggedOut) => NextAction::Login,
-            Self::TakenOver | Self::Suspended(_) => NextAction::Open,
+            Self::TakenOver(_) | Self::Suspended(_) => NextAction::Open,
             Self::Finished(_) | Self::NoDesktop(NoDesktop::NoSuchSession) => NextAction::Start,
             Self::Server(failure) if failure.symptom.is_crash() => NextAction::Start,
             _ => NextAction::Retry,
@@ -213,7 +220,7 @@ impl EndReason {
             | Self::NoDesktop(NoDesktop::Unchecked | NoDesktop::Waiting(_)) => true,
             Self::NoDesktop(_)
             | Self::TooSoon
-            | Self::TakenOver
+            | Self::TakenOver(_)
             | Self::Suspended(_)
             | Self::Finished(_) => false,
             Self::Server(failure) if failure.cause.is_some() => false,
@@ -276,8 +283,20 @@ impl ServerFailure {
         })
     }
 
+    fn advice_after_early_end(&self) -> String {
+        match DesktopEnvironment::warning(&self.command) {
+            Some(warning) if !self.kind.is_kdrive() => format!("Tell your administrator that {warning}."),
+            // Applications read no files of Xsession.
+            _ if self.kind.is_rootless() => "If this happens again, tell your administrator.".to_owned(),
+            _ => "If you have changed a start file, such as ~/.profile or ~/.xsessionrc-x2go, undo that; otherwise tell \
+                your administrator."
+                .to_owned(),
+        }
+    }
+
     fn sentence(&self) -> String {
         let server = self.node.short();
+        let noun = self.kind.noun();
         let why = self
             .cause
             .as_ref()
@@ -297,35 +316,46 @@ impl ServerFailure {
             Symptom::NoKey => format!(
                 "{server} could not prepare your login{why}; if this happens again, tell your administrator."
             ),
-            Symptom::NoTurn => format!("{server} is too busy to open your desktop, or does not answer."),
+            Symptom::NoTurn => {
+                format!("{server} is too busy to open your {noun}, or does not answer.")
+            }
             Symptom::NotTried | Symptom::Screen(ScreenError::Refused) => {
                 format!("{server} does not let your account log in{why}; ask your administrator.")
             }
             _ if self.cause.is_some() => {
-                format!("{server} can't show your desktop{why}; tell your administrator.")
+                format!("{server} can't show your {noun}{why}; tell your administrator.")
             }
-            Symptom::EndedAtOnce => "Your desktop has ended right after its start. If you have changed a start \
-                file, such as ~/.profile or ~/.xsessionrc-x2go, undo that; otherwise tell your administrator."
-                .to_owned(),
+            Symptom::EndedAtOnce => format!(
+                "Your {noun} has ended right after its start. {}",
+                self.advice_after_early_end()
+            ),
             Symptom::Screen(error) | Symptom::Interrupted(error) => match error {
-                ScreenError::HostKey => format!("{server} could not prove its identity; tell your administrator."),
+                ScreenError::HostKey => {
+                    format!("{server} could not prove its identity; tell your administrator.")
+                }
                 ScreenError::NeedsMore => format!(
-                    "{server} asks for a password or a code, which this desktop is not set up for; tell your administrator."
+                    "{server} asks for a password or a code, which this {noun} is not set up for; tell your administrator."
                 ),
                 ScreenError::NeedsKey => format!(
-                    "{server} asks for a key, which this desktop is not set up for; tell your administrator."
+                    "{server} asks for a key, which this {noun} is not set up for; tell your administrator."
                 ),
-                ScreenError::Unanswered => format!("The login to {server} was not completed in time."),
-                ScreenError::WrongAnswers => format!("{server} has not accepted your password or code."),
+                ScreenError::Unanswered => {
+                    format!("The login to {server} was not completed in time.")
+                }
+                ScreenError::WrongAnswers => {
+                    format!("{server} has not accepted your password or code.")
+                }
                 ScreenError::Hangs => format!(
-                    "Your desktop on {server} does not respond. Try again in a minute, or end the session. {LOSS}"
+                    "Your {noun} on {server} does not respond. Try again in a minute, or end the session. {LOSS}"
                 ),
                 ScreenError::Crashed => format!(
-                    "Your desktop on {server} has crashed, and its programs have ended. If this happens again, tell your \
+                    "Your {noun} on {server} has crashed, and its programs have ended. If this happens again, tell your \
                      administrator."
                 ),
-                ScreenError::Program(error) => format!("{server} can't show your desktop: {error}."),
-                ScreenError::Connection(_) | ScreenError::Refused => format!("The connection to {server} failed."),
+                ScreenError::Program(error) => format!("{server} can't show your {noun}: {error}."),
+                ScreenError::Connection(_) | ScreenError::Refused => {
+                    format!("The connection to {server} failed.")
+                }
             },
         }
     }

@@ -325,7 +325,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
         match report {
             Report::Shows(session) => Ok((session, false)),
             Report::Frames(session) => Ok((session, true)),
-            Report::Taken => Err(EndReason::TakenOver.into()),
+            Report::Taken => Err(EndReason::TakenOver(self.choice.desktop.options.kind).into()),
             Report::Found(sessions) => {
                 let desktop = &self.choice.desktop;
                 let are_known = |view: &FarmView| {
@@ -355,7 +355,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
         ScreenRequest {
             session: match resume {
                 Some(record) => ScreenSession::Resume(record.clone().into()),
-                None => ScreenSession::Start(options.command.clone()),
+                None => ScreenSession::Start(options.kind, options.command.clone()),
             },
             size: self.request.size,
             keyboard: self.request.keyboard.clone(),
@@ -370,12 +370,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
 
     /// Also waits if the browser leaves: the start goes on, so it needs its turn and its reservation.
     async fn next_report(&mut self, screen: &mut Screen) -> Result<Report, EndReason> {
-        let text = self
-            .choice
-            .desktop
-            .resume
-            .as_ref()
-            .map_or(STARTING, |_| RESUMING);
+        let text = &opening(&self.choice.desktop);
         let mut report = pin!(screen.next_report());
         let waited = self.browser.wait_for(text, &mut report).await;
         if waited.is_err() {
@@ -386,7 +381,10 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
 
     async fn take_over(&mut self) -> Result<(), EndReason> {
         let suspension = pin!(suspend_for_takeover(self.services, &self.choice.desktop));
-        Ok(self.browser.wait_for(RESUMING, suspension).await?)
+        Ok(self
+            .browser
+            .wait_for(&opening(&self.choice.desktop), suspension)
+            .await?)
     }
 
     /// Passes the turn on if the choice still holds after the login.
@@ -462,6 +460,11 @@ async fn suspend_for_takeover<G>(services: &DesktopServices<G>, desktop: &Deskto
     }
 }
 
+fn opening(desktop: &Desktop) -> String {
+    let verb = desktop.resume.as_ref().map_or("Starting", |_| "Resuming");
+    format!("{verb} your {}…", desktop.options.kind.noun())
+}
+
 fn logging_in(desktop: &Desktop) -> String {
     format!("Logging in to {}…", desktop.node.short())
 }
@@ -476,8 +479,6 @@ fn find_sshd(view: &FarmView, desktop: &Desktop) -> Option<(Routes, PublicKey)> 
     ))
 }
 
-const STARTING: &str = "Starting your desktop…";
-const RESUMING: &str = "Resuming your desktop…";
 /// A login starts again if another tab has started a session meanwhile, or its server has been drained.
 const MAX_ATTEMPTS: usize = 5;
 /// A small server starts some hundred desktops in this time.

@@ -67,7 +67,7 @@ impl Shown {
         let mut outcome = None;
         // Once also after a failure: a page that reconnects would take the session back from whoever has it now.
         for _ in 0..MAX_WAITS {
-            let text = "Your desktop is closing…";
+            let text = &format!("Your {} is closing…", desktop.options.kind.noun());
             if browser
                 .send(ServerMessage::Progress { text })
                 .await

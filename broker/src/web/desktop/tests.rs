@@ -26,6 +26,7 @@ fn start() -> Desktop {
         },
         resume: None,
         options: BrowserOptions {
+            kind: proto::SessionKind::Desktop,
             command: "MATE".to_owned(),
             keyboard: None,
             clipboard: Clipboard::default(),

@@ -1,14 +1,15 @@
-//! The desktops that the list offers to open in the browser. The selection checks each of them again.
+//! The profiles that the list offers. The selection checks each of them again.
 
 use std::collections::BTreeMap;
 
+use super::card::Card;
 use super::own_sessions::{OwnSession, User};
 use crate::farm::view::FarmView;
 use crate::live_config::Settings;
-use crate::profiles::SessionProfile;
+use crate::profiles::{BrowserExclusion, SessionProfile};
 use crate::requests::WantedDesktop;
 
-/// The profiles that a user may open in a browser.
+/// The profiles that a user may use, unless they are hidden from browsers.
 pub(super) struct Offers<'a> {
     /// None if the broker shows no desktops.
     profiles: Option<Vec<&'a SessionProfile>>,
@@ -30,8 +31,8 @@ pub(super) enum Resume {
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) id: String,
-    pub(super) name: String,
-    pub(super) description: String,
+    pub(super) card: Card,
+    pub(super) needs_client: bool,
 }
 
 impl<'a> Offers<'a> {
@@ -41,9 +42,20 @@ impl<'a> Offers<'a> {
             .filter(|_| settings.frontends.novnc.is_some());
         let profiles = backend.map(|backend| {
             let allowed = user.servers.profiles.iter();
-            let allowed = allowed.filter_map(|id| backend.profiles.get(id.as_str()));
-            allowed.filter(|it| it.browser.is_ok()).collect()
+            allowed
+                .filter_map(|id| backend.profiles.get(id.as_str()))
+                .collect()
         });
+        Self::of_profiles(profiles, view)
+    }
+
+    pub(super) fn of_profiles(
+        mut profiles: Option<Vec<&'a SessionProfile>>,
+        view: &'a FarmView,
+    ) -> Self {
+        if let Some(profiles) = &mut profiles {
+            profiles.retain(|profile| !matches!(profile.browser, Err(BrowserExclusion::Hidden(_))));
+        }
         Self { profiles, view }
     }
 
@@ -71,9 +83,11 @@ impl<'a> Offers<'a> {
     /// Returns the profiles that would start a new session, by their folders.
     pub(super) fn to_start(&self, sessions: &[OwnSession]) -> BTreeMap<String, Vec<Start>> {
         let is_new = |profile: &&&SessionProfile| {
-            !sessions
-                .iter()
-                .any(|own| !own.server_down && self.resumes(profile, own))
+            let mut live = sessions.iter().filter(|own| !own.server_down);
+            !live.any(|own| match profile.browser {
+                Ok(_) => self.resumes(profile, own),
+                Err(_) => own.session.profile.as_ref() == Some(&profile.id),
+            })
         };
         let mut folders: BTreeMap<String, Vec<Start>> = BTreeMap::new();
         for profile in self.profiles.iter().flatten().filter(is_new) {
@@ -81,21 +95,29 @@ impl<'a> Offers<'a> {
             let heading = folder.trim_matches('/').replace('/', " / ");
             folders.entry(heading).or_default().push(Start {
                 id: profile.id.to_string(),
-                name: name_of(profile).to_owned(),
-                description: profile.description().to_owned(),
+                card: Card::of_profile(profile),
+                needs_client: self.needs_client(profile),
             });
         }
+        for starts in folders.values_mut() {
+            starts.sort_by_cached_key(|start| (start.needs_client, start.card.name.to_lowercase()));
+        }
         folders
+    }
+
+    /// Other faults of servers may pass, so the user learns of them after the click.
+    fn needs_client(&self, profile: &SessionProfile) -> bool {
+        let servers = self.view.servers_of(profile);
+        let lacks_kind = |position| {
+            servers
+                .at(position)
+                .is_some_and(|(_, server)| server.remedy_for_kind(profile).is_some())
+        };
+        profile.browser.is_err() || (servers.count() > 0 && (0..servers.count()).all(lacks_kind))
     }
 
     fn resumes(&self, profile: &SessionProfile, own: &OwnSession) -> bool {
         WantedDesktop::Any.accepts(&own.session, profile)
             && self.view.servers_of(profile).position(&own.node).is_some()
     }
-}
-
-/// Returns the name without the folders in which X2Go Client shows it.
-pub(super) fn name_of(profile: &SessionProfile) -> &str {
-    let name = profile.name.rsplit('/').next().filter(|it| !it.is_empty());
-    name.unwrap_or(profile.id.as_str())
 }

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use proto::notice::{Kind, Notice};
-use proto::{NodeId, SessionKind, SessionState};
+use proto::{NodeId, SessionState};
 
+use super::card::{Card, Icon};
 use super::offers::{Resume, Start};
 use super::own_sessions::OwnSession;
 use crate::config::Branding;
 use crate::operator_service::text::ago;
+use crate::profiles::SessionProfile;
 
 #[derive(Debug, Template)]
 #[template(path = "user_page/sessions.html")]
@@ -30,7 +32,8 @@ pub(super) struct SessionsPage<'a> {
 /// A session in words that users know.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SessionRow {
-    name: String,
+    card: Card,
+    is_running: bool,
     state: String,
     server: String,
     id: String,
@@ -40,16 +43,14 @@ pub(super) struct SessionRow {
 }
 
 impl SessionRow {
-    /// `profile` is the name of its profile, if that is known. `now` is the Unix time in seconds.
-    pub(super) fn new(own: &OwnSession, profile: Option<&str>, resume: Resume, now: u64) -> Self {
+    /// `profile` is its profile, if that is known. `now` is the Unix time in seconds.
+    pub(super) fn new(
+        own: &OwnSession,
+        profile: Option<&SessionProfile>,
+        resume: Resume,
+        now: u64,
+    ) -> Self {
         let session = &own.session;
-        let by_program = match session.kind() {
-            Some(SessionKind::Desktop) => format!("Desktop {}", session.program()),
-            Some(SessionKind::Rootless) => title_of(session.program()).to_owned(),
-            Some(SessionKind::Shadow) => "View of a desktop".to_owned(),
-            None if session.id.is_xpra() => "xpra session".to_owned(),
-            None => "Session".to_owned(),
-        };
         let state = match session.state {
             SessionState::Running => "Running",
             SessionState::Suspended => "Suspended",
@@ -59,7 +60,8 @@ impl SessionRow {
             since => format!("{state} for {}", ago(since, now)),
         };
         Self {
-            name: profile.map_or(by_program, str::to_owned),
+            card: profile.map_or_else(|| Card::of_session(session), Card::of_profile),
+            is_running: session.state == SessionState::Running,
             state,
             server: own.node.to_string(),
             id: session.id.to_string(),
@@ -78,17 +80,6 @@ pub(super) fn line_of(node: &NodeId, notice: &Notice, profile: Option<&str>) -> 
         _ if notice.kind == Kind::Message => format!("Message of {time}: {text}"),
         Some(name) if notice.is_outcome() || notice.is_of_limit() => format!("{name}: {text}"),
         _ => text,
-    }
-}
-
-/// Returns the title of a program that X2Go names by its purpose.
-fn title_of(program: &str) -> &str {
-    match program {
-        "TERMINAL" => "Terminal",
-        "WWWBROWSER" => "Web browser",
-        "MAILCLIENT" => "Mail",
-        "OFFICE" => "Office",
-        other => other,
     }
 }
 

@@ -52,9 +52,9 @@ impl UserPage {
         let now = self.clock.since_epoch().as_secs();
         let view = self.feed.view();
         let settings = self.gate.settings();
-        let name_of = |id: Option<&SessionProfileId>| {
-            let profile = settings.backend("")?.profiles.get(id?.as_str())?;
-            Some(profile.name.as_str()).filter(|name| !name.is_empty())
+        let named_profile = |id: Option<&SessionProfileId>| {
+            let profile = settings.backend("")?.profiles.get(id?.as_str());
+            profile.filter(|profile| !profile.name.is_empty())
         };
         let mut notices = Vec::new();
         let mut outcomes = Vec::new();
@@ -64,7 +64,8 @@ impl UserPage {
             } else {
                 &mut notices
             };
-            let line = line_of(node, notice, name_of(notice.profile.as_ref()));
+            let name = named_profile(notice.profile.as_ref()).map(|profile| profile.name.as_str());
+            let line = line_of(node, notice, name);
             // Each session of the user has a copy of a message.
             if lines.len() < MAX_LINES && !lines.contains(&line) {
                 lines.push(line);
@@ -73,8 +74,8 @@ impl UserPage {
         let sessions = own_sessions(&view, user);
         let offers = Offers::new(&settings, &view, user);
         let shown = |own: &OwnSession| {
-            let name = name_of(own.session.profile.as_ref());
-            SessionRow::new(own, name, offers.to_resume(own), now)
+            let profile = named_profile(own.session.profile.as_ref());
+            SessionRow::new(own, profile, offers.to_resume(own), now)
         };
         render(&SessionsPage {
             site: &settings.frontends.branding,

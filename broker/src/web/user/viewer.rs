@@ -5,9 +5,11 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use http::{HeaderMap, StatusCode, Uri, header};
+use proto::SessionKind;
 use proto::screen::Clipboard;
 
-use super::offers::{Offers, name_of};
+use super::card::name_of;
+use super::offers::Offers;
 use super::scripts;
 use super::state::PageState;
 use crate::config::Branding;
@@ -20,6 +22,8 @@ use crate::web::common::{is_from_other_site, render};
 struct DesktopPage<'a> {
     site: &'a Branding,
     name: &'a str,
+    kind: SessionKind,
+    is_published: bool,
     /// The layout of the profile; empty if it has none.
     keyboard: &'a str,
     clipboard: Clipboard,
@@ -52,6 +56,8 @@ pub(super) async fn page(
     let page = render(&DesktopPage {
         site: &settings.frontends.branding,
         name: name_of(profile),
+        kind: options.kind,
+        is_published: profile.is_published(),
         keyboard: options.keyboard.as_ref().map_or("", |it| it.as_str()),
         clipboard: options.clipboard,
         scripts_version,

@@ -1,0 +1,82 @@
+//! The name, description and icon under which the page shows a profile or a session.
+
+use proto::{Session, SessionKind};
+
+use crate::profiles::SessionProfile;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Card {
+    pub(super) name: String,
+    pub(super) description: String,
+    pub(super) icon: Icon,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Icon {
+    /// A `data:` URL.
+    Image(String),
+    /// The ID of a drawing in `symbols.html`.
+    Symbol(&'static str),
+}
+
+impl Card {
+    pub(super) fn of_profile(profile: &SessionProfile) -> Self {
+        let command = if profile.is_published() {
+            SessionKind::PUBLISHED
+        } else {
+            &profile.command
+        };
+        let image = proto::icon_url(profile.icon());
+        Self {
+            name: name_of(profile).to_owned(),
+            description: profile.description().to_owned(),
+            icon: image.map_or_else(|| Icon::of(profile.kind(), command), Icon::Image),
+        }
+    }
+
+    /// For a session whose profile is unknown.
+    pub(super) fn of_session(session: &Session) -> Self {
+        let program = session.program();
+        let name = match session.kind() {
+            Some(SessionKind::Shadow) => "View of a desktop".to_owned(),
+            Some(kind) if kind.is_rootless() => title_of(program).to_owned(),
+            Some(_) => format!("Desktop {program}"),
+            None if session.id.is_xpra() => "xpra session".to_owned(),
+            None => "Session".to_owned(),
+        };
+        Self {
+            name,
+            description: String::new(),
+            icon: Icon::of(session.kind().unwrap_or(SessionKind::Rootless), program),
+        }
+    }
+}
+
+impl Icon {
+    fn of(kind: SessionKind, command: &str) -> Self {
+        Self::Symbol(match command {
+            SessionKind::PUBLISHED => "published",
+            "TERMINAL" => "terminal",
+            "SHADOW" | "RDP" => "desktop",
+            _ => kind.noun(),
+        })
+    }
+}
+
+/// Returns the name without the folders in which X2Go Client shows it.
+pub(super) fn name_of(profile: &SessionProfile) -> &str {
+    let name = profile.name.rsplit('/').next().filter(|it| !it.is_empty());
+    name.unwrap_or(profile.id.as_str())
+}
+
+/// Returns the title of a program that X2Go names by its purpose.
+fn title_of(program: &str) -> &str {
+    match program {
+        "TERMINAL" => "Terminal",
+        "WWWBROWSER" => "Web browser",
+        "MAILCLIENT" => "Mail",
+        "OFFICE" => "Office",
+        SessionKind::PUBLISHED => "Applications",
+        other => other,
+    }
+}
