@@ -11,6 +11,7 @@ mod enterprise_linux;
 mod faults;
 mod firefox;
 mod first_host;
+mod gnome;
 mod growing_farm;
 mod healthy_farm;
 mod ipv6;

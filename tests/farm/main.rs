@@ -35,6 +35,7 @@ mod access;
 mod accounts;
 mod addresses;
 mod all_servers;
+mod applications;
 mod authids;
 mod autologin;
 mod before_release;

@@ -1,4 +1,5 @@
-//! A desktop's week: real MATE and XFCE are locked, left and resumed, and must keep their programs.
+//! A desktop's week: real MATE and XFCE are locked, left and resumed, and must keep their programs. So must
+//! sessions without a desktop, and those of KDrive.
 //!
 //! The host has our packages with their defaults, and x2goserver's own cleaner. x2goagent runs with glibc's
 //! `MALLOC_PERTURB_`, so that it crashes when it uses freed memory.
@@ -60,11 +61,11 @@ pub(crate) fn live(
             (kind, first),
             (ClientKind::X2goLan, _) | (ClientKind::Browser(_), ClientKind::X2goLan)
         );
-        let profile = environment.command().to_owned() + if is_lan { "-lan" } else { "" };
-        Client::connect(host.lab, user, &profile, kind)
+        let profile = environment.profile().to_owned() + if is_lan { "-lan" } else { "" };
+        Client::connect(host.lab, user, &profile, kind, environment)
     };
     let mut client = Some(connect(first));
-    let mut desktop = Desktop::furnish(host, user);
+    let mut desktop = Desktop::furnish(host, user, environment);
     for &step in [Step::Work].iter().chain(steps) {
         println!("{:.0?} {environment:?}: {step:?}", begun.elapsed());
         match step {
@@ -73,6 +74,7 @@ pub(crate) fn live(
                 client.as_ref().unwrap().click(EDITOR, 3);
                 desktop.wait_for_screen(Screen::Menu);
             }
+            Step::Cover(_) if environment.is_rootless() => {}
             Step::Cover(screen) => desktop.start_saver(screen),
             Step::Resize(size) | Step::ResizeDuringGrab(size) => {
                 if step == Step::ResizeDuringGrab(size) {

@@ -95,7 +95,12 @@ impl Lab {
     ///
     /// The folder `programs` is mounted in every host as [`Self::PROGRAMS`].
     pub fn up(plan: Plan, programs: &Path) -> anyhow::Result<Self> {
-        Self::build(&plan.host_names(), plan.system, programs)
+        Self::up_with_client(plan, System::Debian12, programs)
+    }
+
+    /// Like [`Self::up`], with this system on the client host.
+    pub fn up_with_client(plan: Plan, client: System, programs: &Path) -> anyhow::Result<Self> {
+        Self::build(&plan.host_names(), plan.system, client, programs)
     }
 
     /// Like [`Self::up`], with an additional host for a PostgreSQL session database that all X2Go
@@ -103,13 +108,18 @@ impl Lab {
     pub fn up_with_shared_database(plan: Plan, programs: &Path) -> anyhow::Result<Self> {
         let mut names = plan.host_names();
         names.push(DATABASE_HOST);
-        Self::build(&names, plan.system, programs)
+        Self::build(&names, plan.system, System::Debian12, programs)
     }
 
-    fn build(names: &[HostName], system: System, programs: &Path) -> anyhow::Result<Self> {
+    fn build(
+        names: &[HostName],
+        servers: System,
+        client: System,
+        programs: &Path,
+    ) -> anyhow::Result<Self> {
         requirements::check()?;
         let begun = now();
-        let root = LabRoot::create(names, system)?;
+        let root = LabRoot::create(names, servers, client)?;
         // The hosts start concurrently.
         let starting: anyhow::Result<Vec<Host>> = names
             .iter()

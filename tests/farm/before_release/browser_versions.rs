@@ -36,7 +36,7 @@ fn desktop_is_shown_in_every_mix_of_versions() {
         let before = n_shown();
         run(site, BROKER, page);
         wait_until(|| Progress::when(n_shown() > before, String::new));
-        user.does("desktop(), devices.reload()");
+        user.does("desktop(), reload()");
         let version = site.script(BROKER, "/proc/$(pgrep -of ^/run/version/)/exe --version");
         assert_eq!(version.contains(RELEASED), page == Lab::SHARED, "{version}");
         for server in VERSIONS {

@@ -59,7 +59,7 @@ fn listen(site: &LabSite, mut speaker: Speaker, user: &User<'_>, browser: &str) 
         delay
     };
     measure("at first", 440, 5);
-    user.does("devices.reload()");
+    user.does("reload()");
     measure("after a reload", 660, 5);
     let by_id = ["--no-menu", "--sessionid=office"];
     let mut client = Desktop::log_in_with(&site.lab, Login::new("alice", ""), &by_id).unwrap();

@@ -59,6 +59,35 @@ fn both_clients_have_a_usable_desktop_sooner_than_on_an_untuned_server() {
     }
 }
 
+#[test]
+#[ignore = "needs root and X2Go software; bench"]
+fn application_echoes_a_key_as_soon_as_a_desktop() {
+    let profiles = format!(
+        "{PROFILES}[single]\nname=Single\nrootless=true\nbroker-browser-kinds=application\n"
+    );
+    let site = up_with(1, &profiles, |lab| replace_programs(lab, share_optimised));
+    fs::write(site.lab.shared().join("echo.py"), include_str!("echo.py")).unwrap();
+    replace_desk(&site, TERMINAL);
+    let user = User::with_chromium(&site.lab);
+    user.does(&format!(
+        "resize(800, 600), log_in('{FRONT_DOOR}', 'alice')"
+    ));
+    let mut times = BTreeMap::<_, [Vec<Duration>; 2]>::new();
+    for _ in 0..5 {
+        for (column, button) in ["Office", "Single"].into_iter().enumerate() {
+            let [new, resumed] = STEPS;
+            for step in [Step { button, ..new }, resumed] {
+                times.entry(step.name).or_default()[column]
+                    .push(time_in_browser(&site, &user, &step));
+            }
+        }
+    }
+    for (name, [desktop, application]) in times {
+        println!("FIGURE {name}: desktop {desktop:.2?}, application {application:.2?}");
+        assert!(median(application) < median(desktop).mul_f64(1.2));
+    }
+}
+
 fn time_in_browser(site: &LabSite, user: &User<'_>, step: &Step) -> Duration {
     let Step {
         button,

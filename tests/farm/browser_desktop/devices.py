@@ -19,12 +19,6 @@ def call(method: str, **arguments: object) -> dict:
     return user.browser.driver.execute_cdp_cmd(method, arguments)
 
 
-def reload() -> None:
-    user.js("window.old = true; location.reload()")
-    user.wait(lambda: user.js("return !window.old"), "the reload")
-    user.desktop()
-
-
 def key(kind: str, name: str, code: str, modifiers: int, **more: object) -> None:
     call("Input.dispatchKeyEvent", type=kind, key=name, code=code, modifiers=modifiers, **more)
 
@@ -47,7 +41,7 @@ def chord(held: list[tuple[str, str, int]], name: str, code: str, pause: float, 
 def type_on(platform: str) -> str:
     """Types with each layout and timing. Returns what a terminal must have got, in hexadecimal."""
     call("Emulation.setUserAgentOverride", userAgent=platform, platform=PLATFORMS[platform])
-    reload()
+    user.reload()
     user.click_desktop(50, 50)
     command = [("Meta", "MetaLeft", META)] if platform == "macOS" else [("Control", "ControlLeft", CTRL)]
     expected = ""

@@ -44,7 +44,7 @@ fn files_go_up_and_down_and_failures_leave_nothing_behind() {
     user.does("see('% of 107 GB'), click('Cancel'), wait(lambda: '% of' not in text(), 'the end')");
     assert_eq!(on_desktop(), format!("{names}new"));
 
-    user.does("devices.reload(), see('Files')");
+    user.does("reload(), see('Files')");
     user.does("click('Files'), see('/home/alice'), see('Desktop/')");
     user.does("click('private'), see('Permission denied')");
     user.does("click('caf\\ufffd.html')");

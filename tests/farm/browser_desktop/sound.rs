@@ -35,7 +35,7 @@ fn sound_follows_the_desktop_between_a_browser_and_x2go_client() {
     // The player survives a reload. This browser lacks a decoder.
     let player = play(&site, "660:600");
     user.does("devices.call('Page.addScriptToEvaluateOnNewDocument', source='delete window.AudioDecoder')");
-    user.does("devices.reload(), click('Unmute')");
+    user.does("reload(), click('Unmute')");
     speaker.heard(660);
     assert!(recorder(&site).contains("24000Hz"));
     drop(player);
@@ -108,6 +108,30 @@ fn all_programs_are_heard_and_outlast_a_suspension() {
         &format!("x2goterminate-session {}", only_session(&site, "R")),
     );
     wait_until_nothing_is_left(&site);
+}
+
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn application_is_heard_through_pipewire() {
+    let site = up(
+        1,
+        &with_sound().replace("rootless=false", "broker-browser-kinds=application"),
+    );
+    let mut speaker = Speaker::start(&site.lab);
+    let user = User::with_chromium(&site.lab);
+    open_office(&user);
+    wait_until_typed(&site, "");
+    user.does("click_desktop(50, 50)");
+    wait_for_server(&site);
+    let script = format!(
+        ". ~/sound-settings; python3 {} save 440 tone.wav; while pw-play tone.wav; do :; done",
+        tones()
+    );
+    let _player = site
+        .lab
+        .start(SERVER, "alice", "player", &["sh", "-c", &script])
+        .unwrap();
+    speaker.heard(440);
 }
 
 #[test]

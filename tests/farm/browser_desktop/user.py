@@ -218,6 +218,29 @@ def click_desktop(x, y, times=1):
     click_at(x, y + js("return document.querySelector('#screen').offsetTop"), times)
 
 
+def windows() -> str:
+    """Returns the titles in the toolbar. The active one is in brackets."""
+    return js("""return [...document.querySelectorAll('#windows button')]
+                     .map((it) => it.ariaCurrent == 'true' ? `[${it.textContent}]` : it.textContent).join('|')""")
+
+
+def see_window(title: str) -> None:
+    """Waits until the active window has this in its title."""
+    wait(lambda: title in windows().partition("[")[2].rpartition("]")[0], f"the window {title!r}")
+
+
+def confirm_until(title: str) -> None:
+    """Presses Return in a dialog until another window has this in its title."""
+    wait(lambda: title in windows() or press("Return") or time.sleep(1), f"the window {title!r}")
+    see_window(title)
+
+
+def reload() -> None:
+    js("window.old = true; location.reload()")
+    wait(lambda: js("return !window.old"), "the reload")
+    desktop()
+
+
 def copy(text):
     subprocess.run(["xclip", "-selection", "clipboard"], input=text.encode(), check=True, stdout=subprocess.DEVNULL)
     wait_for_clipboard(text)
@@ -250,7 +273,8 @@ def answer(line):
 
 
 kind, path = sys.argv[1:]
-screen = subprocess.Popen(["Xvfb", "-displayfd", "1", "-screen", "0", "1500x1100x24", "-noreset"], stdout=subprocess.PIPE)
+screen_size = os.environ.get("SCREEN_SIZE", "1500x1100")
+screen = subprocess.Popen(["Xvfb", "-displayfd", "1", "-screen", "0", f"{screen_size}x24", "-noreset"], stdout=subprocess.PIPE)
 os.environ.update(DISPLAY=f":{int(screen.stdout.readline())}", LANG="C.UTF-8")
 run("setxkbmap", "de")
 browser = {"chromium": Chromium, "firefox": Firefox}[kind]()

@@ -2,18 +2,24 @@
 
 use tests::lab::{Desktop, Lab, Login};
 
-use super::plan::ClientKind;
+use super::plan::{ClientKind, Environment};
 use crate::browser_desktop::tab::Tab;
 use crate::site::BROKER;
 
 /// Dropping it ends the connection without a word.
 pub(super) enum Client<'a> {
     Browser(Tab),
-    X2go(Box<Desktop<'a>>),
+    X2go(Box<Desktop<'a>>, Environment),
 }
 
 impl<'a> Client<'a> {
-    pub(super) fn connect(lab: &'a Lab, user: &str, profile: &str, kind: ClientKind) -> Self {
+    pub(super) fn connect(
+        lab: &'a Lab,
+        user: &str,
+        profile: &str,
+        kind: ClientKind,
+        environment: Environment,
+    ) -> Self {
         if let ClientKind::Browser([width, height]) = kind {
             let query = format!("profile={profile}&width={width}&height={height}");
             let tab = Tab::open(lab, BROKER, user, &query);
@@ -23,8 +29,16 @@ impl<'a> Client<'a> {
         let by_id = format!("--sessionid={profile}");
         let mut client =
             Desktop::log_in_with(lab, Login::new(user, ""), &["--no-menu", &by_id]).unwrap();
-        client.wait_until_seen("X2GoAgent").unwrap();
-        Self::X2go(Box::new(client))
+        client.wait_until_seen(environment.window()).unwrap();
+        if environment.is_rootless() {
+            // The client's screen has no window manager.
+            xdotool(
+                &client,
+                environment,
+                "windowmove 0 0 windowraise windowfocus --sync",
+            );
+        }
+        Self::X2go(Box::new(client), environment)
     }
 
     /// Takes ASCII, with `\n` for Return and `\x1b` for Escape.
@@ -36,10 +50,14 @@ impl<'a> Client<'a> {
         });
         match self {
             Self::Browser(tab) => keysyms.for_each(|keysym| tab.press(keysym)),
-            Self::X2go(client) => {
+            Self::X2go(client, environment) => {
                 let keys: Vec<_> = keysyms.map(|keysym| format!("{keysym:#x}")).collect();
-                xdotool(client, "windowfocus --sync");
-                xdotool(client, &format!("key --window 0 {}", keys.join(" ")));
+                xdotool(client, *environment, "windowfocus --sync");
+                xdotool(
+                    client,
+                    *environment,
+                    &format!("key --window 0 {}", keys.join(" ")),
+                );
             }
         }
     }
@@ -47,8 +65,9 @@ impl<'a> Client<'a> {
     pub(super) fn click(&self, [x, y]: [u16; 2], button: u8) {
         match self {
             Self::Browser(tab) => tab.click([x, y], button),
-            Self::X2go(client) => xdotool(
+            Self::X2go(client, environment) => xdotool(
                 client,
+                *environment,
                 &format!("mousemove --window %1 {x} {y} click --window 0 {button}"),
             ),
         }
@@ -62,8 +81,16 @@ impl<'a> Client<'a> {
     }
 }
 
-/// In `commands`, the window `%1` is the desktop. With the window 0, input comes from the devices.
-fn xdotool(client: &Desktop<'_>, commands: &str) {
-    let line = format!("xdotool search --maxdepth 1 --onlyvisible --class X2GoAgent {commands}");
+/// In `commands`, the window `%1` shows the editor. With the window 0, input comes from the devices.
+fn xdotool(client: &Desktop<'_>, environment: Environment, commands: &str) {
+    let by = if environment.is_rootless() {
+        "name"
+    } else {
+        "class"
+    };
+    let line = format!(
+        "xdotool search --maxdepth 1 --onlyvisible --{by} -- '{}' {commands}",
+        environment.window()
+    );
     client.run(&["sh", "-c", &line]).unwrap();
 }

@@ -5,11 +5,12 @@ use tests::wait::{Progress, wait_until};
 
 use super::client::Client;
 use super::host::Host;
-use super::plan::Screen;
+use super::plan::{Environment, Screen};
 
 pub(super) struct Desktop<'a> {
     host: &'a Host<'a>,
     user: &'a str,
+    environment: Environment,
     session: String,
     /// The editor's process ID and unsaved text.
     editor: String,
@@ -18,22 +19,32 @@ pub(super) struct Desktop<'a> {
 
 impl<'a> Desktop<'a> {
     /// Waits for a new desktop, and opens the editor and the terminal.
-    pub(super) fn furnish(host: &'a Host<'a>, user: &'a str) -> Self {
+    pub(super) fn furnish(host: &'a Host<'a>, user: &'a str, environment: Environment) -> Self {
         let mut desktop = Self {
             host,
             user,
+            environment,
             session: String::new(),
             editor: String::new(),
             screen: Screen::Editor,
         };
+        if environment == Environment::Published {
+            host.shell(&format!(
+                "runuser -l {user} -c 'bash /lab/inside.sh {user} publish'"
+            ));
+        }
         desktop.session = desktop.wait_for("session", |_| true);
-        host.shell(&format!(
-            "grep -z MALLOC_PERTURB_ /proc/$(pgrep -o -u {user} x2goagent)/environ"
-        ));
+        if environment.x_server() == "x2goagent" {
+            host.shell(&format!(
+                "grep -z MALLOC_PERTURB_ /proc/$(pgrep -o -u {user} x2goagent)/environ"
+            ));
+        }
         desktop.run("open-terminal").unwrap();
         desktop.wait_for("terminal", |_| true);
         desktop.run("open-editor").unwrap();
-        desktop.wait_for("arrange", |geometry| geometry.contains("500x400"));
+        if !environment.is_rootless() {
+            desktop.wait_for("arrange", |geometry| geometry.contains("500x400"));
+        }
         desktop.editor = desktop.wait_for("editor", |_| true);
         desktop
     }
@@ -133,7 +144,7 @@ impl<'a> Desktop<'a> {
             "runuser -u {} x2goterminate-session {}",
             self.user, self.session
         ));
-        wait_until(|| Progress::when(!self.has_x2goagent(), || "x2goagent runs".to_owned()));
+        wait_until(|| Progress::when(!self.has_x_server(), || "the X server runs".to_owned()));
     }
 
     /// Repeats a query of `inside.sh` until its answer is right, and returns that.
@@ -141,15 +152,15 @@ impl<'a> Desktop<'a> {
     fn wait_for(&self, query: &str, is_right: impl Fn(&str) -> bool) -> String {
         wait_until(|| match self.run(query) {
             Ok(answer) if is_right(&answer) => Progress::Ready(answer),
-            _ if !self.has_x2goagent() => Progress::Failed("x2goagent has died".to_owned()),
+            _ if !self.has_x_server() => Progress::Failed("the X server has died".to_owned()),
             other => Progress::NotYet(format!("{query}: {other:?}")),
         })
     }
 
-    fn has_x2goagent(&self) -> bool {
+    fn has_x_server(&self) -> bool {
         self.host
             .system
-            .exec(&["pgrep", "-u", self.user, "x2goagent"])
+            .exec(&["pgrep", "-u", self.user, "-x", self.environment.x_server()])
             .is_ok()
     }
 

@@ -10,14 +10,18 @@ use crate::site::BROKER;
 use crate::versions::share_new;
 
 pub(crate) struct Host<'a> {
-    pub(super) lab: &'a Lab,
-    pub(super) system: Booted<'a>,
+    pub(crate) lab: &'a Lab,
+    pub(crate) system: Booted<'a>,
 }
 
 impl<'a> Host<'a> {
     pub(crate) fn set_up(lab: &'a Lab, debian: u8) -> Self {
+        Self::with_system(lab, &format!("desktops-{debian}"))
+    }
+
+    pub(crate) fn with_system(lab: &'a Lab, name: &str) -> Self {
         let packages = share_new(lab);
-        let system = boot(lab, BROKER, &system(&format!("desktops-{debian}")));
+        let system = boot(lab, BROKER, &system(name));
         start_x2goserver(&system);
         install(
             &system,
@@ -42,7 +46,16 @@ impl<'a> Host<'a> {
         wait_until_ready(&self.system, "broker1");
     }
 
+    /// KDrive reads the options of x2goagent, too. With `MALLOC_PERTURB_`, its rare crash at a resize, which
+    /// docs/browser.md lists, would be the usual case.
+    pub(crate) fn prepare_for_kdrive(&self) {
+        self.shell("sed -i /MALLOC_PERTURB_/d /etc/x2go/x2goagent.options");
+    }
+
     pub(super) fn prepare(&self, user: &str, environment: Environment) {
+        if environment.x_server() == "x2gokdrive" {
+            self.prepare_for_kdrive();
+        }
         if environment == Environment::MateWithoutIcons {
             self.shell(&format!(
                 "runuser -u {user} -- dbus-run-session gsettings set org.mate.background show-desktop-icons false"
@@ -58,10 +71,21 @@ const SET_UP: &str = r#"
     if command -v xfce4-screensaver; then rm /usr/share/dbus-1/services/org.*.ScreenSaver.service; fi
     x2gobroker-setup --browser-desktops
     echo 'export MALLOC_PERTURB_=165 GLIBC_TUNABLES=glibc.malloc.tcache_count=0' >>/etc/x2go/x2goagent.options
+    printf '%s\n' '#!/bin/sh' '[ "$WORKBENCH" ] || WORKBENCH=1 exec dbus-run-session "$0"' 'xterm -T clock -e sleep infinity' |
+        install /dev/stdin /usr/local/bin/workbench
     cd /etc/x2go/broker
     printf '[daemon]\nDAEMON_BIND_ADDRESS=0.0.0.0:8080\n' >defaults.conf
-    for command in MATE XFCE xterm; do
-        common="command=$command host=@all rootless=false print=false fstunnel=false"
-        printf '%s\n' "[$command]" name=$command $common
-        printf '%s\n' "[$command-lan]" name=$command-lan $common speed=4 width=1000 height=740
-    done >>x2gobroker-sessionprofiles.conf"#;
+    while read -r name keys; do
+        common="$keys host=@all print=false fstunnel=false"
+        printf '%s\n' "[$name]" name=$name $common
+        printf '%s\n' "[$name-lan]" name=$name-lan $common speed=4 width=1000 height=740
+    done >>x2gobroker-sessionprofiles.conf <<END
+MATE command=MATE
+XFCE command=XFCE
+xterm command=xterm rootless=false
+MATE-kdrive command=MATE kdrive=true
+workbench command=/usr/local/bin/workbench
+workbench-kdrive command=/usr/local/bin/workbench kdrive=true
+published published=true
+END
+"#;

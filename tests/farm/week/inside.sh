@@ -2,7 +2,7 @@
 # Acts in the desktop of a user, or looks at it: inside.sh USER ACTION
 set -eu
 if [ "$(id -u)" = 0 ]; then
-    panel=$(pgrep -n -u "$1" -x 'mate-panel|xfce4-panel')
+    panel=$(pgrep -n -u "$1" -x 'mate-panel|xfce4-panel|workbench')
     mapfile -d '' environment <"/proc/$panel/environ"
     exec setpriv --reuid "$1" --regid "$1" --init-groups env -i "${environment[@]}" timeout 200 bash "$0" "$@"
 fi
@@ -13,16 +13,26 @@ if pgrep -u "$1" xfce4-screensav >&2; then saver=xfce4-screensaver-command; fi
 
 visible() { xdotool search --onlyvisible "$@"; }
 
+has_desktop() { [ -z "${WORKBENCH-}" ]; }
+
 is_menu_open() {
     for window in $(visible --class mousepad); do xprop -id "$window" _NET_WM_WINDOW_TYPE; done | grep -q MENU
 }
 
 case $2 in
 session)
-    $saver --query | grep 'is inactive' >&2
-    visible --class panel >&2
-    xdotool get_num_desktops >&2
+    if has_desktop; then
+        $saver --query | grep 'is inactive' >&2
+        visible --class panel >&2
+        xdotool get_num_desktops >&2
+    else
+        visible --name '^clock$' >&2
+    fi
     echo "$X2GO_SESSION"
+    ;;
+publish)
+    IFS='|' read -r _ session display _ < <(x2golistsessions)
+    X2GO_SESSION=$session DISPLAY=:$display setsid --fork workbench &>/dev/null
     ;;
 open-terminal)
     # shellcheck disable=SC2016
@@ -40,7 +50,7 @@ saver) $saver --query ;;
 screen)
     if visible --class 'screensaver-dialog' >&2; then
         echo prompt
-    elif $saver --query | grep -q 'is active'; then
+    elif has_desktop && $saver --query | grep -q 'is active'; then
         echo saver
     elif is_menu_open; then
         echo menu
@@ -51,7 +61,7 @@ screen)
 focus) xdotool getwindowfocus getwindowname ;;
 editor) python3 /lab/editor.py ;;
 lines) wc -l <lines ;;
-size) xdpyinfo | awk '/dimensions/ { print $2 }' ;;
+size) xwininfo -root | grep -oP 'geometry \K\d+x\d+' ;;
 state) cat ".x2go/C-$X2GO_SESSION/state" ;;
 suspend) x2gosuspend-session "$X2GO_SESSION" ;;
 esac

@@ -8,6 +8,11 @@ pub(crate) enum Environment {
     /// No window lies between the screen saver and the root window.
     MateWithoutIcons,
     Xfce,
+    MateOnKDrive,
+    /// This and the next two have no desktop, and so no screen saver.
+    Application,
+    Published,
+    ApplicationOnKDrive,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,10 +53,37 @@ pub(crate) enum Step {
 }
 
 impl Environment {
-    pub(super) fn command(self) -> &'static str {
+    pub(super) fn profile(self) -> &'static str {
         match self {
             Self::Mate | Self::MateWithoutIcons => "MATE",
             Self::Xfce => "XFCE",
+            Self::MateOnKDrive => "MATE-kdrive",
+            Self::Application => "workbench",
+            Self::Published => "published",
+            Self::ApplicationOnKDrive => "workbench-kdrive",
+        }
+    }
+
+    pub(crate) fn is_rootless(self) -> bool {
+        matches!(
+            self,
+            Self::Application | Self::Published | Self::ApplicationOnKDrive
+        )
+    }
+
+    pub(super) fn x_server(self) -> &'static str {
+        match self {
+            Self::MateOnKDrive | Self::ApplicationOnKDrive => "x2gokdrive",
+            _ => "x2goagent",
+        }
+    }
+
+    /// Returns the title or the class of the window in which X2Go Client shows the editor.
+    pub(super) fn window(self) -> &'static str {
+        match self {
+            _ if self.is_rootless() => " - Mousepad",
+            Self::MateOnKDrive => "x2gokdriveclient",
+            _ => "X2GoAgent",
         }
     }
 }

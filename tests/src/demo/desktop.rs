@@ -206,9 +206,20 @@ rm /run/password
 echo LANG=C.UTF-8 >/etc/default/locale
 install -d -o alice -g alice /home/alice/Desktop";
 const PROFILES: &str = "\
+[DEFAULT]
+host=EACH_SERVER
+broker-browser-files=both
+broker-browser-kinds=desktop,application,published
 [desktop]
 name=Desktop
-host=EACH_SERVER
+description=A full MATE desktop
 command=MATE
-broker-browser-files=both
+[editor]
+name=Text editor
+description=A single application
+command=pluma
+[menu]
+name=Applications
+description=Everything that the server publishes
+published=true
 ";

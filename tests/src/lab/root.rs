@@ -20,11 +20,16 @@ pub(crate) struct LabRoot {
     keeper: Process,
     folder: TempDir,
     system_of_servers: System,
+    system_of_client: System,
 }
 
 impl LabRoot {
     /// Creates the folder, the bridge and the common layer of the hosts `names`.
-    pub(crate) fn create(names: &[HostName], system_of_servers: System) -> anyhow::Result<Self> {
+    pub(crate) fn create(
+        names: &[HostName],
+        system_of_servers: System,
+        system_of_client: System,
+    ) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("x2golab-").tempdir();
         let folder = folder.context("creating the lab's folder")?;
         for (name, mode) in [("log", 0o755), ("shared", 0o1777), ("memory", 0o755)] {
@@ -51,6 +56,7 @@ impl LabRoot {
             keeper,
             folder,
             system_of_servers,
+            system_of_client,
         };
         // All hosts share one host key. The farm tests don't depend on different ones.
         let key = root.folder().join("host-key");
@@ -80,6 +86,8 @@ impl LabRoot {
     pub(crate) fn system(&self, host: HostName) -> System {
         let planned = if host.is_server() {
             self.system_of_servers
+        } else if host == super::CLIENT_HOST {
+            self.system_of_client
         } else {
             System::Debian12
         };

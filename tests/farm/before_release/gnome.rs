@@ -1,0 +1,86 @@
+//! GNOME on KDrive, and the pairs of browsers and toolkits that CI leaves out.
+
+use tests::lab::CLIENT_HOST;
+
+use crate::applications::{
+    FEATHERPAD, LARGE_SCREEN, MOUSEPAD, PAGE, as_alice, display_of, edit_and_move, set_up,
+    start_chromium, wait_for,
+};
+use crate::browser_desktop::user::User;
+use crate::packaged_hosts::{system, up};
+
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn gnome_runs_opengl_and_is_resumed_in_a_browser() {
+    let lab = up(1, 0);
+    let host = set_up(&lab, "gnome-13");
+    host.prepare_for_kdrive();
+    let user = start_chromium(&lab);
+    let wait_until_typed =
+        |expected: &str| wait_for(&host, "cat /home/alice/typed", |typed| typed == expected);
+    user.does("click('GNOME'), desktop()");
+    wait_for(&host, "journalctl | grep 'GNOME Shell started'", |_| true);
+    let session = as_alice(&host, "x2golistsessions | cut -d '|' -f 2");
+    let in_session = |script: &str| {
+        format!(
+            "runuser -l alice -c 'export DISPLAY=:{}; {script}'",
+            display_of(&session)
+        )
+    };
+    host.shell(&in_session(
+        "setsid --fork stdbuf -oL glxgears -geometry 300x300+800+300 >gears 2>&1",
+    ));
+    wait_for(&host, "cat /home/alice/gears", |printed| {
+        printed.contains("FPS")
+    });
+    host.shell(&in_session("setsid --fork greeter >/dev/null 2>&1"));
+    wait_until_typed("");
+
+    // GNOME begins with its overview.
+    user.does("press('Escape')");
+    wait_for(
+        &host,
+        &in_session("xdotool search --name greeter windowactivate getactivewindow getwindowname"),
+        |name| name == "greeter",
+    );
+    user.does("copy('мир\\n'), press('adiaeresis', 'EuroSign', 'shift+Insert')");
+    wait_until_typed("ä€мир");
+    host.shell(&in_session(
+        "echo copied | xclip -selection clipboard >/dev/null 2>&1",
+    ));
+    user.does("wait_for_clipboard('copied')");
+    user.picture("gnome");
+
+    user.does("js('document.querySelector(`#leave`).click()'), devices.see_in_list('Suspended')");
+    let size = user.does("resize(1100, 700), click('Resume'), desktop()");
+    wait_for(
+        &host,
+        &in_session("xwininfo -root | grep geometry"),
+        |found| found.contains(&size),
+    );
+    user.does("type_in('resumed')");
+    wait_until_typed("ä€мир\nresumed");
+    assert_eq!(
+        as_alice(
+            &host,
+            "pgrep -x glxgears >&2 && x2golistsessions | cut -d '|' -f 2"
+        ),
+        session
+    );
+}
+
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn editors_of_gtk_and_qt_work_in_chromium_and_firefox() {
+    let lab = up(1, 0);
+    let host = set_up(&lab, "desktops-13");
+    edit_and_move(&host, &start_chromium(&lab), &FEATHERPAD);
+    let client = lab.boot_system(CLIENT_HOST, &system("gnome-13")).unwrap();
+    let user = User::start(&lab, "firefox", |argv| {
+        client.command(&[&LARGE_SCREEN, argv].concat()).unwrap()
+    });
+    user.does(&format!("log_in('{PAGE}', 'alice')"));
+    for editor in [MOUSEPAD, FEATHERPAD] {
+        edit_and_move(&host, &user, &editor);
+    }
+}
