@@ -167,8 +167,8 @@ pub const PAUSE_IDLE_CLEANER: &str = "
 /// A script for a server whose x2gocleansessions may allow only ten seconds. Its starts then do not wait for the processes of
 /// other tests, which a real server would not have.
 pub const PRIORITY_FOR_STARTS: &str = r#"
-    mkfifo -m 666 /run/starts
-    echo 'grep -qs agent-startup-time=60 /etc/x2go/x2goserver.conf || echo $$ 1<>/run/starts' >>/etc/x2go/x2goagent.options
+    mkfifo -m 666 /run/lab-priority
+    echo 'grep -qs agent-startup-time=60 /etc/x2go/x2goserver.conf || echo $$ 1<>/run/lab-priority' >>/etc/x2go/x2goagent.options
     while read -r script; do
         (
             set +e
@@ -176,9 +176,9 @@ pub const PRIORITY_FOR_STARTS: &str = r#"
             tail --pid "$script" -s 0.2 -f /dev/null
             for agent in $(pgrep x2goagent); do renice -n 0 "$agent"; echo 0 >"/proc/$agent/autogroup"; done
         ) &
-    done <>/run/starts >/dev/null 2>&1 &"#;
+    done <>/run/lab-priority >/dev/null 2>&1 &"#;
 /// For tests of simultaneous starts, and for benches.
-pub const NO_PRIORITY_FOR_STARTS: &str = "sed -i /run.starts/d /etc/x2go/x2goagent.options";
+pub const NO_PRIORITY_FOR_STARTS: &str = "sed -i /lab-priority/d /etc/x2go/x2goagent.options";
 /// The path that `x2godbadmin --createdb` uses.
 const SESSION_DATABASE: &str = "/var/lib/x2go/x2go_sessions";
 /// Works with SQLite and PostgreSQL.
