@@ -71,6 +71,16 @@ impl HttpServer {
         let tls = tls.map(TlsAcceptor::from);
         let mut running = JoinSet::new();
         while !stop.is_cancelled() {
+            // Before the first accept: a replica can also start in such a phase.
+            if phase.borrow().sends_clients_on() {
+                let is_back = wait_for(&mut phase, |now| !now.sends_clients_on(), &stop);
+                socket = match socket.refuse_until(is_back).await {
+                    Ok(socket) => socket,
+                    // The end of this task restarts the replica.
+                    Err(error) => return error!(%error, "the port for clients is lost"),
+                };
+                continue;
+            }
             let pause = stop.child_token();
             let pausing = async {
                 wait_for(&mut phase, Phase::sends_clients_on, &stop).await;
@@ -80,14 +90,6 @@ impl HttpServer {
                 pausing,
                 self.accept(&socket, tls.as_ref(), &pause, &mut running)
             );
-            if !stop.is_cancelled() {
-                let is_back = wait_for(&mut phase, |now| !now.sends_clients_on(), &stop);
-                socket = match socket.refuse_until(is_back).await {
-                    Ok(socket) => socket,
-                    // The end of this task restarts the replica.
-                    Err(error) => return error!(%error, "the port for clients is lost"),
-                };
-            }
         }
         drop(socket);
         end_all(running, grace).await;
@@ -363,6 +365,8 @@ mod tests {
     use axum::extract::Request;
     use axum::routing::{get, post};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+    use tokio::net::TcpStream;
+    use tokio::sync::watch;
     use tokio::time::{Instant, sleep};
     use tokio_util::sync::CancellationToken;
 
@@ -370,7 +374,8 @@ mod tests {
     use crate::config::Location;
     use crate::frontend::https::sites::{Site, Sites};
     use crate::net::connection_limits::{ConnectionLimits, ConnectionPermit};
-    use crate::net::socket::Peer;
+    use crate::net::socket::{Peer, Socket};
+    use crate::process::Phase;
 
     /// Takes as long as a login that waits until a session is suspended.
     async fn slow(request: Request) -> &'static str {
@@ -380,19 +385,43 @@ mod tests {
         "done"
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn stop_waits_for_complete_requests_only() {
+    fn server() -> HttpServer {
         let app = Router::new().route("/", get(slow));
         let site = Site {
             location: Location::default(),
             app: app.route("/body", post(|body: String| async { body })),
         };
-        let server = HttpServer {
+        HttpServer {
             sites: Sites::new(vec![site]),
             connections: ConnectionLimits::new(9, 9),
             idle_timeout: 9 * UNFINISHED_TIMEOUT,
             proxies: Arc::default(),
+        }
+    }
+
+    #[tokio::test]
+    async fn replica_that_starts_cut_off_answers_no_waiting_client() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let request = b"POST /body HTTP/1.0\r\nContent-Length: 2\r\n\r\nhi";
+        client.write_all(request).await.unwrap();
+        let (_sender, phase) = watch::channel(Phase::CutOff);
+        let socket = Socket::from_tcp(listener).unwrap();
+        let stop = CancellationToken::new();
+        let serving = server().serve_in_phases(socket, None, phase, stop.clone(), Duration::ZERO);
+        let asking = async {
+            let _stops = stop.drop_guard();
+            let mut answer = String::new();
+            let _or_reset = client.read_to_string(&mut answer).await;
+            answer
         };
+        assert_eq!(tokio::join!(serving, asking).1, "");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stop_waits_for_complete_requests_only() {
+        let server = server();
         let stop = CancellationToken::new();
         let begun = Instant::now();
         let send = |request: &'static str| {
