@@ -52,7 +52,7 @@ fn desktop_moves_between_a_browser_and_x2go_client() {
     wait_until_typed(&site, "äöü€@ Äzéâ\n");
     let in_window = user.does("resize(1000, 600), desktop()");
     assert_follows(&site, &in_window);
-    user.does("click_desktop(20, 8, 3), wait_for_clipboard('äöü€@')");
+    user.does("select_first_line(), wait_for_clipboard('äöü€@')");
     user.does("copy('Grüße, мир\\n'), press('shift+Insert')");
     wait_until_typed(&site, "äöü€@ Äzéâ\nGrüße, мир\n");
     user.does("click('Full screen'), see('Leave full screen')");

@@ -8,6 +8,7 @@ import array
 import fcntl
 import itertools
 import math
+import statistics
 import subprocess
 import sys
 import time
@@ -41,18 +42,29 @@ def save(pitch: int, path: str) -> None:
         file.writeframes(second_of(pitch) * 2)
 
 
+def pitch_of(samples: array.array) -> int:
+    """Returns 0 for silence. A gap does not change the result."""
+    loud = [(n, sample > 0) for n, sample in enumerate(samples) if abs(sample) > 500]
+    crossings = [n for (_, was_up), (n, is_up) in itertools.pairwise(loud) if was_up != is_up]
+    half_waves = sorted(end - start for start, end in itertools.pairwise(crossings))
+    quarter = len(half_waves) // 4
+    usual = half_waves[quarter:-quarter]
+    return 220 * round(RATE / 2 / statistics.mean(usual) / 220) if usual else 0
+
+
 def listen() -> None:
     recorder = subprocess.Popen(["parec", "--device=speaker.monitor", *FORMAT], stdout=subprocess.PIPE)
-    last, n_pieces, since = None, 0, 0.0
+    last = None
+    # The times of each other pitch. A busy machine leaves gaps in a tone, so they need not follow each other.
+    times: dict[int, list[float]] = {}
     while samples := array.array("h", recorder.stdout.read(2 * PIECE)):
-        signs = [sample > 0 for sample in samples if abs(sample) > 500]
-        crossings = sum(a != b for a, b in itertools.pairwise(signs))
-        pitch = 220 * round(crossings * RATE / PIECE / 2 / 220)
-        if pitch != last:
-            last, n_pieces, since = pitch, 0, time.time()
-        n_pieces += 1
-        if n_pieces == 4:
-            print(f"heard {pitch} Hz since={since}", flush=True)
+        pitch = pitch_of(samples)
+        if pitch == last:
+            continue
+        times.setdefault(pitch, []).append(time.time())
+        if len(times[pitch]) == 4:
+            print(f"heard {pitch} Hz since={times[pitch][0]}", flush=True)
+            last, times = pitch, {}
 
 
 if sys.argv[1] == "play":

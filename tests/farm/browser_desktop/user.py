@@ -44,6 +44,8 @@ class Firefox:
         # The preferences for automation turn dead keys off.
         with open(f"{profile}/user.js", "w") as preferences:
             preferences.write('user_pref("focusmanager.testmode", false);')
+            # Ctrl+Q is meant for the session.
+            preferences.write('user_pref("browser.quitShortcut.disabled", true);')
         subprocess.Popen(["firefox-esr", "--marionette", "--profile", profile], stdout=subprocess.DEVNULL)
         self.stream = wait(lambda: socket.create_connection(("127.0.0.1", 2828)), "Firefox").makefile("rwb")
         self.read()
@@ -125,11 +127,15 @@ def zoom_to(width):
         wait(lambda: js("return innerWidth") < before, "the zoom")
 
 
-def click_at(x, y, times=1):
+def on_screen(x: float, y: float) -> list[str]:
+    """Converts a position in the page to arguments for xdotool."""
     left, top, zoom = js("const side = (outerWidth - innerWidth) / 2;"
                          "return [screenX + side, screenY + outerHeight - innerHeight - side, devicePixelRatio]")
-    place = [str(int(value * zoom)) for value in (left + x, top + y)]
-    run("xdotool", "mousemove", *place, "click", "--repeat", str(times), "--delay", "30", "1")
+    return [str(int(value * zoom)) for value in (left + x, top + y)]
+
+
+def click_at(x, y):
+    run("xdotool", "mousemove", *on_screen(x, y), "click", "1")
 
 
 def click(label):
@@ -214,8 +220,18 @@ def failure(limit=LIMIT):
     return js(reason) or ""
 
 
-def click_desktop(x, y, times=1):
-    click_at(x, y + js("return document.querySelector('#screen').offsetTop"), times)
+def desktop_top() -> float:
+    return js("return document.querySelector('#screen').offsetTop")
+
+
+def click_desktop(x, y):
+    click_at(x, y + desktop_top())
+
+
+def select_first_line() -> None:
+    """Drags over the first line of a terminal. A triple click would depend on the speed of the machine."""
+    y = desktop_top() + 8
+    run("xdotool", "mousemove", *on_screen(2, y), "mousedown", "1", "mousemove", *on_screen(300, y), "mouseup", "1")
 
 
 def windows() -> str:
