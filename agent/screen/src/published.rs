@@ -67,15 +67,17 @@ impl Application {
         Ok(())
     }
 
-    /// `text` is a desktop entry, followed by its icon.
+    /// `text` is a desktop entry, with its icon in place of the line that names it.
     fn parse(text: &str) -> Option<Self> {
-        let (entry, icon) = text.split_once("<icon>").unwrap_or((text, ""));
-        let value = |key| value_of(entry, key);
+        let (before, rest) = text.split_once("<icon>").unwrap_or((text, ""));
+        let (icon, after) = rest.split_once("</icon>").unwrap_or((rest, ""));
+        let entry = format!("{before}{after}");
+        let value = |key| value_of(&entry, key);
         let name = value("Name").filter(|name| !name.is_empty())?;
         Some(Self {
             name: reason_line(name),
             comment: reason_line(value("Comment").unwrap_or_default()),
-            icon: icon.split("</icon>").next().and_then(icon_url),
+            icon: icon_url(icon),
             command: command_of(value("Exec").filter(|command| !command.is_empty())?, name),
         })
     }
@@ -115,7 +117,7 @@ mod tests {
         let output = "<desktop>\nName[de]=Zettel\nName=Notes\u{202e}\nComment = a=b\nExec=notes %F\n\
             [Desktop Action new]\nName=New\n<icon>\niVBORw0K\nGgo=\n</icon>\n</desktop>\n\
             <desktop>\nName=No command\n</desktop>\n<desktop>\nName=\nExec=x\n</desktop>\n\
-            <desktop>\nName=editor\nExec=vi\n<icon>\nLyogWFBNICov\n</icon>\n</desktop>\n";
+            <desktop>\nName=editor\n<icon>\nLyogWFBNICov\n</icon>\nExec=vi\n</desktop>\n";
         let entry = |name: &str, comment: &str, icon: Option<&str>, command: &str| Application {
             name: name.to_owned(),
             comment: comment.to_owned(),
