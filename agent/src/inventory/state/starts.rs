@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use proto::{
     Code, Elsewhere, FailedStart, MAX_FAILED_STARTS, MAX_WORKING_PROFILES, START_SETTLED,
-    SessionId, SessionProfileId, StartReport, Username,
+    SessionId, SessionKind, SessionProfileId, StartReport, Username,
 };
 use runtime::milliseconds;
 
@@ -57,8 +57,11 @@ impl Starts {
         if let Some(start) = self.young.remove(id)
             && !is_forced
         {
-            let lasted = now.saturating_duration_since(start.begun).as_secs();
-            self.fail(start, Sign::Ended, lasted.try_into().ok());
+            let lasted = now.saturating_duration_since(start.begun);
+            let is_application = id.kind(&start.user).is_some_and(SessionKind::is_rootless);
+            if !is_application || lasted < SHORTEST_USE {
+                self.fail(start, Sign::Ended, lasted.as_secs().try_into().ok());
+            }
         }
     }
 
@@ -243,3 +246,5 @@ const EXCUSED: Duration = Duration::from_secs(90);
 const MAX_STOPPED: usize = 1000;
 /// Each change is a message to all brokers, so not each login makes one.
 const WORKING_PRECISION: Duration = Duration::from_secs(60);
+/// The session of an application ends with its last window. After this time, its user has probably closed that.
+const SHORTEST_USE: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use proto::{Elsewhere, FailedStart, SessionProfileId, Username};
+use proto::{Elsewhere, FailedStart, SessionId, SessionProfileId, Username};
 
 use super::super::admission::{Refusal, Request, Verdict};
 use super::{Fixture, request, running, user};
@@ -60,6 +60,19 @@ fn server_on_which_sessions_end_at_once_is_tried_again_by_one_user_at_a_time() {
     assert_eq!(fixture.n_failed(), 0, "carol's session has lasted");
     fixture.start("dave", 1);
     assert_eq!(fixture.n_failed(), 0);
+}
+
+#[test]
+fn application_that_its_user_closes_soon_has_not_failed() {
+    for (kind, lasts, n_failed) in [('R', 8, 0), ('R', 2, 1), ('D', 8, 1)] {
+        let mut fixture = Fixture::ready();
+        let mut session = running("alice");
+        session.id = SessionId::parse(&format!("alice-50-1795323502_st{kind}xcalc_dp24")).unwrap();
+        fixture.read(&[session]);
+        fixture.pass(lasts);
+        fixture.read(&[]);
+        assert_eq!(fixture.failed().len(), n_failed, "{kind} {lasts}");
+    }
 }
 
 #[test]
