@@ -139,6 +139,11 @@ struct JoinedFarm {
 
 impl JoinedFarm {
     fn with_certificates(options: &[&str]) -> Self {
+        Self::up(options, Plan::ONE_SERVER)
+    }
+
+    /// The farm has two servers, whatever the plan says.
+    fn up(options: &[&str], plan: Plan) -> Self {
         let site = LoopbackSite::create();
         let ca = Ca::start(&site, "127.0.0.1:0", options);
         let mut renewals = Vec::new();
@@ -161,7 +166,7 @@ impl JoinedFarm {
             site,
             Plan {
                 servers: &["s1", "s2"],
-                ..Plan::ONE_SERVER
+                ..plan
             },
         );
         Self { renewals, ca, farm }
@@ -463,6 +468,31 @@ fn revoked_server_and_retired_broker_are_not_missed() {
     .unwrap();
     wait_until_listed([true, false, false]);
     run(farm.site.ctl(&[farm.seed]).args(["forget", "s2"])).unwrap();
+}
+
+#[test]
+fn revoked_server_gets_no_users_under_its_alias_after_a_restart() {
+    let plan = Plan {
+        profiles: Some(
+            "[farm]\nhost=s1 (127.0.0.1:22001)\n[second]\nhost=s2-alias (127.0.0.1:22002)\n",
+        ),
+        agent: |config, _, name| config.set("names", [format!("{name}-alias")]),
+        ..Plan::ONE_SERVER
+    };
+    let mut joined = JoinedFarm::up(&[], plan);
+    let JoinedFarm { ca, farm, .. } = &mut joined;
+    // It saves its servers at the stop.
+    farm.wait_for_server("second", None);
+    farm.restart_daemon();
+    farm.agents.pop().unwrap().kill().unwrap();
+    ca.run("revoke", &["s2"]);
+    let forgotten = ["has left the farm for good", "node=s2"];
+    farm.daemon.wait_for_log(&forgotten).unwrap();
+    for _ in 0..2 {
+        farm.restart_daemon();
+        let answer = farm.select("alice", "second");
+        assert!(!is_placed(&answer), "{}", answer.text);
+    }
 }
 
 /// Gossip knows this broker as little as one that has been dead for ten minutes.

@@ -157,7 +157,12 @@ impl RememberedServers {
 
     fn current(&self, view: &FarmView) -> BTreeMap<NodeId, Line> {
         let today = today(&self.clock);
-        let mut lines = BTreeMap::new();
+        // After a restart, only these lines tell by which addresses profiles name a revoked server.
+        let revoked = view
+            .revoked()
+            .filter_map(|node| self.saved.get_key_value(node));
+        let mut lines =
+            BTreeMap::from_iter(revoked.map(|(node, line)| (node.clone(), line.clone())));
         for server in view.nodes().take(MAX_SERVERS) {
             let member = &server.member;
             let seen = match self.saved.get(&server.node) {
