@@ -169,6 +169,27 @@ fn first_join_is_completed_once_the_agent_can_plan_it() {
 }
 
 #[test]
+fn new_secret_for_sign_on_drops_no_restriction() {
+    let hosts = TwoHosts::prepare(&[]);
+    let file = "etc/x2go/broker/sign-on.toml";
+    let write = format!(
+        "printf '%s = \"%s\"\n' issuer https://id.test client-id x2go client-secret old public-url https://desk.test \
+         claim sub >{file}; echo 'require = [\"hd=example.org\"]' >>{file}"
+    );
+    let set_up = "x2gobroker-setup sign-on --dry-run --issuer https://id.test --client-id x2go --claim sub \
+        --public-url https://desk.test";
+    for (change, expected) in [
+        ("chmod 600", "--require hd=example.org; repeat that"),
+        ("chmod 644", "--require hd=example.org; repeat that"),
+        ("echo nonsense >>", "sign-on --off"),
+    ] {
+        let script = format!("{write}; {change} {file}; {set_up}");
+        let said = hosts.first.try_run(&script).unwrap_err();
+        assert!(said.contains(expected), "{change}: {said}");
+    }
+}
+
+#[test]
 fn failed_transaction_is_undone() {
     let use_files = "sed -i s/command/files/ etc/x2go/x2gobroker-agentd.toml";
     for (preparation, failing, command, expected) in [

@@ -184,7 +184,11 @@ impl SignOnOptions {
         config: &Config,
         new: &SignOnSettings,
     ) -> Result<()> {
-        let Ok(Some(earlier)) = SignOnSettings::load(&host.path(SETTINGS_FILE)) else {
+        // Whatever the mode of the file: a secret that was exposed is the usual reason to run this again.
+        let earlier = SignOnSettings::parse(&host.text(SETTINGS_FILE)?).with_context(|| {
+            format!("correct {SETTINGS_FILE}, or first run: x2gobroker-setup sign-on --off")
+        })?;
+        let Some(earlier) = earlier else {
             return Ok(());
         };
         let mut dropped = Vec::new();
