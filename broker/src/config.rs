@@ -56,7 +56,7 @@ pub use operators::OperatorsConfig;
 pub use own_parts::OwnPart;
 pub use process::ProcessConfig;
 pub(crate) use shared::source_file;
-pub use shared::{BROKER_FOLDER, PAM_FILE, files_below};
+pub use shared::{BROKER_FOLDER, PAM_FILE, files_below, pam_access_files};
 pub use ssh::SshConfig;
 pub use zeroconf::ZeroconfConfig;
 

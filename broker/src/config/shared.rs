@@ -1,6 +1,6 @@
 //! What all brokers of a farm should have in common: settings, and the files that these name.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -136,11 +136,7 @@ impl Origin {
             format!("{PAM_FILE} for {:?}", Distribution::of_this_host()),
             PAM_FILE.as_ref(),
         );
-        let service = without_comments(PAM_FILE.as_ref());
-        for file in service
-            .split_whitespace()
-            .filter_map(|word| word.strip_prefix("accessfile="))
-        {
+        for file in pam_access_files(&without_comments(PAM_FILE.as_ref())) {
             shared.add_text(file.to_owned(), file.as_ref());
         }
         self.add_rest_of_folder(&mut shared);
@@ -330,6 +326,16 @@ fn normalised(value: &str) -> String {
 }
 
 /// A file that can't be read is like an empty one.
+/// Returns the files with the rules of `pam_access` that the text of a PAM service names.
+#[must_use]
+pub fn pam_access_files(service: &str) -> BTreeSet<&str> {
+    let rules = service.lines().filter_map(|line| line.split('#').next());
+    let words = rules.flat_map(str::split_whitespace);
+    words
+        .filter_map(|word| word.strip_prefix("accessfile="))
+        .collect()
+}
+
 fn without_comments(path: &Path) -> String {
     let bytes = fs::read(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);

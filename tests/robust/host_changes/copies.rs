@@ -264,6 +264,24 @@ fn push_brings_a_missed_renewal_and_fails_at_a_link_with_other_contents() {
 }
 
 #[test]
+fn push_misses_a_broker_of_another_distribution_until_it_has_the_access_rules() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    let add = |start: &str| {
+        format!(
+            "mkdir -p etc/pam.d; echo '{start} pam_access.so accessfile=/etc/x2go/broker/passwords.access' >>etc/pam.d/x2gobroker"
+        )
+    };
+    first.run(&add("auth requisite"));
+    let receive = r#"../127.0.0.1/usr/sbin/x2gobroker-setup --export | sed 's/"distribution":"/&Not /' |
+        x2gobroker-setup --from - --pushed --dry-run"#;
+    second.run(&add("# auth requisite"));
+    let said = second.try_run(receive).unwrap_err();
+    assert!(said.contains("add pam_access with /etc/x2go"), "{said}");
+    second.run(&format!("{}; {receive}", add("auth required")));
+}
+
+#[test]
 fn push_changes_nothing_with_an_error_or_a_dry_run_or_a_list_that_others_can_write() {
     let site = LoopbackSite::create();
     let hosts = three_brokers(&site);
@@ -337,6 +355,23 @@ fn broker_keeps_its_own_certificate_and_proxy_in_both_directions_without_a_warni
             assert!(text.contains(&format!("[{word}]")) && text.contains(&format!("s3cret{word}")));
         }
     }
+}
+
+#[test]
+fn change_that_a_broker_with_its_own_proxy_could_not_pass_on_is_not_undone() {
+    let site = LoopbackSite::create();
+    let [first, second, third] = &three_brokers(&site);
+    second.run(&format!("printf '[global]\nkeep-own = proxy\n' >>{CONFIG}"));
+    first.run(&format!(
+        "{PUSH}; printf '[http]\ntrusted-proxies = 192.0.2.5\n' >>{CONFIG}"
+    ));
+    // The third broker misses that change.
+    second.run(&copy_from(0));
+    second.run(&format!("printf '[two]\nkey = x\n' >>{CONFIG}; {PUSH}"));
+    let said = third.try_run(PUSH).unwrap_err();
+    assert!(said.contains("would undo"), "{said}");
+    first.run(&format!("grep 192.0.2.5 {CONFIG}; {PUSH}"));
+    third.run(&format!("grep 192.0.2.5 {CONFIG}; {PUSH}"));
 }
 
 const PROVIDER: &str = "issuer = 'https://127.0.0.1:1'

@@ -39,6 +39,8 @@ pub(super) struct Bundle {
     pub(super) ca: Option<String>,
     /// None up to version 0.4.0.
     pub(super) revisions: Option<BTreeMap<PathBuf, Revisions>>,
+    /// The name of the host, as in the revisions. None up to version 0.4.0.
+    pub(super) host: Option<String>,
     #[serde(default)]
     pub(super) host_keys: Vec<HostKey>,
     /// The destinations for ssh of the other brokers, by their names.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use broker::config::{HttpsConfig, PAM_FILE};
+use broker::config::{HttpsConfig, PAM_FILE, pam_access_files};
 use pki::provision::{Change, Content, FileFacts, Host, Owner};
 use runtime::Clock;
 use runtime::files::{PRIVATE, directory_of};
@@ -20,8 +20,8 @@ pub(super) struct Differences {
     files: Vec<Difference>,
     /// Also has the files that are already equal.
     copied: Vec<PathBuf>,
-    /// The links that stay, although they lead to other contents than the source has.
-    pub(super) differing_links: Vec<String>,
+    /// Why a change of the source does not reach this broker, and what the operator has to do.
+    pub(super) missed: Vec<String>,
     /// What stays as it is, for the operator.
     kept: Vec<String>,
 }
@@ -41,7 +41,7 @@ impl Differences {
         let mut found = Self {
             files: Vec::new(),
             copied: Vec::new(),
-            differing_links: Vec::new(),
+            missed: Vec::new(),
             kept: Vec::new(),
         };
         for file in &bundle.files {
@@ -58,7 +58,10 @@ impl Differences {
                     Some(here),
                     &own.digests(&path, Some(&file.content()?)),
                 ) {
-                    found.differing_links.push(path.display().to_string());
+                    found.missed.push(format!(
+                        "no copy replaces a link, so make the change yourself in {}",
+                        path.display()
+                    ));
                 }
                 found
                     .kept
@@ -66,6 +69,12 @@ impl Differences {
                 continue;
             }
             if file.path == Path::new(PAM_FILE) && bundle.distribution != distribution() {
+                let source = file.content()?;
+                let (source, here) = (String::from_utf8_lossy(&source), host.text(&path)?);
+                let (wanted, found_here) = (pam_access_files(&source), pam_access_files(&here));
+                found.missed.extend(wanted.difference(&found_here).map(|rules| {
+                    format!("this broker has another distribution, so add pam_access with {rules} to {PAM_FILE} yourself")
+                }));
                 found.kept.push(format!(
                     "{PAM_FILE}, since the other broker has another distribution"
                 ));
@@ -101,12 +110,13 @@ impl Differences {
     }
 
     /// Finds the changes that the copy would undo, and makes `history` what it is afterwards. `own` has only what this
-    /// broker keeps.
+    /// broker keeps, and `either` also what the source keeps.
     pub(super) fn compare_history(
         &mut self,
         host: &Host,
         bundle: &Bundle,
         own: &OwnSettings,
+        either: &OwnSettings,
         history: &mut History,
     ) -> Result<()> {
         let node = host.name()?;
@@ -129,7 +139,11 @@ impl Differences {
                 None if history.descends_from(path, theirs.unwrap_or_default()) => continue,
                 None => {}
             }
-            history.adopt(path, digests, theirs);
+            // A change of another broker may be in the settings that the source does not pass on.
+            let unchanged = theirs
+                .filter(|_| either.keeps_more_in(path, own))
+                .and_then(|theirs| history.if_behind_others(path, theirs, bundle.host.as_deref()));
+            history.adopt(path, digests, unchanged.as_deref().or(theirs));
         }
         Ok(())
     }

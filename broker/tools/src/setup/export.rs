@@ -93,6 +93,7 @@ pub(super) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
     });
     let history = current_history(host, &bundle, &own_settings(host, &origin, &config))?;
     bundle.revisions = Some(history.revisions());
+    bundle.host = Some(host.name()?.to_string());
     let mut plan = Plan::default();
     plan.apply(history.store()?, "");
     // A broker with a failing disk must still give its files away.

@@ -61,7 +61,7 @@ pub(super) async fn run(options: &Setup, source: &str) -> Result<()> {
     let facts = CopyFacts::read(host, &bundle, options).await?;
     executor.finish(plan(&facts, &bundle, options)?).await?;
     if options.run.dry_run {
-        return check_links(&facts, options);
+        return check_complete(&facts, options);
     }
     let config = &facts.config;
     if let Some(text) =
@@ -72,7 +72,7 @@ pub(super) async fn run(options: &Setup, source: &str) -> Result<()> {
     if let Some(text) = sign_on::check_copy(host).await {
         warn(text);
     }
-    check_links(&facts, options)?;
+    check_complete(&facts, options)?;
     if options.pushed {
         return serving::wait(host, &options.run).await;
     }
@@ -82,13 +82,10 @@ pub(super) async fn run(options: &Setup, source: &str) -> Result<()> {
     print_advice(host, &facts, &bundle, options).await
 }
 
-/// A push has missed a broker at which a link leads to other contents.
-fn check_links(facts: &CopyFacts, options: &Setup) -> Result<()> {
-    let links = facts.files.differing_links.join(", ");
-    ensure!(
-        !options.pushed || links.is_empty(),
-        "no copy replaces a link, so make the change yourself in {links}"
-    );
+/// A push has missed a broker that needs a change by hand.
+fn check_complete(facts: &CopyFacts, options: &Setup) -> Result<()> {
+    let missed = &facts.files.missed;
+    ensure!(!options.pushed || missed.is_empty(), missed.join("; "));
     Ok(())
 }
 
@@ -185,11 +182,8 @@ impl CopyFacts {
             config_file: bundle.config_file.clone(),
             ..own_settings(host, &broker.origin, &broker.config)
         };
-        let mut files = Differences::read(
-            host,
-            bundle,
-            &kept_by_either(own.clone(), &broker, bundle).context(KEEPS_FILES)?,
-        )?;
+        let either = kept_by_either(own.clone(), &broker, bundle).context(KEEPS_FILES)?;
+        let mut files = Differences::read(host, bundle, &either)?;
         let mut history = History::read(host)?;
         let protection = if history.is_empty() {
             Protection::Unknown
@@ -198,7 +192,7 @@ impl CopyFacts {
         } else {
             Protection::Warn
         };
-        files.compare_history(host, bundle, &own, &mut history)?;
+        files.compare_history(host, bundle, &own, &either, &mut history)?;
         files
             .compare_certificates(host, broker.config.http.https.as_ref())
             .context(KEEPS_FILES)?;

@@ -92,6 +92,20 @@ impl History {
         both.is_some_and(|(file, last)| file.revisions.contains(last))
     }
 
+    /// Returns the revisions here, if this host lacks one of the source that another host has made.
+    pub(super) fn if_behind_others(
+        &self,
+        path: &Path,
+        theirs: &[Revision],
+        source: Option<&str>,
+    ) -> Option<Revisions> {
+        let own = &self.files.get(path)?.revisions;
+        let mut missed = theirs.iter().filter(|revision| !own.contains(revision));
+        missed
+            .any(|revision| revision.host.as_deref() != source)
+            .then(|| own.clone())
+    }
+
     /// Notes that a file is now the source's.
     pub(super) fn adopt(&mut self, path: &Path, digests: Vec<Digest>, theirs: Option<&[Revision]>) {
         let file = self.files.entry(path.to_owned()).or_default();

@@ -119,6 +119,12 @@ impl OwnSettings {
             .ne(other.iter().filter(is_shared))
     }
 
+    /// Returns whether `keep-own` applies to more settings in a file than with `other`.
+    pub(super) fn keeps_more_in(&self, path: &Path, other: &Self) -> bool {
+        let count = |own: &Self| own.keys_in(path).count() + usize::from(own.keeps_proxy_in(path));
+        count(self) > count(other)
+    }
+
     /// Returns the keys in a file that may belong to one broker.
     fn keys_in(&self, path: &Path) -> impl Iterator<Item = Key<'static>> {
         let kept = self.parts.iter().flat_map(|part| part.keys()).copied();
