@@ -210,6 +210,7 @@ fi
 %postun common
 %name_kept_keys
 [ $1 -ne 0 ] || name_kept_keys "a private key" /etc/x2go /var/lib/x2gobroker-setup
+[ $1 -ne 0 ] || name_shared_host_keys
 
 %files daemon -f x2gobroker-daemon.files
 %license /usr/share/licenses/x2gobroker-daemon

@@ -63,7 +63,11 @@ fn check_purge(first: &Booted<'_>) {
         first,
         "install -D --group=x2gobroker-users /dev/null /etc/x2go/own/file",
     );
-    let said = shell(first, &logged("apt-get purge --yes 'x2gobroker*'"));
+    shell(first, "touch /var/lib/x2gobroker-setup/shares-host-keys");
+    // Without the programs, nothing orders the purges.
+    let purge = "apt-get remove --yes 'x2gobroker*' && dpkg --purge x2gobroker-common && apt-get purge --yes 'x2gobroker*'";
+    let said = shell(first, &logged(&format!("({purge})")));
+    assert!(said.contains("Kept the SSH host keys"), "{said}");
     for key in [
         "x2gobroker-ca/issuing.key",
         "ssl/broker.key",

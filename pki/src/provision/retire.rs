@@ -164,6 +164,13 @@ fn plan(facts: &RetireFacts) -> Result<Plan> {
         !facts.runs_ca || !facts.cas.is_empty(),
         "this host runs a CA outside the usual directory; move that CA to another host, and disable it here"
     );
+    let has_broker_part = facts
+        .parts
+        .iter()
+        .any(|part| matches!(part, Part::Broker(_)));
+    if !has_broker_part && facts.roles.iter().any(|(role, _)| *role == Role::Broker) {
+        plan.warn(SECRETS_OF_BROKER);
+    }
     plan.apply([Change::begin(RETIRE)], "");
     for &part in &facts.parts {
         plan.include(part, OnFailure::Stop);
@@ -239,3 +246,5 @@ const UNCHANGED: &str = "nothing was changed";
 const REVOKE: &str =
     "If x2gobroker-ca members still lists this host, run there: x2gobroker-ca revoke HOST";
 const NOT_DRAINED: &str = "sessions on this server go on, and its usage is not exported; a purge deletes the usage history";
+const SECRETS_OF_BROKER: &str = "x2gobroker-daemon is not installed, so the broker's HTTPS key, its sign-on.toml and shared \
+    SSH host keys stay; delete those that are left in /etc/x2go/broker and /etc/ssh";

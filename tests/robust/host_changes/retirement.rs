@@ -36,6 +36,14 @@ fn retired_broker_has_no_key_and_is_no_member() {
 }
 
 #[test]
+fn broker_without_its_package_is_told_which_secrets_stay() {
+    let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
+    let script = format!("rm usr/sbin/x2gobroker-setup; {RETIRE} 2>&1");
+    let said = hosts.second.run(&script);
+    assert!(said.contains("the broker's HTTPS key"), "{said}");
+}
+
+#[test]
 fn revocation_names_the_holder_of_a_spare_which_can_still_retire() {
     let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
     report_key(&hosts);
