@@ -1,7 +1,7 @@
 //! What this program does about the bugs of x2goserver and x2goagent.
 //!
 //! Each workaround names its symptom and the affected versions, of those that we test: x2goserver 4.1.0.3 and 4.1.0.6,
-//! and x2goagent 3.5.99. `docs/x2goserver.md` lists them for operators. Some are not in this program: the scripts in
+//! and x2goagent 3.5.99. Those for all clients are not in this program: the scripts in
 //! `deploy/x2goserver`, and the settings that `agent/src/provision/tuning.rs` changes as root.
 
 pub(crate) mod defer;

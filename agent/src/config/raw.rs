@@ -158,8 +158,8 @@ keys! {
     /// verify passwords with PAM; every broker can then access every ordinary user's account on
     /// this server.
     pub require_login_proof: bool = true,
-    /// Group whose members may drain this server and end its sessions from a broker's operator
-    /// page. Operators must also belong to the group on this server.
+    /// Group whose members may drain this server, send messages to its users, and suspend and end
+    /// its sessions from a broker's operator page. Operators must also belong to the group on this server.
     pub operators: String = "x2gobroker-operators".to_owned(),
     /// Group whose members may start xpra sessions on this server by running `xpra start` through
     /// x2gobroker-gateway, up to eight sessions per user. Requires `x2gobroker-xpra.socket`. By

@@ -139,7 +139,8 @@ xpra's --password-file option, because a password in a tcp:// URL is sent unencr
 
 `xpra start ssl://USER@HOST:14500/ --start=PROGRAM` starts a session on an X2Go server in the \
 farm, if xpra_starters in x2gobroker-agentd.toml(5) permits it. Without a farm, it starts one on \
-this host for the group in [gateway] starters. Other xpra options have no effect on the new session.
+this host for the group in [gateway] starters. Of xpra's other options, only --start-child, --exit-with-children \
+and --session-name affect the new session.
 
 The gateway does not support xpra's built-in encryption (--encryption; use ssl:// instead), xpra \
 start-desktop, xpra shadow, NVENC sharing, or clients and sessions with different major \

@@ -137,8 +137,7 @@ pub(crate) struct Setup {
     #[arg(long, group = "alone")]
     separate_accounts: bool,
 
-    /// Undo --separate-accounts, for the query mode LOCAL, for brokers that call this server over SSH, or
-    /// before a downgrade to 0.3.0.
+    /// Undo --separate-accounts, for the query mode LOCAL, or for brokers that call this server over SSH.
     #[arg(long, group = "alone")]
     share_account: bool,
 
