@@ -296,7 +296,7 @@ fn send_signal(pid: u32, name: &str) -> anyhow::Result<()> {
     run(command("sh").arg("-c").arg(format!("kill -{name} {pid}"))).map(drop)
 }
 
-/// Returns the last [`TAIL_BYTES`] of a file, starting at a line.
+/// Returns the last [`TAIL_LINES`] of a file. A long line is shortened, so that it does not hide the others.
 fn tail(path: &Path) -> std::io::Result<String> {
     let mut file = File::open(path)?;
     let length = file.metadata()?.len();
@@ -304,13 +304,11 @@ fn tail(path: &Path) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    let cut = if length > TAIL_BYTES {
-        text.find('\n').map_or(0, |idx| idx + 1)
-    } else {
-        0
-    };
-    Ok(text.get(cut..).unwrap_or_default().to_owned())
+    let n_hidden = text.lines().count().saturating_sub(TAIL_LINES);
+    let shorten = |line: &str| String::from_iter(line.chars().take(MAX_LINE_CHARS).chain(['\n']));
+    Ok(text.lines().skip(n_hidden).map(shorten).collect())
 }
 
-/// About forty lines.
-const TAIL_BYTES: u64 = 4096;
+const TAIL_LINES: usize = 40;
+const TAIL_BYTES: u64 = 1 << 20;
+const MAX_LINE_CHARS: usize = 600;

@@ -64,6 +64,20 @@ impl<'a> Host<'a> {
     }
 }
 
+impl Drop for Host<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let logs = "tail -n 25 /tmp/.x2go-*/C-*/state /tmp/.x2go-*/C-*/session.log \
+                /run/user/*/x2gobroker-screen/*/proxy.log 2>&1 | cut -c -300";
+            let logs = self.system.exec(&["sh", "-c", logs]);
+            println!(
+                "--- logs of the sessions ---\n{}---",
+                logs.unwrap_or_default()
+            );
+        }
+    }
+}
+
 /// Where each desktop has its own screen saver, D-Bus must not start the other one.
 /// glibc does not overwrite the blocks in its per-thread cache. Tabs speak no TLS, and the client host has neither a
 /// printer nor an sshd for shared folders.

@@ -45,14 +45,14 @@ fn memory_and_cpu_time_are_measured() {
 }
 
 #[test]
-fn log_tail_starts_at_a_line() {
+fn log_tail_has_the_lines_before_a_long_one() {
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("log");
     let text: String = (0..2000).map(|number| format!("line {number}\n")).collect();
-    std::fs::write(&log, text).unwrap();
+    std::fs::write(&log, text + &"x".repeat(100_000)).unwrap();
     let end = tail(&log).unwrap();
     assert!(
-        end.starts_with("line ") && end.ends_with("line 1999\n"),
+        end.starts_with("line ") && end.contains("line 1999\nx") && end.len() < 2000,
         "{end}"
     );
 }

@@ -118,7 +118,7 @@ impl Desktop<'_> {
         self.screen.run(&["sh", "-c", copy, text]).map(drop)
     }
 
-    /// Clicks three times into the first line of the window of this X11 class, and returns the text in the clipboard.
+    /// Drags over the first line of the window of this X11 class, and returns the text in the clipboard.
     pub fn select_first_line(&self, class: &str) -> anyhow::Result<String> {
         let point = [
             "search",
@@ -128,11 +128,19 @@ impl Desktop<'_> {
             "mousemove",
             "--window",
             "%1",
-            "20",
+            "2",
             "8",
         ];
         self.xdotool(&point)?;
-        self.xdotool(&["click", "--repeat", "3", "--delay", "30", "1"])?;
+        self.xdotool(&[
+            "mousedown",
+            "1",
+            "mousemove_relative",
+            "300",
+            "0",
+            "mouseup",
+            "1",
+        ])?;
         let read = ["timeout", "5", "xclip", "-o", "-selection", "clipboard"];
         self.screen.run(&read)
     }
