@@ -31,8 +31,8 @@ fn server(node: &str, state: &str, counts: (u32, u32), loads: (u32, u32), since:
         suspended: counts.1,
         cpu_percent: loads.map(|loads| loads.0),
         memory_percent: loads.map(|loads| loads.1),
-        certificate_end: NOW + 9 * DAY,
-        version: "0.3.0".to_owned(),
+        certificate_end: NOW + 29 * DAY,
+        version: "0.5.0".to_owned(),
         labels: "gpu=yes rack=b".to_owned(),
         ..Server::default()
     }
@@ -129,7 +129,7 @@ fn farm_page_names_servers_that_are_not_ready() {
         node: node.to_owned(),
         live,
         certificate_end: NOW + 20 * DAY,
-        version: "0.3.0".to_owned(),
+        version: "0.5.0".to_owned(),
         ..Replica::default()
     };
     let replicas = vec![replica("broker1", true), replica("broker2", true)];
@@ -152,10 +152,10 @@ fn farm_page_names_servers_that_are_not_ready() {
         &[
             "1 down s3 1 draining s5 1 full s7 5 ready 154 running sessions 17 suspended",
             "error s3 no connection to agent/s3 at 10.0.0.23:7464: timeout; check on s3 that",
-            "s1 ready 23 4 41 % 52 % 9 d 9 days 0.3.0",
-            "s3 down had 8 running and 2 suspended sessions - - - - 9 d 16 minutes",
+            "s1 ready 23 4 41 % 52 % 29 d 9 days 0.5.0",
+            "s3 down had 8 running and 2 suspended sessions - - - - 29 d 16 minutes",
             "s5 draining &#34;new disks&#34;, suspends in 2 hours (2026-11-28 19:01 UTC) 4 1 11 % 24 %",
-            "broker2 ready 20 d 0.3.0",
+            "broker2 ready 20 d 0.5.0",
             "alice on s4, which has a suspended session 12 seconds ago broker1",
         ],
     );
