@@ -195,6 +195,40 @@ fn cleaner_suspends_no_session_whose_resume_it_has_missed() {
     });
 }
 
+#[test]
+#[ignore = "needs root and X2Go software; all"]
+fn late_suspension_spares_the_next_client() {
+    let site = LabSite::up(Setup {
+        servers: 1,
+        ..Setup::default()
+    });
+    let (first, session) = site.start_session(FIRST, "alice", "Farm");
+    let script = |script: &str| site.script(session.server, script);
+    script(SLOW_SUSPENSION);
+    let argv = ["x2gosuspend-session", &session.id];
+    let mut late = site
+        .lab
+        .start(session.server, "alice", "late", &argv)
+        .unwrap();
+    let has_begun = ["test", "-d", "/tmp/once"];
+    wait_until(|| Progress::retry(site.lab.exec(session.server, "root", &has_begun)));
+    script("pkill -HUP x2goagent");
+    wait_until_listed(&site, "S");
+    drop(first);
+
+    let mut second = Desktop::log_in(&site.lab, Login::new("alice", "Farm")).unwrap();
+    second.wait_until_seen("XTerm").unwrap();
+    script("touch /tmp/go-on");
+    late.wait_exit().unwrap();
+    assert_eq!(script("cat /tmp/.x2go-alice/C-*/state"), "RUNNING");
+}
+
+/// Holds up only the first suspension.
+const SLOW_SUSPENSION: &str = r"
+hook=/usr/lib/x2go/extensions/pre-suspend.d/900_slow
+printf '#!/bin/sh\nmkdir /tmp/once || exit 0\nuntil [ -e /tmp/go-on ]; do sleep 0.2; done\n' >$hook
+chmod 755 $hook";
+
 /// Records a session as running when the cleaner has already decided to suspend it, as x2goresume-session can.
 const LATE_RECORD: &str = r#"
 hook=/usr/lib/x2go/extensions/pre-suspend.d/000_late

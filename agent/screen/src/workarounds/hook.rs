@@ -20,13 +20,19 @@ use crate::processes::{Process, folder_of_process, own_processes, parent_of, pro
 /// Waits while x2gocleansessions tidies up after a suspension. It would record the resumed session as suspended, unmount
 /// the new client's folders, and kill that client's sshd.
 ///
+/// Also waits for x2gosuspend-session, and finally ends it. If x2goagent has suspended itself after a lost connection,
+/// the cleaner can record that first. The take-over then goes on, and the late command would suspend the new client.
+///
 /// Symptom: a client loses its connection or its shared folders right after a resume. Affects at least x2goserver 4.1.0.3.
 pub(crate) async fn await_cleaner(session: &SessionId) -> Result<()> {
+    let suspension = format!("suspend-session\0{session}\0");
+    let is_suspending = |process: &Process| process.command_line.contains(&suspension);
     let is_cleaning = |process: Process| {
-        process.command_line.contains(session.as_str())
-            && CLEANING
-                .iter()
-                .any(|command| process.command_line.contains(command))
+        is_suspending(&process)
+            || process.command_line.contains(session.as_str())
+                && CLEANING
+                    .iter()
+                    .any(|command| process.command_line.contains(command))
     };
     let until = Instant::now() + TIMEOUT;
     // The second look covers the moment between two commands.
@@ -39,6 +45,9 @@ pub(crate) async fn await_cleaner(session: &SessionId) -> Result<()> {
             } else {
                 n_quiet_looks + 1
             };
+    }
+    for late in own_processes().filter(is_suspending) {
+        let _has_ended = kill(late.pid, Signal::SIGTERM);
     }
     Ok(())
 }
