@@ -47,7 +47,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-use workarounds::{defer, focus, hook, screen_saver, start};
+use workarounds::{defer, focus, hook, kdrive, screen_saver, start};
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
@@ -64,12 +64,15 @@ struct Options {
     /// Print a line when this x2gostartagent may start its session, and keep its turn until it ends.
     #[arg(long, value_name = "PID")]
     hold_turn: Option<u32>,
-    /// Wait until x2gocleansessions has finished with a suspended session. The hook also uses this option.
+    /// Wait until x2goserver has finished with the suspension of a session. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     await_cleaner: Option<SessionId>,
     /// Stop x2gocleansessions from suspending a session that was just resumed. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     keep_resumed: Option<SessionId>,
+    /// Keep a session of KDrive from drawing until it is suspended. The hook also uses this option.
+    #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
+    stop_drawing: Option<SessionId>,
     /// Keep a resume from waiting for its keyboard layout. The hook also uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     defer_keymap: Option<SessionId>,
@@ -117,6 +120,10 @@ fn main() -> ExitCode {
             keep_resumed: Some(session),
             ..
         } => runtime::process::block_on(hook::keep_resumed(&session)),
+        Options {
+            stop_drawing: Some(session),
+            ..
+        } => runtime::process::block_on(kdrive::stop_drawing_until_suspended(&session)),
         Options {
             raise_defer_level: Some(session),
             ..

@@ -18,6 +18,7 @@ use super::runtime_dir::{OwnerListener, RuntimeDir};
 use super::session::{ClientState, Hangs, Session, allowed_clipboard};
 use super::sound::{self, Sound};
 use super::viewer::{Handover, Viewer};
+use crate::workarounds::kdrive;
 use crate::workarounds::selections::hold_orphans;
 use crate::workarounds::start::start_until_listed;
 
@@ -149,7 +150,7 @@ impl Desktop {
                 }
                 () = viewer.wait_until_gone() => return Ok(OwnerStatus::Ended),
                 () = self.presentation.wait_for_size_mismatch() => {
-                    self.proxy.kill().await?;
+                    self.end_proxy().await?;
                     self.proxy = resume(&mut self.session, &self.request, &mut self.presentation).await?;
                 }
             }
@@ -198,9 +199,20 @@ impl Desktop {
     /// Suspends the session, unless something else has ended nxproxy: another client may have the session by now.
     async fn leave(&mut self) -> Result<()> {
         if self.proxy.try_wait()?.is_none() {
-            self.proxy.kill().await?;
+            self.end_proxy().await?;
             self.session.record_suspension().await?;
         }
+        Ok(())
+    }
+
+    async fn end_proxy(&mut self) -> Result<()> {
+        if !self.presentation.kind.is_kdrive() {
+            return Ok(self.proxy.kill().await?);
+        }
+        let Session { id, display, .. } = &self.session;
+        let _grab_if_possible = kdrive::stop_drawing(id, display.clone()).await;
+        self.proxy.kill().await?;
+        ClientState::becomes_suspended(id).await;
         Ok(())
     }
 }

@@ -8,7 +8,9 @@ use netlink_packet_core::{
     NLM_F_DUMP, NLM_F_REQUEST, NLMSG_ALIGNTO, NetlinkHeader, NetlinkMessage, NetlinkPayload,
     Nla as _,
 };
-use netlink_packet_sock_diag::inet::{self, ExtensionFlags, InetRequest, SocketId};
+use netlink_packet_sock_diag::inet::{
+    self, ExtensionFlags, InetRequest, InetResponseHeader, SocketId,
+};
 use netlink_packet_sock_diag::unix::nlas::UnixDiagName;
 use netlink_packet_sock_diag::unix::{ShowFlags, StateFlags, UnixRequest, UnixResponse};
 use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage};
@@ -61,8 +63,27 @@ pub(crate) fn connected_tcp_ports() -> io::Result<BTreeSet<u16>> {
     local_tcp_ports(&inet::StateFlags::ESTABLISHED)
 }
 
+/// Returns whether a connection to this port has data that its client has not taken yet.
+pub fn has_unsent_data(port: u16) -> io::Result<bool> {
+    let mut has_data = false;
+    for_each_tcp_socket(&inet::StateFlags::ESTABLISHED, |socket| {
+        has_data |= socket.socket_id.source_port == port && socket.send_queue > 0;
+    })?;
+    Ok(has_data)
+}
+
 fn local_tcp_ports(states: &inet::StateFlags) -> io::Result<BTreeSet<u16>> {
     let mut ports = BTreeSet::new();
+    for_each_tcp_socket(states, |socket| {
+        ports.insert(socket.socket_id.source_port);
+    })?;
+    Ok(ports)
+}
+
+fn for_each_tcp_socket(
+    states: &inet::StateFlags,
+    mut found: impl FnMut(&InetResponseHeader),
+) -> io::Result<()> {
     for (family, socket_id) in [
         (AF_INET, SocketId::new_v4()),
         (AF_INET6, SocketId::new_v6()),
@@ -76,11 +97,11 @@ fn local_tcp_ports(states: &inet::StateFlags) -> io::Result<BTreeSet<u16>> {
         });
         query(request, |socket| {
             if let SockDiagMessage::InetResponse(socket) = socket {
-                ports.insert(socket.header.socket_id.source_port);
+                found(&socket.header);
             }
         })?;
     }
-    Ok(ports)
+    Ok(())
 }
 
 fn uid_of(socket: &UnixResponse) -> Option<u32> {

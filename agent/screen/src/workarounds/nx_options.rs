@@ -20,6 +20,11 @@ impl NxOptions {
         if is_kdrive(session) {
             return None;
         }
+        Self::read_any(session)
+    }
+
+    /// Like [`Self::read`], also for KDrive.
+    pub(super) fn read_any(session: &SessionId) -> Option<Self> {
         Self::parse(&fs::read_to_string(folder_of(session).join(FILE)).ok()?)
     }
 
