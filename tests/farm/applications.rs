@@ -341,6 +341,7 @@ pub(crate) const LARGE_SCREEN: [&str; 2] = ["env", "SCREEN_SIZE=2700x1700"];
 const SET_UP: &str = r#"
     echo LANG=C.UTF-8 >/etc/default/locale
     echo 'umask 027' >>/home/alice/.profile
+    runuser -l alice -c 'mkdir -p .config/featherpad; printf "[text]\nappendEmptyLine=false\n" >.config/featherpad/fp.conf'
     printf '%s\n' '#!/bin/sh' "exec xterm -T greeter -geometry 40x10+0+0 -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'" |
         install /dev/stdin /usr/local/bin/greeter
     cd /usr/share/applications

@@ -1,6 +1,7 @@
 //! GNOME on KDrive, and the pairs of browsers and toolkits that CI leaves out.
 
 use tests::lab::CLIENT_HOST;
+use tests::soak;
 
 use crate::applications::{
     FEATHERPAD, LARGE_SCREEN, MOUSEPAD, PAGE, as_alice, display_of, edit_and_move, set_up,
@@ -15,6 +16,10 @@ fn gnome_runs_opengl_and_is_resumed_in_a_browser() {
     let lab = up(1, 0);
     let host = set_up(&lab, "gnome-13");
     host.prepare_for_kdrive();
+    let rule = include_str!("../../../deploy/examples/x2go-colord.rules");
+    host.shell(&format!(
+        "cat >/etc/polkit-1/rules.d/x2go-colord.rules <<'END'\n{rule}END"
+    ));
     let user = start_chromium(&lab);
     let wait_until_typed =
         |expected: &str| wait_for(&host, "cat /home/alice/typed", |typed| typed == expected);
@@ -33,7 +38,9 @@ fn gnome_runs_opengl_and_is_resumed_in_a_browser() {
     wait_for(&host, "cat /home/alice/gears", |printed| {
         printed.contains("FPS")
     });
-    host.shell(&in_session("setsid --fork greeter >/dev/null 2>&1"));
+    host.shell(&in_session(
+        "LANG=C.UTF-8 setsid --fork greeter >/dev/null 2>&1",
+    ));
     wait_until_typed("");
 
     // GNOME begins with its overview.
@@ -51,15 +58,29 @@ fn gnome_runs_opengl_and_is_resumed_in_a_browser() {
     user.does("wait_for_clipboard('copied')");
     user.picture("gnome");
 
-    user.does("js('document.querySelector(`#leave`).click()'), devices.see_in_list('Suspended')");
-    let size = user.does("resize(1100, 700), click('Resume'), desktop()");
-    wait_for(
-        &host,
-        &in_session("xwininfo -root | grep geometry"),
-        |found| found.contains(&size),
-    );
-    user.does("type_in('resumed')");
-    wait_until_typed("ä€мир\nresumed");
+    // The gears turn at each suspension, which follows an order or a logout.
+    let mut typed = "ä€мир".to_owned();
+    for (n, width) in (0..soak::size(6, 30)).zip([1100, 1200].iter().cycle()) {
+        println!("Resume {n}");
+        if n % 3 == 2 {
+            user.does(&format!(
+                "click('Log out'), see('Password'), log_in('{PAGE}', 'alice')"
+            ));
+        } else {
+            user.does("js('document.querySelector(`#leave`).click()')");
+        }
+        let size = user.does(&format!(
+            "devices.see_in_list('Suspended'), resize({width}, 700), click('Resume'), desktop()"
+        ));
+        wait_for(
+            &host,
+            &in_session("xwininfo -root | grep geometry"),
+            |found| found.contains(&size),
+        );
+        user.does("type_in('resumed')");
+        typed += "\nresumed";
+        wait_until_typed(&typed);
+    }
     assert_eq!(
         as_alice(
             &host,
