@@ -10,6 +10,7 @@ mod desktop;
 pub(crate) mod host;
 pub(crate) mod plan;
 
+use tests::lab::{CLIENT_HOST, Lab};
 use tests::wait::now;
 
 use crate::packaged_hosts::up;
@@ -100,6 +101,7 @@ pub(crate) fn live(
             Step::Resume(kind) => {
                 client = Some(connect(kind));
                 desktop.wait_for_state("RUNNING");
+                end_lost_clients(host.lab);
                 if let ClientKind::Browser(size) = kind {
                     desktop.wait_for_size(size);
                 }
@@ -108,4 +110,11 @@ pub(crate) fn live(
         desktop.assert_intact();
     }
     desktop.end();
+}
+
+/// What is left of a killed X2Go Client keeps its tunnel's port open. Later clients probe that port, and once its backlog
+/// is full, they take it for free, and fail to bind it.
+fn end_lost_clients(lab: &Lab) {
+    let script = "pkill -KILL --parent 1 -x 'x2goclient|nxproxy' || true";
+    lab.exec(CLIENT_HOST, "root", &["sh", "-c", script]).unwrap();
 }
