@@ -1,19 +1,19 @@
 //! `cargo xtask demo`.
 
+use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
 use crate::cargo::{build, programs};
 use crate::package::fetch_novnc;
-use crate::steps::{run, say, together};
+use crate::steps::{root, run, say, together};
 use crate::{farm, machine};
 
 /// Builds the programs and runs the demo. With `once`, it exits after its last step.
 pub(crate) fn demo(once: bool) -> Result<()> {
     build(&["--bins", "--exclude", "authservice"])?;
-    let mut demo = command()?;
-    run("demo", demo.args(once.then_some("--once")))
+    become_demo(command()?.args(once.then_some("--once")))
 }
 
 /// Builds the programs and a Debian system, and runs the demo with desktops in that system.
@@ -63,7 +63,13 @@ pub(crate) fn with_desktops(once: bool) -> Result<()> {
     demo.arg(programs()?.join("demo"))
         .arg("--desktop")
         .args(once.then_some("--once"));
-    run("demo", demo.env("X2GOBROKER_BIN_DIR", programs()?))
+    become_demo(demo.env("X2GOBROKER_BIN_DIR", programs()?))
+}
+
+/// Replaces this process. The demo runs until a signal ends it, which is no failure of a step.
+fn become_demo(demo: &mut Command) -> Result<()> {
+    say("==> demo");
+    Err(demo.current_dir(root()).exec()).context("can't start the demo")
 }
 
 /// Runs the demo, which must be built, and compares its output with the excerpt in the README.

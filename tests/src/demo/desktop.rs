@@ -1,16 +1,19 @@
 //! The demo with desktops (`cargo xtask demo --desktop`): real X2Go servers, for the user's own browser.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::ExitCode;
+use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
 use super::remove_at_the_end;
 use crate::farm::mesh::operate_farm;
-use crate::farm::site::{LabSite, Setup};
+use crate::farm::site::{BROKER, LabSite, Setup};
 use crate::lab::{CLIENT_HOST, Caller, HostName, Lab, System, password};
 use crate::process::Process;
 use crate::wait::{Progress, wait_until};
@@ -62,7 +65,11 @@ pub(super) fn main(once: bool) -> ExitCode {
         Progress::when(status.lines().filter(is_ready).count() == 2, || status)
     });
     if once {
-        return runtime::process::finish("demo", check_failover(&mut site));
+        let checked = check_failover(&mut site).and_then(|()| check_application(&site.lab));
+        for line in failures(&site) {
+            println!("{line}");
+        }
+        return runtime::process::finish("demo", checked.map(|()| String::new()));
     }
     let brokers = site.lab.brokers();
     let callers = Vec::from_iter(
@@ -71,40 +78,69 @@ pub(super) fn main(once: bool) -> ExitCode {
             .map(|broker| site.lab.caller(*broker).unwrap()),
     );
     let [users, operators] = [8080, 7469].map(|port| forward(port, callers.clone()));
+    let logs = site.replica(BROKER).log_path().with_file_name("*");
+    let logs = logs.display();
     println!(
         "
    your desktop:       http://{users}/sessions/
    the operator page:  http://{operators}/
    user:               {USER}
    password:           {password}
+   logs:               {logs}
 
 Open the desktop, and then press Enter here to kill its broker. Ctrl-C ends the demo, and removes all its data."
     );
-    let mut killed = None;
-    for _ in io::stdin().lines().map_while(Result::ok) {
-        if let Some(broker) = killed.take() {
-            site.start_replica(broker);
-            println!("{broker} is starting. Enter kills the broker of your desktop again.");
-        } else {
-            let broker = broker_of_desktop(&site).unwrap_or(brokers[0]);
-            site.replica(broker).kill().unwrap();
-            println!(
-                "{broker} was killed. The page reconnects to the other broker by itself. Enter starts {broker} again."
-            );
-            killed = Some(broker);
+    follow_user(&mut site)
+}
+
+/// Kills or starts a broker at each line of input, and reports the desktops that fail.
+fn follow_user(site: &mut LabSite) -> ! {
+    let (entered, lines) = mpsc::channel();
+    // Keeps the channel open after the end of the input.
+    let _entered = entered.clone();
+    thread::spawn(move || {
+        for _ in io::stdin().lines().map_while(Result::ok) {
+            entered.send(()).unwrap();
         }
-    }
-    println!(
-        "There is no input. The demo runs until you stop it with: kill {}",
-        std::process::id()
-    );
+        let pid = std::process::id();
+        println!("There is no input. The demo runs until you stop it with: kill {pid}");
+    });
+    let mut killed = None;
+    let mut reported = BTreeSet::new();
     loop {
-        thread::park();
+        if lines.recv_timeout(Duration::from_secs(1)).is_ok() {
+            killed = kill_or_start(site, killed);
+        }
+        for line in failures(site) {
+            if reported.insert(line.clone()) {
+                println!("A desktop did not open. The broker says:\n   {line}");
+            }
+        }
     }
 }
 
+/// Returns the broker that is down afterwards.
+fn kill_or_start(site: &mut LabSite, killed: Option<HostName>) -> Option<HostName> {
+    if let Some(broker) = killed {
+        site.start_replica(broker);
+        println!("{broker} is starting. Enter kills the broker of your desktop again.");
+        return None;
+    }
+    let broker = broker_of_desktop(site).unwrap_or(BROKER);
+    site.replica(broker).kill().unwrap();
+    println!(
+        "{broker} was killed. The page reconnects to the other broker by itself. Enter starts {broker} again."
+    );
+    Some(broker)
+}
+
+fn failures(site: &LabSite) -> Vec<String> {
+    let logged = |broker| site.logged(broker, &["a browser got no desktop"]);
+    site.lab.brokers().into_iter().flat_map(logged).collect()
+}
+
 /// Opens a desktop as the page would, kills its broker, and expects the same session at the other one.
-fn check_failover(site: &mut LabSite) -> Result<String> {
+fn check_failover(site: &mut LabSite) -> Result<()> {
     let [first, second] = [1, 2].map(HostName::broker);
     let _first_tab = open_desktop(&site.lab, first)?;
     let before = session_ids(&site.lab)?;
@@ -116,22 +152,28 @@ fn check_failover(site: &mut LabSite) -> Result<String> {
         after.len() == 1 && after == before,
         "{USER} had the sessions {before:?}, and now has {after:?}"
     );
-    Ok("   ✓ it is the same session, without a new login\n".to_owned())
+    println!("   ✓ it is the same session, without a new login");
+    Ok(())
+}
+
+fn check_application(lab: &Lab) -> Result<()> {
+    let _tab = open(lab, HostName::broker(2), "editor")?;
+    println!("   ✓ {USER} sees a text editor in another tab");
+    Ok(())
 }
 
 fn open_desktop(lab: &Lab, broker: HostName) -> Result<Process> {
+    let tab = open(lab, broker, "desktop")?;
+    println!("   ✓ {USER} sees a MATE desktop through {broker}");
+    Ok(tab)
+}
+
+fn open(lab: &Lab, broker: HostName, profile: &str) -> Result<Process> {
     let script = include_str!("../../farm/browser_desktop/tab.py");
-    let argv = [
-        "python3",
-        "-Sc",
-        script,
-        &broker.to_string(),
-        USER,
-        "profile=desktop",
-    ];
+    let (broker, query) = (broker.to_string(), format!("profile={profile}"));
+    let argv = ["python3", "-Sc", script, &broker, USER, &query];
     let mut tab = lab.start(CLIENT_HOST, "root", "tab", &argv)?;
     tab.wait_for_log(&["picture "])?;
-    println!("   ✓ {USER} sees a MATE desktop through {broker}");
     Ok(tab)
 }
 
