@@ -25,7 +25,7 @@ use super::session::Session;
 use super::vnc_server::VncServer;
 use super::window::{self, Fit};
 use super::{openbox, proxy};
-use crate::workarounds::stacking::OldOrder;
+use crate::workarounds::stacking::{OldOrder, follow_active_window};
 use crate::workarounds::{kdrive, randr};
 
 /// A screen that is ready for a session of this kind.
@@ -88,6 +88,8 @@ impl Presentation {
             }
             if matches!(kind, SessionKind::Rootless | SessionKind::Published) {
                 *fit = randr::follow(vnc.screen.display.clone(), session.display.clone(), size);
+            } else if kind.is_rootless() {
+                follow_active_window(vnc.screen.display.clone(), session.display.clone());
             }
             Ok(proxy)
         };

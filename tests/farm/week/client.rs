@@ -62,6 +62,16 @@ impl<'a> Client<'a> {
         }
     }
 
+    /// What users of X2Go Client must do if KDrive has focused a covered window, see docs/browser.md. Browsers need no help.
+    pub(super) fn switch_windows_on_kdrive(&self) {
+        if let Self::X2go(client, environment @ Environment::ApplicationOnKDrive) = self {
+            let other =
+                "xdotool search --maxdepth 1 --onlyvisible --name '^clock$' windowfocus --sync";
+            client.run(&["sh", "-c", other]).unwrap();
+            xdotool(client, *environment, "windowfocus --sync");
+        }
+    }
+
     pub(super) fn click(&self, [x, y]: [u16; 2], button: u8) {
         match self {
             Self::Browser(tab) => tab.click([x, y], button),

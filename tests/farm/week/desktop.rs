@@ -56,10 +56,23 @@ impl<'a> Desktop<'a> {
             Screen::Blank | Screen::Locked => self.unlock(client),
         }
         self.wait_for_screen(Screen::Editor);
-        self.wait_for("focus", |title| title.ends_with("Mousepad"));
+        self.wait_for("focus", |title| {
+            let is_editor = title.ends_with("Mousepad");
+            if !is_editor {
+                client.switch_windows_on_kdrive();
+            }
+            is_editor
+        });
         let word = format!("word{}.", self.editor.len());
         client.type_text(&word);
         self.editor += &word;
+    }
+
+    /// X2Go Client can leave the focus of an application on KDrive on any window, see docs/browser.md.
+    pub(super) fn focus_editor_on_kdrive(&self) {
+        if self.environment == Environment::ApplicationOnKDrive {
+            self.run("focus-editor").unwrap();
+        }
     }
 
     fn unlock(&self, client: &Client<'_>) {

@@ -1,4 +1,4 @@
-//! The workarounds for rootless sessions whose windows come back in another order.
+//! The workarounds for rootless sessions whose windows come back in another order, or lose the focus.
 //!
 //! Symptom: after a resume, the window that the user has worked in is covered, and keys go to another one. Affects
 //! x2goagent 3.5.99 and x2gokdrive 0.0.0.3.
@@ -10,7 +10,8 @@ use anyhow::Result;
 use proto::SessionKind;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use x11rb::protocol::xproto::{ConnectionExt as _, MapState, WindowClass};
+use x11rb::CURRENT_TIME;
+use x11rb::protocol::xproto::{ConnectionExt as _, InputFocus, MapState, Window, WindowClass};
 use x11rb::rust_connection::RustConnection;
 
 use crate::openbox::Openbox;
@@ -30,7 +31,11 @@ impl OldOrder {
         if !kind.is_kdrive() {
             return Some(Self::Reversed);
         }
-        let title = timeout(TIMEOUT, spawn_blocking(move || focused_title(&session))).await;
+        let title = timeout(
+            TIMEOUT,
+            spawn_blocking(move || focused_title(&session.connect()?)),
+        )
+        .await;
         title.ok()?.ok()?.ok().map(Self::Focused)
     }
 
@@ -38,56 +43,114 @@ impl OldOrder {
     pub(crate) async fn restore(self, screen: Display, session: Display) {
         let restored = spawn_blocking(move || -> Result<()> {
             let openbox = Openbox::connect(&screen)?;
-            let n_expected = count_windows(&session.connect()?)?;
+            let n_expected = managed_windows(&session.connect()?)?.len();
             for _ in 0..MAX_PAUSES {
                 if openbox.windows()?.len() >= n_expected {
                     break;
                 }
                 thread::sleep(PAUSE);
             }
-            let mut windows = openbox.windows()?;
-            if let Self::Focused(title) = self {
-                windows.retain(|window| openbox.title(*window).is_ok_and(|found| found == title));
+            match self {
+                Self::Reversed => openbox
+                    .windows()?
+                    .into_iter()
+                    .rev()
+                    .try_for_each(|window| openbox.activate(window)),
+                Self::Focused(title) => activate_until_settled(&openbox, &title),
             }
-            windows
-                .into_iter()
-                .rev()
-                .try_for_each(|window| openbox.activate(window))
         });
         let _or_other_order = timeout(TIMEOUT, restored).await;
     }
 }
 
+/// The client of KDrive names a window after it has shown it, and activates others while it restores their order.
+fn activate_until_settled(openbox: &Openbox, title: &str) -> Result<()> {
+    let has_title = |window: &Window| openbox.title(*window).is_ok_and(|found| found == title);
+    let mut n_quiet_pauses = 0;
+    for _ in 0..MAX_PAUSES {
+        if openbox.active_window()?.filter(has_title).is_some() {
+            n_quiet_pauses += 1;
+        } else if let Some(window) = openbox.windows()?.into_iter().find(has_title) {
+            n_quiet_pauses = 0;
+            openbox.activate(window)?;
+        }
+        if n_quiet_pauses == SETTLED_PAUSES {
+            break;
+        }
+        thread::sleep(PAUSE);
+    }
+    Ok(())
+}
+
+/// Starts a thread that keeps the focus of a KDrive session on the screen's active window, until the screen is closed.
+///
+/// The client of KDrive reports a window as focused if it has ever had the focus. Whenever it reports a move or a new
+/// order, KDrive gives the focus to that window.
+///
+/// Symptom: keys go to a covered window, and a click does not help. Affects x2gokdriveclient 0.0.0.1.
+pub(crate) fn follow_active_window(screen: Display, session: Display) {
+    thread::spawn(move || -> Result<()> {
+        let (openbox, session) = (Openbox::connect(&screen)?, session.connect()?);
+        loop {
+            if let Some(active) = openbox.active_window()? {
+                let _has_gone = openbox
+                    .title(active)
+                    .and_then(|title| focus(&session, &title));
+            }
+            thread::sleep(FOCUS_PAUSE);
+        }
+    });
+}
+
+/// Only the title tells which window of the session a window of the screen shows.
+fn focus(x: &RustConnection, title: &str) -> Result<()> {
+    if focused_title(x).is_ok_and(|focused| focused == title) {
+        return Ok(());
+    }
+    let mut from_top = managed_windows(x)?.into_iter().rev();
+    if let Some(window) = from_top.find(|window| title_of(x, *window).is_ok_and(|it| it == title)) {
+        x.set_input_focus(InputFocus::PARENT, window, CURRENT_TIME)?
+            .check()?;
+    }
+    Ok(())
+}
+
 /// Toolkits give the focus to a child without a title.
-fn focused_title(session: &Display) -> Result<String> {
-    let x = session.connect()?;
+fn focused_title(x: &RustConnection) -> Result<String> {
     let mut window = x.get_input_focus()?.reply()?.focus;
     loop {
         let tree = x.query_tree(window)?.reply()?;
         if tree.parent == tree.root {
-            return title_of(&x, window);
+            return title_of(x, window);
         }
         window = tree.parent;
     }
 }
 
-/// Counts the windows that a window manager gets.
-fn count_windows(x: &RustConnection) -> Result<usize> {
+/// Returns the windows that a window manager gets, the lowest one first.
+fn managed_windows(x: &RustConnection) -> Result<Vec<Window>> {
     let children = x.query_tree(root_of(x)?)?.reply()?.children;
     let asked: Result<Vec<_>, _> = children
-        .into_iter()
-        .map(|window| x.get_window_attributes(window))
+        .iter()
+        .map(|window| x.get_window_attributes(*window))
         .collect();
-    let windows = asked?.into_iter().filter_map(|answer| answer.reply().ok());
-    let managed = windows.filter(|window| {
-        window.map_state == MapState::VIEWABLE
-            && window.class == WindowClass::INPUT_OUTPUT
-            && !window.override_redirect
-    });
-    Ok(managed.count())
+    let managed = children
+        .into_iter()
+        .zip(asked?)
+        .filter_map(|(window, answer)| {
+            let it = answer.reply().ok()?;
+            let is_managed = it.map_state == MapState::VIEWABLE
+                && it.class == WindowClass::INPUT_OUTPUT
+                && !it.override_redirect;
+            is_managed.then_some(window)
+        });
+    Ok(managed.collect())
 }
 
+/// No event tells when the client has reported a window.
+const FOCUS_PAUSE: Duration = Duration::from_millis(150);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Openbox takes some hundredths of a second for a window.
 const MAX_PAUSES: usize = 150;
+const SETTLED_PAUSES: usize = 15;
 const TIMEOUT: Duration = Duration::from_secs(10);
