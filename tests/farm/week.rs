@@ -66,7 +66,6 @@ pub(crate) fn live(
         Client::connect(host.lab, user, &profile, kind, environment)
     };
     let mut client = Some(connect(first));
-    let mut was_in_browser = matches!(first, ClientKind::Browser(_));
     let mut desktop = Desktop::furnish(host, user, environment);
     for &step in [Step::Work].iter().chain(steps) {
         println!("{:.0?} {environment:?}: {step:?}", begun.elapsed());
@@ -92,17 +91,14 @@ pub(crate) fn live(
             }
             Step::DropConnection => {
                 // The connection of X2Go Client only falls silent, which x2goagent needs two minutes to notice.
-                if matches!(client.take(), Some(Client::Browser(_))) {
+                let was_in_browser = matches!(client.take(), Some(Client::Browser(_)));
+                if was_in_browser {
                     desktop.wait_for_state("SUSPENDED");
                 }
             }
             Step::RestartAgent => host.restart("x2gobroker-agentd"),
             Step::RestartBroker => host.restart("x2gobroker-daemon"),
             Step::Resume(kind) => {
-                if !was_in_browser {
-                    desktop.focus_editor_on_kdrive();
-                }
-                was_in_browser = matches!(kind, ClientKind::Browser(_));
                 client = Some(connect(kind));
                 desktop.wait_for_state("RUNNING");
                 end_lost_clients(host.lab);
@@ -120,6 +116,5 @@ pub(crate) fn live(
 /// is full, they take it for free, and fail to bind it.
 fn end_lost_clients(lab: &Lab) {
     let script = "pkill -KILL --parent 1 -x 'x2goclient|nxproxy' || true";
-    lab.exec(CLIENT_HOST, "root", &["sh", "-c", script])
-        .unwrap();
+    lab.exec(CLIENT_HOST, "root", &["sh", "-c", script]).unwrap();
 }

@@ -47,7 +47,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use proto::SessionId;
 
-use workarounds::{defer, focus, hook, kdrive, screen_saver, start};
+use workarounds::{defer, drawing, focus, hook, screen_saver, start};
 
 /// Connect an X2Go session to a browser. Brokers start this program over SSH; it is not intended to
 /// be run manually.
@@ -123,7 +123,7 @@ fn main() -> ExitCode {
         Options {
             stop_drawing: Some(session),
             ..
-        } => runtime::process::block_on(kdrive::stop_drawing_until_suspended(&session)),
+        } => runtime::process::block_on(drawing::stop_until_suspended(&session)),
         Options {
             raise_defer_level: Some(session),
             ..

@@ -18,7 +18,7 @@ use super::runtime_dir::{OwnerListener, RuntimeDir};
 use super::session::{ClientState, Hangs, Session, allowed_clipboard};
 use super::sound::{self, Sound};
 use super::viewer::{Handover, Viewer};
-use crate::workarounds::kdrive;
+use crate::workarounds::drawing;
 use crate::workarounds::selections::hold_orphans;
 use crate::workarounds::start::start_until_listed;
 
@@ -210,7 +210,7 @@ impl Desktop {
             return Ok(self.proxy.kill().await?);
         }
         let Session { id, display, .. } = &self.session;
-        let _grab_if_possible = kdrive::stop_drawing(id, display.clone()).await;
+        let _grab_if_possible = drawing::stop(id, display.clone()).await;
         self.proxy.kill().await?;
         ClientState::becomes_suspended(id).await;
         Ok(())

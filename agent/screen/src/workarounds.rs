@@ -5,6 +5,7 @@
 //! `deploy/x2goserver`, and the settings that `agent/src/provision/tuning.rs` changes as root.
 
 pub(crate) mod defer;
+pub(crate) mod drawing;
 pub(crate) mod focus;
 pub(crate) mod hook;
 pub(crate) mod kdrive;

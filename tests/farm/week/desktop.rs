@@ -68,13 +68,6 @@ impl<'a> Desktop<'a> {
         self.editor += &word;
     }
 
-    /// X2Go Client can leave the focus of an application on KDrive on any window, see docs/browser.md.
-    pub(super) fn focus_editor_on_kdrive(&self) {
-        if self.environment == Environment::ApplicationOnKDrive {
-            self.run("focus-editor").unwrap();
-        }
-    }
-
     fn unlock(&self, client: &Client<'_>) {
         // Screen savers ignore input while they start.
         let shown = self.wait_for("screen", |shown| {

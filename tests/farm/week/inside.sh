@@ -59,7 +59,6 @@ screen)
     fi
     ;;
 focus) xdotool getwindowfocus getwindowname ;;
-focus-editor) visible --name ' - Mousepad' windowfocus ;;
 editor) python3 /lab/editor.py ;;
 lines) wc -l <lines ;;
 size) xwininfo -root | grep -oP 'geometry \K\d+x\d+' ;;

@@ -1,0 +1,80 @@
+//! The workaround for KDrive's crash at the end of a connection.
+//!
+//! When its client leaves, KDrive frees its pictures, also one that another thread is still sending. That thread then
+//! writes to the freed memory.
+//!
+//! Symptom: a session with moving pictures crashes at a suspension, or at the next resume. Affects x2gokdrive 0.0.0.3.
+
+use std::io::{self, Write as _};
+use std::time::Duration;
+use std::{fs, thread};
+
+use agent::host::sockets::has_unsent_data;
+use anyhow::{Context as _, Result};
+use nix::unistd::Pid;
+use proto::SessionId;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+use x11rb::protocol::xproto::ConnectionExt as _;
+use x11rb::rust_connection::RustConnection;
+
+use super::nx_options::NxOptions;
+use crate::processes::folder_of_process;
+use crate::session::{ClientState, agent_of};
+use crate::session_id::is_kdrive;
+use crate::x11::Display;
+
+/// Grabs the X server until the result is dropped, and returns when KDrive has sent its last picture.
+pub(crate) async fn stop(session: &SessionId, display: Display) -> Result<RustConnection> {
+    let port = NxOptions::read_any(session).and_then(|options| options.port());
+    let (port, server) = port
+        .zip(agent_of(session))
+        .context("the session has ended")?;
+    let grab = move || {
+        let x = display.connect()?;
+        x.grab_server()?.check()?;
+        anyhow::Ok(x)
+    };
+    // Another grab can block this thread for good.
+    let (sender, grabbed) = oneshot::channel();
+    thread::spawn(move || drop(sender.send(grab())));
+    let x = timeout(QUIET_TIMEOUT, grabbed).await???;
+    let until = Instant::now() + QUIET_TIMEOUT;
+    while (has_busy_thread(server.pid) || has_unsent_data(port).unwrap_or(false))
+        && Instant::now() < until
+    {
+        sleep(PAUSE).await;
+    }
+    Ok(x)
+}
+
+/// For the hook of x2gosuspend-session. Prints a line when the suspension may go on, and returns when it is done.
+pub(crate) async fn stop_until_suspended(session: &SessionId) -> Result<()> {
+    let is_in_use = || ClientState::read(session) == ClientState::InUse;
+    let options = NxOptions::read_any(session).filter(|_| is_kdrive(session) && is_in_use());
+    let Some(options) = options else {
+        return Ok(());
+    };
+    let _grab = stop(session, Display::of_user(&options.display.to_string())?).await?;
+    writeln!(io::stdout())?;
+    let until = Instant::now() + SUSPENSION_TIMEOUT;
+    while is_in_use() && Instant::now() < until {
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+fn has_busy_thread(process: Pid) -> bool {
+    let is_busy = |thread: fs::DirEntry| {
+        fs::read_to_string(thread.path().join("status"))
+            .is_ok_and(|status| !status.contains("\nState:\tS"))
+    };
+    let threads = fs::read_dir(folder_of_process(process).join("task"));
+    threads.into_iter().flatten().flatten().any(is_busy)
+}
+
+/// A client on this host takes the remaining pictures within milliseconds, and a lost one never.
+const QUIET_TIMEOUT: Duration = Duration::from_secs(3);
+/// x2gosuspend-session first unmounts the shared folders.
+const SUSPENSION_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(20);
