@@ -4,6 +4,7 @@ Arguments: the browser, and a Unix socket. Each line there is a list of expressi
 a line with the last value, or with the error. Keys, clicks and the clipboard go through the X server, as those of a person do."""
 
 import base64
+import itertools
 import json
 import os
 import socket
@@ -16,6 +17,8 @@ import traceback
 import devices
 
 LIMIT = 60
+# The pointer never hovers over an element that another one covers.
+INPUT_LIMIT = 10
 
 
 class Chromium:
@@ -140,10 +143,18 @@ def click_at(x, y):
 
 def click(label):
     find = """const found = [...document.querySelectorAll('a, button, summary, label')]
-                  .find((it) => it.innerText == arguments[0] && it.checkVisibility());
-              const box = found.getBoundingClientRect();
-              return document.readyState == 'complete' && [box.x + box.width / 2, box.y + box.height / 2]"""
-    click_at(*wait(lambda: js(find, label), repr(label)))
+                  .find((it) => it.innerText == arguments[0] && it.checkVisibility());"""
+    centre = """const box = found.getBoundingClientRect();
+                return document.readyState == 'complete' && [box.x + box.width / 2, box.y + box.height / 2]"""
+    is_hovered = "return found.matches(':hover') || matchMedia('(pointer: coarse)').matches"
+    # A page that is complete may not get input yet.
+    deadline = time.monotonic() + INPUT_LIMIT
+    for nudge in itertools.cycle([0, 1]):
+        x, y = wait(lambda: js(find + centre, label), repr(label))
+        run("xdotool", "mousemove", *on_screen(x + nudge, y))
+        if wait(lambda: [js(find + is_hovered, label)], repr(label))[0] or time.monotonic() > deadline:
+            break
+    run("xdotool", "click", "1")
 
 
 def press(*keys):
