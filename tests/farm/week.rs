@@ -116,5 +116,6 @@ pub(crate) fn live(
 /// is full, they take it for free, and fail to bind it.
 fn end_lost_clients(lab: &Lab) {
     let script = "pkill -KILL --parent 1 -x 'x2goclient|nxproxy' || true";
-    lab.exec(CLIENT_HOST, "root", &["sh", "-c", script]).unwrap();
+    lab.exec(CLIENT_HOST, "root", &["sh", "-c", script])
+        .unwrap();
 }
