@@ -22,8 +22,8 @@ pub(crate) struct Options {
     /// Check only the session profile with this ID or name.
     #[arg(long, value_name = "ID")]
     profile: Option<String>,
-    /// Client address to assume. Without this option, the verdicts use that of the user's last attempt, whereas the
-    /// exit status and --json ignore acl-clients-allow and acl-clients-deny.
+    /// Client address to assume. Without this option, the verdicts use the address of the user's last attempt,
+    /// whereas the exit status and --json ignore acl-clients-allow and acl-clients-deny.
     #[arg(long, value_name = "ADDRESS")]
     client: Option<IpAddr>,
     /// Kind of client to assume [default: as in the user's last attempt, or x2goclient].

@@ -325,7 +325,6 @@ fn normalised(value: &str) -> String {
     Vec::from_iter(items.filter(|item| !item.is_empty())).join(",")
 }
 
-/// A file that can't be read is like an empty one.
 /// Returns the files with the rules of `pam_access` that the text of a PAM service names.
 #[must_use]
 pub fn pam_access_files(service: &str) -> BTreeSet<&str> {
@@ -336,6 +335,7 @@ pub fn pam_access_files(service: &str) -> BTreeSet<&str> {
         .collect()
 }
 
+/// A file that can't be read is like an empty one.
 fn without_comments(path: &Path) -> String {
     let bytes = fs::read(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
