@@ -262,5 +262,5 @@ fi
 %license /usr/share/licenses/x2gobroker-ca
 
 %changelog
-* Fri Jan 01 2027 x2gobroker as a mesh - %{version}-%{release}
+* Sun Jan 03 2027 x2gobroker as a mesh - %{version}-%{release}
 - See /usr/share/doc/x2gobroker-common/docs/upgrading.md.
