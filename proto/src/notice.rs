@@ -120,7 +120,7 @@ impl Notice {
             Cause::Idle => "it was idle for too long",
             Cause::User => "ordered by the user",
             Cause::TakeOver => "another client of the user has taken it over",
-            Cause::Crash => "x2goagent has crashed or was killed",
+            Cause::Crash => "x2goagent or KDrive has crashed or was killed",
             Cause::Unspecified => "unknown",
         }
         .to_owned()

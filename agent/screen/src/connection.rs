@@ -32,7 +32,7 @@ pub(super) async fn run(stop: CancellationToken) -> Result<()> {
     // Any step can be the first to fail after a crash.
     if session.as_ref().is_some_and(has_crashed) {
         writeln!(io::stderr(), "{}", Report::Crashed)?;
-        bail!("x2goagent has crashed or was killed");
+        bail!("x2goagent or KDrive has crashed or was killed");
     }
     shown.context("the connection was stopped on the server")?
 }

@@ -1,4 +1,4 @@
-//! Distinguishes a crash of x2goagent from the end of its session. x2goserver records both in the same way.
+//! Distinguishes a crash of x2goagent or KDrive from the end of its session. x2goserver records both in the same way.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
@@ -12,17 +12,16 @@ use crate::processes::is_running;
 use crate::session::{agent_of, read_state};
 use crate::session_id::{is_kdrive, own_name};
 
-/// Returns whether the session's x2goagent has gone without shutting down.
+/// Returns whether the session's X server has gone without shutting down.
 pub(crate) fn has_crashed(session: &SessionId) -> bool {
     // The lock names the main process. Its children have the same command line, and can outlive it.
     let has_left_lock = stale_display(session).is_some();
-    // KDrive is another X server, whose ways to end we have not examined.
-    !is_kdrive(session)
-        && (has_left_lock || agent_of(session).is_none())
-        && is_crash(&read_state(session), has_left_lock)
+    // KDrive can also abort while it shuts down, so only its last state tells.
+    (has_left_lock || agent_of(session).is_none())
+        && is_crash(&read_state(session), has_left_lock && !is_kdrive(session))
 }
 
-/// Returns the answer for the agent. Also frees the display, since another user's x2goagent could not remove its files.
+/// Returns the answer for the agent. Also frees the display, since another user's X server could not remove its files.
 pub(crate) fn clean_up(session: &SessionId) -> String {
     let answer = if has_crashed(session) {
         "crashed\n"

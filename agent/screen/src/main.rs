@@ -94,7 +94,7 @@ struct Options {
     /// Print the milliseconds since the last input or file transfer at a display. The agent uses this option for its idle limit.
     #[arg(long, value_name = "DISPLAY")]
     idle_time: Option<String>,
-    /// Print "crashed" if a session's x2goagent has crashed, and free its display. The agent uses this option.
+    /// Print "crashed" if a session's X server has crashed, and free its display. The agent uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     check_crash: Option<SessionId>,
     /// Check that a sound server for browsers starts on this host, and print its log if it does not.

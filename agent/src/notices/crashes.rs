@@ -1,4 +1,4 @@
-//! Issues a notice for each session whose x2goagent has crashed or was killed.
+//! Issues a notice for each session whose x2goagent or KDrive has crashed or was killed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ async fn examine(session: &Session, inventory: &Inventory, shim: &ShimClient) {
     match shim.check_crash(user, id).await {
         Ok(false) => {}
         Ok(true) => {
-            tracing::warn!(%user, session = %id, "x2goagent has crashed or was killed");
+            tracing::warn!(%user, session = %id, "x2goagent or KDrive has crashed or was killed");
             inventory.expect(
                 Notice::new(session, Kind::Ended, Cause::Crash, 0),
                 Duration::ZERO,

@@ -1,4 +1,4 @@
-//! What users and operators learn when x2goagent does die.
+//! What users and operators learn when a session's X server does die.
 
 use tests::wait::{Progress, wait_until};
 
@@ -6,13 +6,13 @@ use super::host::Host;
 use crate::browser_desktop::tab::Tab;
 use crate::site::BROKER;
 
-/// Crashes a desktop that is shown, and one that is being resumed. No earlier end may have counted as a crash.
+/// Crashes a desktop that is shown, one that is being resumed, and one on KDrive. No other end may count as a crash.
 pub(super) fn assert_reported(host: &Host<'_>, user: &str) {
     let wait_for =
         |script: &str| wait_until(|| Progress::retry(host.system.exec(&["sh", "-ec", script])));
-    let open = || Tab::open(host.lab, BROKER, user, "profile=xterm");
-    let start = || {
-        let tab = open();
+    let open = |profile: &str| Tab::open(host.lab, BROKER, user, &format!("profile={profile}"));
+    let start = |profile| {
+        let tab = open(profile);
         tab.wait_for("picture");
         wait_for(&format!(
             "pgrep -u {user} -x xterm; x2gobrokerctl sessions | grep {user}"
@@ -38,15 +38,25 @@ pub(super) fn assert_reported(host: &Host<'_>, user: &str) {
     };
     let crash = format!("pkill -SEGV -u {user} x2goagent");
 
-    let tab = start();
+    let tab = start("xterm");
     host.shell(&crash);
     assert_told(tab, 1);
 
-    let tab = start();
+    let tab = start("xterm");
     host.shell(&format!(
         "printf '#!/bin/sh\n{crash}\n' | install /dev/stdin /usr/lib/x2go/extensions/post-resume.d/999_crash
         pkill -HUP -u {user} x2goagent"
     ));
     tab.wait_for("Your desktop was suspended");
-    assert_told(open(), 2);
+    assert_told(open("xterm"), 2);
+
+    host.prepare_for_kdrive();
+    let tab = start("xterm-kdrive");
+    host.shell(&format!("pkill -u {user} -x xterm"));
+    let end = tab.wait_for(r#""is":"end""#);
+    assert!(!end.contains("has crashed"), "{end}");
+    wait_for(&format!("! pgrep -u {user} -x x2gokdrive"));
+    let tab = start("xterm-kdrive");
+    host.shell(&format!("pkill -SEGV -u {user} -x x2gokdrive"));
+    assert_told(tab, 3);
 }

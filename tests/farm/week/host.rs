@@ -97,6 +97,7 @@ const SET_UP: &str = r#"
 MATE command=MATE
 XFCE command=XFCE
 xterm command=xterm rootless=false
+xterm-kdrive command=xterm rootless=false kdrive=true
 MATE-kdrive command=MATE kdrive=true
 workbench command=/usr/local/bin/workbench
 workbench-kdrive command=/usr/local/bin/workbench kdrive=true

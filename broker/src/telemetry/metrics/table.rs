@@ -45,7 +45,7 @@ metrics! {
     Refusals = "x2gobroker_refusals", Counter, ["reason"];
     /// Users who got a new session because the server with their session was not available
     SecondDesktops = "x2gobroker_second_desktops", Counter, [];
-    /// Sessions whose x2goagent has crashed or was killed. Each broker counts the crashes of the whole farm
+    /// Sessions whose x2goagent or KDrive has crashed or was killed. Each broker counts the crashes of the whole farm
     SessionCrashes = "x2gobroker_session_crashes", Counter, [];
     /// Logins with autologin that got a server but no temporary key, by reason
     LoginsWithoutKey = "x2gobroker_logins_without_key", Counter, ["reason"];

@@ -23,7 +23,7 @@ pub(crate) enum ScreenError {
     WrongAnswers,
     #[error("the session does not respond")]
     Hangs,
-    #[error("x2goagent has crashed or was killed")]
+    #[error("x2goagent or KDrive has crashed or was killed")]
     Crashed,
     /// With the last words of the program, or of the user's shell.
     #[error("x2gobroker-screen failed: {0}")]
