@@ -54,6 +54,18 @@ pub(crate) fn live(
     first: ClientKind,
     steps: &[Step],
 ) {
+    live_with_maintenance(host, user, environment, first, steps, &mut |_| {});
+}
+
+/// Like [`live`]. Calls `maintain` with the session's ID for each [`Step::Maintenance`].
+pub(crate) fn live_with_maintenance(
+    host: &Host<'_>,
+    user: &str,
+    environment: Environment,
+    first: ClientKind,
+    steps: &[Step],
+    maintain: &mut dyn FnMut(&str),
+) {
     let begun = now();
     host.prepare(user, environment);
     let connect = |kind| {
@@ -98,6 +110,7 @@ pub(crate) fn live(
             }
             Step::RestartAgent => host.restart("x2gobroker-agentd"),
             Step::RestartBroker => host.restart("x2gobroker-daemon"),
+            Step::Maintenance => maintain(&desktop.session),
             Step::Resume(kind) => {
                 client = Some(connect(kind));
                 desktop.wait_for_state("RUNNING");
@@ -114,7 +127,7 @@ pub(crate) fn live(
 
 /// What is left of a killed X2Go Client keeps its tunnel's port open. Later clients probe that port, and once its backlog
 /// is full, they take it for free, and fail to bind it.
-fn end_lost_clients(lab: &Lab) {
+pub(crate) fn end_lost_clients(lab: &Lab) {
     let script = "pkill -KILL --parent 1 -x 'x2goclient|nxproxy' || true";
     lab.exec(CLIENT_HOST, "root", &["sh", "-c", script])
         .unwrap();

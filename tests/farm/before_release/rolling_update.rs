@@ -1,6 +1,7 @@
 //! A farm of the last released version is updated while users log in, in any order, and taken back again.
 
 mod browsers;
+mod locked_desktop;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

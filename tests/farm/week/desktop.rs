@@ -11,7 +11,7 @@ pub(super) struct Desktop<'a> {
     host: &'a Host<'a>,
     user: &'a str,
     environment: Environment,
-    session: String,
+    pub(super) session: String,
     /// The editor's process ID and unsaved text.
     editor: String,
     screen: Screen,

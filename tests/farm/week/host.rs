@@ -20,12 +20,15 @@ impl<'a> Host<'a> {
     }
 
     pub(crate) fn with_system(lab: &'a Lab, name: &str) -> Self {
-        let packages = share_new(lab);
+        Self::with_packages(lab, name, &share_new(lab))
+    }
+
+    pub(crate) fn with_packages(lab: &'a Lab, name: &str, packages: &str) -> Self {
         let system = boot(lab, BROKER, &system(name));
         start_x2goserver(&system);
         install(
             &system,
-            &packages,
+            packages,
             &["common", "ca", "daemon", "agent", "browser"],
         );
         fs::write(lab.shared().join("inside.sh"), include_str!("inside.sh")).unwrap();

@@ -48,6 +48,8 @@ pub(crate) enum Step {
     DropConnection,
     RestartAgent,
     RestartBroker,
+    /// The test changes the hosts in its own way.
+    Maintenance,
     /// Takes the desktop over if another client has it.
     Resume(ClientKind),
 }
