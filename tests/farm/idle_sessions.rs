@@ -29,7 +29,7 @@ fn idle_desktop_is_warned_and_suspended_with_both_kinds_of_client() {
         "see('Files'), devices.slow_down_files({}), devices.drop('slow')",
         (LIMIT + LIMIT / 3).as_secs()
     ));
-    user.does("see('Uploaded')");
+    user.does("see_after_progress('Uploaded')");
     wait_until_equal(&site, "/tmp/slow", "slow");
 
     let title = || user.does("js('return document.title')");
