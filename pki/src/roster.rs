@@ -103,6 +103,14 @@ pub(crate) async fn store_listed(
     Ok(replace(&identity.join(LISTED), &text)?)
 }
 
+/// Copies the list of brokers to another directory.
+pub(crate) fn copy_listed(identity: &Path, to: &Path) -> Result<(), FileError> {
+    replace(
+        &to.join(LISTED),
+        &files::read_optional(&identity.join(LISTED))?,
+    )
+}
+
 /// Returns the addresses at which brokers were seen, the most recent ones first.
 pub fn seen_brokers(directory: &Path) -> Vec<SocketAddr> {
     let text = files::read_optional(&directory.join(SEEN)).unwrap_or_default();

@@ -20,7 +20,9 @@ use super::trusted::TrustedCas;
 use crate::certificate::Issuance;
 use crate::certificate::create::{serial_of, sign_leaf};
 use crate::name::{NodeName, Role, Subject};
+use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::revocation::{Exclusion, Revocations, Stamp, host_entry};
+use crate::roster::listed_brokers;
 use crate::store::{self, ISSUING_CERTIFICATE, ISSUING_KEY, KeyAccess};
 
 pub(super) use super::trusted::DEFAULT_LEAF_VALIDITY;
@@ -118,6 +120,19 @@ impl Authority {
         let of_agents = self.leaves.iter().filter(is_of_agent);
         let last: BTreeMap<_, _> = of_agents.map(|leaf| (&leaf.node, leaf)).collect();
         last.into_values().filter(|leaf| leaf.has_left)
+    }
+
+    /// Returns the brokers that the CA before a promotion has last listed, for as long as they may come back.
+    pub(super) fn inherited_brokers(&self) -> impl Iterator<Item = (NodeName, IpAddr)> {
+        let promoted = UnixTime::since_unix_epoch(Duration::from_secs(self.generation));
+        let may_renew = self.now <= after(promoted, DEFAULT_LEAF_VALIDITY + RENEWABLE_FOR);
+        let listed = listed_brokers(&self.dir).into_iter();
+        listed
+            .filter_map(|broker| Some((broker.node?, broker.address)))
+            .filter(move |(node, _)| {
+                let excluded = self.published.exclusions.of_member(node, Role::Broker);
+                may_renew && excluded.is_none_or(|stamp| stamp.generation < self.generation)
+            })
     }
 
     /// Returns the hosts that were revoked as a whole, and are no X2Go servers since, each with the time.

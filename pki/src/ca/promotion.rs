@@ -21,6 +21,7 @@ use crate::certificate::CertificateFacts;
 use crate::certificate::create::BACK_DATING;
 use crate::contact::{ca_address, ca_host, last_contact};
 use crate::revocation::Revocations;
+use crate::roster;
 use crate::store::{
     ISSUING_CERTIFICATE, LEAF_CERTIFICATE, REVOCATIONS, ROOT_CERTIFICATE, read_certificates,
 };
@@ -147,6 +148,8 @@ pub(crate) fn promote(
         .max(authority.published.generation.saturating_add(1));
     generation::write(&draft, authority.generation)?;
     authority.save()?;
+    // The copy lacks the brokers that have joined since, and its other certificates may have expired long ago.
+    roster::copy_listed(&known.dir, &draft)?;
     for leaf in authority
         .leaves
         .iter()

@@ -377,14 +377,14 @@ impl CaService {
 
 /// Returns the addresses of the brokers, also of those that can still renew an expired certificate. Hosts find the other members with them.
 fn brokers(authority: &Authority) -> Vec<BrokerHost> {
-    // The last certificate has the current address.
-    let last: BTreeMap<_, _> = authority
+    let certified = authority
         .leaves
         .iter()
         .filter(|leaf| !leaf.is_revoked && authority.now <= after(leaf.not_after, RENEWABLE_FOR))
         .filter(|leaf| leaf.role == Role::Broker)
-        .filter_map(|leaf| Some((&leaf.node, leaf.address?)))
-        .collect();
+        .filter_map(|leaf| Some((leaf.node.clone(), leaf.address?)));
+    // The last certificate has the current address.
+    let last = BTreeMap::from_iter(authority.inherited_brokers().chain(certified));
     last.into_iter()
         .map(|(node, address)| BrokerHost {
             node: node.to_string(),

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use fastrand::Rng;
 use proto::v1::{CertificateRequest, JoinRequest, WatchRevocationsRequest};
+use runtime::process::block_on;
 use runtime::{Clock, DAY, LogLimit, ManualClock, after};
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, watch};
@@ -26,6 +27,7 @@ use crate::identity::{Identity, IdentityPublisher, load_identity, load_renewable
 use crate::name::{FarmName, NodeName, Role};
 use crate::renewal_schedule::RENEWABLE_FOR;
 use crate::revocation::Revocations;
+use crate::roster::store_listed;
 use crate::tls::PeerIdentity;
 
 /// Whoever has the key of a member, or had it.
@@ -377,6 +379,24 @@ fn certificate_that_was_issued_by_hand_after_the_copy_is_not_renewed() {
     farm.promote(DAY);
     let refused = farm.renew(&farm.service(), &guest).unwrap_err();
     assert!(refused.to_string().contains("by hand"), "{refused}");
+}
+
+#[test]
+fn broker_that_the_spare_lacks_stays_listed_until_it_is_revoked_or_cannot_renew() {
+    let mut farm = Farm::new();
+    farm.join("absent", Role::Broker);
+    farm.join("stolen", Role::Broker);
+    let list = |farm: &Farm| super::super::brokers(&farm.service().open().unwrap());
+    let (brokers, ca) = (list(&farm), ADDRESS.to_string());
+    block_on(store_listed(&farm.holders[0].dir, &brokers, &ca)).unwrap();
+    farm.promote(DAY);
+    assert_eq!(list(&farm), brokers);
+
+    let stolen = NodeName::parse("stolen").unwrap();
+    revoke(farm.ca(), &stolen, true, &farm.clock).unwrap();
+    assert_eq!(list(&farm), brokers[..1]);
+    farm.hand.advance(3 * RENEWABLE_FOR);
+    assert_eq!(list(&farm), []);
 }
 
 #[test]
