@@ -195,7 +195,8 @@ impl Cli {
         match self.command {
             Command::Init { .. } => note(&location::warning_for_init(&host, &self.dir())),
             // A promotion exports a restored backup, whose generation can be old.
-            Command::Export | Command::Show { .. } => {}
+            Command::Export if self.dir.is_some() => {}
+            Command::Show { .. } => {}
             Command::Serve { .. } => location::refuse_missing(&host, &self.dir())?,
             _ => process::block_on(location::refuse_inactive(&host, &self.dir()))?,
         }

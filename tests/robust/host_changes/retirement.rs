@@ -83,6 +83,7 @@ fn host_without_the_active_ca_names_it_and_changes_nothing() {
         "token --any-node",
         "issue --role agent --node s1",
         "rotate",
+        "export",
     ] {
         assert_refused(first, &format!("x2gobroker-ca {command}"), &port(second));
     }
