@@ -145,11 +145,13 @@ impl RetireFacts {
     }
 
     fn needs_drain(&self) -> bool {
-        self.parts.iter().any(|part| matches!(part, Part::Agent(_)))
-            && self
-                .roles
-                .iter()
-                .any(|role| matches!(role, (Role::Agent, CertificateStatus::Accepted { .. })))
+        self.is_server() && self.parts.iter().any(|part| matches!(part, Part::Agent(_)))
+    }
+
+    fn is_server(&self) -> bool {
+        self.roles
+            .iter()
+            .any(|role| matches!(role, (Role::Agent, CertificateStatus::Accepted { .. })))
     }
 }
 
@@ -163,6 +165,11 @@ fn plan(facts: &RetireFacts) -> Result<Plan> {
     ensure!(
         !facts.runs_ca || !facts.cas.is_empty(),
         "this host runs a CA outside the usual directory; move that CA to another host, and disable it here"
+    );
+    ensure!(
+        !facts.is_server() || facts.needs_drain(),
+        "this host is still an X2Go server of the farm, but x2gobroker-agent is not installed. Install it, so that the \
+         server can be drained, and its usage exported"
     );
     let has_broker_part = facts
         .parts
@@ -243,8 +250,8 @@ const ROLES: [Role; 5] = [
 ];
 const RETIRE: &str = "retire";
 const UNCHANGED: &str = "nothing was changed";
-const REVOKE: &str =
-    "If x2gobroker-ca members still lists this host, run there: x2gobroker-ca revoke HOST";
+const REVOKE: &str = "If x2gobroker-ca members still lists this host, and no other host has taken its name, run there: \
+    x2gobroker-ca revoke HOST";
 const NOT_DRAINED: &str = "sessions on this server go on, and its usage is not exported; a purge deletes the usage history";
 const SECRETS_OF_BROKER: &str = "x2gobroker-daemon is not installed, so the broker's HTTPS key, its sign-on.toml and shared \
     SSH host keys stay; delete those that are left in /etc/x2go/broker and /etc/ssh";

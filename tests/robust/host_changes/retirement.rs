@@ -44,6 +44,12 @@ fn broker_without_its_package_is_told_which_secrets_stay() {
 }
 
 #[test]
+fn server_without_its_package_is_not_retired() {
+    let hosts = TwoHosts::prepare(&[JOIN, "rm usr/sbin/x2gobroker-agentd"]);
+    assert_refused(&hosts.second, RETIRE, "x2gobroker-agent is not installed");
+}
+
+#[test]
 fn revocation_names_the_holder_of_a_spare_which_can_still_retire() {
     let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
     report_key(&hosts);
