@@ -158,6 +158,22 @@ fn leaving_keeps_later_edits() {
 }
 
 #[test]
+fn removal_of_the_package_keeps_the_lines_of_the_operator_in_force() {
+    let file = "etc/ssh/sshd_config.d/01-x2gobroker.conf";
+    let edit = format!("echo PasswordAuthentication no >>{file}");
+    let hosts = TwoHosts::prepare(&[JOIN, &edit]);
+    let after = |script: &str| {
+        hosts
+            .second
+            .run(&format!("{script} >/dev/null 2>&1; cat {file}"))
+    };
+    let joined = after("true");
+    assert_eq!(after(REMOVE), "PasswordAuthentication no\n");
+    let second_edit = format!("echo MaxStartups 50 >>{file}; {REINSTALL}");
+    assert_eq!(after(&second_edit), joined + "MaxStartups 50\n");
+}
+
+#[test]
 fn first_join_is_completed_once_the_agent_can_plan_it() {
     let config = "etc/x2go/x2gobroker-agentd.toml";
     let hosts = TwoHosts::prepare(&[&format!("echo nonsense >{config}; {JOIN}; rm {config}")]);

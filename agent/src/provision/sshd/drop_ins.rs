@@ -28,28 +28,37 @@ impl DropIns {
 
     /// Other settings that the operator has added to these files stay.
     pub(crate) fn plan_removal(&self) -> Plan {
-        let changes = self
-            .texts()
-            .filter_map(|(file, text)| replace(file, text, &foreign_lines(text)));
+        let changes = self.texts().filter_map(|(file, text)| {
+            let [_, foreign] = split_lines(text);
+            replace(file, text, &foreign)
+        });
         self.with_reload(changes.collect())
     }
 
+    /// Like [`Self::plan_removal`], but keeps our lines for a later installation.
     pub(crate) fn plan_setting_aside(&self) -> Plan {
-        self.with_reload(
-            self.texts()
-                .flat_map(|(file, text)| rename(file, &aside(file), text))
-                .collect(),
-        )
+        let changes = self.texts().flat_map(|(file, text)| {
+            let [ours, foreign] = split_lines(text);
+            [
+                replace(&aside(file), "", &ours),
+                replace(file, text, &foreign),
+            ]
+        });
+        self.with_reload(changes.flatten().collect())
     }
 
     /// [`Self::plan_reload`] must follow.
     pub(crate) fn plan_putting_back(&self) -> Plan {
-        let files = FILES.into_iter().zip(&self.aside);
-        before_reload(
+        let files = self.texts().zip(&self.aside);
+        let changes =
             files
-                .flat_map(|(file, text)| rename(&aside(file), file, text))
-                .collect(),
-        )
+                .filter(|(_, ours)| !ours.is_empty())
+                .flat_map(|((file, text), ours)| {
+                    let [_, foreign] = split_lines(text);
+                    let whole = format!("{}\n{foreign}", ours.trim_end());
+                    [replace(file, text, &whole), replace(&aside(file), ours, "")]
+                });
+        before_reload(changes.flatten().collect())
     }
 
     pub(crate) fn plan_reload(&self) -> Plan {
@@ -86,13 +95,6 @@ pub(super) fn replace(file: &str, before: &str, after: &str) -> Option<Change> {
     })
 }
 
-fn rename(from: &str, to: &str, text: &str) -> Vec<Change> {
-    replace(to, "", text)
-        .into_iter()
-        .chain(replace(from, text, ""))
-        .collect()
-}
-
 fn before_reload(changes: Vec<Change>) -> Plan {
     let mut plan = Plan::default();
     if !changes.is_empty() {
@@ -101,7 +103,8 @@ fn before_reload(changes: Vec<Change>) -> Plan {
     plan
 }
 
-fn foreign_lines(text: &str) -> String {
+/// Returns our lines, and those that the operator has added.
+fn split_lines(text: &str) -> [String; 2] {
     let mut is_in_block = false;
     let is_foreign = |line: &&str| {
         is_in_block |= value_of(line, "match").is_some();
@@ -111,7 +114,8 @@ fn foreign_lines(text: &str) -> String {
                 || line.starts_with('#')
                 || ours.any(|keyword| value_of(line, keyword).is_some()))
     };
-    text.split_inclusive('\n').filter(is_foreign).collect()
+    let (foreign, ours) = text.split_inclusive('\n').partition(is_foreign);
+    [ours, foreign]
 }
 
 fn aside(file: &str) -> String {
