@@ -14,4 +14,5 @@ name_shared_host_keys() {
     if [ -e /var/lib/x2gobroker-setup/shares-host-keys ]; then
         echo "Kept the SSH host keys, which other brokers have, too. Replace them before you give this disk away." >&2
     fi
+    name_kept_keys "an earlier SSH host key" /etc/ssh/*.before-x2gobroker
 }

@@ -211,6 +211,9 @@ fi
 %name_kept_keys
 [ $1 -ne 0 ] || name_kept_keys "a private key" /etc/x2go /var/lib/x2gobroker-setup
 [ $1 -ne 0 ] || name_shared_host_keys
+for secret in /etc/x2go/broker/sign-on.toml /etc/x2go/x2gobroker-agentd.pgpass; do
+    [ $1 -ne 0 ] || [ ! -e $secret ] || echo "Kept a secret in $secret. Delete it before you give this disk away." >&2
+done
 
 %files daemon -f x2gobroker-daemon.files
 %license /usr/share/licenses/x2gobroker-daemon

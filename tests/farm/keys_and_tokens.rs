@@ -63,7 +63,10 @@ fn check_purge(first: &Booted<'_>) {
         first,
         "install -D --group=x2gobroker-users /dev/null /etc/x2go/own/file",
     );
-    shell(first, "touch /var/lib/x2gobroker-setup/shares-host-keys");
+    shell(
+        first,
+        "touch /var/lib/x2gobroker-setup/shares-host-keys; cp /etc/ssh/ssh_host_rsa_key /etc/ssh/ssh_host_rsa_key.before-x2gobroker",
+    );
     // Without the programs, nothing orders the purges.
     let purge = "apt-get remove --yes 'x2gobroker*' && dpkg --purge x2gobroker-common && apt-get purge --yes 'x2gobroker*'";
     let said = shell(first, &logged(&format!("({purge})")));
@@ -72,6 +75,7 @@ fn check_purge(first: &Booted<'_>) {
         "x2gobroker-ca/issuing.key",
         "ssl/broker.key",
         "x2go/gateway.key",
+        "ssh_host_rsa_key.before-x2gobroker",
     ] {
         assert!(said.contains(&format!("{key}. Delete it")), "{said}");
     }
