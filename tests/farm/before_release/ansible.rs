@@ -81,6 +81,7 @@ fn example_gives_two_brokers_with_https_and_a_server() {
                 "x2gobroker_https:",
                 "x2gobroker_spare_ca: true\n        x2gobroker_https:",
             ),
+            ("x2gobroker_broker_files:", FILES_WITH_SECRETS),
         ],
     );
     play(&lab, "").unwrap();
@@ -97,6 +98,11 @@ fn example_gives_two_brokers_with_https_and_a_server() {
             "stat -c %U /etc/x2go/pki/agent /var/lib/x2gobroker-spare-ca/ca.pem"
         ),
         "x2gobroker-agent\nroot\n"
+    );
+    let secrets = "cd /etc/x2go; stat -c '%U %a' broker/sign-on.toml x2gobroker-agentd.pgpass";
+    assert_eq!(
+        shell(&hosts[1], secrets),
+        "root 600\nx2gobroker-agent 600\n"
     );
 
     // The inventory still names the first host.
@@ -198,6 +204,16 @@ fn write_playbook(lab: &Lab, changes: &[(&str, &str)]) {
     }
     fs::write(path, text).unwrap();
 }
+
+const FILES_WITH_SECRETS: &str = r#"x2gobroker_agent_files:
+          x2gobroker-agentd.pgpass: password
+        x2gobroker_broker_files:
+          broker/sign-on.toml: |
+            issuer = "https://id.test"
+            client-id = "x2go"
+            client-secret = "secret"
+            public-url = "https://desk.test"
+            claim = "sub""#;
 
 const CREATE_KEY: &str = "
     mkdir -p ~/.ssh

@@ -6,6 +6,7 @@ x2gobroker_repository_key: "{{ inventory_dir }}/x2gobroker.asc"
 # Without a repository: the folder on this computer to which `cargo xtask package` has written Debian packages.
 x2gobroker_packages: "{{ playbook_dir }}/../../target/package"
 # Files below /etc/x2go, with their text: for brokers, for X2Go servers, and for both. Other files don't change.
+# Users can read them, except x2gobroker.conf, broker/sign-on.toml and x2gobroker-agentd.pgpass.
 x2gobroker_broker_files: {}
 x2gobroker_agent_files: {}
 x2gobroker_files: {}

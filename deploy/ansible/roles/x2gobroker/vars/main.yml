@@ -20,3 +20,9 @@ x2gobroker_apt_arguments: >-
 x2gobroker_files_of:
   agent: "{{ x2gobroker_agent_files }}"
   broker: "{{ x2gobroker_broker_files }}"
+x2gobroker_secret_files:
+  # It can hold the first AUTHID of clients.
+  x2gobroker.conf: {mode: "0640"}
+  broker/sign-on.toml: {mode: "0600", owner: root, group: root}
+  # The agent's account owns its certificate.
+  x2gobroker-agentd.pgpass: {mode: "0600", owner: "{{ x2gobroker_certificate.stat.pw_name | default('x2gobroker') }}"}
