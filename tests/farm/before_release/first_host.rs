@@ -51,6 +51,12 @@ fn one_host_becomes_a_farm_and_further_runs_change_only_what_is_asked() {
     wait_until(|| Progress::retry(first.exec(&["sh", "-c", is_running])));
     assert_eq!(shell(first, "x2gobrokerctl doctor"), "No problems found.\n");
 
+    // The user page is still off, which is no fault of the URL. There is no provider.
+    let sign_on = "! x2gobroker-setup sign-on --issuer https://localhost:1 --client-id x2go --claim sub \
+        --public-url https://s1:8443 2>&1";
+    let said = shell(first, sign_on);
+    assert!(said.starts_with("Register this redirect URI"), "{said}");
+
     let state = || shell(first, &format!("{PROCESSES}; {FILES}"));
     let before = state();
     let again = shell(first, "x2gobroker-setup --farm other 2>&1");

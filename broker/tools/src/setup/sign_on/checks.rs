@@ -63,6 +63,10 @@ pub(super) async fn public_url(
         let answer = timeout(PAGE_TIMEOUT, http_client::get(&url, Some(tls), None)).await;
         fault = match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(answer) if answer.response.status().is_success() => return Ok(()),
+            // This command turns the page on.
+            Ok(answer) if answer.response.status() == 404 && !config.frontends.user_page => {
+                return Ok(());
+            }
             Ok(answer) => format!("answers {}", answer.response.status()),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
                 fault = format!("can't be checked ({error})");
