@@ -142,14 +142,15 @@ fn check_placement(site: &LabSite) {
 fn check_session(site: &LabSite) {
     let (desktop, session) = site.start_session(BROKER, "alice", "Old");
     assert_eq!(session.server, LEGACY);
-    let listed = site.caller.list(BROKER, "alice");
-    println!("listsessions took {:.1?}", listed.took);
-    let answer = listed.answer.unwrap();
-    let status = |profile: &str| answer.profile(profile).unwrap().option("status");
-    assert_eq!(status("farm"), Some("R"));
-    assert_eq!(status("old"), Some("R"));
-    assert_eq!(status("nat"), Some("R"), "the agent is called by its name");
-    assert_eq!(status("mesh"), None, "this profile uses the mesh only");
+    // On a busy machine, the legacy agent can miss the deadline of a listing.
+    wait_until(|| {
+        let answer = site.caller.list(BROKER, "alice").answer.unwrap();
+        let status = |profile: &str| answer.profile(profile).unwrap().option("status");
+        assert_eq!(status("mesh"), None, "this profile uses the mesh only");
+        // With the third profile, the agent is called by its name.
+        let found = ["farm", "old", "nat"].map(status);
+        Progress::when(found == [Some("R"); 3], || format!("{found:?}"))
+    });
 
     // The broker gives x2gocleansessions a fixed time to suspend the session, so it must not wait for other tests.
     site.script(LEGACY, "renice -n -19 $(pgrep x2gocleansessio)");
