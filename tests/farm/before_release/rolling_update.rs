@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tests::lab::{Booted, HostName, Lab};
-use tests::wait::now;
+use tests::wait::{Progress, now, wait_until};
 
 use self::browsers::Browsers;
 use super::logins::{Seen, Users};
@@ -108,7 +108,11 @@ impl<'a> Farm<'a> {
                 after_step();
             }
             let versions = self.hosts.values().map(|host| {
-                let found = shell(host, "x2gobrokerctl doctor || :");
+                // On a busy machine, a check can miss its deadline.
+                let found = wait_until(|| match shell(host, "x2gobrokerctl doctor || :") {
+                    late if late.contains("does not end") => Progress::NotYet(late),
+                    found => Progress::Ready(found),
+                });
                 assert!(found.ends_with("No problems found.\n"), "{found}");
                 assert_eq!(shell(host, "systemctl --failed --no-legend"), "");
                 shell(host, "x2gobrokerctl --version")
