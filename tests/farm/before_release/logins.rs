@@ -20,12 +20,18 @@ pub(super) struct Users {
     caller: Caller,
     client_host: Entrance,
     brokers: Vec<HostName>,
-    /// The users take turns with these.
-    protocols: &'static [Protocol],
-    profile: &'static str,
+    habits: Habits,
     /// The IDs of the suspended sessions.
     sessions: BTreeMap<&'static str, String>,
     n_logins: AtomicUsize,
+}
+
+struct Habits {
+    /// They take turns.
+    users: &'static [&'static str],
+    /// Each turn has a login with each of these.
+    protocols: &'static [Protocol],
+    profile: &'static str,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +76,12 @@ impl Users {
     /// Starts sessions of alice on the first server, and of carol on the second one, with X2Go Client, and
     /// switches the client off. Bob has none.
     pub(super) fn with_sessions(lab: &Lab) -> Self {
-        let mut users = Self::new(lab, &[Protocol::Http], "farm");
+        let habits = Habits {
+            users: &["alice", "bob", "carol", "bob"],
+            protocols: &[Protocol::Http],
+            profile: "farm",
+        };
+        let mut users = Self::new(lab, habits);
         for (user, server) in [("alice", 1), ("carol", 2)] {
             let server = HostName::server(server);
             let mut desktop = Desktop::log_in_without_broker(lab, server, user).unwrap();
@@ -93,7 +104,7 @@ impl Users {
         users
     }
 
-    /// For a farm in which only alice has a session, in this profile. Lets the users log in to its brokers with an SSH key.
+    /// For a farm in which only alice has a session, in this profile. Lets her and bob log in to its brokers with an SSH key.
     pub(super) fn over_https_and_ssh(
         lab: &Lab,
         brokers: &[&Booted<'_>],
@@ -106,19 +117,24 @@ impl Users {
         for broker in brokers {
             shell(broker, &format!("key='{key}'; {AUTHORIZE_KEY}"));
         }
+        let habits = Habits {
+            // An odd number, so that each begins at each broker.
+            users: &["alice", "bob", "alice"],
+            protocols: &[Protocol::Https, Protocol::Ssh],
+            profile,
+        };
         Self {
             sessions: BTreeMap::from([("alice", session)]),
-            ..Self::new(lab, &[Protocol::Https, Protocol::Ssh], profile)
+            ..Self::new(lab, habits)
         }
     }
 
-    fn new(lab: &Lab, protocols: &'static [Protocol], profile: &'static str) -> Self {
+    fn new(lab: &Lab, habits: Habits) -> Self {
         Self {
             caller: lab.caller(CLIENT_HOST).unwrap(),
             client_host: lab.entrance(CLIENT_HOST).unwrap(),
             brokers: lab.brokers(),
-            protocols,
-            profile,
+            habits,
             sessions: BTreeMap::new(),
             n_logins: AtomicUsize::new(0),
         }
@@ -149,13 +165,18 @@ impl Users {
     fn log_in_until(&self, done: &StopFlag) -> Seen {
         let mut seen = Seen::default();
         let mut last = now();
-        let users = ["alice", "bob", "carol", "bob", "alice"].iter().cycle();
-        let turns = users.flat_map(|user| self.protocols.iter().map(move |it| (user, *it)));
+        let Habits {
+            users, protocols, ..
+        } = self.habits;
+        let turns = users
+            .iter()
+            .cycle()
+            .flat_map(|user| protocols.iter().map(move |it| (user, *it)));
         for (turn, (user, protocol)) in turns.enumerate() {
             if done.is_set() {
                 break;
             }
-            let answer = match self.log_in(user, protocol, turn / self.protocols.len()) {
+            let answer = match self.log_in(user, protocol, turn / protocols.len()) {
                 Ok(answer) => answer,
                 Err(error) => {
                     let after = last.elapsed();
@@ -189,7 +210,7 @@ impl Users {
         let authid = granted(&self.ask(protocol, first, &list(user, &password, "")))?;
         let fields = [
             ("task", "selectsession"),
-            ("sid", self.profile),
+            ("sid", self.habits.profile),
             ("user", user),
             ("password", &password),
             ("authid", &authid),

@@ -21,6 +21,8 @@ fn desktop_waits_while_clients_log_in_over_https_and_ssh() {
     let lab = up(2, 0);
     let [new, released] = [share_new(&lab), share_released(&lab)];
     let first = Host::with_packages(&lab, "desktops-13", &released);
+    first.shell(ADD_HTTPS);
+    first.restart("x2gobroker-daemon");
     let second = boot(&lab, B2, &system("desktops-13"));
     let hosts = [&first.system, &second];
     let mut nights = [(&new, false), (&released, true)].into_iter();
@@ -75,7 +77,7 @@ fn add_host(first: &Booted<'_>, second: &Booted<'_>, packages: &str) {
     wait_until_ready(first, "broker2");
 }
 
-/// bob opens his only session over HTTPS at one broker, and then over SSH at the other.
+/// carol opens her only session over HTTPS at one broker, and then over SSH at the other.
 fn use_x2go_client(lab: &Lab, first: &Booted<'_>) {
     let certificate = shell(first, "cat /etc/x2go/broker/ssl/broker.crt");
     fs::write(lab.shared().join("broker.crt"), certificate).unwrap();
@@ -90,12 +92,18 @@ fn use_x2go_client(lab: &Lab, first: &Booted<'_>) {
     ] {
         let login = Login {
             broker_url,
-            ..Login::new("bob", "")
+            ..Login::new("carol", "")
         };
         let mut client = Desktop::log_in_with(lab, login, &options).unwrap();
         client.wait_until_seen("X2GoAgent").unwrap();
         end_lost_clients(lab);
     }
     let listed = shell(first, "x2gobrokerctl sessions");
-    assert_eq!(listed.matches(" bob-").count(), 1, "{listed}");
+    assert_eq!(listed.matches(" carol-").count(), 1, "{listed}");
 }
+
+/// The tabs of the week keep their plain HTTP.
+const ADD_HTTPS: &str = r"
+    cd /etc/x2go/broker
+    printf '%s\n' X2GOBROKER_SSL_CERTFILE=$PWD/ssl/broker.crt X2GOBROKER_SSL_KEYFILE=$PWD/ssl/broker.key >>defaults.conf
+    printf '[http]\nhttps-bind = 0.0.0.0:8443\n' >>../x2gobroker.conf";
