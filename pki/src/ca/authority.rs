@@ -122,8 +122,21 @@ impl Authority {
         last.into_values().filter(|leaf| leaf.has_left)
     }
 
+    /// Returns the last address of each broker that is not revoked. Of this CA's certificates, only those that `counts` accepts.
+    pub(super) fn broker_addresses(
+        &self,
+        counts: impl Fn(&IssuedLeaf) -> bool,
+    ) -> BTreeMap<NodeName, IpAddr> {
+        let certified = self
+            .leaves
+            .iter()
+            .filter(|leaf| leaf.role == Role::Broker && !leaf.is_revoked && counts(leaf))
+            .filter_map(|leaf| Some((leaf.node.clone(), leaf.address?)));
+        self.inherited_brokers().chain(certified).collect()
+    }
+
     /// Returns the brokers that the CA before a promotion has last listed, for as long as they may come back.
-    pub(super) fn inherited_brokers(&self) -> impl Iterator<Item = (NodeName, IpAddr)> {
+    fn inherited_brokers(&self) -> impl Iterator<Item = (NodeName, IpAddr)> {
         let promoted = UnixTime::since_unix_epoch(Duration::from_secs(self.generation));
         let may_renew = self.now <= after(promoted, DEFAULT_LEAF_VALIDITY + RENEWABLE_FOR);
         let listed = listed_brokers(&self.dir).into_iter();

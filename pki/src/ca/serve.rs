@@ -1,6 +1,5 @@
 //! The CA service: `x2gobroker-ca serve`.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -108,16 +107,11 @@ async fn look_for_successor(
     identity: &IdentityWatch,
 ) -> anyhow::Result<()> {
     let (dir, now) = (options.dir.clone(), clock.now());
-    let read = move || {
-        Authority::open(&dir, now).map(|authority| (authority.generation, authority.leaves))
-    };
-    let (own, leaves) = tokio::task::spawn_blocking(read).await??;
     // After a long absence of this host, all listed certificates have expired.
-    let brokers = leaves
-        .iter()
-        .filter(|leaf| leaf.role == Role::Broker && !leaf.is_revoked);
-    let last = BTreeMap::from_iter(brokers.filter_map(|leaf| Some((&leaf.node, leaf.address?))));
-    let addresses = on_hosts(last.into_values(), Some(options.listen.port()));
+    let read =
+        move || Authority::open(&dir, now).map(|ca| (ca.generation, ca.broker_addresses(|_| true)));
+    let (own, brokers) = tokio::task::spawn_blocking(read).await??;
+    let addresses = on_hosts(brokers.into_values(), Some(options.listen.port()));
     let identity = identity.borrow().clone();
     match find_newest(addresses, identity.roots(), own.saturating_add(1), clock).await {
         Some(found) => Err(generation::give_way(&options.dir, found.generation)

@@ -1,6 +1,6 @@
 //! The gRPC service that issues certificates to new hosts and renews those of members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -377,15 +377,9 @@ impl CaService {
 
 /// Returns the addresses of the brokers, also of those that can still renew an expired certificate. Hosts find the other members with them.
 fn brokers(authority: &Authority) -> Vec<BrokerHost> {
-    let certified = authority
-        .leaves
-        .iter()
-        .filter(|leaf| !leaf.is_revoked && authority.now <= after(leaf.not_after, RENEWABLE_FOR))
-        .filter(|leaf| leaf.role == Role::Broker)
-        .filter_map(|leaf| Some((leaf.node.clone(), leaf.address?)));
-    // The last certificate has the current address.
-    let last = BTreeMap::from_iter(authority.inherited_brokers().chain(certified));
-    last.into_iter()
+    authority
+        .broker_addresses(|leaf| authority.now <= after(leaf.not_after, RENEWABLE_FOR))
+        .into_iter()
         .map(|(node, address)| BrokerHost {
             node: node.to_string(),
             address: if address.is_loopback() {
