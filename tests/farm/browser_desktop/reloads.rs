@@ -88,11 +88,8 @@ fn start_that_x2gocleansessions_removes_is_repeated() {
     tab.wait_for("picture");
     let session = only_session(&site, "R");
     assert!(tab.has_seen(&session));
-    let traces = site.script(
-        SERVER,
-        "pgrep -cx x2goagent; cd /tmp/.x2go-alice; ls -d C-*",
-    );
-    assert_eq!(traces, format!("1\nC-{session}\n"));
+    let traces = site.script(SERVER, "pgrep -cx x2goagent; ls /tmp/.x2go-alice");
+    assert_eq!(traces, format!("1\nC-{session}\nspool\n"));
 }
 
 /// Lets a command like that of x2gocleansessions run while a resume begins, and note the state at its end.
