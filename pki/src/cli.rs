@@ -124,7 +124,11 @@ enum Command {
     /// CA by themselves, and reject the old one from then on. Join tokens of the old CA are not valid.
     Promote(promote::Options),
     /// Print the files of the CA, with its keys, for store-spare on a broker.
-    Export,
+    Export {
+        /// For `promote --restored`: a backup can be older than a CA that was promoted, and then lost.
+        #[arg(long, hide = true)]
+        restored: bool,
+    },
     /// Store the output of export, from standard input, as the spare CA of this broker.
     ///
     /// Unlike `x2gobroker-setup --from BROKER --spare-ca`, this leaves the broker's configuration as it is.
@@ -194,9 +198,7 @@ impl Cli {
         let host = Host::below(&self.root);
         match self.command {
             Command::Init { .. } => note(&location::warning_for_init(&host, &self.dir())),
-            // A promotion exports a restored backup, whose generation can be old.
-            Command::Export if self.dir.is_some() => {}
-            Command::Show { .. } => {}
+            Command::Export { restored: true } | Command::Show { .. } => {}
             Command::Serve { .. } => location::refuse_missing(&host, &self.dir())?,
             _ => process::block_on(location::refuse_inactive(&host, &self.dir()))?,
         }
@@ -308,7 +310,7 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             process::block_on(promote::store_spare(&RunOptions { dry_run, ..run }))?;
             String::new()
         }
-        Command::Export => {
+        Command::Export { .. } => {
             ensure!(
                 !io::stdout().is_terminal(),
                 "the output contains the keys of the CA; use x2gobroker-setup --spare-ca"

@@ -32,11 +32,19 @@ impl CaCopy {
     pub(crate) const MAX_BYTES: usize = 2 * MAX_LIST_BYTES;
 
     /// Has `x2gobroker-ca` copy the CA of this host. Root must not read in the directory of that service itself.
-    pub async fn export(program: &Path, dir: Option<&Path>) -> Result<Self> {
-        let option = dir.map(|dir| format!("--dir={}", dir.display()));
-        let arguments = Vec::from_iter(["export"].into_iter().chain(option.as_deref()));
+    pub async fn export(program: &Path) -> Result<Self> {
+        Self::from_program(program, &["export"]).await
+    }
+
+    /// Like [`Self::export`], for a backup in `dir`, even if it has had a successor.
+    pub(crate) async fn export_restored(program: &Path, dir: &Path) -> Result<Self> {
+        let option = format!("--dir={}", dir.display());
+        Self::from_program(program, &["export", "--restored", &option]).await
+    }
+
+    async fn from_program(program: &Path, arguments: &[&str]) -> Result<Self> {
         let program = program.to_string_lossy();
-        let text = program::run(&program, &arguments, Stdio::null(), EXPORT_TIMEOUT).await;
+        let text = program::run(&program, arguments, Stdio::null(), EXPORT_TIMEOUT).await;
         Self::parse(&Zeroizing::new(text.context("the CA can't be copied")?))
     }
 

@@ -28,7 +28,7 @@ impl Options {
         let known = Knowledge::read(&host.path(member_directory(Role::Auth)))?;
         let spare = SpareCa::below(host.root());
         let copy = if self.restored {
-            CaCopy::export(&std::env::current_exe()?, Some(dir)).await?
+            CaCopy::export_restored(&std::env::current_exe()?, dir).await?
         } else {
             spare.read()?
         };

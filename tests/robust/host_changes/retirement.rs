@@ -90,6 +90,7 @@ fn host_without_the_active_ca_names_it_and_changes_nothing() {
         "issue --role agent --node s1",
         "rotate",
         "export",
+        "export --dir var/lib/x2gobroker-ca",
     ] {
         assert_refused(first, &format!("x2gobroker-ca {command}"), &port(second));
     }

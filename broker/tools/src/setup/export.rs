@@ -45,11 +45,7 @@ pub(super) async fn run(host: &Host, options: &Setup) -> Result<()> {
         && CaLocation::below(host.root())? == CaLocation::Here
         && systemd::is_active(host, CA_UNIT).await;
     if runs_ca && options.spare_ca {
-        bundle.ca = Some(
-            CaCopy::export(&host.path(CA_PROGRAM), None)
-                .await?
-                .to_text(),
-        );
+        bundle.ca = Some(CaCopy::export(&host.path(CA_PROGRAM)).await?.to_text());
     }
     if runs_ca && options.with_tokens {
         let address = stored_address(host)?;
