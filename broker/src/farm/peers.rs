@@ -69,6 +69,14 @@ impl Peer {
     fn is_active(&self) -> bool {
         self.is_heard || self.status > Some(PeerStatus::Silent)
     }
+
+    /// Returns how long a login near a limit waits for it.
+    fn compete_timeout(&self) -> Duration {
+        let silent_for = self.silent_since.map_or(Duration::ZERO, |at| at.elapsed());
+        COMPETE_TIMEOUT
+            .saturating_sub(silent_for)
+            .max(SILENT_TIMEOUT)
+    }
 }
 
 impl Peers {
@@ -280,10 +288,7 @@ impl Peers {
     /// Returns the logins at a broker that go before this one. None if it does not answer.
     async fn compete(&self, mut peer: Peer, claim: &Claim) -> Competitors {
         let replica = &peer.endpoint.node;
-        let limit = match peer.status {
-            Some(PeerStatus::Silent) => SILENT_TIMEOUT,
-            _ => COMPETE_TIMEOUT,
-        };
+        let limit = peer.compete_timeout();
         let own = claim.slot();
         let answer = match timeout(limit, peer.client.compete(proto::v1::Claim::from(own))).await {
             Ok(Ok(answer)) => answer.into_inner(),
@@ -322,9 +327,10 @@ impl Peers {
     }
 }
 
-/// A busy broker must not be left out, or the limit could be exceeded.
-const COMPETE_TIMEOUT: Duration = Duration::from_secs(2);
-/// For a broker that did not answer the last comparison.
+/// A busy broker must not be left out, or the limit could be exceeded. It can miss a comparison, so only a silence of
+/// this length counts as a fault. Gossip needs longer to notice a dead host.
+const COMPETE_TIMEOUT: Duration = Duration::from_secs(6);
+/// For a broker that probably does not answer.
 const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Two rounds of gossip. No user starts a desktop and logs in again within this time.

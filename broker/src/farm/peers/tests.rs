@@ -1,22 +1,24 @@
-//! Two brokers, right after one has started.
+//! Two brokers, right after one has started or while one is slow.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use gossip::Member;
 use pki::{FarmName, Issuance, PeerIdentity, Role, Subject};
 use proto::SessionProfileId;
 use runtime::{Clock, UnixTime};
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::{ServiceBuilder, ServiceExt as _};
 
-use super::Peers;
 use super::service::PeerService;
+use super::{COMPETE_TIMEOUT, PeerStatus, Peers, SILENT_TIMEOUT};
 use crate::farm::history::History;
 use crate::farm::network::{Endpoint, Network, Transport};
 use crate::farm::view::feed::Feed;
@@ -28,6 +30,8 @@ use crate::placement::CapacityBounds;
 struct Link {
     from: &'static str,
     to: OnceLock<Peers>,
+    /// How long each call takes.
+    delay: OnceLock<Duration>,
 }
 
 impl Network for Link {
@@ -50,7 +54,11 @@ impl Network for Link {
             request
         };
         let server = PeerService::server(self.to.get().unwrap().clone(), CancellationToken::new());
-        let service = ServiceBuilder::new().map_request(identify).service(server);
+        let delay = self.delay.get().copied().unwrap_or_default();
+        let service = ServiceBuilder::new()
+            .then(move |answer| sleep(delay).map(|()| answer))
+            .map_request(identify)
+            .service(server);
         Transport::new(service.map_err(|never| match never {}))
     }
 
@@ -77,6 +85,7 @@ fn broker(name: &'static str, other: Option<&str>) -> (Peers, Arc<Link>) {
     let link = Arc::new(Link {
         from: name,
         to: OnceLock::new(),
+        delay: OnceLock::new(),
     });
     let history = History::new(Clock::system());
     let (_, feed) = Feed::new(
@@ -112,5 +121,41 @@ async fn first_comparison_includes_a_broker_that_gossip_has_only_listed() {
     let (new, link) = broker("a", Some("b"));
     link.to.set(broker("b", None).0).unwrap();
     new.compare_with_all().await;
-    assert_eq!(new.status(), Some(super::PeerStatus::WithoutServers));
+    assert_eq!(new.status(), Some(PeerStatus::WithoutServers));
+}
+
+/// Returns a broker whose first comparison has timed out, and the other one, which gossip hears.
+async fn broker_with_slow_peer(delay: Duration) -> (Peers, Peers) {
+    let (mut asking, link) = broker("a", None);
+    let heard = Member {
+        role: Role::Broker,
+        ..Member::clone(&member("b", true))
+    };
+    asking.members = watch::channel(Arc::new([Arc::new(heard)].into_iter().collect())).1;
+    let slow = broker("b", None).0;
+    link.to.set(slow.clone()).unwrap();
+    link.delay.set(delay).unwrap();
+    asking.compare_with_all().await;
+    assert_eq!(asking.status(), Some(PeerStatus::Silent));
+    (asking, slow)
+}
+
+#[tokio::test(start_paused = true)]
+async fn login_near_a_limit_waits_for_a_busy_broker_that_has_missed_a_comparison() {
+    let cad = SessionProfileId::parse("cad").unwrap();
+    let (asking, busy) = broker_with_slow_peer(Duration::from_secs(3)).await;
+    let (_open, _) = busy.claim(&user("ann"), &cad, None).await;
+    let (_, ahead) = asking.claim(&user("ben"), &cad, None).await;
+    assert_eq!(ahead.claims.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn broker_that_stays_silent_delays_only_the_first_logins() {
+    let cad = SessionProfileId::parse("cad").unwrap();
+    let begun = Instant::now();
+    let (asking, _) = broker_with_slow_peer(Duration::from_secs(3600)).await;
+    for ends_after in [COMPETE_TIMEOUT, COMPETE_TIMEOUT + SILENT_TIMEOUT] {
+        asking.claim(&user("ben"), &cad, None).await;
+        assert_eq!(begun.elapsed(), ends_after);
+    }
 }
