@@ -34,6 +34,9 @@ pub(crate) struct Options {
     /// With --farm, run only the linters for JavaScript, Python and shell.
     #[arg(long, requires = "farm", conflicts_with = "names")]
     scripts: bool,
+    /// Run the named tests with a release build of the programs, for example to read the figures that they print.
+    #[arg(long, requires = "names")]
+    optimised: bool,
     /// Run only the tests whose names contain one of these texts, and no other checks.
     #[arg(value_name = "NAME")]
     names: Vec<String>,
@@ -51,6 +54,14 @@ impl Options {
             (None, true) => Tier::All,
             (None, false) => Tier::Ci,
         }
+    }
+
+    fn programs_under_test(&self) -> Result<PathBuf> {
+        let mut folder = programs()?;
+        if self.optimised {
+            folder.set_file_name("release");
+        }
+        Ok(folder)
     }
 
     /// Only long tests and benches need more than CI does.
@@ -180,6 +191,9 @@ pub(crate) fn farm_benches(name: &str) -> Result<()> {
 
 fn build_all(options: &Options) -> Result<()> {
     let targets = [&["--bins", "--tests"], machine::unbuildable()?].concat();
+    if options.optimised {
+        build(&[&["--release", "--bins"], machine::unbuildable()?].concat())?;
+    }
     if !options.farm {
         return build(&targets);
     }
@@ -249,7 +263,7 @@ fn run_tests(
         if let Some(repository) = &options.release {
             tests.env("X2GOBROKER_RELEASE", repository);
         }
-        tests.env("X2GOBROKER_BIN_DIR", programs()?);
+        tests.env("X2GOBROKER_BIN_DIR", options.programs_under_test()?);
         run(name, select(tests.arg("--").args(test_args)))
     };
     if has_nextest()? {

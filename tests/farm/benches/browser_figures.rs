@@ -31,7 +31,7 @@ fn desktop_is_back_within_five_seconds_after_its_replica_was_killed() {
 #[test]
 #[ignore = "measures time; bench"]
 fn desktop_is_back_within_a_second_after_a_reload() {
-    let site = up_with(1, PROFILES, |_| {});
+    let site = up(1);
     let user = User::with_chromium(&site.lab);
     user.does(&format!(
         "resize(1024, 768), log_in('{FRONT_DOOR}', 'alice')"
