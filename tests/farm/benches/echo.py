@@ -22,9 +22,11 @@ def colour() -> int:
 
 def appears(wanted: int, seconds: float) -> bool:
     until = time.monotonic() + seconds
-    while colour() != wanted and time.monotonic() < until:
+    while colour() != wanted:
+        if time.monotonic() > until:
+            return False
         time.sleep(0.01)
-    return colour() == wanted
+    return True
 
 
 before, after = sys.argv[1:]

@@ -6,10 +6,12 @@ use tests::lab::{CLIENT_HOST, debian};
 use tests::process::Process;
 use tests::wait::{Progress, wait_until};
 
+use super::starts::replace_programs;
 use crate::browser_desktop::tab::Tab;
 use crate::browser_desktop::user::User;
-use crate::browser_desktop::{PROFILES, SERVER, in_session, replace_desk, up_with};
+use crate::browser_desktop::{PROFILES, SERVER, in_session, replace_desk, up_on_debian_12};
 use crate::site::{BROKER, LabSite};
+use crate::versions::share_optimised;
 
 struct Figures {
     /// The median time from a key to its echo while a terminal scrolls, in milliseconds.
@@ -22,7 +24,10 @@ struct Figures {
 #[ignore = "measures time; bench"]
 fn slow_line_echoes_sooner_and_shows_more_pictures_than_plain_novnc() {
     let terminal = debian::fetch(&["sakura", "libvte-2.91-0", "libvte-2.91-common"]).unwrap();
-    let site = &up_with(1, PROFILES, |lab| lab.unpack(SERVER, &terminal).unwrap());
+    let site = &up_on_debian_12(1, PROFILES, |lab| {
+        lab.unpack(SERVER, &terminal).unwrap();
+        replace_programs(lab, share_optimised);
+    });
     let lab = &site.lab;
     fs::write(
         lab.shared().join("slow_line.py"),

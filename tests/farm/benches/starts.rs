@@ -47,10 +47,12 @@ fn both_clients_have_a_usable_desktop_sooner_than_on_an_untuned_server() {
             "cd /etc/x2go; mv x2goagent.options.tuned x2goagent.options",
         );
     }
-    for (name, [browser, client, peer]) in times {
+    for (name, [browser, client, peer]) in &times {
         println!(
             "FIGURE {name}: browser {browser:.2?}, X2Go Client {client:.2?}, untuned {peer:.2?}"
         );
+    }
+    for (name, [browser, client, peer]) in times {
         assert!(browser.iter().max() < peer.iter().min());
         let peer = median(peer);
         let ratios = [browser, client].map(|times| median(times).div_duration_f64(peer));
@@ -153,7 +155,7 @@ fn up_optimised(share: Share) -> LabSite {
     up_with(1, PROFILES, |lab| replace_programs(lab, share))
 }
 
-fn replace_programs(lab: &Lab, share: Share) {
+pub(super) fn replace_programs(lab: &Lab, share: Share) {
     lab.exec(SERVER, "root", &["sh", "-ec", NO_PRIORITY_FOR_STARTS])
         .unwrap();
     for (host, name) in [
