@@ -65,7 +65,8 @@ fn check_purge(first: &Booted<'_>) {
     );
     shell(
         first,
-        "touch /var/lib/x2gobroker-setup/shares-host-keys; cp /etc/ssh/ssh_host_rsa_key /etc/ssh/ssh_host_rsa_key.before-x2gobroker",
+        "install -D /dev/null /var/lib/x2gobroker-setup/shares-host-keys
+        cp /etc/ssh/ssh_host_rsa_key /etc/ssh/ssh_host_rsa_key.before-x2gobroker",
     );
     // Without the programs, nothing orders the purges.
     let purge = "apt-get remove --yes 'x2gobroker*' && dpkg --purge x2gobroker-common && apt-get purge --yes 'x2gobroker*'";
