@@ -28,17 +28,20 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     user.picture("firefox-start");
     user.does("desktop()");
     wait_until_typed(&server, "");
-    user.does("click_desktop(300, 300), press('adiaeresis', 'odiaeresis', 'udiaeresis', 'EuroSign', 'at')");
+    // The terminal's program runs before its window appears.
+    wait_until(|| {
+        user.does("click_desktop(300, 300)");
+        let active = on_display(&server, "xdotool getactivewindow getwindowname || :");
+        Progress::when(active.contains("Terminal"), || active)
+    });
+    user.does("press('adiaeresis', 'odiaeresis', 'udiaeresis', 'EuroSign', 'at')");
     user.does("press('dead_acute', 'e', 'Return'), copy('Grüße\\n'), press('ctrl+shift+v')");
     wait_until_typed(&server, "äöü€@é\nGrüße\n");
     user.picture("browser-desktop");
     user.does("click_desktop(300, 300), press('ctrl+shift+a', 'ctrl+shift+c'), wait_for_clipboard('äöü€@é')");
     let size = user.does("resize(1000, 700), desktop()");
     wait_until(|| {
-        let found = shell(
-            &server,
-            "runuser -l alice -c 'xdpyinfo -display $(pgrep -ax x2goagent | grep -o :[0-9]*$)' | grep dimensions",
-        );
+        let found = on_display(&server, "xdpyinfo | grep dimensions");
         Progress::when(found.contains(&size), || found)
     });
     user.picture("firefox-resized");
@@ -58,6 +61,15 @@ fn mate_opens_in_firefox_behind_nginx_on_debian_13() {
     user.does("desktop(), click_desktop(170, 170), press('ssharp', 'Return')");
     wait_until_typed(&server, "äöü€@é\nGrüße\nß\n");
     user.picture("phone-desktop");
+}
+
+/// Runs a script as alice, with the display of her session.
+fn on_display(server: &Booted<'_>, script: &str) -> String {
+    let display = "export DISPLAY=$(pgrep -ax x2goagent | grep -o :[0-9]*$)";
+    shell(
+        server,
+        &format!("runuser -l alice -c '{display}; {script}'"),
+    )
 }
 
 #[track_caller]
