@@ -1,4 +1,4 @@
-//! The CA is lost until all certificates have expired, and then a spare is promoted.
+//! The CA is lost, and a spare or a backup is promoted.
 
 use std::fs;
 use std::net::TcpStream;
@@ -118,4 +118,53 @@ fn expired_farm_says_why_and_comes_back_with_its_spare() {
             "the spare counts as current".to_owned()
         })
     });
+}
+
+#[test]
+fn backup_from_before_a_promotion_keeps_later_revocations_and_renews_the_farm() {
+    let mut joined = JoinedFarm::with_certificates(SHORT_LIFE);
+    let JoinedFarm { ca, farm, .. } = &mut joined;
+    farm.wait_for_server("first", None);
+    let folder = farm.site.path("");
+    let member = |role: &str, node: &str| folder.join(node).join("etc/x2go/pki").join(role);
+    let (dir, backup) = (folder.join("ca"), folder.join("backup"));
+    let copy = |from, to| run(command("cp").arg("-a").arg(from).arg(to)).unwrap();
+    let promote = || {
+        let mut promote = command(binary("x2gobroker-ca").unwrap());
+        promote.args(["promote", "--restored", "--dir"]).arg(&dir);
+        run(promote.arg("--root").arg(folder.join(BROKER)))
+    };
+    let address = ca.address.to_string();
+    let wait_for_renewal = || {
+        let end = || pki::certificate_end(&member("agent", "s1")).unwrap();
+        let before = end();
+        wait_until(|| Progress::when(end() > before, || "s1 has not renewed".to_owned()));
+    };
+
+    ca.process.kill().unwrap();
+    copy(&dir, &backup);
+    promote().unwrap();
+    *ca = Ca::start(&farm.site, &address, &[]);
+    wait_for_renewal();
+    ca.run("revoke", &["s2"]);
+    let list = || fs::read_to_string(member("auth", BROKER).join("revoked")).unwrap_or_default();
+    wait_until(|| Progress::when(list().contains("excluded * s2"), list));
+
+    ca.process.kill().unwrap();
+    fs::remove_dir_all(&dir).unwrap();
+    copy(&backup, &dir);
+    assert!(ca.run("members", &[]).contains("s2"));
+    let said = promote().unwrap();
+    assert!(
+        said.contains("copy: agent s2") && said.contains("The earlier files are in"),
+        "{said}"
+    );
+    *ca = Ca::start(&farm.site, &address, &[]);
+    wait_for_renewal();
+    let members = ca.run("members", &[]);
+    assert!(
+        members.contains("s1") && !members.contains("s2"),
+        "{members}"
+    );
+    farm.wait_for_server("first", None);
 }
