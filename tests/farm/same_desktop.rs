@@ -5,6 +5,7 @@
 mod host;
 mod table;
 
+use serde_json::Value;
 use tests::lab::{Desktop, Login, System};
 use tests::wait::{Progress, wait_until};
 
@@ -16,8 +17,30 @@ use table::{CLUSTER, CLUSTER_HOME, HARDENED, HOMES, PRIVATE_TMP, REFUSED, SHARED
 #[ignore = "needs root and X2Go software; ci, all swapped"]
 fn hardened_host() {
     let lab = up(1, 0);
-    Host::set_up(&lab, HARDENED).compare(&SHARED_HOME);
+    let host = Host::set_up(&lab, HARDENED);
+    host.compare(&SHARED_HOME);
+    // Here, because installing a host for another test would take minutes.
+    check_memory_of_a_container(&host);
 }
+
+/// The agent's sandbox keeps the files that lxcfs mounts in `/proc`. Debian 12's systemd would hide them.
+fn check_memory_of_a_container(host: &Host<'_>) {
+    host.shell(AS_FULL_CONTAINER);
+    wait_until(|| {
+        let status = host.shell("x2gobrokerctl status --json || :");
+        let farm: Value = serde_json::from_str(&status).unwrap_or_default();
+        let used = farm.pointer("/servers/0/memory_percent");
+        Progress::when(used.and_then(Value::as_u64) == Some(95), || status)
+    });
+}
+
+/// Covers `/proc/meminfo` as lxcfs does in a container with 2 GiB, of which 95 % are in use.
+const AS_FULL_CONTAINER: &str = "
+    awk '/^MemTotal:/ { $2 = 2097152 } /^Mem(Free|Available):/ { $2 = 104448 }
+        /^(Cached|Buffers|SReclaimable|Shmem|Swap[A-Za-z]*):/ { $2 = 0 } 1' /proc/meminfo >/run/meminfo
+    chmod 644 /run/meminfo
+    mount --bind /run/meminfo /proc/meminfo
+    systemctl restart x2gobroker-agentd";
 
 #[test]
 #[ignore = "needs root and X2Go software; ci, all swapped"]
