@@ -1,10 +1,12 @@
 //! What `cargo xtask test --farm` prepares below `target`: systems with real software, and other builds of the programs.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::cache::{Cache, Key};
 use crate::cargo::{build, programs, without_crate_variables};
 use crate::machine;
 use crate::package::fetch_novnc;
@@ -52,21 +54,50 @@ pub(crate) fn provide(needed: &[(&str, bool)], may_install: bool) -> Result<()> 
 }
 
 /// Creates the systems of a tier, unless they are up to date.
-pub(crate) fn create_systems(tier: Tier) -> Result<()> {
-    let create = |script: &str, folder: &str| {
-        let mut create = Command::new("sh");
-        create.args(["-e", &format!("tests/farm/{script}")]);
-        run(
-            &format!("{folder} for the tests"),
-            create.arg(programs()?.join(folder)),
-        )
+pub(crate) fn create_systems(tier: Tier, cache: Option<&Cache>) -> Result<()> {
+    let create = |script: &str, name: &str| {
+        let folder = programs()?.join(name);
+        let mut command = Command::new("sh");
+        command
+            .args(["-e", &format!("tests/farm/{script}")])
+            .arg(&folder);
+        let create = || run(&format!("{name} for the tests"), &command);
+        let Some(cache) = cache else { return create() };
+        let key = Key::new(name, &recipe(&root().join("tests/farm"), script, name)?);
+        cache.restore_or_create(&key, &folder, create)
     };
     let highest = if tier == Tier::Bench { Tier::Ci } else { tier };
     for (name, _) in SYSTEMS.iter().filter(|(_, lowest)| *lowest <= highest) {
         create("create-system.sh", name)?;
     }
     create("xpra-6.sh", XPRA_6)?;
+    if cache.is_some() {
+        // Tests download packages, and the system may come from another network. A machine without this file needs none.
+        let _ = fs::copy(
+            "/etc/resolv.conf",
+            programs()?.join(DEBIAN_12).join("etc/resolv.conf"),
+        );
+    }
     fetch_novnc(&programs()?)
+}
+
+/// Returns the script that creates a system, its recipe if it has one, and the files that the recipe names as `./FILE`.
+fn recipe(scripts: &Path, script: &str, system: &str) -> Result<Vec<String>> {
+    let read = |file: PathBuf| {
+        fs::read_to_string(&file).with_context(|| format!("can't read {}", file.display()))
+    };
+    let mut texts = vec![read(scripts.join(script))?];
+    let recipes = scripts.join("systems");
+    let file = recipes.join(format!("{system}.sh"));
+    if file.exists() {
+        let recipe = read(file)?;
+        let words = recipe.split(|c: char| c.is_whitespace() || "()\"'<".contains(c));
+        for name in words.filter_map(|word| word.strip_prefix("./")) {
+            texts.push(read(recipes.join(name))?);
+        }
+        texts.push(recipe);
+    }
+    Ok(texts)
 }
 
 /// Builds the released version and the optimised programs, as far as a tier needs them. See `tests/farm/versions.rs`.
@@ -101,8 +132,8 @@ pub(crate) fn build_other_programs(tier: Tier) -> Result<()> {
 /// Checks that programs built on this machine start in the system of the tests.
 pub(crate) fn check_c_library() -> Result<()> {
     let system = programs()?.join(DEBIAN_12);
-    let own = std::env::current_exe().context("can't find this program")?;
-    std::fs::copy(own, system.join("xtask"))
+    // Not `current_exe`: the build may have replaced that file.
+    fs::copy(programs()?.join("xtask"), system.join("xtask"))
         .with_context(|| format!("can't copy this program to {}", system.display()))?;
     let mut start = Command::new("chroot");
     let started = start.arg(system).args(["/xtask", "--help"]).output();
@@ -148,3 +179,46 @@ const SYSTEMS: [(&str, Tier); 13] = [
 ];
 /// The name of the folder with xpra 6, see `tests/farm/xpra_6.rs`.
 const XPRA_6: &str = "xpra-6";
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::Command;
+
+    use super::{SYSTEMS, recipe, root};
+
+    #[test]
+    fn changed_file_changes_the_recipes_that_use_it() {
+        let copy = tempfile::tempdir().unwrap();
+        let mut cp = Command::new("cp");
+        cp.current_dir(root().join("tests/farm"));
+        cp.args(["-r", "create-system.sh", "systems"])
+            .arg(copy.path());
+        assert!(cp.status().unwrap().success());
+        let names = SYSTEMS.map(|(name, _)| name);
+        let current = |name| recipe(copy.path(), "create-system.sh", name).unwrap();
+        for (file, expected) in [
+            ("create-system.sh", &names[..]),
+            ("systems/readme-13.sh", &["readme-13"]),
+            ("systems/tools.txt", &["debian-12"]),
+            ("systems/packages.txt", &["debian-12", "debian-13"]),
+            (
+                "systems/desktops.txt",
+                &["desktops-13", "desktops-12", "gnome-13"],
+            ),
+        ] {
+            let before = names.map(current);
+            let file = copy.path().join(file);
+            fs::write(&file, fs::read_to_string(&file).unwrap() + "more\n").unwrap();
+            let changed = names
+                .iter()
+                .zip(before)
+                .filter(|(name, before)| current(name) != *before);
+            assert_eq!(
+                Vec::from_iter(changed.map(|(name, _)| *name)),
+                expected,
+                "{file:?}"
+            );
+        }
+    }
+}

@@ -1,6 +1,7 @@
-//! What this machine has: root privileges, libpam, and Debian packages.
+//! What this machine has: root privileges, disk space, libpam, and Debian packages.
 
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -39,6 +40,19 @@ pub(crate) fn has_python_venv() -> bool {
 pub(crate) fn is_root() -> Result<bool> {
     let process = std::fs::metadata("/proc/self").context("can't read /proc/self")?;
     Ok(process.uid() == 0)
+}
+
+/// Returns the free space in the file system of a folder.
+pub(crate) fn free_bytes(folder: &Path) -> Result<u64> {
+    let mut df = Command::new("df");
+    df.args(["--block-size=1", "--output=avail"]).arg(folder);
+    let table = df.output().context("can't start df")?.stdout;
+    let table = String::from_utf8_lossy(&table);
+    let free = table
+        .lines()
+        .nth(1)
+        .and_then(|line| line.trim().parse().ok());
+    free.with_context(|| format!("df shows no free space for {}", folder.display()))
 }
 
 /// Returns whether the C compiler finds libpam.

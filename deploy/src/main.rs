@@ -6,6 +6,7 @@
 )]
 
 mod bench;
+mod cache;
 mod cargo;
 mod costs;
 mod demo;

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
+use crate::cache::{Cache, dependencies};
 use crate::cargo::{build, cargo, has_nextest, in_background, programs, runner};
 use crate::farm::Tier;
 use crate::release::passed::Passed;
@@ -121,7 +122,8 @@ fn run_and_report(options: &Options) -> Result<()> {
 }
 
 fn run_steps(options: &Options) -> Result<()> {
-    build_all(options)?;
+    let cache = Cache::from_environment();
+    build_all(options, cache.as_ref())?;
     if !options.names.is_empty() {
         let kinds = if options.farm {
             Kinds::Both
@@ -145,6 +147,10 @@ fn run_steps(options: &Options) -> Result<()> {
     together(test_and_check_scripts, || {
         check_source(machine::unbuildable()?)
     })?;
+    // Only now does `target` have all that the lints and the documentation need, too.
+    if let Some(cache) = &cache {
+        dependencies::save(cache);
+    }
     // Alone, because X2Go has time limits that a desktop misses beside compilers and simulations.
     if options.farm {
         farm_tests(options)?;
@@ -183,30 +189,33 @@ pub(crate) fn farm_benches(name: &str) -> Result<()> {
         ..Options::default()
     };
     farm::prepare_machine(true)?;
-    build_all(&options)?;
+    build_all(&options, Cache::from_environment().as_ref())?;
     run_tests("benches", &options, Kinds::Ignored, |benches| {
         benches.arg("--nocapture").args(&options.names)
     })
 }
 
-fn build_all(options: &Options) -> Result<()> {
+fn build_all(options: &Options, cache: Option<&Cache>) -> Result<()> {
     let targets = [&["--bins", "--tests"], machine::unbuildable()?].concat();
     if options.optimised {
         build(&[&["--release", "--bins"], machine::unbuildable()?].concat())?;
     }
+    let build_tests = || {
+        if let Some(cache) = cache {
+            dependencies::restore(cache);
+        }
+        build(&targets)
+    };
     if !options.farm {
-        return build(&targets);
+        return build_tests();
     }
     let tiers = options.tiers_to_prepare()?;
-    together(|| build(&targets), || farm::create_systems(Tier::Ci))?;
+    together(build_tests, || farm::create_systems(Tier::Ci, cache))?;
     farm::check_c_library()?;
-    let for_each_tier = |prepare: fn(Tier) -> Result<()>| {
-        let higher = tiers.iter().filter(|tier| **tier != Tier::Ci);
-        higher.copied().try_for_each(prepare)
-    };
+    let higher = || tiers.iter().copied().filter(|tier| *tier != Tier::Ci);
     together(
-        || for_each_tier(farm::build_other_programs),
-        || for_each_tier(farm::create_systems),
+        || higher().try_for_each(farm::build_other_programs),
+        || higher().try_for_each(|tier| farm::create_systems(tier, cache)),
     )
 }
 

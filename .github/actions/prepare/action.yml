@@ -1,5 +1,5 @@
 name: Prepare the tests
-description: Installs what cargo xtask test needs in the Rust image, and restores the compiled dependencies.
+description: Installs what cargo xtask test needs in the Rust image, and restores its cache.
 
 runs:
   using: composite
@@ -10,9 +10,20 @@ runs:
         rustup component add clippy rustfmt
         # Incremental data would fill the runner's disk.
         echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
-    # It keeps the dependencies and the installed programs, but neither our crates nor the test systems.
+        apt-get --quiet update
+        apt-get --quiet install --yes --no-install-recommends zstd
+        echo X2GOBROKER_CACHE=/var/cache/x2gobroker-tests >>"$GITHUB_ENV"
+        echo "WEEK=$(date +%G-%V)" >>"$GITHUB_ENV"
+    # GitHub never replaces a stored cache, so the key changes whenever an entry does.
+    - uses: actions/cache@v4
+      with:
+        path: /var/cache/x2gobroker-tests
+        key: ${{ github.job }}-${{ env.WEEK }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tests/farm/*.sh', 'tests/farm/systems/*', '.github/workflows/*') }}
+        restore-keys: ${{ github.job }}-${{ env.WEEK }}-
+    # Only for the downloaded crates and the installed programs.
     - uses: Swatinem/rust-cache@v2
       with:
         shared-key: tests
+        cache-targets: false
     - shell: sh
       run: cargo install --locked cargo-nextest@0.9.143

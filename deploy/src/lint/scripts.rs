@@ -143,7 +143,7 @@ mod tests {
         }
         assert_eq!(
             exemptions().count(),
-            34,
+            33,
             "lower this number, never raise it"
         );
     }
