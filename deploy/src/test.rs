@@ -138,6 +138,8 @@ fn run_steps(options: &Options) -> Result<()> {
         run_tests("tests", options, Kinds::Ordinary, |tests| {
             tests.envs(options.all.then_some(("X2GOBROKER_SEEDS", ALL_SEEDS)))
         })?;
+        // It measures delays, so it runs only beside the checks, which have the lowest priority.
+        demo::check()?;
         page_tests(options)?;
         if options.farm {
             lint::check_scripts()?;
@@ -155,7 +157,7 @@ fn run_steps(options: &Options) -> Result<()> {
     if options.farm {
         farm_tests(options)?;
     }
-    demo::check()
+    Ok(())
 }
 
 /// Runs all tests that have not passed yet, also the long ones. Some of them install from this repository, whose
@@ -239,6 +241,9 @@ fn farm_tests(options: &Options) -> Result<()> {
         |tests| tests.args(skipped.iter().flat_map(|name| ["--skip", name])),
     );
     let (selected, _) = on(Systems::Swapped);
+    if selected.is_empty() {
+        return first;
+    }
     let second = run_tests(
         "tests with swapped systems",
         options,

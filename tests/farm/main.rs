@@ -89,6 +89,7 @@ mod sign_on;
 mod ssh_broker;
 mod sshd_penalties;
 mod sshd_settings;
+mod swapped;
 mod units;
 mod user_page;
 mod values;

@@ -9,8 +9,8 @@ use crate::units::{install_units, run};
 const SERVER: HostName = HostName::server(1);
 
 #[test]
-#[ignore = "needs root and X2Go software; ci, ci swapped"]
-fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
+#[ignore = "needs root and X2Go software"]
+pub(crate) fn sshd_finds_temporary_keys_after_the_set_up_and_keeps_those_of_a_directory() {
     let lab = &lab_with_key();
     let server = &lab.boot(SERVER).unwrap();
 

@@ -89,8 +89,8 @@ const EXPOSURE: [(&str, &str); 5] = [
 ];
 
 #[test]
-#[ignore = "needs root and X2Go software; ci, ci swapped"]
-fn systemd_analyze_accepts_the_units_and_the_drop_in() {
+#[ignore = "needs root and X2Go software"]
+pub(crate) fn systemd_analyze_accepts_the_units_and_the_drop_in() {
     let plan = Plan {
         brokers: 1,
         servers: 0,

@@ -75,8 +75,8 @@ fn sessions_that_agents_start_are_logins_unless_their_unit_has_limits() {
 
 /// With a program in place of xpra, so that it also runs on Debian 13.
 #[test]
-#[ignore = "needs root and X2Go software; ci, ci swapped"]
-fn logins_follow_pam_and_report_why_they_fail() {
+#[ignore = "needs root and X2Go software"]
+pub(crate) fn logins_follow_pam_and_report_why_they_fail() {
     let lab = &one_server();
     lab.write(SERVER, "root", "/usr/bin/xpra", XPRA).unwrap();
     let server = lab.boot(SERVER).unwrap();

@@ -45,7 +45,7 @@ pub use caller::{Call, Caller};
 pub use client_release::ClientRelease;
 pub use host::{CLIENT_HOST, DATABASE_HOST, Entrance, HostName};
 pub use pyhoca::Pyhoca;
-pub use system::{System, prepared_system};
+pub use system::{System, prepared_system, with_swapped_systems};
 pub use systemd::Booted;
 pub use web_ca::{WebCa, WebCertificate};
 pub use x2goclient::{Desktop, Login};

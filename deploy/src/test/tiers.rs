@@ -78,7 +78,10 @@ fn parse_source(module: &str, source: &str) -> Result<Vec<TestFunction>> {
                 .trim_end_matches("\"]")
                 .split_once(';')
                 .map(|(_, runs)| runs);
-        } else if let Some(signature) = line.trim_start_matches("async ").strip_prefix("fn ")
+        } else if let Some(signature) = line
+            .trim_start_matches("pub(crate) ")
+            .trim_start_matches("async ")
+            .strip_prefix("fn ")
             && std::mem::take(&mut is_test)
         {
             let name = format!(
@@ -142,7 +145,7 @@ mod tests {
             (r#"#[ignore = "root; weekly"]"#, None),
         ] {
             let source = format!(
-                "#[test]\n{attribute}\nfn a() {{}}\nfn helper() {{}}\n#[tokio::test]\nasync fn b() {{}}"
+                "#[test]\n{attribute}\npub(crate) fn a() {{}}\nfn helper() {{}}\n#[tokio::test]\nasync fn b() {{}}"
             );
             let tests = parse_source("m::", &source).ok();
             let found = tests.map(|tests| {

@@ -10,7 +10,7 @@ use super::accounts;
 use super::files;
 use super::host::HostName;
 use super::network;
-use super::system::System;
+use super::system::{System, are_swapped};
 use crate::process::{Process, command, run};
 
 /// The namespaces that all hosts start from, with the bridge and an in-memory file system.
@@ -21,6 +21,7 @@ pub(crate) struct LabRoot {
     folder: TempDir,
     system_of_servers: System,
     system_of_client: System,
+    is_swapped: bool,
 }
 
 impl LabRoot {
@@ -57,6 +58,7 @@ impl LabRoot {
             folder,
             system_of_servers,
             system_of_client,
+            is_swapped: are_swapped(),
         };
         // All hosts share one host key. The farm tests don't depend on different ones.
         let key = root.folder().join("host-key");
@@ -91,7 +93,11 @@ impl LabRoot {
         } else {
             System::Debian12
         };
-        planned.or_swapped()
+        if self.is_swapped {
+            planned.other()
+        } else {
+            planned
+        }
     }
 
     /// Returns the folder that is mounted in all hosts.

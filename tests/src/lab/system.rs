@@ -1,5 +1,6 @@
 //! The systems of a lab's hosts.
 
+use std::cell::Cell;
 use std::env;
 use std::path::PathBuf;
 
@@ -25,12 +26,10 @@ impl System {
         }
     }
 
-    /// Returns the other system if `X2GOBROKER_SWAP_SYSTEMS` is set.
-    pub(super) fn or_swapped(self) -> Self {
-        match (self, env::var_os("X2GOBROKER_SWAP_SYSTEMS")) {
-            (_, None) => self,
-            (Self::Debian12, Some(_)) => Self::Debian13,
-            (Self::Debian13, Some(_)) => Self::Debian12,
+    pub(super) fn other(self) -> Self {
+        match self {
+            Self::Debian12 => Self::Debian13,
+            Self::Debian13 => Self::Debian12,
         }
     }
 
@@ -40,6 +39,21 @@ impl System {
             Self::Debian13 => prepared_system(self.name()),
         }
     }
+}
+
+thread_local! {
+    static IS_SWAPPED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a test with Debian 12 and 13 swapped in the labs that this thread starts.
+pub fn with_swapped_systems(test: fn()) {
+    IS_SWAPPED.set(true);
+    test();
+    IS_SWAPPED.set(false);
+}
+
+pub(super) fn are_swapped() -> bool {
+    IS_SWAPPED.get() || env::var_os("X2GOBROKER_SWAP_SYSTEMS").is_some()
 }
 
 /// Returns the root folder of a system that has a recipe in `tests/farm/systems`.
