@@ -103,30 +103,26 @@ fn recipe(scripts: &Path, script: &str, system: &str) -> Result<Vec<String>> {
 /// Builds the released version and the optimised programs, as far as a tier needs them. See `tests/farm/versions.rs`.
 pub(crate) fn build_other_programs(tier: Tier) -> Result<()> {
     let agent = "--bin=x2gobroker-agentd";
-    let released_profile = match tier {
+    match tier {
         Tier::Ci => return Ok(()),
-        Tier::All => {
-            build(&["--release", agent])?;
-            "dev"
-        }
-        Tier::Release => "dev",
+        Tier::All => build(&["--release", agent])?,
+        Tier::Release => {}
         Tier::Bench => {
-            build(&[
+            return build(&[
                 "--release",
                 agent,
                 "--bin=x2gobroker-daemon",
                 "--bin=x2gobroker-screen",
-            ])?;
-            "release"
+            ]);
         }
-    };
+    }
     let [shell, enter @ ..] = runner()?;
     let mut released = without_crate_variables(Command::new(shell));
     released
         .args(enter)
         .args(["sh", "-e", "tests/farm/build-released.sh"]);
     released.arg(programs()?.with_file_name("released"));
-    run("released version", released.arg(released_profile))
+    run("released version", &released)
 }
 
 /// Checks that programs built on this machine start in the system of the tests.

@@ -33,19 +33,14 @@ pub(crate) fn share_optimised(lab: &Lab, program: &str) -> String {
     format!("{}/{program}", Lab::SHARED)
 }
 
-/// Like [`share_optimised`], for the released version.
-pub(crate) fn share_released_optimised(lab: &Lab, program: &str) -> String {
-    share_program(lab, &released_build("release"), program)
-}
-
-/// Like [`share_released_optimised`], from a debug build.
+/// Like [`share_optimised`], for a debug build of the released version.
 pub(crate) fn share_released_program(lab: &Lab, program: &str) -> String {
-    share_program(lab, &released_build("dev"), program)
+    share_program(lab, &released_build(), program)
 }
 
 /// Like [`share_new`], for the released version.
 pub(crate) fn share_released(lab: &Lab) -> String {
-    share(lab, "released", &packages_in(&released_build("dev")))
+    share(lab, "released", &packages_in(&released_build()))
 }
 
 fn share_program(lab: &Lab, folder: &Path, program: &str) -> String {
@@ -53,8 +48,8 @@ fn share_program(lab: &Lab, folder: &Path, program: &str) -> String {
     format!("{}/{program}", Lab::SHARED)
 }
 
-fn released_build(profile: &str) -> PathBuf {
-    built(&format!("released/{RELEASED}/{profile}"))
+fn released_build() -> PathBuf {
+    built(&format!("released/{RELEASED}/dev"))
 }
 
 /// Returns a folder below `target`.

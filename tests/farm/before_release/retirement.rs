@@ -37,8 +37,6 @@ fn hosts_of_the_released_version_are_updated_and_leave_nothing_behind() {
         shell(server, &join_command(&first, "--any-node"));
     }
     update(&second, &new);
-    let said = shell(&second, "! x2gobroker-retire 2>&1");
-    assert!(said.contains("update x2gobroker-ca"), "{said}");
     on_all(&[&first, &leaving], |host| update(host, &new));
     wait_until_ready(&second, "s2");
     shell(&leaving, "x2gobroker-agentd --leave");

@@ -11,7 +11,6 @@ use crate::browser_desktop::tab::Tab;
 use crate::browser_desktop::user::User;
 use crate::browser_desktop::{PROFILES, SERVER, in_session, replace_desk, up_on_debian_12};
 use crate::site::{BROKER, LabSite};
-use crate::versions::share_optimised;
 
 struct Figures {
     /// The median time from a key to its echo while a terminal scrolls, in milliseconds.
@@ -26,7 +25,7 @@ fn slow_line_echoes_sooner_and_shows_more_pictures_than_plain_novnc() {
     let terminal = debian::fetch(&["sakura", "libvte-2.91-0", "libvte-2.91-common"]).unwrap();
     let site = &up_on_debian_12(1, PROFILES, |lab| {
         lab.unpack(SERVER, &terminal).unwrap();
-        replace_programs(lab, share_optimised);
+        replace_programs(lab);
     });
     let lab = &site.lab;
     fs::write(

@@ -15,13 +15,13 @@ use crate::browser_desktop::{
 };
 use crate::mesh::{operate_farm, program};
 use crate::site::{BROKER, LabSite};
-use crate::versions::{share_optimised, share_released_optimised};
+use crate::versions::share_optimised;
 use crate::x2goserver_starts::start_and_resume_at_once;
 
 #[test]
 #[ignore = "needs root and X2Go software; bench"]
 fn both_clients_have_a_usable_desktop_sooner_than_on_an_untuned_server() {
-    let site = up_optimised(share_optimised);
+    let site = up_with(1, PROFILES, replace_programs);
     fs::write(site.lab.shared().join("echo.py"), include_str!("echo.py")).unwrap();
     replace_desk(&site, TERMINAL);
     let user = User::with_chromium(&site.lab);
@@ -67,7 +67,7 @@ fn application_echoes_a_key_as_soon_as_a_desktop() {
     let profiles = format!(
         "{PROFILES}[single]\nname=Single\nrootless=true\nbroker-browser-kinds=application\n"
     );
-    let site = up_with(1, &profiles, |lab| replace_programs(lab, share_optimised));
+    let site = up_with(1, &profiles, replace_programs);
     fs::write(site.lab.shared().join("echo.py"), include_str!("echo.py")).unwrap();
     replace_desk(&site, TERMINAL);
     let user = User::with_chromium(&site.lab);
@@ -130,7 +130,7 @@ fn time_in_x2go_client(site: &LabSite, step: &Step) -> Duration {
 #[test]
 #[ignore = "needs root and X2Go software; bench"]
 fn thirty_x2go_clients_start_at_once_and_resume() {
-    let site = up_on_debian_12(1, PROFILES, |lab| replace_programs(lab, share_optimised));
+    let site = up_on_debian_12(1, PROFILES, replace_programs);
     println!(
         "FIGURE 30 desktops of X2Go Client: {:.0?}",
         start_and_resume_at_once(&site, 30)
@@ -139,23 +139,21 @@ fn thirty_x2go_clients_start_at_once_and_resume() {
 
 #[test]
 #[ignore = "needs root and X2Go software; bench"]
-fn class_has_its_desktops_sooner_than_with_the_last_release() {
-    let time = |share| open_at_once(&up_optimised(share), 30).1;
+fn class_has_its_desktops_sooner_with_the_shortcuts() {
+    let time = |setting| {
+        let site = up_with(1, PROFILES, replace_programs);
+        site.script(SERVER, &format!("echo '{setting}' >>/etc/environment"));
+        open_at_once(&site, 30).1
+    };
     for _ in 0..2 {
-        let [new, released] = [share_optimised as Share, share_released_optimised].map(time);
-        println!("FIGURE 30 desktops: {new:.0?}, last release {released:.0?}");
-        assert!(new < released);
+        let [with, without] = ["", "X2GOBROKER_SHORTCUTS=no"].map(time);
+        println!("FIGURE 30 desktops: {with:.0?}, without the shortcuts {without:.0?}");
+        assert!(with < without);
     }
 }
 
-type Share = fn(&Lab, &str) -> String;
-
-/// Starts a farm in which `share` provides the programs that take part in a start.
-fn up_optimised(share: Share) -> LabSite {
-    up_with(1, PROFILES, |lab| replace_programs(lab, share))
-}
-
-pub(super) fn replace_programs(lab: &Lab, share: Share) {
+/// Optimises the programs that take part in a start.
+pub(super) fn replace_programs(lab: &Lab) {
     lab.exec(SERVER, "root", &["sh", "-ec", NO_PRIORITY_FOR_STARTS])
         .unwrap();
     for (host, name) in [
@@ -163,7 +161,7 @@ pub(super) fn replace_programs(lab: &Lab, share: Share) {
         (SERVER, "x2gobroker-agentd"),
         (SERVER, "x2gobroker-screen"),
     ] {
-        let from = share(lab, name);
+        let from = share_optimised(lab, name);
         lab.exec(host, "root", &["mount", "--bind", &from, &program(name)])
             .unwrap();
     }

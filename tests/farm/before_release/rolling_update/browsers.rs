@@ -94,7 +94,7 @@ impl<'a> Browsers<'a> {
     /// A restart can interrupt the opening. erin has to click if her server has said so.
     fn open_desktop(&self) {
         let erin = &self.erin;
-        let open = format!("visit('{FRONT_DOOR}sessions/desktop?profile=office'), {REASON}");
+        let open = format!("visit('{FRONT_DOOR}sessions/desktop?profile=office'), failure()");
         let mut failure = erin.does(&open);
         wait_until(|| {
             if !failure.is_empty() {
@@ -103,7 +103,7 @@ impl<'a> Browsers<'a> {
                     .iter()
                     .any(|text| failure.contains(text));
                 assert!(!is_about_broker, "{failure}");
-                failure = erin.does(&format!("{CLICK_AGAIN}, {REASON}"));
+                failure = erin.does(&format!("{CLICK_AGAIN}, failure()"));
             }
             Progress::when(failure.is_empty(), || failure.clone())
         });
@@ -135,8 +135,6 @@ impl<'a> Browsers<'a> {
     }
 }
 
-/// On a server with 0.4.0, a late suspension can hit a resume. The server says so only after a minute.
-const REASON: &str = "failure(2 * LIMIT)";
 const CLICK_AGAIN: &str = "js('document.querySelector(`#again`).click()')";
 
 const ADD_USERS: &str = "
