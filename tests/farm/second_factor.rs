@@ -3,6 +3,7 @@
 pub(crate) mod at_broker;
 pub(crate) mod at_sshd;
 mod crowd;
+mod defaults;
 mod outside;
 
 use std::cell::Cell;

@@ -4,6 +4,7 @@
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 
 use nix::unistd::{Uid, User, setresuid};
@@ -99,23 +100,41 @@ pub fn ask(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>)
 fn log_in(options: &PamOptions, question: &PamQuestion, prompter: Prompter<'_>) -> PamAnswer {
     let user = &question.user;
     let at_start = shadow::Entry::read(user);
-    let is_unchanged = || shadow::Entry::read(user) == at_start;
+    let refusal = || refusal_after_change(user, &at_start, &shadow::Entry::read(user));
     let answer = check_password(options, question, &|prompt| {
         // Some modules repeat a prompt that got no answer.
-        let answer = is_unchanged().then(|| prompter(prompt))?;
-        answer.filter(|_| is_unchanged())
+        let answer = refusal().is_none().then(|| prompter(prompt))?;
+        answer.filter(|_| refusal().is_none())
     });
     let was_right =
         answer.verdict == PamVerdict::Granted || answer.refusal == PamRefusal::Unanswered;
-    if was_right && !is_unchanged() {
-        info!(%user, "the account was closed, or its password was replaced, during the login");
-        return PamRefusal::AccountClosed.into();
+    if was_right && let Some(refusal) = refusal() {
+        return refusal;
     }
     let is_unexplained = answer == PamVerdict::Refused.into();
     if is_unexplained && lacks_enrolment(&SERVICES.map(Into::into), &options.service, user) {
         return PamRefusal::NotEnrolled.into();
     }
     answer
+}
+
+/// Returns the refusal of a login, unless its account is known to be unchanged or `/etc/shadow` was never readable.
+fn refusal_after_change<T: PartialEq>(
+    user: &str,
+    before: &io::Result<T>,
+    now: &io::Result<T>,
+) -> Option<PamAnswer> {
+    match (before, now) {
+        (Ok(before), Ok(now)) if before != now => {
+            info!(%user, "the account was closed, or its password was replaced, during the login");
+            Some(PamRefusal::AccountClosed.into())
+        }
+        (Ok(_), Err(error)) | (Err(error), Ok(_)) => {
+            error!(%user, %error, "/etc/shadow can't be read, so a lock during the login would go unnoticed");
+            Some(PamVerdict::Unavailable.into())
+        }
+        (Ok(_), Ok(_)) | (Err(_), Err(_)) => None,
+    }
 }
 
 /// A separator can also be a part of the password. Each refusal counts towards a lock, so the likelier reading comes
@@ -393,10 +412,10 @@ const MAX_ANSWER: usize = 511;
 #[cfg(test)]
 mod tests {
     use nonstick::ErrorCode;
-    use proto::{PamQuestion, PamVerdict};
+    use proto::{PamQuestion, PamRefusal, PamVerdict};
     use zeroize::Zeroizing;
 
-    use super::{PamOptions, ask, verdict};
+    use super::{PamOptions, ask, refusal_after_change, verdict};
 
     #[test]
     fn invalid_users_and_passwords_are_refused() {
@@ -422,6 +441,26 @@ mod tests {
                 PamVerdict::Refused,
                 "{user:?}"
             );
+        }
+    }
+
+    #[test]
+    fn unreadable_account_does_not_count_as_changed() {
+        let read =
+            |entry: Option<&'static str>| entry.ok_or_else(|| std::io::Error::other("unreadable"));
+        for (before, now, expected) in [
+            (Some("hash"), Some("hash"), None),
+            (
+                Some("hash"),
+                Some("!hash"),
+                Some(PamRefusal::AccountClosed.into()),
+            ),
+            (Some("hash"), None, Some(PamVerdict::Unavailable.into())),
+            (None, Some("hash"), Some(PamVerdict::Unavailable.into())),
+            (None, None, None),
+        ] {
+            let refusal = refusal_after_change("alice", &read(before), &read(now));
+            assert_eq!(refusal, expected, "{before:?} {now:?}");
         }
     }
 

@@ -1,7 +1,9 @@
 //! Accounts that `/etc/shadow` closes. PAM's account step does not notice `passwd -l`, and with Debian's stack, it
 //! reports an expired account like any other error.
 
-use nix::unistd::User;
+use std::io;
+
+use nix::unistd::{Uid, User, setfsuid};
 use runtime::{Clock, DAY};
 use zeroize::Zeroizing;
 
@@ -10,7 +12,7 @@ use zeroize::Zeroizing;
 pub(crate) fn is_closed(user: &str) -> bool {
     let account = User::from_name(user).ok().flatten();
     let name = account.as_ref().map_or(user, |account| &account.name);
-    Entry::read(name).is_some_and(|entry| entry.is_closed())
+    matches!(Entry::read(name), Ok(Some(entry)) if entry.is_closed())
 }
 
 /// What the line of an account says about logins.
@@ -21,9 +23,12 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(crate) fn read(name: &str) -> Option<Self> {
-        let shadow = Zeroizing::new(std::fs::read("/etc/shadow").ok()?);
-        Self::find_today(&shadow, name)
+    /// Also works in a prompt of a PAM module that has taken the user's ID, as pam_google_authenticator does.
+    pub(crate) fn read(name: &str) -> io::Result<Option<Self>> {
+        let previous = setfsuid(Uid::from_raw(0));
+        let shadow = std::fs::read("/etc/shadow");
+        setfsuid(previous);
+        Ok(Self::find_today(&Zeroizing::new(shadow?), name))
     }
 
     pub(crate) fn find_today(shadow: &[u8], name: &str) -> Option<Self> {

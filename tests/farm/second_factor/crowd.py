@@ -1,7 +1,7 @@
 """People who log in at the user page at the same time, without browsers.
 
 Arguments: the broker, and USER:ANSWER for each person. One without an answer walks away at the first question, and leaves the
-page open. Prints what happens to each."""
+page open. An answer that is a path names the pipe from which to read it. Prints what happens to each."""
 
 import json
 import os
@@ -9,6 +9,7 @@ import socket
 import sys
 import threading
 from http.client import HTTPConnection
+from pathlib import Path
 from urllib.parse import urlencode
 
 broker = sys.argv[1]
@@ -45,7 +46,9 @@ def converse(user: str, answer: str, connection: socket.socket) -> str:
             return "is refused"
         if news.get("kind") in ("visible", "hidden"):
             report(user, "is asked")
-            if answer:
+            if answer.startswith("/"):
+                send(answer=Path(answer).read_text())
+            elif answer:
                 send(answer=answer)
     return "is disconnected"
 
