@@ -35,7 +35,7 @@ use crate::expiry::forgotten::Forgotten;
 use crate::expiry::idle::IdleSessions;
 use crate::expiry::{disconnected, drain_warnings, evacuation};
 use crate::host::load::users::UserMeter;
-use crate::host::load::{self, LoadReader};
+use crate::host::load::{LoadMonitor, SampleReader};
 use crate::inventory::{Inventory, SessionDatabase};
 use crate::keys::socket::answer_sshd;
 use crate::keys::{Keys, KeysMode, KeysSetup, LineRules, sshd_knows_utc_expiry};
@@ -110,11 +110,9 @@ impl App {
             "usage records",
             usage.run(inventory.clone(), rest.stop_token()),
         );
-        let reader = LoadReader::new(PathBuf::from("/"), config.file.capacity_mhz);
-        rest.add(
-            "load",
-            load::run(reader, inventory.clone(), rest.stop_token()),
-        );
+        let reader = SampleReader::new(PathBuf::from("/"), config.file.capacity_mhz);
+        let monitor = LoadMonitor::new(reader, &config.file.state_directory, clock.clone());
+        rest.add("load", monitor.run(inventory.clone(), rest.stop_token()));
 
         let mut shim = ShimClient::new(&config.file.agent_program);
         if let Some(socket) = &config.task_socket {

@@ -5,6 +5,7 @@
 //! the drain is saved in a file.
 
 mod backend;
+mod demand;
 mod drain;
 mod handle;
 mod history;
@@ -26,6 +27,7 @@ use proto::Generation;
 use runtime::Clock;
 
 pub use backend::{Backend, BackendError, PostgresServer, PostgresTls};
+pub use demand::{LiveSession, Measurement};
 pub(crate) use drain::FILE as DRAIN_FILE;
 pub use handle::Inventory;
 pub use poller::Poller;
@@ -36,7 +38,7 @@ pub(crate) use processes::has_process;
 pub use reading::{Owner, Reading, Skip};
 pub use sqlite::{DatabaseError, Locker, SessionDatabase};
 pub use state::admission::{LoginStage, Refusal, Request, Verdict};
-pub use state::{ActiveSession, Blame, Culprit, KnownKinds, Snapshot};
+pub use state::{Blame, Culprit, KnownKinds, Snapshot};
 
 impl Inventory {
     /// Creates the inventory, and the poller of `database`. `max_sessions` includes suspended

@@ -6,6 +6,7 @@ pub(crate) mod clocks;
 mod named;
 mod names;
 mod pam;
+pub(crate) mod placement;
 pub(crate) mod profile_hosts;
 pub(crate) mod programs;
 pub(crate) mod replicas;

@@ -2,6 +2,7 @@
 //! gRPC service.
 
 mod attempts;
+pub(crate) mod capacity;
 mod check_login;
 pub(crate) mod comparison;
 pub mod events;
@@ -91,12 +92,16 @@ impl Operator for OperatorService {
             .take(MAX_WARNINGS)
             .map(Problem::to_string)
             .collect();
-        if *request != StatusRequest::default() {
+        if !request.servers.is_empty() || !request.labels.is_empty() {
             let selected: HashSet<&str> =
                 servers.iter().map(|server| server.node.as_str()).collect();
             problems.retain(|problem| selected.contains(problem.host.as_str()));
         }
+        let profiles = request
+            .with_profiles
+            .then(|| capacity::of_profiles(&farm.feed.view(), &self.logins.profiles()));
         Ok(Response::new(StatusResponse {
+            profiles: profiles.unwrap_or_default(),
             replica: farm.replica.to_string(),
             servers,
             replicas: farm.replicas(),

@@ -6,31 +6,37 @@
 //! sends the requests.
 //!
 //! * [`Prior`]: servers on which the user has a session or a reservation. They are asked first.
+//! * [`Preferred`]: servers that the profile prefers. They come first while they have room.
 //! * [`PlacementKey`]: selects eight candidates per user, weighted by capacity. All replicas find
 //!   the same candidates. Different users have different candidates, so that concurrent logins
 //!   don't all choose the same server.
-//! * [`Score`]: compares the candidates. [`Averages`] estimates the demand of sessions that are not
-//!   measured yet.
+//! * [`Score`]: compares the candidates by their load once all young sessions have grown. [`Estimates`] says what the
+//!   sessions of each profile will need.
 //! * [`CapacityBounds`] and a limit relative to the other servers: no server gets all sessions by
 //!   reporting a wrong load.
 //!
-//! Only the bounds are configurable, and nothing depends on the number of servers or replicas.
+//! Only the preferences and the bounds are configurable, and nothing depends on the number of servers or replicas.
 
-mod averages;
 mod candidates;
 mod conversation;
-mod load;
+mod estimates;
+mod forecast;
+mod pools;
 mod prior;
+mod room;
 mod score;
 mod server;
 mod share;
 #[cfg(test)]
 mod testing;
 
-pub use averages::Averages;
 pub use candidates::PlacementKey;
-pub use conversation::{Ask, Placement};
+pub use conversation::{Ask, Context, NewSession, Placement};
+pub use estimates::{Estimate, Estimates};
+pub use forecast::Shortage;
+pub use pools::Preferred;
 pub use prior::{Prior, Reason, best_first};
+pub use room::{Room, lacks_memory};
 pub use score::Score;
 pub use server::Server;
 pub use share::CapacityBounds;

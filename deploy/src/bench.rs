@@ -17,6 +17,8 @@ pub(crate) fn bench() -> Result<()> {
     benches.env("X2GOBROKER_BIN_DIR", programs()?.with_file_name("release"));
     let measured = run("benches", benches.args(exclude));
     let mut simulation = cargo(&["test", "--workspace", "--release", "--test", "sim"]);
-    simulation.args(exclude).args(["--", "--ignored"]);
-    measured.and(run("simulation of 5,000 servers", &simulation))
+    simulation
+        .args(exclude)
+        .args(["--", "--ignored", "--nocapture", "--test-threads=1"]);
+    measured.and(run("simulations of placement", &simulation))
 }

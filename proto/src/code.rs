@@ -268,6 +268,9 @@ codes! {
     /// logind kills a desktop when the connection that has started it ends.
     LogoutKills = "logout-kills", Warning, stops_logins: false,
         Always("change this setting in logind.conf, and restart systemd-logind");
+    /// For five minutes, a server has been short of memory, or no server of a profile has had memory for a typical session.
+    MemoryShort = "memory-short", Warning, stops_logins: false,
+        Always("end forgotten sessions or large jobs, or add memory or a server; see: x2gobrokerctl sessions --sort memory");
     /// A broker can resolve none of the server names that clients get.
     NameDoubtful = "name-doubtful", Warning, stops_logins: false,
         Always("add them to DNS; if only clients can resolve them, add them to /etc/hosts of the brokers");
@@ -304,6 +307,9 @@ codes! {
     /// The port of a member or seed does not accept connections.
     PortClosed = "port-closed", Error, stops_logins: false,
         Always("check that its service runs, and that firewalls let this port pass");
+    /// An entry of `broker-prefer` matches none of its profile's servers.
+    PreferenceUnused = "preference-unused", Warning, stops_logins: false,
+        Always("correct the entry, or add its server to host; for the labels, see: x2gobrokerctl status");
     /// The sessions of a profile end within seconds, for several users and on several servers.
     ProfileFails = "profile-fails", Warning, stops_logins: false,
         Always("check the command of this profile; if it works for you, run x2gobrokerctl check-login with these users");

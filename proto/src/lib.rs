@@ -9,6 +9,7 @@ mod advert;
 mod authservice;
 mod code;
 mod codec;
+mod demand;
 mod desktop;
 mod drain;
 mod duration;
@@ -48,6 +49,10 @@ pub use authservice::{
 };
 pub use code::{Code, Severity, UnknownCode};
 pub use codec::Stored;
+pub use demand::{
+    Demand, FULL_MEMORY, GROWTH_TIME, MAX_DEMAND_PROFILES, MAX_MEASURED_USERS, ProfileDemand,
+    Resources, SHORTAGE_TIME, robust_mean,
+};
 pub use desktop::{Desktop, DesktopError, DesktopListing, MAX_DESKTOPS};
 pub use drain::{
     AtDeadline, AtDeadlineError, Deadline, DeadlineError, Drain, DrainWireError,

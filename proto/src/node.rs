@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::demand::{demand_from_wire, demand_to_wire};
 pub use crate::v1::{Counts, Load};
-use crate::{Deadline, Drain, reason_line, v1};
+use crate::{Deadline, Demand, Drain, ProfileDemand, SessionProfileId, reason_line, v1};
 
 /// The host name of a server: the output of `hostname`, as in session records.
 ///
@@ -85,6 +86,24 @@ impl NodeState {
     /// Returns what identifies this state.
     pub fn revision(&self) -> Revision {
         Revision(self.generation, self.version)
+    }
+
+    /// Changes the state as another reservation would.
+    pub fn add_reservation(&mut self, profile: Option<&SessionProfileId>) {
+        self.counts.reserved = self.counts.reserved.saturating_add(1);
+        let Some(demand) = &mut self.demand else {
+            return;
+        };
+        let mut rows = demand.to_vec();
+        match rows.iter_mut().find(|row| row.profile.as_ref() == profile) {
+            Some(row) => row.reserved = row.reserved.saturating_add(1),
+            None => rows.push(ProfileDemand {
+                profile: profile.cloned(),
+                reserved: 1,
+                ..ProfileDemand::default()
+            }),
+        }
+        *demand = rows.into();
     }
 }
 
@@ -173,6 +192,8 @@ pub struct NodeState {
     pub counts: Counts,
     /// Absent until the first measurement.
     pub load: Option<Load>,
+    /// Absent until the first measurement, and for agents of earlier versions.
+    pub demand: Option<Demand>,
     /// Whether the server accepts new sessions.
     pub readiness: Readiness,
 }
@@ -252,6 +273,7 @@ impl From<NodeState> for v1::NodeState {
             version: state.version.0,
             counts: Some(state.counts),
             load: state.load,
+            demand: state.demand.as_ref().map(demand_to_wire),
             readiness: Some(state.readiness.into()),
         }
     }
@@ -271,6 +293,7 @@ impl TryFrom<v1::NodeState> for NodeState {
             version: Version(wire.version),
             counts: wire.counts.ok_or_else(|| wrong("counts"))?,
             load: wire.load,
+            demand: wire.demand.as_ref().map(demand_from_wire),
             readiness: readiness.into(),
         })
     }
@@ -310,6 +333,18 @@ mod tests {
     #[test]
     fn node_state_round_trips_as_message() {
         let state = NodeState {
+            demand: Some(
+                [crate::ProfileDemand {
+                    profile: crate::SessionProfileId::parse("cad").ok(),
+                    reserved: 1,
+                    young: 2,
+                    young_use: crate::Resources::from_gb_and_cores(3.0, 4.0),
+                    largest: crate::Resources::from_gb_and_cores(5.0, 6.0),
+                    measured_users: 7,
+                    typical: crate::Resources::from_gb_and_cores(8.0, 9.0),
+                }]
+                .into(),
+            ),
             generation: Generation(7),
             version: Version(8),
             counts: Counts {

@@ -6,7 +6,9 @@ use std::hint::black_box;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use broker::placement::{Averages, Placement, PlacementKey, Server};
+use broker::placement::{
+    CapacityBounds, Context, Estimates, NewSession, Placement, PlacementKey, Server,
+};
 use proto::Username;
 use tests::bench::performance_targets::{PerformanceTargets, headline, machine, median, note};
 use tests::bench::simulated_agents::Server as Simulated;
@@ -43,7 +45,12 @@ fn measure(n_servers: usize, factor: f64) -> anyhow::Result<Duration> {
     }
     let users = (0..PER_ROUND).filter_map(|n| Username::parse(&format!("user{n}")).ok());
     let users: Vec<Username> = users.collect();
-    let key = PlacementKey::new(*b"the bench's key.");
+    let estimates = Estimates::from_states(&Vec::from_iter(&states));
+    let context = Context {
+        estimates: &estimates,
+        bounds: CapacityBounds::default(),
+        key: PlacementKey::new(*b"the bench's key."),
+    };
     median(N_ROUNDS, || {
         let begun = now();
         for user in black_box(&users) {
@@ -56,8 +63,12 @@ fn measure(n_servers: usize, factor: f64) -> anyhow::Result<Duration> {
                     suspect: false,
                 })
             };
-            let averages = Averages::default();
-            let mut placement = Placement::begin(user, n_servers, server_at, averages, key);
+            let session = NewSession {
+                user,
+                profile: None,
+                preferred: &[],
+            };
+            let mut placement = Placement::begin(session, n_servers, server_at, context);
             black_box(placement.step());
         }
         Ok(begun.elapsed() / PER_ROUND)

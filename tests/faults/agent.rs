@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use agent::inventory::{self, Inventory, Refusal, SessionDatabase, Verdict};
+use agent::inventory::{self, Inventory, Measurement, Refusal, SessionDatabase, Verdict};
 use agent::keys::KeysState;
 use agent::service::{verdict_to_wire, watch as stream};
 use proto::screen::{BrowserAccess, BrowserSshd};
@@ -59,11 +59,15 @@ pub(crate) fn start(
         Some(schedule.max_of_server),
         clock.clone(),
     );
-    inventory.set_load(Load {
+    let load = Load {
         cores: 8,
         mhz: 2400,
         memory_total_mb: 32_000,
         ..Load::default()
+    };
+    inventory.set_measurement(Measurement {
+        load,
+        ..Measurement::default()
     });
     let end = CancellationToken::new();
     tasks.spawn(inventory.clone().run(end.clone()));

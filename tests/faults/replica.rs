@@ -167,6 +167,7 @@ impl Replica {
             profile: backend.profiles.get(profile.id()).unwrap(),
             proof: None,
             has_account: true,
+            address: [192, 0, 2, 1].into(),
             client: match (browser, client) {
                 (Some(wanted), _) => requests::Client::Browser(wanted),
                 (None, Client::X2Go) => requests::Client::Choosing,

@@ -272,6 +272,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "code",
             "problem",
             "drain",
+            "demand",
             "node",
             "advert",
             "key_grant",

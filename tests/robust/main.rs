@@ -30,6 +30,7 @@ mod memory;
 mod operator_page;
 mod operators;
 mod own_desktop;
+mod placement;
 mod profiles;
 mod proxies;
 mod raw;

@@ -4,7 +4,7 @@
 //! code of the crate `broker`. It uses no sockets and no clock, and its random numbers are the same
 //! on all machines. For comparison, the same logins are also placed by two other policies: an ideal
 //! one with complete and current information, and a naive one, which proves that the simulation can
-//! detect bad placement.
+//! detect bad placement. [`days`] has farms with unequal servers and users.
 
 #![expect(
     clippy::unwrap_used,
@@ -16,6 +16,7 @@
     reason = "a test fails by panicking and prints its results; the simulated numbers are small"
 )]
 
+mod days;
 mod metrics;
 mod replica;
 mod rng;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use broker::placement::{Ask, Averages, Placement, PlacementKey, Score, Server};
+use broker::placement::{
+    Ask, CapacityBounds, Context, Estimates, NewSession, Placement, PlacementKey, Score, Server,
+};
 use proto::{Counts, NodeState, Username, Version};
 
 use crate::rng::{hash3, normal_of};
@@ -30,8 +32,9 @@ impl View {
     /// Returns the state with the logins that it does not include yet.
     fn with_logins(&self) -> NodeState {
         let mut state = self.state.clone();
-        let pending = self.logins.iter().filter(|login| login.is_pending);
-        state.counts.reserved += pending.count() as u32;
+        for _ in self.logins.iter().filter(|login| login.is_pending) {
+            state.add_reservation(None);
+        }
         state
     }
 }
@@ -107,7 +110,7 @@ impl Replica {
         &mut self,
         user: &Username,
         servers: &mut [SimServer],
-        averages: Averages,
+        estimates: &Estimates,
         now: f64,
     ) -> Option<Login> {
         let nodes = servers.iter().map(|server| server.node.clone());
@@ -123,7 +126,17 @@ impl Replica {
                 suspect: false,
             })
         };
-        let mut placement = Placement::begin(user, known.len(), server_at, averages, KEY);
+        let session = NewSession {
+            user,
+            profile: None,
+            preferred: &[],
+        };
+        let context = Context {
+            estimates,
+            bounds: CapacityBounds::default(),
+            key: KEY,
+        };
+        let mut placement = Placement::begin(session, known.len(), server_at, context);
         let mut n_asks = 0;
         let mut answers: Vec<(usize, NodeState)> = Vec::new();
         let server = loop {
@@ -169,20 +182,20 @@ impl Replica {
         &mut self,
         first: &Login,
         servers: &mut [SimServer],
-        averages: Averages,
+        estimates: &Estimates,
         now: f64,
     ) -> Option<usize> {
         let mut known = self.views.iter().flat_map(|view| &view.logins);
         if let Some(reserved) = known.find(|login| login.user == first.user) {
             return Some(reserved.server);
         }
-        self.place(&first.user, servers, averages, now)
+        self.place(&first.user, servers, estimates, now)
             .map(|login| login.server)
     }
 
     /// Chooses the server with the lowest last known load, which sends many users to the same
     /// server.
-    pub(crate) fn naive(&self, averages: Averages) -> Option<usize> {
+    pub(crate) fn naive(&self, estimates: &Estimates) -> Option<usize> {
         let total = |view: &View| {
             let counts = Counts {
                 recently_started: 0,
@@ -191,9 +204,14 @@ impl Replica {
             };
             let state = NodeState {
                 counts,
+                demand: None,
                 ..view.state.clone()
             };
-            Score::of(&state, &averages).total()
+            let score = Score {
+                growth: 0.0,
+                ..Score::from_state(&state, None, estimates)
+            };
+            score.load()
         };
         let ready = self
             .views
@@ -217,4 +235,4 @@ impl Replica {
 
 pub(crate) const GOSSIP_ROUND: Duration = Duration::from_secs(1);
 
-const KEY: PlacementKey = PlacementKey::new(*b"simulated farms.");
+pub(crate) const KEY: PlacementKey = PlacementKey::new(*b"simulated farms.");

@@ -2,7 +2,10 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use proto::{Counts, Drain, Generation, Load, NodeId, NodeState, Readiness, Username, Version};
+use proto::{
+    Counts, Drain, Generation, Load, NodeId, NodeState, ProfileDemand, Readiness, Resources,
+    Username, Version,
+};
 
 use crate::workload::Hardware;
 
@@ -69,6 +72,8 @@ pub(crate) struct SimServer {
     pub(crate) memory: f64,
     /// The memory that the current sessions will use at their full size, in GB.
     pub(crate) grown_memory: f64,
+    /// The number of young sessions, and the memory that they use, in GB.
+    pub(crate) young: (u32, f64),
     /// The sum of the true mean CPU demands of the active sessions.
     pub(crate) true_cpu: f64,
     /// The current CPU demand, including logins.
@@ -93,6 +98,7 @@ impl SimServer {
             n_suspended: 0,
             memory: 0.0,
             grown_memory: 0.0,
+            young: (0, 0.0),
             true_cpu: 0.0,
             demand: 0.0,
             demand_since: 0.0,
@@ -196,11 +202,19 @@ impl SimServer {
             pressure_memory: Some(((fullness - 0.9) / 0.1).clamp(0.0, 1.0)),
             busy: None,
         };
+        let (young, young_memory) = self.young;
+        let demand = ProfileDemand {
+            reserved: self.reservations.len() as u32,
+            young,
+            young_use: Resources::from_gb_and_cores(young_memory, 0.2 * f64::from(young)),
+            ..ProfileDemand::default()
+        };
         NodeState {
             generation: Generation(1),
             version: Version(self.n_published + 1),
             counts: self.counts(),
             load: Some(load),
+            demand: Some([demand].into()),
             readiness: if self.draining {
                 Readiness::Draining(Drain::default())
             } else {

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use broker::placement::Averages;
+use broker::placement::Estimates;
 use proto::Username;
 
 use crate::metrics::{Measured, Meter};
@@ -40,7 +40,7 @@ pub(crate) struct World {
     /// For each server: the true CPU and memory demand of sessions that have not started yet, and
     /// the number of logins in progress.
     pending: Vec<(f64, f64, u32)>,
-    averages: Averages,
+    estimates: Estimates,
     round_trips: Rng,
     events: BinaryHeap<Reverse<(u64, u64, Event)>>,
     n_events: u64,
@@ -113,7 +113,7 @@ impl World {
             brokers: Vec::new(),
             sessions: Vec::new(),
             pending: vec![(0.0, 0.0, 0); n_servers],
-            averages: Averages::default(),
+            estimates: Estimates::default(),
             round_trips: Rng::new(seed, STREAM_ROUND_TRIPS),
             events: BinaryHeap::new(),
             n_events: 0,
@@ -197,7 +197,7 @@ impl World {
             .iter_mut()
             .map(|server| server.state(now))
             .collect();
-        self.averages = self.averages.updated(&states, MEASURE_EVERY);
+        self.estimates = Estimates::from_states(&Vec::from_iter(&states));
         self.meter.sample(&self.servers, now);
         self.after(MEASURE_EVERY.as_secs_f64(), Event::Measure);
     }
@@ -227,17 +227,17 @@ impl World {
     }
 
     fn choose(&mut self, arrival: usize, user: &Username, broker: usize) -> Option<usize> {
-        let (now, averages) = (self.now, self.averages);
+        let (now, estimates) = (self.now, &self.estimates);
         match self.policy {
             Policy::Ideal => self.ideal(),
             Policy::Naive => {
                 self.brokers[broker].refresh(self.seed, &self.servers, now);
-                self.brokers[broker].naive(averages)
+                self.brokers[broker].naive(estimates)
             }
             Policy::Broker => {
                 let replica = &mut self.brokers[broker];
                 replica.refresh(self.seed, &self.servers, now);
-                let placed = replica.place(user, &mut self.servers, averages, now)?;
+                let placed = replica.place(user, &mut self.servers, estimates, now)?;
                 self.meter.result.n_asks += placed.n_asks;
                 self.share_placement(broker, &placed);
                 let server = placed.server;
@@ -282,10 +282,10 @@ impl World {
         };
         let n = self.brokers.len();
         let broker = (self.arrivals[arrival].draft.broker + 1 + arrival % n.max(2)) % n;
-        let (now, averages) = (self.now, self.averages);
+        let (now, estimates) = (self.now, &self.estimates);
         let replica = &mut self.brokers[broker];
         replica.refresh(self.seed, &self.servers, now);
-        let server = replica.retry(&placed, &mut self.servers, averages, now);
+        let server = replica.retry(&placed, &mut self.servers, estimates, now);
         self.meter.result.n_retries += 1;
         self.meter.result.n_retries_elsewhere += u32::from(server != Some(placed.server));
     }

@@ -126,10 +126,9 @@ mod tests {
             );
             // Neither time nor other changes repeat it.
             manual.set(at(seconds + 50));
-            inventory.set_load(proto::Load {
-                load1: seconds as f64,
-                ..proto::Load::default()
-            });
+            let mut measurement = crate::inventory::Measurement::default();
+            measurement.load.load1 = seconds as f64;
+            inventory.set_measurement(measurement);
             server.assert_ran(&[]).await;
             assert_eq!(inventory.snapshot().notices, notices);
         }

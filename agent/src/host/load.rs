@@ -1,201 +1,143 @@
-//! Reads the load of this server from the kernel's files every three seconds.
+//! Measures the load of this server every three seconds.
 //!
-//! Optional values that can't be read are none in the [`Load`]. If a required value can't be
-//! read, the last load stays, which is logged once.
+//! A [`SampleReader`] reads the kernel's files. The [`Meter`] works out how much room users have, and learns what each
+//! profile needs, which is kept in a file. If a required figure can't be read, the last load stays, which is logged once.
 
 mod cgroup;
 mod cpu;
+mod meter;
+mod needs;
+mod prediction;
 mod procfs;
+mod room;
+mod sample;
+mod shortage;
 pub mod users;
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use proto::{Load, Username};
-use tokio::time::MissedTickBehavior;
+use runtime::{Clock, chain_text, files};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
 
-use crate::host;
-use crate::inventory::{ActiveSession, Inventory};
-use cgroup::Prediction;
+use crate::inventory::{Inventory, LiveSession, Measurement};
+pub use cgroup::GroupMemory;
 pub(crate) use cpu::{MAX_MHZ, MIN_MHZ};
+pub use meter::{Meter, SampleTime};
+pub use needs::Needs;
+pub use procfs::{CpuTimes, HostMemory};
+pub use sample::{GroupSample, Sample, SampleReader};
 
-/// Reads the load of this server, and keeps the state of the CPU prediction.
+/// Measures this server, and keeps what it learns in the state directory.
 #[derive(Debug)]
-pub struct LoadReader {
-    root: PathBuf,
-    mhz: Option<u32>,
-    prediction: Prediction,
-    uids: BTreeMap<Username, Option<u32>>,
-    last_times: Option<procfs::CpuTimes>,
+pub struct LoadMonitor {
+    reader: SampleReader,
+    meter: Meter,
+    clock: Clock,
+    started: Instant,
+    file: PathBuf,
+    /// The content of the file, and when it was last brought up to date.
+    saved: (String, Instant),
 }
 
-impl LoadReader {
-    /// Creates a reader for the files below `root`, which is `/` except in tests.
-    /// `capacity_mhz` overrides the detected processor speed.
-    pub fn new(root: PathBuf, capacity_mhz: Option<u32>) -> Self {
-        Self {
-            root,
-            mhz: capacity_mhz,
-            prediction: Prediction::default(),
-            uids: BTreeMap::new(),
-            last_times: None,
-        }
-    }
-
-    /// Reads the load. Returns none if the load averages, the memory or the number of
-    /// processors can't be read. Blocks.
-    pub fn read(&mut self, sessions: &[ActiveSession]) -> Option<Load> {
-        let (load1, load5) = procfs::load_averages(&self.text("proc/loadavg")?)?;
-        let memory = procfs::memory(&self.text("proc/meminfo")?)?;
-        let cores = self.cores()?;
-        let mhz = self.mhz();
-        Some(Load {
-            cores,
-            mhz,
-            memory_total_mb: memory.total_mb,
-            memory_used_mb: memory.used_mb,
-            predicted: self.predicted(sessions, mhz),
-            load1,
-            load5,
-            pressure_cpu: self.pressure("cpu"),
-            pressure_memory: self.pressure("memory"),
-            busy: self.busy(),
-        })
-    }
-
-    fn busy(&mut self) -> Option<f64> {
-        let times = procfs::cpu_times(&self.text("proc/stat")?)?;
-        let last = self.last_times.replace(times)?;
-        let total = times.total - last.total;
-        (total > 0.0).then(|| (1.0 - (times.idle - last.idle) / total).clamp(0.0, 1.0))
-    }
-
-    fn cores(&self) -> Option<u32> {
-        cpu::online(&self.text("sys/devices/system/cpu/online")?)
-    }
-
-    /// Returns the speed of one core, which is detected only once.
-    fn mhz(&mut self) -> u32 {
-        if let Some(mhz) = self.mhz {
-            return mhz;
-        }
-        let found = self
-            .cpufreq()
-            .or_else(|| cpu::from_cpuinfo(&self.text("proc/cpuinfo")?));
-        if found.is_none() {
-            let mhz = cpu::DEFAULT_MHZ;
-            tracing::info!(
-                mhz,
-                "processor frequency is unknown, using the default; set capacity_mhz to change it"
-            );
-        }
-        let mhz = found.unwrap_or(cpu::DEFAULT_MHZ);
-        self.mhz = Some(mhz);
-        mhz
-    }
-
-    fn cpufreq(&self) -> Option<u32> {
-        let file = |n| format!("sys/devices/system/cpu/cpu{n}/cpufreq/cpuinfo_max_freq");
-        let texts: Vec<String> = (0..cpu::MAX_CORES)
-            .map_while(|n| self.text(&file(n)))
-            .collect();
-        cpu::from_cpufreq(texts.iter().map(String::as_str))
-    }
-
-    fn pressure(&self, of: &str) -> Option<f64> {
-        procfs::pressure(&self.text(&format!("proc/pressure/{of}"))?)
-    }
-
-    /// Predicts the CPU demand of `sessions`. None if no cgroup counts the CPU time of users.
-    fn predicted(&mut self, sessions: &[ActiveSession], mhz: u32) -> Option<f64> {
-        let slice = USER_SLICES
-            .iter()
-            .map(|slice| self.root.join(slice))
-            .find(|slice| cpu_time(slice).is_some())?;
-        let mut usage = BTreeMap::new();
-        for session in sessions {
-            if let Some(uid) = self.uid(&session.user)
-                && let Some(used) = cpu_time(&slice.join(format!("user-{uid}.slice")))
-            {
-                usage.insert(session.user.clone(), used);
-            }
-        }
-        self.uids
-            .retain(|user, _| sessions.iter().any(|session| session.user == *user));
-        Some(self.prediction.predict(sessions, &usage, mhz))
-    }
-
-    /// Returns the uid of a user. Caches it, since name services can be slow.
-    fn uid(&mut self, user: &Username) -> Option<u32> {
-        *self
-            .uids
-            .entry(user.clone())
-            .or_insert_with(|| host::uid_of(user))
-    }
-
-    fn text(&self, path: &str) -> Option<String> {
-        fs::read_to_string(self.root.join(path)).ok()
-    }
-}
-
-/// Returns the CPU time that a cgroup of version 2 or 1 has used.
-fn cpu_time(group: &Path) -> Option<Duration> {
-    let read = |name| fs::read_to_string(group.join(name)).ok();
-    let of_version_2 = read("cpu.stat").and_then(|text| cgroup::cpu_usage(&text));
-    of_version_2.or_else(|| {
-        let nanoseconds = read("cpuacct.usage")?.trim().parse().ok()?;
-        Some(Duration::from_nanos(nanoseconds))
-    })
-}
-
-/// Sends the load to the inventory until `stop`.
-pub async fn run(mut reader: LoadReader, inventory: Inventory, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut was_readable = true;
-    loop {
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => return,
-            _ = ticks.tick() => {}
-        }
-        let sessions = inventory.active_sessions();
-        // The thread takes the reader, and gives it back with the load.
-        let reading = tokio::task::spawn_blocking(move || {
-            let load = reader.read(&sessions);
-            (reader, load)
+impl LoadMonitor {
+    /// Reads what an earlier agent process has learned. Blocks briefly.
+    pub fn new(reader: SampleReader, state_directory: &Path, clock: Clock) -> Self {
+        let file = state_directory.join(NEEDS_FILE);
+        let text = files::read_optional_up_to(&file, MAX_FILE_BYTES).unwrap_or_else(|error| {
+            let error = chain_text(&error);
+            warn!(error, "the needs of profiles will be measured anew");
+            String::new()
         });
-        // Only a stopping runtime drops the task.
-        let Ok((returned, load)) = reading.await else {
-            return;
-        };
-        reader = returned;
-        if was_readable != load.is_some() {
-            was_readable = load.is_some();
-            if was_readable {
-                tracing::info!("load can be read again");
-            } else {
-                tracing::warn!("load can't be read: /proc/loadavg, /proc/meminfo or processors");
+        let (needs, n_skipped) = Needs::parse(&text);
+        if n_skipped > 0 {
+            warn!(file = %file.display(), n_skipped, "damaged lines are ignored");
+        }
+        Self {
+            reader,
+            meter: Meter::new(needs),
+            clock,
+            started: Instant::now(),
+            file,
+            saved: (text, Instant::now()),
+        }
+    }
+
+    /// Sends measurements to the inventory until `stop`.
+    pub async fn run(mut self, inventory: Inventory, stop: CancellationToken) {
+        let mut ticks = tokio::time::interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut was_readable = true;
+        while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+            let sessions = inventory.live_sessions();
+            // The thread takes the monitor, and gives it back with the measurement.
+            let measuring = spawn_blocking(move || (self.measure(&sessions), self));
+            // Only a stopping runtime drops the task.
+            let Ok((measurement, returned)) = measuring.await else {
+                return;
+            };
+            self = returned;
+            match (was_readable, measurement.is_some()) {
+                (false, true) => info!("load can be read again"),
+                (true, false) => {
+                    warn!("load can't be read: /proc/loadavg, /proc/meminfo or processors");
+                }
+                _ => {}
+            }
+            was_readable = measurement.is_some();
+            if let Some(measurement) = measurement {
+                inventory.set_measurement(measurement);
             }
         }
-        if let Some(load) = load {
-            inventory.set_load(load);
+        // Only a stopping runtime drops the task.
+        let _ = spawn_blocking(move || self.save()).await;
+    }
+
+    /// Blocks.
+    fn measure(&mut self, sessions: &[LiveSession]) -> Option<Measurement> {
+        if self.saved.1.elapsed() >= SAVE_INTERVAL {
+            self.save();
+        }
+        let users = sessions.iter().map(|session| &session.user).collect();
+        let sample = self.reader.read(&users)?;
+        let time = SampleTime {
+            monotonic: self.started.elapsed(),
+            since_epoch: self.clock.since_epoch(),
+        };
+        Some(self.meter.measure(sample, sessions, time))
+    }
+
+    /// Writes the file if it is outdated. Blocks.
+    fn save(&mut self) {
+        let text = self.meter.needs().to_string();
+        self.saved.1 = Instant::now();
+        if text == self.saved.0 {
+            return;
+        }
+        match files::write_file(&self.file, &text, 0o600) {
+            Ok(()) => self.saved.0 = text,
+            Err(error) => {
+                let error = chain_text(&error);
+                warn!(error, "the needs of profiles will be lost at a restart");
+            }
         }
     }
 }
 
-/// Each reading is sent to all replicas, which count new logins until the next one.
+/// In the state directory.
+const NEEDS_FILE: &str = "needs";
+
+/// More than all records with the longest names.
+const MAX_FILE_BYTES: usize = 4_000_000;
+
+/// Each measurement is sent to all brokers, which count new logins until the next one.
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// The parent of all users' slices, with cgroup v2, both versions, or version 1.
-const USER_SLICES: [&str; 3] = [
-    "sys/fs/cgroup/user.slice",
-    "sys/fs/cgroup/unified/user.slice",
-    "sys/fs/cgroup/cpu,cpuacct/user.slice",
-];
+/// A crash loses at most this much of what was learned.
+const SAVE_INTERVAL: Duration = Duration::from_secs(600);
 
 #[cfg(test)]
 mod tests;

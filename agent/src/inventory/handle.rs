@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
 use proto::{
-    Drain, FailedStart, Generation, Load, NodeState, Session, SessionId, SessionProfileId,
-    SessionRecord, Username,
+    Drain, FailedStart, Generation, NodeState, Session, SessionId, SessionProfileId, SessionRecord,
+    Username,
 };
 use runtime::files::FileError;
 use runtime::{Clock, locked};
@@ -18,10 +18,11 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::demand::{LiveSession, Measurement};
 use super::logins::Host;
 use super::reading::{Owner, Reading};
 use super::state::admission::{LoginStage, Request, Verdict};
-use super::state::{ActiveSession, Browsers, KnownKinds, Now, Snapshot, State};
+use super::state::{Browsers, KnownKinds, Now, Snapshot, State};
 use super::{drain, profiles};
 
 /// The sessions, reservations, load and drain of this server. Cheap to clone.
@@ -232,10 +233,10 @@ impl Inventory {
             .unwrap_or_else(|panic| Err(FileError::because("the drain can't be saved", panic)))
     }
 
-    /// Returns the running sessions.
-    pub fn active_sessions(&self) -> Vec<ActiveSession> {
+    /// Returns the sessions, also the suspended ones.
+    pub fn live_sessions(&self) -> Vec<LiveSession> {
         let (state, now) = self.lock();
-        state.active_sessions(now.instant)
+        state.live_sessions(now.instant)
     }
 
     /// Returns the kinds of sessions that are known.
@@ -368,9 +369,9 @@ impl Inventory {
         self.change(|state, _| starts.for_each(|start| state.starts.explain(&start)));
     }
 
-    /// Sets the current load.
-    pub fn set_load(&self, load: Load) {
-        self.change(|state, _| state.load = Some(load));
+    /// Sets the current load, and what sessions need.
+    pub fn set_measurement(&self, measurement: Measurement) {
+        self.change(|state, _| state.measurement = Some(measurement));
     }
 
     /// Changes the readiness of this server to [`Readiness::Leaving`](proto::Readiness::Leaving).

@@ -16,10 +16,12 @@ use std::time::{Duration, Instant};
 use proto::notice::Notices;
 use proto::v1::ClientKind;
 use proto::{
-    AtDeadline, Client, Counts, Drain, Generation, Load, NodeState, Readiness, Session, SessionId,
-    SessionProfileId, SessionRecord, SessionState, StartReport, Username, Version,
+    AtDeadline, Client, Counts, Demand, Drain, Generation, Load, NodeState, Problem, Readiness,
+    Session, SessionId, SessionProfileId, SessionRecord, SessionState, StartReport, Username,
+    Version,
 };
 
+use super::demand::{LiveSession, Measurement};
 use super::history::{Asked, History};
 use super::notices::NoticeBook;
 use super::profiles::Profiles;
@@ -54,7 +56,7 @@ pub(super) struct State {
     pub(super) notices: NoticeBook,
     /// See [`Reading::utc_offset`].
     utc_offset: i64,
-    pub(super) load: Option<Load>,
+    pub(super) measurement: Option<Measurement>,
     /// The maximum number of sessions, including suspended ones and reservations.
     max_sessions: Option<u32>,
     pub(super) drain: Option<Drain>,
@@ -133,6 +135,8 @@ pub struct Snapshot {
     pub starts: StartReport,
     /// The cause, if the last starts of several users have failed.
     pub blame: Option<Blame>,
+    /// The problem, if memory has been short for a while.
+    pub shortage: Option<Problem>,
     /// The maximum number of sessions.
     pub max_sessions: Option<u32>,
     /// What users are told.
@@ -177,15 +181,6 @@ impl KnownKinds {
             self.x2go
         }
     }
-}
-
-/// A running session, as input for the prediction of CPU demand.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ActiveSession {
-    pub id: SessionId,
-    pub user: Username,
-    /// Total running time, without suspensions.
-    pub active: Duration,
 }
 
 impl State {
@@ -408,7 +403,8 @@ impl State {
                 // The inventory replaces it when it publishes the snapshot.
                 version: Version(1),
                 counts: self.counts(now.instant),
-                load: self.load,
+                load: self.load(),
+                demand: self.demand(now.instant),
                 readiness: self.readiness(now),
             },
             profiles: self.count_by_profile(),
@@ -420,6 +416,10 @@ impl State {
             reserved: self.reservations.keys().cloned().collect(),
             starts: self.starts.report(),
             blame: self.starts.blame(now.instant),
+            shortage: self
+                .measurement
+                .as_ref()
+                .and_then(|last| last.shortage.clone()),
             max_sessions: self.max_sessions,
             notices: Notices::clone(&self.notices.issued),
         }
@@ -462,26 +462,44 @@ impl State {
         }
     }
 
-    /// Returns the running sessions.
-    pub(super) fn active_sessions(&self, now: Instant) -> Vec<ActiveSession> {
-        let mut active = Vec::new();
-        for entry in self.sessions.values() {
-            if let Some(since) = entry.active_since {
-                active.push(ActiveSession {
-                    id: entry.record.id.clone(),
-                    user: entry.record.user.clone(),
-                    active: entry.active_before + now.saturating_duration_since(since),
-                });
-            }
-        }
-        for (session, since) in self.xpra.values() {
-            active.push(ActiveSession {
+    pub(super) fn live_sessions(&self, now: Instant) -> Vec<LiveSession> {
+        let x2go = self.sessions.iter().map(|(id, entry)| LiveSession {
+            id: id.clone(),
+            user: entry.record.user.clone(),
+            profile: self.counted_profile(id).cloned(),
+            age: entry.age(now),
+            active: entry.active_time(now),
+        });
+        let xpra = self.xpra.values().map(|(session, since)| {
+            let age = now.saturating_duration_since(*since);
+            LiveSession {
                 id: session.id.clone(),
                 user: session.user.clone(),
-                active: now.saturating_duration_since(*since),
-            });
-        }
-        active
+                profile: None,
+                age,
+                active: Some(age),
+            }
+        });
+        x2go.chain(xpra).collect()
+    }
+
+    fn load(&self) -> Option<Load> {
+        Some(self.measurement.as_ref()?.load)
+    }
+
+    /// A session counts from its reservation on, without waiting for the next measurement.
+    fn demand(&self, now: Instant) -> Option<Demand> {
+        let x2go = self.sessions.iter();
+        let x2go = x2go.map(|(id, entry)| (id, self.counted_profile(id), entry.age(now)));
+        let xpra = self.xpra.iter();
+        let xpra = xpra.map(|(id, (_, since))| (id, None, now.saturating_duration_since(*since)));
+        let reservations = self.reservations.values();
+        let reserved = reservations.map(|reservation| reservation.profile.as_ref());
+        Some(
+            self.measurement
+                .as_ref()?
+                .demand(x2go.chain(xpra), reserved),
+        )
     }
 
     /// Leaving takes precedence over an unread database, that over draining, and that over full.

@@ -251,6 +251,7 @@ mod tests {
             (Readiness::Ready, [0, 0, 0], None),
         ] {
             let state = NodeState {
+                demand: None,
                 generation: Generation(1),
                 version: Version(1),
                 counts: Counts {

@@ -220,6 +220,7 @@ mod tests {
         let users = (n.saturating_sub(2)..n).map(|n| Username::parse(&format!("user{n}")).unwrap());
         let reserved: BTreeSet<Username> = users.collect();
         let state = NodeState {
+            demand: None,
             generation: Generation(7),
             version: Version(u64::from(n)),
             counts: Counts::default(),
@@ -227,6 +228,7 @@ mod tests {
             readiness: Readiness::Ready,
         };
         Arc::new(Snapshot {
+            shortage: None,
             lacks_x2go_sessions: false,
             state,
             profiles: BTreeMap::new(),

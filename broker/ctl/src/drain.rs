@@ -275,6 +275,7 @@ mod tests {
     fn only_a_drained_server_without_running_sessions_is_empty() {
         let is_empty = |readiness, active, reserved| {
             let state = NodeState {
+                demand: None,
                 generation: Generation(1),
                 version: Version(1),
                 counts: Counts {

@@ -17,8 +17,8 @@ use gossip::all_seeds;
 use pki::{IdentityWatch, note_seen_brokers, seen_brokers};
 use proto::operator::operator_client::OperatorClient;
 use proto::operator::{
-    EventsRequest, ForgetRequest, Replica, Server, Session, SessionsRequest, StatusRequest,
-    StatusResponse,
+    EventsRequest, ForgetRequest, ProfileCapacity, Replica, Server, Session, SessionsRequest,
+    StatusRequest, StatusResponse,
 };
 use proto::{LabelCondition, LabelError, Problem};
 use serde::Serialize;
@@ -59,6 +59,14 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
+    fn request(&self) -> StatusRequest {
+        StatusRequest {
+            servers: self.servers.clone(),
+            labels: self.labels.join(" "),
+            with_profiles: false,
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.servers.is_empty() && self.labels.is_empty() && !self.all
     }
@@ -77,6 +85,8 @@ pub(crate) struct FarmStatus {
     pub(crate) servers: Vec<Server>,
     /// Empty if only some servers were selected.
     pub(crate) replicas: Vec<ReplicaStatus>,
+    /// Also empty if only some servers were selected.
+    pub(crate) profiles: Vec<ProfileCapacity>,
     /// What is wrong with the selected servers and the replicas.
     pub(crate) problems: Vec<Problem>,
     /// Whether the replica that answered reports problems. The first version does not.
@@ -135,10 +145,10 @@ impl Replicas {
 
     /// Returns the selected servers, or all.
     pub(crate) async fn status(&self, selection: &Selection) -> Result<StatusResponse> {
-        let request = StatusRequest {
-            servers: selection.servers.clone(),
-            labels: selection.labels.join(" "),
-        };
+        self.ask_for_status(selection.request()).await
+    }
+
+    async fn ask_for_status(&self, request: StatusRequest) -> Result<StatusResponse> {
         let status = self
             .ask(async |mut replica: Client| replica.status(request.clone()).await)
             .await?;
@@ -160,8 +170,12 @@ impl Replicas {
 
     /// Like [`Self::status`]. Without a selection, also asks each replica how many servers it sees.
     pub(crate) async fn farm_status(&self, selection: &Selection) -> Result<FarmStatus> {
-        let mut first = self.status(selection).await?;
         let is_whole_farm = selection.is_empty() || selection.all;
+        let request = StatusRequest {
+            with_profiles: is_whole_farm,
+            ..selection.request()
+        };
+        let mut first = self.ask_for_status(request).await?;
         if !is_whole_farm {
             first.replicas.clear();
         }
@@ -175,6 +189,7 @@ impl Replicas {
         let mut farm = FarmStatus {
             servers: first.servers,
             replicas: Vec::new(),
+            profiles: first.profiles,
             problems: first.problems.into_iter().map(Problem::from).collect(),
             knows_problems: first.knows_problems,
             n_without_spare: 0,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use broker::operator_service::summary;
 use broker::operator_service::text::{
-    ago, client, details, hang, is_found_by, remaining, user_load,
+    ago, client, details, hang, is_found_by, remaining, session_need, user_load,
 };
 use broker::operator_service::{ServerState, live_state};
 use clap::{Args, ValueEnum};
 use proto::Readiness;
-use proto::operator::{Server, Session, SessionsRequest};
+use proto::operator::{ProfileCapacity, Server, Session, SessionsRequest};
 
 use crate::farm::{FarmStatus, ReplicaStatus};
 use crate::output::table;
@@ -99,6 +99,7 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
         text += "\n";
         text += &table(["BROKER", "STATE", "CERT", "VERSION"], replicas);
     }
+    text += &profiles(&farm.profiles);
     let problems = summary(&farm.problems);
     if problems.is_empty() {
         return text;
@@ -110,6 +111,25 @@ pub(crate) fn status(farm: &FarmStatus, now: Duration) -> String {
     match problems.len().saturating_sub(MAX_PROBLEMS) {
         0 => text,
         n_more => text + &format!("and {n_more} more\n"),
+    }
+}
+
+fn profiles(profiles: &[ProfileCapacity]) -> String {
+    if profiles.is_empty() {
+        return String::new();
+    }
+    let rows = profiles.iter().take(MAX_PROFILES).map(|profile| {
+        [
+            profile.profile.clone(),
+            profile.sessions.to_string(),
+            profile.room.to_string(),
+            session_need(profile),
+        ]
+    });
+    let table = table(["PROFILE", "SESSIONS", "ROOM FOR", "A SESSION NEEDS"], rows);
+    match profiles.len().saturating_sub(MAX_PROFILES) {
+        0 => format!("\n{table}"),
+        n_more => format!("\n{table}and {n_more} more; --json lists them\n"),
     }
 }
 
@@ -236,6 +256,7 @@ fn version(advertised: &str) -> String {
 
 /// More would hide the table of servers.
 const MAX_PROBLEMS: usize = 10;
+const MAX_PROFILES: usize = 20;
 
 #[cfg(test)]
 mod tests {
@@ -281,6 +302,7 @@ mod tests {
     fn status_shows_servers_and_replicas() {
         let farm = FarmStatus {
             n_without_spare: 0,
+            profiles: Vec::new(),
             servers: vec![
                 Server {
                     cpu_percent: Some(41),

@@ -18,6 +18,7 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         version,
         counts,
         load,
+        demand: _,
         readiness,
     } = NodeState::try_from(state)?;
     let mut text = format!(

@@ -67,6 +67,7 @@ fn text(without: &[String], answer: &SimulateResponse) -> String {
         lost_suspended,
         refused,
         lost_profiles,
+        without_room,
     } = answer;
     let mut text = String::new();
     if !without.is_empty() {
@@ -85,6 +86,11 @@ fn text(without: &[String], answer: &SimulateResponse) -> String {
     text += &table(["SERVER", "RUNNING", "NEW LOGINS"], rows);
     if !lost_profiles.is_empty() {
         text += &format!("profiles without a server: {}\n", lost_profiles.join(", "));
+    }
+    if *without_room > 0 {
+        text += &format!(
+            "{without_room} of the logins would get a server that lacks memory or cores\n"
+        );
     }
     if *refused > 0 {
         text += &format!("{refused} of the logins would find no server\n");

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use crate::access::accounts::Accounts;
 use crate::access::groups::GroupsHandle;
 use crate::auth::Authenticator;
-use crate::checks::{browsers, profile_hosts, sessions};
+use crate::checks::{browsers, placement, profile_hosts, sessions};
 use crate::config::load::Origin;
 use crate::config::{Config, NamedBroker};
 use crate::farm::view::FarmView;
@@ -150,6 +150,18 @@ impl BrokerSet {
             format!("servers of profiles {name}"),
             Schedule::CHEAP,
             of_profiles(profile_hosts::unknown),
+        );
+        self.checks.add(
+            format!("preferences of profiles {name}"),
+            Schedule::CHEAP,
+            of_profiles(placement::unused_preferences),
+        );
+        // A round takes a second.
+        let shortage_rounds = u32::try_from(proto::SHORTAGE_TIME.as_secs()).unwrap_or(u32::MAX);
+        self.checks.add(
+            format!("memory of profiles {name}"),
+            Schedule::INSTANT.report_after(shortage_rounds),
+            of_profiles(placement::without_memory),
         );
         self.checks.add(
             format!("noVNC {name}"),

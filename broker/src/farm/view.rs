@@ -41,8 +41,8 @@ use tokio::time::Instant;
 use crate::access::names::is_same_in_any_case;
 use crate::farm::agents::AgentLink;
 use crate::farm::names::{HostIndex, Resolved, address_for_client};
-use crate::placement::Averages;
-use crate::profiles::{BrowserLogin, ProfileHost, SessionProfile};
+use crate::placement::{CapacityBounds, Context, Estimates, PlacementKey, Preferred};
+use crate::profiles::{BrowserLogin, Preference, ProfileHost, SessionProfile};
 pub use event::Admitted;
 use nodes::Nodes;
 pub use occupancy::{Occupancy, Reservation, UserOnServer};
@@ -179,7 +179,9 @@ pub struct FarmView {
     profile_servers: Arc<Cache>,
     /// When this broker started to follow the farm.
     started: Option<Instant>,
-    averages: Averages,
+    estimates: Arc<Estimates>,
+    /// The reported sizes of all servers are within them.
+    bounds: CapacityBounds,
     forgotten: Arc<HashSet<NodeId>>,
     revoked: Arc<RevokedServers>,
 }
@@ -205,7 +207,7 @@ impl FarmView {
     pub fn servers_of<'a>(&'a self, profile: &'a SessionProfile) -> ProfileServers<'a> {
         ProfileServers {
             nodes: &self.nodes,
-            hosts: &profile.hosts,
+            profile,
             found: self.look_up(profile),
         }
     }
@@ -241,7 +243,7 @@ impl FarmView {
             } else {
                 Kind::Down
             };
-            Some((place, kind))
+            Some((place, kind, &server.member.advert.labels))
         };
         self.profile_servers.look_up(profile, &self.hosts, find)
     }
@@ -465,10 +467,18 @@ impl FarmView {
         node.reachability.changed_at().or(self.started)
     }
 
-    /// The average load per session, as observed.
+    /// What the sessions of each profile need, by the reports of the live servers.
     #[must_use]
-    pub fn averages(&self) -> Averages {
-        self.averages
+    pub fn estimates(&self) -> &Estimates {
+        &self.estimates
+    }
+
+    pub(crate) fn placement_context(&self, key: PlacementKey) -> Context<'_> {
+        Context {
+            estimates: &self.estimates,
+            bounds: self.bounds,
+            key,
+        }
     }
 }
 
@@ -476,7 +486,7 @@ impl FarmView {
 #[derive(Clone, Debug)]
 pub struct ProfileServers<'a> {
     nodes: &'a Nodes<NodeView>,
-    hosts: &'a [ProfileHost],
+    profile: &'a SessionProfile,
     found: Arc<LookedUp>,
 }
 
@@ -487,11 +497,26 @@ impl<'a> ProfileServers<'a> {
 
     pub fn at(&self, position: usize) -> Option<(&'a ProfileHost, &'a NodeView)> {
         let &(idx, place) = self.found.mesh.get(position)?;
-        Some((self.hosts.get(idx)?, self.nodes.at(place)?))
+        Some((self.profile.hosts.get(idx)?, self.nodes.at(place)?))
     }
 
     pub fn position(&self, node: &NodeId) -> Option<usize> {
         self.found.positions.get(&self.nodes.place(node)?).copied()
+    }
+
+    /// Returns those that take new sessions.
+    pub(crate) fn ready(&self) -> impl Iterator<Item = &'a NodeView> {
+        let all = (0..self.count()).filter_map(|position| Some(self.at(position)?.1));
+        all.filter(|server| server.reachability.is_live() && server.state.readiness.is_ready())
+    }
+
+    /// Returns each entry of `broker-prefer`, with the positions of its servers.
+    pub(crate) fn preferences(&self) -> impl Iterator<Item = (&'a Preference, Preferred<'a, '_>)> {
+        let entries = self.profile.preferences.iter().zip(&self.found.preferred);
+        entries.map(|(entry, positions)| {
+            let (name, servers) = (entry.text.as_str(), positions.into());
+            (entry, Preferred { name, servers })
+        })
     }
 
     /// Returns those of the sessions that can be resumed on these servers, in the order of the servers.

@@ -11,7 +11,7 @@ use tracing::debug;
 
 use super::agents::{AgentLink, LONGEST_TIMEOUT};
 use super::view::FarmView;
-use crate::placement::{Placement, PlacementKey, Server};
+use crate::placement::{NewSession, Placement, PlacementKey, Server};
 
 /// Asks all live servers at once. Those that do not answer in time are left out. A server on which the user
 /// has sessions is asked for longer, also if it has just gone down: its agent is probably being restarted.
@@ -95,10 +95,20 @@ fn ranking(
         })
         .collect();
     let server_at = |idx: usize| usable.get(idx).copied();
-    Placement::begin(user, usable.len(), server_at, view.averages(), key)
-        .ranking()
-        .cloned()
-        .collect()
+    let session = NewSession {
+        user,
+        profile: None,
+        preferred: &[],
+    };
+    Placement::begin(
+        session,
+        usable.len(),
+        server_at,
+        view.placement_context(key),
+    )
+    .ranking()
+    .cloned()
+    .collect()
 }
 
 /// How long a server with sessions is asked again. Gateways wait 5 s for the whole answer.

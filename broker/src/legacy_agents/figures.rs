@@ -70,6 +70,7 @@ pub(super) fn state(load: Option<Load>, n_sessions: u32, in_flight: u32) -> Node
             ..Counts::default()
         },
         load: Some(load.unwrap_or_else(|| estimated_load(n_sessions))),
+        demand: None,
         readiness: Readiness::Ready,
     }
 }
@@ -99,7 +100,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::{CheckLoad, Figures, MAX_AGE, state};
-    use crate::placement::{Averages, Score};
+    use crate::placement::{Estimates, Score};
 
     fn sample(load_average: f64, memory_available_mb: u64) -> CheckLoad {
         CheckLoad {
@@ -112,9 +113,9 @@ mod tests {
 
     fn score(figures: &Figures, n_sessions: u32, in_flight: u32, now: Instant) -> f64 {
         let state = state(figures.load(now), n_sessions, in_flight);
-        let score = Score::of(&state, &Averages::default());
-        assert!(!score.under_pressure);
-        score.total()
+        let score = Score::from_state(&state, None, &Estimates::default());
+        assert!(score.shortage == crate::placement::Shortage::None);
+        score.load()
     }
 
     #[test]

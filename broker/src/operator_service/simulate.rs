@@ -1,13 +1,13 @@
 //! Where logins would go, also without some servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use proto::operator::{SimulateRequest, SimulateResponse, SimulatedServer};
 use proto::{Counts, NodeId, NodeState, SessionProfileId, SessionState, Username};
 
 use super::report::{UnknownServer, resolve_all};
 use crate::farm::view::{FarmView, NodeView};
-use crate::placement::{Placement, PlacementKey, Server};
+use crate::placement::{NewSession, Placement, PlacementKey, Preferred, Score, Server, Shortage};
 use crate::profiles::{SessionProfile, SessionProfiles};
 
 /// Places the logins one after the other. They ask for the profiles of the sessions that are lost, in turn.
@@ -37,25 +37,24 @@ pub(super) fn simulate(
 
     let mut wanted = wanted_profiles(&lost, profiles).into_iter().cycle();
     let mut servers: Vec<Simulated<'_>> = remaining.iter().copied().map(Simulated::new).collect();
-    // The indices of each profile's servers.
-    let mut of_profiles = BTreeMap::<Option<&SessionProfileId>, Vec<usize>>::new();
-    let mut refused = 0;
+    let indices = HashMap::from_iter(remaining.iter().zip(0..).map(|(it, idx)| (&it.node, idx)));
+    let mut of_profiles = BTreeMap::<Option<&SessionProfileId>, Candidates<'_>>::new();
+    let (mut refused, mut without_room) = (0, 0);
     // Without a number, the users of the lost servers log in again.
     let n_logins = request.logins.unwrap_or(lost_running);
     for number in 0..n_logins.min(MAX_LOGINS) {
         let profile = wanted.next().flatten();
+        let id = profile.map(|profile| &profile.id);
         let candidates = of_profiles
-            .entry(profile.map(|profile| &profile.id))
-            .or_insert_with(|| {
-                let all = remaining.iter().enumerate();
-                let in_profile =
-                    all.filter(|(_, server)| profile.is_none_or(|profile| has(profile, server)));
-                in_profile.map(|(idx, _)| idx).collect()
-            });
-        candidates.retain(|idx| servers.get(*idx).is_some_and(Simulated::has_room));
-        let selected = place(number, candidates, &servers, view, key);
+            .entry(id)
+            .or_insert_with(|| Candidates::new(profile, view, &indices));
+        let selected = candidates.place(number, &servers, view, key);
         match selected.and_then(|idx| servers.get_mut(idx)) {
-            Some(server) => server.add_login(),
+            Some(server) => {
+                let score = Score::from_state(&server.state, id, view.estimates());
+                without_room += u32::from(score.shortage != Shortage::None);
+                server.add_login(id);
+            }
             // Hosts without an agent have no known limit.
             None if profile.is_some_and(has_others) => {}
             None => refused += 1,
@@ -78,6 +77,7 @@ pub(super) fn simulate(
         lost_running,
         lost_suspended: sum(|counts| counts.suspended),
         refused,
+        without_room,
         lost_profiles: profiles
             .iter()
             .filter(is_lost)
@@ -102,27 +102,71 @@ fn wanted_profiles<'a>(
         .collect()
 }
 
-/// Returns the index of the server that a login gets.
-fn place(
-    number: u32,
-    candidates: &[usize],
-    servers: &[Simulated<'_>],
-    view: &FarmView,
-    key: PlacementKey,
-) -> Option<usize> {
-    let user = Username::parse(&format!("login{number}")).ok()?;
-    let server_at = |position: usize| {
-        let server = servers.get(*candidates.get(position)?)?;
-        Some(Server {
-            node: server.node,
-            state: &server.state,
-            placed: Some(server.n_logins),
-            // A server that was too slow once is avoided for seconds only.
-            suspect: false,
-        })
-    };
-    let ask = Placement::begin(&user, candidates.len(), server_at, view.averages(), key).step()?;
-    candidates.get(ask.server_idx).copied()
+/// The servers of one profile.
+struct Candidates<'a> {
+    profile: Option<&'a SessionProfileId>,
+    /// The index of each among the simulated servers; None if it is lost or down.
+    indices: Vec<Option<usize>>,
+    /// The clients are unknown, so entries for networks are left out.
+    preferred: Vec<Preferred<'a, 'a>>,
+}
+
+impl<'a> Candidates<'a> {
+    /// Logins without a known profile can use all servers.
+    fn new(
+        profile: Option<&'a SessionProfile>,
+        view: &'a FarmView,
+        indices: &HashMap<&NodeId, usize>,
+    ) -> Self {
+        let Some(profile) = profile else {
+            return Self {
+                profile: None,
+                indices: (0..indices.len()).map(Some).collect(),
+                preferred: Vec::new(),
+            };
+        };
+        let servers = view.servers_of(profile);
+        let index = |position| indices.get(&servers.at(position)?.1.node).copied();
+        let for_all = servers.preferences().filter(|(it, _)| it.applies_to_all());
+        let owned = |(_, Preferred { name, servers })| Preferred {
+            name,
+            servers: servers.into_owned().into(),
+        };
+        Self {
+            profile: Some(&profile.id),
+            indices: (0..servers.count()).map(index).collect(),
+            preferred: for_all.map(owned).collect(),
+        }
+    }
+
+    /// Returns the index of the server that a login gets.
+    fn place(
+        &self,
+        number: u32,
+        servers: &[Simulated<'_>],
+        view: &FarmView,
+        key: PlacementKey,
+    ) -> Option<usize> {
+        let index = |position: usize| *self.indices.get(position)?;
+        let server_at = |position| {
+            let server = servers.get(index(position)?).filter(|it| it.has_place())?;
+            Some(Server {
+                node: server.node,
+                state: &server.state,
+                placed: Some(server.n_logins),
+                // A server that was too slow once is avoided for seconds only.
+                suspect: false,
+            })
+        };
+        let session = NewSession {
+            user: &Username::parse(&format!("login{number}")).ok()?,
+            profile: self.profile,
+            preferred: &self.preferred,
+        };
+        let context = view.placement_context(key);
+        let ask = Placement::begin(session, self.indices.len(), server_at, context).step()?;
+        index(ask.server_idx)
+    }
 }
 
 /// A server with the logins that it has got.
@@ -144,14 +188,13 @@ impl<'a> Simulated<'a> {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_place(&self) -> bool {
         self.free_places
             .is_none_or(|n_free| n_free > self.n_logins as usize)
     }
 
-    fn add_login(&mut self) {
-        let reserved = &mut self.state.counts.reserved;
-        *reserved = reserved.saturating_add(1);
+    fn add_login(&mut self, profile: Option<&SessionProfileId>) {
+        self.state.add_reservation(profile);
         self.n_logins += 1;
     }
 }

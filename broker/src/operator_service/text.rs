@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pki::CaOutage;
-use proto::operator::{Replica, Server, Session};
+use proto::operator::{ProfileCapacity, Replica, Server, Session};
 use proto::{Code, Problem, Subject};
 
 use crate::farm::names::first_names;
@@ -28,6 +28,18 @@ pub fn details(server: &Server, now: u64) -> String {
         }
         None => reason,
     }
+}
+
+/// Returns what a session of a profile needs, such as `1.5 GB, 0.20 cores`.
+pub fn session_need(profile: &ProfileCapacity) -> String {
+    let memory_gb = f64::from(profile.memory_mb) / 1000.0;
+    let cores = f64::from(profile.millicores) / 1000.0;
+    let remark = if profile.is_measured {
+        ""
+    } else {
+        " (a guess)"
+    };
+    format!("{memory_gb:.1} GB, {cores:.2} cores{remark}")
 }
 
 /// Returns the time since `then`; `-` if that is unknown.

@@ -95,6 +95,14 @@ pub(super) struct Near<'s> {
 }
 
 impl Near<'_> {
+    /// Returns it at a distance beyond all others, so that it becomes a candidate only if they are too few.
+    pub(super) fn beyond_others(self) -> Self {
+        Self {
+            distance: self.distance + MAX_DISTANCE,
+            ..self
+        }
+    }
+
     pub(super) fn order(&self, other: &Self) -> Ordering {
         self.distance
             .total_cmp(&other.distance)
@@ -120,6 +128,9 @@ pub(super) const MAX_CANDIDATES: usize = 8;
 
 /// A login looks at no more servers once it has found so many that take sessions.
 pub(super) const SAMPLE_SIZE: usize = 128;
+
+/// More than the distance of the smallest server with the most unlikely hash.
+const MAX_DISTANCE: f64 = 1000.0;
 
 /// Separator that occurs in no user name, so that different pairs of names have different input.
 const BETWEEN_NAMES: u8 = 0xff;

@@ -4,13 +4,33 @@ mod explanation;
 
 use std::cmp::Ordering;
 
-use proto::{NodeId, NodeState, Username};
+use proto::{NodeId, NodeState, SessionProfileId, Username};
 
-use super::averages::Averages;
-use super::candidates::{MAX_CANDIDATES, Near, PlacementKey, SAMPLE_SIZE};
+use super::candidates::{MAX_CANDIDATES, Near, PlacementKey};
+use super::estimates::Estimates;
+use super::pools::{Pools, Preferred};
+use super::room::{has_room_to_spare, is_below_overflow};
 use super::score::Score;
 use super::server::Server;
-use super::share::Neighbours;
+use super::share::{CapacityBounds, Neighbours};
+
+/// The session that needs a server.
+#[derive(Clone, Copy, Debug)]
+pub struct NewSession<'s, 'l> {
+    pub user: &'l Username,
+    /// None for xpra.
+    pub profile: Option<&'s SessionProfileId>,
+    /// The entries of the profile's `broker-prefer` that apply to the client, in their order.
+    pub preferred: &'l [Preferred<'s, 'l>],
+}
+
+/// What all placements in a farm have in common.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'s> {
+    pub estimates: &'s Estimates,
+    pub bounds: CapacityBounds,
+    pub key: PlacementKey,
+}
 
 /// The search for a server that takes one user's new session. Its text explains the result.
 ///
@@ -19,14 +39,20 @@ use super::share::Neighbours;
 /// server has admitted the session.
 #[derive(Clone, Debug)]
 pub struct Placement<'s> {
-    averages: Averages,
+    profile: Option<&'s SessionProfileId>,
+    estimates: &'s Estimates,
+    /// What young sessions add to the load of an average candidate. It stands in for servers that don't report theirs.
+    usual_growth: f64,
     /// Whether a usable server has reported its load, so that those without load are excluded.
     needs_load: bool,
-    /// The servers of the sample that could take the session, but are not candidates.
-    reserve: Vec<Near<'s>>,
+    /// In the order of preference. The last one has the servers that are not preferred.
+    pools: Vec<Pool<'s>>,
+    /// The most preferred entry, if none of its servers has room.
+    exhausted: Option<&'s str>,
+    /// The servers of the sample that could take the session, but are not candidates, each with its pool.
+    reserve: Vec<(Near<'s>, usize)>,
     /// Those that can't take it, and why.
     excluded: Vec<(&'s NodeId, &'static str)>,
-    neighbours: Neighbours,
     candidates: Vec<Candidate<'s>>,
     asking: Option<Ask>,
     n_asked: u32,
@@ -44,11 +70,25 @@ pub struct Ask {
     pub forced: bool,
 }
 
+/// Servers that are equally preferred.
+#[derive(Clone, Debug)]
+struct Pool<'s> {
+    /// Its entry in `broker-prefer`.
+    name: Option<&'s str>,
+    neighbours: Neighbours,
+    /// How many of its servers have failed this login. Counted only if it is preferred.
+    n_failures: u32,
+}
+
 #[derive(Clone, Debug)]
 struct Candidate<'s> {
     near: Near<'s>,
+    /// An index in [`Placement::pools`], or one beyond them if its pool has failed.
+    pool: usize,
     /// After a refusal, computed from the state in the answer.
     score: Score,
+    /// Whether it has had its share of the new sessions in its pool.
+    is_over_share: bool,
     outcome: Outcome,
     /// Number of the last request to this server, starting at 1.
     last_ask: Option<u32>,
@@ -69,64 +109,110 @@ enum Outcome {
 }
 
 impl<'s> Placement<'s> {
-    /// Starts the placement of this user's session on one of `n_servers` servers. `server_at` returns the one
-    /// with an index, unless it is to be ignored. It is called only for a sample, so that a login takes the
-    /// same time in a farm of any size.
+    /// Starts the placement of a session on one of `n_servers` servers. `server_at` returns the one with an index, unless
+    /// it is to be ignored.
     pub fn begin(
-        user: &Username,
+        session: NewSession<'s, '_>,
         n_servers: usize,
         server_at: impl Fn(usize) -> Option<Server<'s>>,
-        averages: Averages,
-        key: PlacementKey,
+        context: Context<'s>,
     ) -> Self {
-        let rendezvous = key.rendezvous(user);
-        let mut sample = Vec::new();
-        let mut n_with_load = 0;
-        for idx in rendezvous.sample(n_servers) {
-            let Some(server) = server_at(idx) else {
-                continue;
-            };
-            sample.push(rendezvous.near(idx, server));
-            n_with_load += usize::from(server.exclusion_with_load().is_none());
-            if n_with_load == SAMPLE_SIZE {
-                break;
-            }
-        }
-        let needs_load = n_with_load > 0;
-        let mut reserve = Vec::new();
-        let mut excluded = Vec::new();
-        let mut neighbours = Neighbours::default();
-        for near in sample {
-            let exclusion = if needs_load {
-                near.server.exclusion_with_load()
-            } else {
-                near.server.exclusion()
-            };
-            match exclusion {
-                Some(why) => excluded.push((near.server.node, why)),
-                None => {
-                    neighbours.add(&near.server);
-                    reserve.push(near);
-                }
-            }
-        }
-        excluded.sort_unstable();
-        reserve.sort_unstable_by(Near::order);
-        let candidates = reserve
-            .drain(..reserve.len().min(MAX_CANDIDATES))
-            .map(|near| Candidate::new(near, &neighbours, &averages))
-            .collect();
-        Self {
-            averages,
-            needs_load,
-            reserve,
-            excluded,
-            neighbours,
-            candidates,
+        let (profile, estimates) = (session.profile, context.estimates);
+        let sample = Pools::sample(
+            &context.key.rendezvous(session.user),
+            n_servers,
+            server_at,
+            session.preferred,
+            |state| is_below_overflow(state, profile, estimates),
+        );
+        let mut placement = Self {
+            profile,
+            estimates,
+            usual_growth: 0.0,
+            needs_load: sample.needs_load,
+            pools: Vec::new(),
+            exhausted: sample.exhausted,
+            reserve: Vec::new(),
+            excluded: sample.excluded,
+            candidates: Vec::new(),
             asking: None,
             n_asked: 0,
             n_refusals: 0,
             scanned: false,
+        };
+        for (name, servers) in sample.preferred {
+            placement.add_pool(Some(name), servers, context.bounds);
+        }
+        placement.add_pool(None, sample.others, context.bounds);
+        placement.assume_usual_growth();
+        placement
+    }
+
+    fn add_pool(
+        &mut self,
+        name: Option<&'s str>,
+        mut servers: Vec<Near<'s>>,
+        bounds: CapacityBounds,
+    ) {
+        let pool = self.pools.len();
+        self.pools.push(Pool {
+            name,
+            neighbours: Neighbours::new(servers.iter().map(|near| near.server), bounds),
+            n_failures: 0,
+        });
+        servers.sort_unstable_by(Near::order);
+        let mut nearest_first = servers.into_iter();
+        for near in nearest_first.by_ref().take(MAX_CANDIDATES) {
+            self.candidates.push(self.candidate(near, pool));
+        }
+        self.reserve.extend(nearest_first.map(|near| (near, pool)));
+    }
+
+    /// Legacy agents and those of earlier versions don't report their young sessions. Without a stand-in, their servers would
+    /// seem emptier than the others, and attract every class.
+    fn assume_usual_growth(&mut self) {
+        let states = self.candidates.iter().map(|it| it.near.server.state);
+        let reserve = self.reserve.iter().map(|(near, _)| near.server.state);
+        let all = states.chain(reserve);
+        if all.clone().all(|state| state.demand.is_some()) {
+            return;
+        }
+        let (mut sum, mut n_servers) = (0.0, 0.0);
+        let reporting = all.filter(|state| state.demand.is_some());
+        for state in reporting.take(MAX_CANDIDATES) {
+            let unreported = NodeState {
+                demand: None,
+                ..state.clone()
+            };
+            let added = self.score(state).load() - self.score(&unreported).load();
+            sum += added.clamp(0.0, MAX_USUAL_GROWTH);
+            n_servers += 1.0;
+        }
+        self.usual_growth = sum / f64::max(n_servers, 1.0);
+        for candidate in &mut self.candidates {
+            if candidate.near.server.state.demand.is_none() {
+                candidate.score.growth += self.usual_growth;
+            }
+        }
+    }
+
+    fn score(&self, state: &NodeState) -> Score {
+        let mut score = Score::from_state(state, self.profile, self.estimates);
+        if state.demand.is_none() {
+            score.growth += self.usual_growth;
+        }
+        score
+    }
+
+    fn candidate(&self, near: Near<'s>, pool: usize) -> Candidate<'s> {
+        let neighbours = self.pools.get(pool).map(|pool| &pool.neighbours);
+        Candidate {
+            near,
+            pool,
+            score: self.score(near.server.state),
+            is_over_share: neighbours.is_some_and(|all| all.is_exceeded_by(&near.server)),
+            outcome: Outcome::NotAsked,
+            last_ask: None,
         }
     }
 
@@ -159,7 +245,9 @@ impl<'s> Placement<'s> {
 
     /// `reason` is why the server refused, unless its state says that it accepts no new sessions at all.
     fn end_refused(&mut self, state: &NodeState, reason: Outcome) {
-        let averages = self.averages;
+        let score = self.score(state);
+        let has_room = is_below_overflow(state, self.profile, self.estimates);
+        let last_pool = self.last_pool();
         let Some((candidate, forced)) = self.take_request() else {
             return;
         };
@@ -174,12 +262,16 @@ impl<'s> Placement<'s> {
             None => reason,
         };
         candidate.outcome = outcome;
-        candidate.score = Score {
-            over_share: candidate.score.over_share,
-            ..Score::of(state, &averages)
-        };
+        candidate.score = score;
         if matches!(outcome, Outcome::StartFailed | Outcome::WouldFail) {
             candidate.score.starts_fail = true;
+        }
+        let pool = candidate.pool;
+        if !has_room {
+            candidate.pool = pool.max(last_pool);
+        }
+        if outcome != Outcome::Crowded {
+            self.count_failure(pool);
         }
         if outcome == reason && reason != Outcome::WouldFail {
             self.n_refusals += 1;
@@ -189,7 +281,9 @@ impl<'s> Placement<'s> {
     /// Reports that the server did not answer in time, or could not be asked. After a timeout, the caller
     /// must treat it as suspect until a newer state arrives, and for at least 5 s.
     pub fn failed(&mut self, why: &'static str) {
-        self.finish_request(Outcome::Failed(why));
+        if let Some(pool) = self.finish_request(Outcome::Failed(why)) {
+            self.count_failure(pool);
+        }
     }
 
     /// Reports that the server accepted the session, which ends the placement.
@@ -214,17 +308,17 @@ impl<'s> Placement<'s> {
     }
 
     fn choose(&mut self) -> Option<Ask> {
-        if self.n_asked >= MAX_ASKS {
-            return None;
-        }
-        self.add_best_server_if_needed();
-        let to_force = self.best_to_force()?;
-        // A crowded server is better than one where sessions do not start.
+        // Preferred servers that fail must not use up the requests for the others.
+        let n_failures: u32 = self.pools.iter().map(|pool| pool.n_failures).sum();
+        let n_left = (MAX_ASKS + n_failures).checked_sub(self.n_asked + 1)?;
+        self.add_best_servers_if_needed();
+        let to_force = self.best(Candidate::is_left)?;
+        // A crowded server is better than one where sessions do not start, or that is less preferred.
         let to_ask = self
-            .best_not_asked()
-            .filter(|best| !best.score.starts_fail || to_force.score.starts_fail);
+            .best(Candidate::is_not_asked)
+            .filter(|best| best.class() <= to_force.class());
         let ask = match to_ask {
-            Some(best) if self.n_refusals < MAX_REFUSALS && self.n_asked + 1 < MAX_ASKS => Ask {
+            Some(best) if self.n_refusals < MAX_REFUSALS && n_left > 0 => Ask {
                 server_idx: best.near.server_idx,
                 forced: false,
             },
@@ -238,48 +332,77 @@ impl<'s> Placement<'s> {
         Some(ask)
     }
 
-    /// Adds the best server of the reserve if the candidates are full or exhausted.
-    fn add_best_server_if_needed(&mut self) {
-        let is_needed = match self.best_not_asked() {
-            Some(best) => best.score.total() > FULL && !self.scanned,
-            None => true,
-        };
-        if !is_needed {
+    /// Returns the best of the eligible candidates. One that has had its share gives way to an equally preferred server
+    /// that has room to spare.
+    fn best(&self, is_eligible: fn(&Candidate<'s>) -> bool) -> Option<&Candidate<'s>> {
+        let eligible = self.candidates.iter().filter(|it| is_eligible(it));
+        let best = eligible.clone().min_by(|a, b| a.order(b))?;
+        if !best.is_over_share {
+            return Some(best);
+        }
+        let peers = eligible.filter(|other| other.class() == best.class());
+        self.best_substitute(peers).or(Some(best))
+    }
+
+    /// Returns the best server that can take a session in place of one that has had its share.
+    fn best_substitute<'c>(
+        &self,
+        candidates: impl Iterator<Item = &'c Candidate<'s>>,
+    ) -> Option<&'c Candidate<'s>> {
+        let mut within_share = Vec::from_iter(candidates.filter(|it| !it.is_over_share));
+        within_share.sort_by(|a, b| a.order(b));
+        within_share
+            .into_iter()
+            .find(|candidate| has_room_to_spare(candidate.near.server.state, self.profile))
+    }
+
+    /// Adds the best of the reserve if the candidates are exhausted, or if the best of them has a drawback. Otherwise,
+    /// concurrent logins would all find the same best server.
+    fn add_best_servers_if_needed(&mut self) {
+        let best = self.best(Candidate::is_not_asked);
+        let is_good = |best: &Candidate<'_>| best.score.drawback().is_none() && !best.is_over_share;
+        if best.is_some_and(|best| self.scanned || is_good(best)) {
             return;
         }
         self.scanned = true;
-        let best = self
-            .reserve
-            .iter()
-            .map(|near| Candidate::new(*near, &self.neighbours, &self.averages))
-            .min_by(Candidate::order);
-        if let Some(best) = best {
-            self.reserve
-                .retain(|near| near.server_idx != best.near.server_idx);
-            self.candidates.push(best);
+        let reserve = self.reserve.iter();
+        let reserve = Vec::from_iter(reserve.map(|(near, pool)| self.candidate(*near, *pool)));
+        let Some(first) = reserve.iter().min_by(|a, b| a.order(b)) else {
+            return;
+        };
+        let is_capped = |candidate: &Candidate<'_>| candidate.is_over_share;
+        let needs_substitute = self.candidates.iter().chain([first]).any(is_capped);
+        let substitute = needs_substitute.then(|| self.best_substitute(reserve.iter()));
+        for added in [Some(first), substitute.flatten()].into_iter().flatten() {
+            let is_added = |(near, _): &(Near<'_>, _)| near.server_idx == added.near.server_idx;
+            if let Some(position) = self.reserve.iter().position(is_added) {
+                self.reserve.remove(position);
+                self.candidates.push(added.clone());
+            }
         }
     }
 
-    /// Returns the best candidate that was not asked yet.
-    fn best_not_asked(&self) -> Option<&Candidate<'s>> {
-        self.candidates
-            .iter()
-            .filter(|candidate| candidate.outcome == Outcome::NotAsked)
-            .min_by(|a, b| a.order(b))
+    /// Counts a server that has failed this login. If several preferred ones do, the others of their pool are probably no better.
+    fn count_failure(&mut self, failed_pool: usize) {
+        let last_pool = self.last_pool();
+        let pool = self.pools.get_mut(failed_pool);
+        let Some(pool) = pool.filter(|pool| pool.name.is_some()) else {
+            return;
+        };
+        pool.n_failures += 1;
+        if pool.n_failures < MAX_PREFERRED_FAILURES {
+            return;
+        }
+        self.reserve.retain(|(_, pool)| *pool != failed_pool);
+        for candidate in &mut self.candidates {
+            if candidate.pool == failed_pool {
+                candidate.pool = last_pool + 1;
+            }
+        }
     }
 
-    /// Returns the best candidate that was not asked yet, or accepts the session if it must.
-    fn best_to_force(&self) -> Option<&Candidate<'s>> {
-        let is_left = |candidate: &&Candidate<'_>| match candidate.outcome {
-            Outcome::NotAsked | Outcome::Crowded | Outcome::StartFailed | Outcome::WouldFail => {
-                true
-            }
-            Outcome::Admitted | Outcome::Failed(_) => false,
-        };
-        self.candidates
-            .iter()
-            .filter(is_left)
-            .min_by(|a, b| a.order(b))
+    fn last_pool(&self) -> usize {
+        self.pools.len().saturating_sub(1)
     }
 
     /// Ends the current request. Returns its candidate, and whether it was forced.
@@ -293,31 +416,39 @@ impl<'s> Placement<'s> {
         Some((candidate, forced))
     }
 
-    fn finish_request(&mut self, outcome: Outcome) {
-        if let Some((candidate, _)) = self.take_request() {
-            candidate.outcome = outcome;
-        }
+    /// Returns the pool of the server that was asked.
+    fn finish_request(&mut self, outcome: Outcome) -> Option<usize> {
+        let (candidate, _) = self.take_request()?;
+        candidate.outcome = outcome;
+        Some(candidate.pool)
     }
 }
 
-impl<'s> Candidate<'s> {
-    fn new(near: Near<'s>, neighbours: &Neighbours, averages: &Averages) -> Self {
-        Self {
-            near,
-            score: Score {
-                over_share: neighbours.is_exceeded_by(&near.server),
-                ..Score::of(near.server.state, averages)
-            },
-            outcome: Outcome::NotAsked,
-            last_ask: None,
+impl Candidate<'_> {
+    fn is_not_asked(&self) -> bool {
+        self.outcome == Outcome::NotAsked
+    }
+
+    /// Returns whether it was not asked yet, or accepts the session if it must.
+    fn is_left(&self) -> bool {
+        match self.outcome {
+            Outcome::NotAsked | Outcome::Crowded | Outcome::StartFailed | Outcome::WouldFail => {
+                true
+            }
+            Outcome::Admitted | Outcome::Failed(_) => false,
         }
     }
 
-    /// Compares by score, then by distance, so that all replicas resolve ties equally.
+    /// Returns what matters more than the score. Less is better.
+    fn class(&self) -> (bool, usize) {
+        (self.score.starts_fail, self.pool)
+    }
+
+    /// Compares by class and score, then by distance, so that all replicas resolve ties equally.
     fn order(&self, other: &Self) -> Ordering {
-        self.score
-            .total()
-            .total_cmp(&other.score.total())
+        self.class()
+            .cmp(&other.class())
+            .then_with(|| self.score.order(&other.score))
             .then_with(|| self.near.order(&other.near))
     }
 }
@@ -330,8 +461,13 @@ const MAX_REFUSALS: u32 = 2;
 /// that, the user is told that there is no server.
 const MAX_ASKS: u32 = 12;
 
-/// The score of a full server. If the best candidate is full, the reserve is considered.
-const FULL: f64 = 1.0;
+/// After so many failures, the servers of a preferred pool come after all others.
+const MAX_PREFERRED_FAILURES: u32 = 4;
 
+/// More than a class causes on a server with room. It bounds the effect of one server's report on the scores of others.
+const MAX_USUAL_GROWTH: f64 = 10.0;
+
+#[cfg(test)]
+mod preference_tests;
 #[cfg(test)]
 mod tests;

@@ -1,80 +1,90 @@
-//! Score of a server: its predicted load with one more session.
+//! Score of a server: its expected load with one more session.
 
+use std::cmp::Ordering;
 use std::fmt;
 
-use proto::{Counts, Load, NodeState};
+use proto::{NodeState, Resources, SessionProfileId};
 
-use super::averages::Averages;
-use super::load::{memory_capacity_gb, memory_used_gb, sane};
+use super::estimates::Estimates;
+use super::forecast::{Forecast, Shortage};
 
-/// Score for comparing servers. Smaller is better, and 1 means full.
+/// Score for comparing servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Score {
-    /// Predicted CPU utilisation after this login.
+    /// Expected CPU utilisation when this session and all young ones have grown.
     pub cpu: f64,
-    /// Predicted memory utilisation after this login.
+    /// The same for memory.
     pub memory: f64,
+    /// The risk that young sessions grow more than expected. It spreads a burst of logins by free capacity.
+    pub growth: f64,
     /// Pending and recent logins per reference core (2400 MHz), weighted by cost: a login costs more than a
-    /// running session. This also keeps an empty server from getting all logins.
+    /// running session.
     pub logins: f64,
-    /// Whether the server is under pressure. Such servers are selected only if all others are, too.
-    pub under_pressure: bool,
-    /// Whether the server had its share of new sessions. It gets another one only if the others are
-    /// under pressure.
-    pub over_share: bool,
+    /// A server that will lack something is selected only if all others will, too.
+    pub shortage: Shortage,
     /// Whether sessions do not start there, in general or for this user. Such a server is the last choice.
     pub starts_fail: bool,
 }
 
 impl Score {
-    /// Returns the score of a server with this state. If its load is unknown, only the logins count, as
+    /// Returns the score of a server for a session of this profile. If its load is unknown, only the logins count, as
     /// if it had one core.
-    pub fn of(state: &NodeState, averages: &Averages) -> Self {
+    pub fn from_state(
+        state: &NodeState,
+        profile: Option<&SessionProfileId>,
+        estimates: &Estimates,
+    ) -> Self {
         let pending = f64::from(state.counts.reserved);
         let recent = f64::from(state.counts.recently_started);
         let unused = f64::from(state.counts.unused_places.min(MAX_UNUSED));
         let logins = LOGIN_PENDING * pending + LOGIN_RECENT * (recent + unused);
         let starts_fail = state.counts.failed_starts > 0 || state.counts.unexplained_starts > 0;
-        let Some(load) = &state.load else {
+        let need = |profile: Option<&_>| estimates.get(profile).need();
+        let (Some(load), Some(forecast)) = (&state.load, Forecast::new(state, profile, need))
+        else {
             return Self {
                 logins,
                 starts_fail,
                 ..Self::default()
             };
         };
-        let capacity = load.capacity();
-        let cpu = cpu_demand(load, &state.counts, averages.cpu_per_session);
-        let per_session_gb = averages.memory_per_session_gb;
-        let memory_gb = memory_used_gb(load)
-            + per_session_gb * (pending + 1.0)
-            + RECENT_SESSION_MEMORY_SHARE * per_session_gb * recent;
-        let memory = memory_gb / memory_capacity_gb(load);
+        let Forecast { memory, cpu } = forecast.with_new(1, need(profile));
+        let by_memory = memory.with_margin(MARGIN.memory_gb()).part_of_free();
+        let by_cpu = cpu.with_margin(MARGIN.cores()).part_of_free();
+        // The largest session says whether this one may fit, but overstates the sum of many.
+        let known = Forecast::new(state, profile, |it| estimates.get(it).known_need());
+        let shortage = known.map(|known| known.with_new(1, need(profile)).shortage());
         Self {
-            cpu: cpu / capacity,
-            memory,
-            logins: logins / capacity,
-            under_pressure: is_pressed(load) || memory > FULL_MEMORY,
-            over_share: false,
+            cpu: cpu.utilisation(),
+            memory: memory.utilisation(),
+            growth: GROWTH * by_memory.max(by_cpu),
+            logins: logins / load.capacity(),
+            shortage: shortage.unwrap_or_default(),
             starts_fail,
         }
     }
 
-    /// Returns the number that is compared.
-    pub fn total(&self) -> f64 {
-        let mut total = self.demand();
-        if self.under_pressure || self.over_share {
-            total += PRESSURE_PENALTY;
-        }
-        if self.starts_fail {
-            total += FAILURE_PENALTY;
-        }
-        total
+    /// Returns the number that is compared among servers with the same shortage. The growth and the logins are added
+    /// instead of being part of the maximum, where they would mask the utilisation during a burst of logins.
+    pub fn load(&self) -> f64 {
+        let utilisation = self.cpu.max(self.memory) + SECONDARY * self.cpu.min(self.memory);
+        utilisation + self.growth + self.logins
     }
 
-    /// Returns the number without penalties. The logins are added instead of being part of the
-    /// maximum, where they would mask the memory during a burst of logins.
-    pub(super) fn demand(&self) -> f64 {
-        self.cpu.max(self.memory) + SECONDARY * self.cpu.min(self.memory) + self.logins
+    /// Compares two servers on which sessions start. The better one is less.
+    pub(super) fn order(&self, other: &Self) -> Ordering {
+        let by_load = || self.load().total_cmp(&other.load());
+        self.shortage.cmp(&other.shortage).then_with(by_load)
+    }
+
+    /// Returns why the server comes after others with a higher load.
+    pub(super) fn drawback(&self) -> Option<&'static str> {
+        match self.shortage {
+            _ if self.starts_fail => Some("sessions do not start"),
+            Shortage::Memory => Some("short of memory"),
+            Shortage::Cores => Some("short of cores"),
+            Shortage::None => None,
+        }
     }
 }
 
@@ -83,89 +93,41 @@ impl fmt::Display for Score {
         let Self {
             cpu,
             memory,
+            growth,
             logins,
-            under_pressure,
-            over_share,
-            starts_fail,
+            ..
         } = self;
-        let total = self.total();
+        let load = self.load();
         write!(
             f,
-            "{total:.2} (cpu {cpu:.2}, memory {memory:.2}, logins {logins:.2}"
+            "{load:.2} (cpu {cpu:.2}, memory {memory:.2}, growth {growth:.2}, logins {logins:.2}"
         )?;
-        let end = if *starts_fail {
-            ", sessions do not start)"
-        } else if *over_share {
-            ", over its share)"
-        } else if *under_pressure {
-            ", busy)"
-        } else {
-            ")"
-        };
-        f.write_str(end)
+        match self.drawback() {
+            Some(drawback) => write!(f, ", {drawback})"),
+            None => f.write_str(")"),
+        }
     }
-}
-
-/// Returns the CPU demand in reference cores, including pending logins and this one.
-fn cpu_demand(load: &Load, counts: &Counts, per_session: f64) -> f64 {
-    let pending = f64::from(counts.reserved);
-    if let Some(predicted) = load.predicted {
-        return sane(predicted)
-            + SUSPENDED_CPU * per_session * f64::from(counts.suspended)
-            + per_session * (pending + 1.0);
-    }
-    let load5 = sane(load.load5) * f64::from(load.mhz) / Load::REFERENCE_MHZ;
-    LOAD5_SHARE * load5
-        + (1.0 - LOAD5_SHARE) * per_session * f64::from(counts.active)
-        + per_session * (LOAD5_SHARE * f64::from(counts.recently_started) + pending + 1.0)
-}
-
-/// Whether tasks wait for CPU or memory. If the kernel provides no pressure figures, this uses the
-/// load average for the CPU and ignores the memory.
-fn is_pressed(load: &Load) -> bool {
-    let cpu = match load.pressure_cpu {
-        Some(pressure) => sane(pressure) > MAX_CPU_PRESSURE,
-        None => sane(load.load1) > MAX_LOAD1_PER_CORE * f64::from(load.cores),
-    };
-    cpu || load
-        .pressure_memory
-        .is_some_and(|pressure| sane(pressure) > MAX_MEMORY_PRESSURE)
 }
 
 /// Weight of the smaller one of CPU and memory.
 const SECONDARY: f64 = 0.1;
 
+/// Weight of the part of the free capacity that young sessions will take. With less, a class that needs several times its
+/// profile's usual size overfills the emptiest server. With more, a server that returns empty fills too slowly.
+const GROWTH: f64 = 4.0;
+
+/// Any young session may start a large program, however light its profile usually is.
+const MARGIN: Resources = Resources {
+    memory_mb: 2000,
+    millicores: 200,
+};
+
 /// Cost of a pending login, and of a login within the last 30 s, in reference cores.
-const LOGIN_PENDING: f64 = 0.5;
-const LOGIN_RECENT: f64 = 0.25;
+const LOGIN_PENDING: f64 = 1.0;
+const LOGIN_RECENT: f64 = 0.5;
 
-/// Users who never came count up to this number. So they weigh much less than pressure.
+/// Users who never came count up to this number.
 const MAX_UNUSED: u32 = 4;
-
-/// A session started in the last 30 s will still allocate this share of its memory.
-const RECENT_SESSION_MEMORY_SHARE: f64 = 0.5;
-
-/// CPU demand of a suspended session relative to an active one, since it may be resumed.
-const SUSPENDED_CPU: f64 = 0.1;
-
-/// Weight of the load average in the CPU demand if there is no prediction. The rest is estimated
-/// from the session count.
-const LOAD5_SHARE: f64 = 0.75;
-
-/// A server is under pressure if tasks waited for a CPU, or for memory, in more than this share of the last
-/// 10 s.
-const MAX_CPU_PRESSURE: f64 = 0.5;
-const MAX_MEMORY_PRESSURE: f64 = 0.1;
-/// If the kernel has no figure for the CPU, a server is under pressure above this load average per core.
-const MAX_LOAD1_PER_CORE: f64 = 1.5;
-/// A server is also under pressure if the new session would bring the use of its memory above this share.
-const FULL_MEMORY: f64 = 0.95;
-
-/// More than the usual score of a server without pressure.
-const PRESSURE_PENALTY: f64 = 10.0;
-
-/// More than the score of any server under pressure: a slow session is better than none.
-const FAILURE_PENALTY: f64 = 1000.0;
 
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,14 @@
 //! Protection against servers that report a wrong capacity or load, and would get all new sessions.
 //!
-//! Operators limit the capacity that is believed. And while others have capacity, no server gets more
+//! Operators limit the capacity that is believed. And while others have room to spare, no server gets more
 //! than twice its share of the new sessions. It also gets at most half of them all, or one and a half times
-//! its share if that is more. A server's share is its part of the whole capacity, where the largest server
-//! counts like the second largest. Sessions are counted by the placements of this replica, which no server
-//! can forge.
+//! its share if that is more. A server's share is its part of all cores or of all memory, whichever is more. Unless the
+//! operator has set a bound, the largest server counts like the second largest. Sessions are counted by the placements of
+//! this replica, which no server can forge.
 
 use proto::Load;
 
+use super::forecast::memory_capacity_gb;
 use super::server::Server;
 
 /// The largest capacity that a server can have. Reports above it are reduced.
@@ -46,26 +47,38 @@ pub(super) struct Neighbours {
     n_servers: u32,
     /// The sessions that this replica placed on them within the last minute.
     n_placed: f64,
-    /// In reference cores of 2400 MHz, like that of the largest servers.
-    capacity: f64,
+    cores: Sizes,
+    memory: Sizes,
+}
+
+/// The amounts of one resource.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sizes {
+    total: f64,
     largest: f64,
     second_largest: f64,
+    /// Whether the operator has said that a real server has the size to which all reports are reduced.
+    has_bound: bool,
 }
 
 impl Neighbours {
-    pub(super) fn add(&mut self, server: &Server<'_>) {
-        if let Some(placed) = server.placed {
-            let capacity = server.capacity();
-            self.n_servers += 1;
-            self.n_placed += f64::from(placed);
-            self.capacity += capacity;
-            if capacity > self.largest {
-                self.second_largest = self.largest;
-                self.largest = capacity;
-            } else if capacity > self.second_largest {
-                self.second_largest = capacity;
+    pub(super) fn new<'s>(
+        servers: impl Iterator<Item = Server<'s>>,
+        bounds: CapacityBounds,
+    ) -> Self {
+        let mut sums = Self::default();
+        let defaults = CapacityBounds::default();
+        sums.cores.has_bound = bounds.cores != defaults.cores;
+        sums.memory.has_bound = bounds.memory_mb != defaults.memory_mb;
+        for server in servers {
+            if let Some(placed) = server.placed {
+                sums.n_servers += 1;
+                sums.n_placed += f64::from(placed);
+                sums.cores.add(server.capacity());
+                sums.memory.add(memory(&server));
             }
         }
+        sums
     }
 
     /// Returns whether a server, which is included in the sums, has its share of new sessions.
@@ -76,12 +89,32 @@ impl Neighbours {
         if self.n_servers < 2 {
             return false;
         }
-        // The largest server counts like the second largest.
-        let believed_capacity = self.capacity - self.largest + self.second_largest;
-        let share = server.capacity().min(self.second_largest) / believed_capacity;
+        let by_cores = self.cores.share(server.capacity());
+        let share = by_cores.max(self.memory.share(memory(server)));
         let most = (MAX_SHARES * share).min(MAX_OF_ALL).max(MIN_SHARES * share);
         f64::from(placed) >= (most * self.n_placed).max(FREE_PLACEMENTS)
     }
+}
+
+impl Sizes {
+    fn add(&mut self, size: f64) {
+        self.total += size;
+        self.second_largest = self.second_largest.max(size.min(self.largest));
+        self.largest = self.largest.max(size);
+    }
+
+    fn share(&self, size: f64) -> f64 {
+        let believed = if self.has_bound {
+            self.largest
+        } else {
+            self.second_largest
+        };
+        size.min(believed) / (self.total - self.largest + believed)
+    }
+}
+
+fn memory(server: &Server<'_>) -> f64 {
+    server.state.load.as_ref().map_or(1.0, memory_capacity_gb)
 }
 
 /// Faster than any processor.
@@ -102,10 +135,13 @@ const FREE_PLACEMENTS: f64 = 5.0;
 
 #[cfg(test)]
 mod tests {
-    use proto::Load;
+    use proto::{Load, ProfileDemand};
 
     use super::{CapacityBounds, MAX_MHZ};
-    use crate::placement::testing::{Member, begin, servers, sized, user};
+    use crate::placement::testing::{
+        Member, begin, context, gb, profile, servers, sized, user, with_demand,
+    };
+    use crate::placement::{Context, Estimates, NewSession, Placement};
 
     /// Places users within a minute, and returns how many the first server gets. The others have
     /// 16 cores, half of them in use.
@@ -154,6 +190,85 @@ mod tests {
             member.state.load.as_mut().unwrap().pressure_cpu = Some(0.9);
         }
         assert_eq!(first(&members), 0);
+    }
+
+    /// Returns a large server and two small ones, which have these reports for the profile cad. The large one has had ten of
+    /// the last twenty sessions.
+    fn one_large(of_large: ProfileDemand, of_small: &ProfileDemand) -> Vec<Member> {
+        let member = |name, cores, placed, row| {
+            let row = ProfileDemand {
+                profile: Some(profile("cad")),
+                ..row
+            };
+            Member {
+                placed,
+                ..Member::new(name, with_demand(sized(cores, 0.0), [row]))
+            }
+        };
+        vec![
+            member("large", 96, 10, of_large),
+            member("s1", 8, 5, of_small.clone()),
+            member("s2", 8, 5, of_small.clone()),
+        ]
+    }
+
+    fn gets_large(members: &[Member], bounds: CapacityBounds) -> bool {
+        let servers = servers(members);
+        let estimates = Estimates::from_states(&Vec::from_iter(servers.iter().map(|it| it.state)));
+        let session = NewSession {
+            user: &user("alice"),
+            profile: Some(&profile("cad")),
+            preferred: &[],
+        };
+        let context = Context {
+            bounds,
+            ..context(&estimates)
+        };
+        let mut placement = Placement::begin(session, 3, |idx| servers.get(idx).copied(), context);
+        placement.step().unwrap().server_idx == 0
+    }
+
+    fn measured(measured_users: u32, memory_gb: f64, young: u32) -> ProfileDemand {
+        ProfileDemand {
+            young,
+            measured_users,
+            typical: gb(memory_gb),
+            largest: gb(memory_gb),
+            ..ProfileDemand::default()
+        }
+    }
+
+    #[test]
+    fn cap_yields_when_the_others_are_about_to_lack_room_for_their_young_sessions() {
+        // They have 32 GB. A session counts with 4 GB more than measured, or with 8 GB more than guessed.
+        for (of_small, expected) in [
+            (measured(5, 1.0, 5), false),
+            (measured(5, 1.0, 6), true),
+            (measured(0, 0.0, 2), false),
+            (measured(0, 0.0, 3), true),
+        ] {
+            let members = one_large(ProfileDemand::default(), &of_small);
+            let found = gets_large(&members, CapacityBounds::default());
+            assert_eq!(found, expected, "{of_small:?}");
+        }
+    }
+
+    #[test]
+    fn server_cannot_lift_its_cap_by_claiming_that_sessions_are_large() {
+        for claim in [measured(0, 300.0, 0), measured(64, 300.0, 0)] {
+            let members = one_large(claim, &measured(0, 0.0, 1));
+            assert!(!gets_large(&members, CapacityBounds::default()));
+        }
+    }
+
+    #[test]
+    fn sizes_are_believed_only_up_to_bounds_that_the_operator_has_set() {
+        let members = one_large(ProfileDemand::default(), &ProfileDemand::default());
+        let unset = CapacityBounds::default();
+        assert!(!gets_large(&members, unset));
+        assert!(gets_large(&members, CapacityBounds { cores: 96, ..unset }));
+        let memory_mb = 386_000;
+        assert!(gets_large(&members, CapacityBounds { memory_mb, ..unset }));
     }
 
     #[test]

@@ -1,8 +1,13 @@
 //! Sample servers and farms for the placement tests.
 
-use proto::{Counts, Generation, Load, NodeId, NodeState, Readiness, Username, Version};
+use std::sync::LazyLock;
 
-use super::{Ask, Averages, Placement, PlacementKey, Server};
+use proto::{
+    Counts, Generation, Load, NodeId, NodeState, ProfileDemand, Readiness, Resources,
+    SessionProfileId, Username, Version,
+};
+
+use super::{Ask, CapacityBounds, Context, Estimates, NewSession, Placement, PlacementKey, Server};
 
 /// Returns the state of a ready server.
 pub(super) fn ready(counts: Counts, load: Load) -> NodeState {
@@ -11,6 +16,7 @@ pub(super) fn ready(counts: Counts, load: Load) -> NodeState {
         version: Version(1),
         counts,
         load: Some(load),
+        demand: Some([].into()),
         readiness: Readiness::Ready,
     }
 }
@@ -28,6 +34,25 @@ pub(super) fn sized(cores: u32, predicted: f64) -> NodeState {
         ..Load::default()
     };
     ready(Counts::default(), load)
+}
+
+pub(super) fn with_demand(
+    state: NodeState,
+    rows: impl IntoIterator<Item = ProfileDemand>,
+) -> NodeState {
+    NodeState {
+        demand: Some(rows.into_iter().collect()),
+        ..state
+    }
+}
+
+/// Returns the need of a session with this much memory, and little CPU demand.
+pub(super) fn gb(memory_gb: f64) -> Resources {
+    Resources::from_gb_and_cores(memory_gb, 0.2)
+}
+
+pub(super) fn profile(id: &str) -> SessionProfileId {
+    SessionProfileId::parse(id).unwrap()
 }
 
 pub(super) fn user(name: &str) -> Username {
@@ -82,8 +107,22 @@ pub(super) const KEY: PlacementKey = PlacementKey::new(*b"sixteen bytes ok");
 
 /// Starts a placement on a farm that consists of these servers.
 pub(super) fn begin<'s>(user: &Username, servers: &'s [Server<'s>]) -> Placement<'s> {
+    static ESTIMATES: LazyLock<Estimates> = LazyLock::new(Estimates::default);
     let server_at = |idx: usize| servers.get(idx).copied();
-    Placement::begin(user, servers.len(), server_at, Averages::default(), KEY)
+    let session = NewSession {
+        user,
+        profile: None,
+        preferred: &[],
+    };
+    Placement::begin(session, servers.len(), server_at, context(&ESTIMATES))
+}
+
+pub(super) fn context(estimates: &Estimates) -> Context<'_> {
+    Context {
+        estimates,
+        bounds: CapacityBounds::default(),
+        key: KEY,
+    }
 }
 
 /// Returns the name of the server to ask, followed by `!` if forced, or `none`.

@@ -10,6 +10,7 @@ use super::host::{DEFAULT_SSH_PORT, ProfileHost};
 use super::key_types::NOT_SET;
 use super::keys::{self, ProfileKeys};
 use super::options::{self, ClientOption, Inherited, OptionValue};
+use super::preference::{Preference, read_preferences};
 use super::qt::PlainValues;
 use super::query_mode::{AgentQueryMode, HostKeyPolicy};
 use super::section_reader::SectionReader;
@@ -28,6 +29,8 @@ pub struct SessionProfile {
     pub hosts: Arc<[ProfileHost]>,
     /// Labels that select more servers (`@gpu`).
     pub(crate) host_labels: Arc<[LabelCondition]>,
+    /// The servers that get new sessions first (`broker-prefer`).
+    pub(crate) preferences: Arc<[Preference]>,
     /// The SSH port of hosts for which the profile sets no port.
     pub sshport: u16,
     /// The command to start. Names of desktops are spelled as X2Go Client spells them.
@@ -180,6 +183,7 @@ impl SessionProfile {
             host_names: hosts.names,
             hosts: hosts.list,
             host_labels: hosts.labels,
+            preferences: read_preferences(reader),
             sshport,
             command: text_of("command").unwrap_or_else(|| "TERMINAL".to_owned()),
             acl,

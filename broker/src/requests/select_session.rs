@@ -87,6 +87,7 @@ pub(super) async fn select_session(
                 profile,
                 proof: login.granted.proof.as_ref(),
                 has_account: login.has_account,
+                address: who.client(),
                 client: match &request.browser {
                     Some(wish) => Client::Browser(wish),
                     None if request.credentials.login.is_empty() => Client::Basic,

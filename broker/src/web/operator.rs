@@ -32,7 +32,7 @@ use crate::frontend::https::sites::{Site, Sites};
 use crate::frontend::https::{ConnectionLimits, HttpServer};
 use crate::net::TrustedProxies;
 use crate::net::socket::Socket;
-use crate::operator_service::LoginReport;
+use crate::operator_service::{LoginReport, capacity};
 use crate::web::common::{STYLE, login_scripts, protect, render};
 use pages::{AllProblemsPage, CheckPage, DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
 use sessions::{Operator, Sessions};
@@ -149,6 +149,7 @@ async fn farm(State(page): PageState, Extension(operator): Extension<Operator>) 
         frame: page.frame(&operator),
         servers: farm.all_servers(),
         replicas: farm.replicas(),
+        profiles: capacity::of_profiles(&farm.feed.view(), &page.sources.logins.profiles()),
         problems,
         events,
     })

@@ -108,6 +108,7 @@ impl World {
         // The ideal policy takes logins in progress into account.
         self.pending[server].2 += 1;
         self.servers[server].grown_memory += memory;
+        self.servers[server].young.0 += 1;
         self.grow(session, 0.4);
         for seconds in [200.0, 400.0, 600.0] {
             self.after(seconds, Event::Grow(session));
@@ -189,7 +190,12 @@ impl World {
         let of = &mut self.sessions[session];
         if of.alive {
             of.memory += share * of.draft.memory;
-            self.servers[of.server].memory += share * of.draft.memory;
+            let server = &mut self.servers[of.server];
+            server.memory += share * of.draft.memory;
+            // The simulation ends before a new session has grown.
+            if of.user.is_some() {
+                server.young.1 += share * of.draft.memory;
+            }
         }
     }
 
@@ -231,6 +237,10 @@ impl World {
         }
         let of = &mut self.sessions[session];
         of.alive = false;
+        if of.user.is_some() {
+            let (n_young, memory) = &mut self.servers[of.server].young;
+            (*n_young, *memory) = (*n_young - 1, *memory - of.memory);
+        }
         self.servers[of.server].memory -= of.memory;
         self.servers[of.server].grown_memory -= of.draft.memory;
     }

@@ -1,191 +1,143 @@
-//! Predicts the CPU demand of the running sessions from their usage so far.
-//!
-//! Most users have one session, so the CPU time of a session is that of its user's slice since
-//! the session started. A new session counts with the average demand, an old one with its measured
-//! demand.
+//! Reads the use and the limits of control groups, of version 2 or 1. See the kernel's admin-guide/cgroup-v2.rst.
 
-use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use proto::{Load, SessionId, Username};
+use super::cpu;
 
-use crate::inventory::ActiveSession;
-
-/// Reads `usage_usec` of a `cpu.stat` file of cgroup v2.
-pub(super) fn cpu_usage(cpu_stat: &str) -> Option<Duration> {
-    let value = cpu_stat
-        .lines()
-        .find_map(|line| line.strip_prefix("usage_usec "))?;
-    value.trim().parse().ok().map(Duration::from_micros)
+/// One control group. Version 1 has a tree for each controller, so a group has several directories.
+#[derive(Clone, Debug)]
+pub(super) struct Cgroup {
+    cpu: PathBuf,
+    memory: PathBuf,
+    cpuset: PathBuf,
 }
 
-/// Predicts the demand, and remembers what was used before the sessions started.
-#[derive(Debug, Default)]
-pub(super) struct Prediction {
-    /// The CPU time of the user's slice at the start of each session.
-    baselines: BTreeMap<SessionId, Duration>,
-    /// Whether it has predicted a demand before.
-    has_begun: bool,
+/// The memory of a control group, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupMemory {
+    /// What it has in RAM, without caches that the kernel can drop.
+    pub resident: u64,
+    /// What it has only in swap. None if the kernel does not count that.
+    pub swapped: Option<u64>,
+    pub limit: Option<u64>,
 }
 
-impl Prediction {
-    /// Predicts the demand of `sessions` in reference cores, which have 2400 MHz. `usage` is the CPU time of
-    /// each user's slice. Sessions of users without a readable slice count with average demand.
-    pub(super) fn predict(
-        &mut self,
-        sessions: &[ActiveSession],
-        usage: &BTreeMap<Username, Duration>,
-        mhz: u32,
-    ) -> f64 {
-        let speed = f64::from(mhz) / Load::REFERENCE_MHZ;
-        let mut n_of_user = BTreeMap::<&Username, f64>::new();
-        for session in sessions {
-            *n_of_user.entry(&session.user).or_default() += 1.0;
-        }
-        let mut baselines = BTreeMap::new();
-        let mut sum = 0.0;
-        for session in sessions {
-            let active = session.active.as_secs_f64();
-            // Kept while the slice can't be read.
-            if let Some(known) = self.baselines.get(&session.id) {
-                baselines.insert(session.id.clone(), *known);
-            }
-            let cpu_seconds = if let Some(of_slice) = usage.get(&session.user) {
-                let baseline = self.baseline(session, *of_slice);
-                baselines.insert(session.id.clone(), baseline);
-                // All sessions of the user share the slice.
-                let n_sessions = n_of_user.get(&session.user).copied().unwrap_or(1.0);
-                of_slice.saturating_sub(baseline).as_secs_f64() * speed / n_sessions
-            } else {
-                AVERAGE_DEMAND * active
-            };
-            sum += demand(cpu_seconds, active);
-        }
-        self.baselines = baselines;
-        self.has_begun = true;
-        sum
-    }
-
-    /// Returns the baseline of a session. If the session is older than this agent process, its
-    /// user's slice most likely started with it, so all of its usage counts. A session that was resumed counts
-    /// like an average one until now, since the slice may have had other sessions.
-    fn baseline(&self, session: &ActiveSession, usage: Duration) -> Duration {
-        match self.baselines.get(&session.id) {
-            Some(known) => *known,
-            None if session.active < JUST_BEGUN => usage,
-            None if self.has_begun => usage.saturating_sub(session.active.mul_f64(AVERAGE_DEMAND)),
-            None => Duration::ZERO,
-        }
-    }
-}
-
-fn demand(cpu_seconds: f64, active_seconds: f64) -> f64 {
-    (AVERAGE_DEMAND * CONFIDENCE + cpu_seconds) / (CONFIDENCE + active_seconds)
-}
-
-/// Demand of an average session in reference cores.
-const AVERAGE_DEMAND: f64 = 0.2;
-/// Running time in seconds at which average and measured demand have equal weight.
-const CONFIDENCE: f64 = 600.0;
-/// The load is read every three seconds, so a session that started since the last reading is younger.
-const JUST_BEGUN: Duration = Duration::from_secs(5);
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-    use std::time::Duration;
-
-    use proto::{SessionId, Username};
-
-    use super::{Prediction, cpu_usage};
-    use crate::inventory::ActiveSession;
-
-    fn user(name: &str) -> Username {
-        Username::parse(name).unwrap()
-    }
-
-    fn session(user_name: &str, n: u32, active: u64) -> ActiveSession {
-        ActiveSession {
-            id: SessionId::parse(&format!("{user_name}-{n}")).unwrap(),
-            user: user(user_name),
-            active: Duration::from_secs(active),
-        }
-    }
-
-    fn usage(of: &[(&str, u64)]) -> BTreeMap<Username, Duration> {
-        of.iter()
-            .map(|(name, seconds)| (user(name), Duration::from_secs(*seconds)))
-            .collect()
-    }
-
-    #[track_caller]
-    fn check(predicted: f64, expected: f64) {
-        assert!(
-            (predicted - expected).abs() < 1e-9,
-            "{predicted} instead of {expected}"
-        );
-    }
-
-    #[test]
-    fn cpu_stat_is_parsed() {
-        let text = "usage_usec 1500000\nuser_usec 1000000\nsystem_usec 500000\n";
-        assert_eq!(cpu_usage(text), Some(Duration::from_millis(1500)));
-        assert_eq!(cpu_usage("nr_periods 0\n"), None);
-        assert_eq!(cpu_usage("usage_usec x\n"), None);
-    }
-
-    #[test]
-    fn weight_of_measured_demand_grows_with_running_time() {
-        let predict = |active, used| {
-            let sessions = [session("alice", 1, active)];
-            Prediction::default().predict(&sessions, &usage(&[("alice", used)]), 2400)
+impl Cgroup {
+    /// Returns the root group below `mount`, which is `/sys/fs/cgroup`. In a container, it can have limits.
+    pub(super) fn root(mount: &Path) -> Self {
+        let tree = |names: &[&str]| {
+            let mut trees = names.iter().map(|name| mount.join(name));
+            let found = trees.find(|tree| tree.is_dir());
+            found.unwrap_or_else(|| mount.to_owned())
         };
-        check(predict(0, 0), 0.2);
-        // CPU time from before the session does not count.
-        check(predict(0, 5000), 0.2);
-        check(predict(600, 600), (120.0 + 600.0) / 1200.0);
-        check(predict(600, 0), 120.0 / 1200.0);
-    }
-
-    #[test]
-    fn usage_counts_from_session_start_in_reference_cores() {
-        let mut prediction = Prediction::default();
-        check(
-            prediction.predict(&[session("alice", 1, 0)], &usage(&[("alice", 100)]), 4800),
-            0.2,
-        );
-        let later =
-            prediction.predict(&[session("alice", 1, 600)], &usage(&[("alice", 160)]), 4800);
-        check(later, (120.0 + 2.0 * 60.0) / 1200.0);
-    }
-
-    #[test]
-    fn earlier_usage_of_the_slice_never_counts_for_a_known_or_resumed_session() {
-        let mut prediction = Prediction::default();
-        let slice = |used| usage(&[("alice", used)]);
-        check(
-            prediction.predict(&[session("alice", 1, 0)], &slice(90_000), 2400),
-            0.2,
-        );
-        // The slice can't be read, or the session is suspended.
-        for sessions in [vec![session("alice", 1, 300)], vec![]] {
-            prediction.predict(&sessions, &usage(&[]), 2400);
-            let predicted = prediction.predict(&[session("alice", 1, 600)], &slice(90_120), 2400);
-            check(predicted, 0.2);
+        Self {
+            cpu: tree(&["cpu,cpuacct", "unified"]),
+            memory: tree(&["memory"]),
+            cpuset: tree(&["cpuset"]),
         }
     }
 
-    #[test]
-    fn sessions_of_one_user_share_the_usage_of_the_slice() {
-        let sessions = [session("alice", 1, 600), session("alice", 2, 600)];
-        let predicted = Prediction::default().predict(&sessions, &usage(&[("alice", 600)]), 2400);
-        check(predicted, 2.0 * (120.0 + 300.0) / 1200.0);
+    pub(super) fn child(&self, name: &str) -> Self {
+        Self {
+            cpu: self.cpu.join(name),
+            memory: self.memory.join(name),
+            cpuset: self.cpuset.join(name),
+        }
     }
 
-    #[test]
-    fn unreadable_slice_counts_as_average_demand() {
-        let sessions = [session("alice", 1, 5000), session("bob", 1, 600)];
-        let predicted = Prediction::default().predict(&sessions, &usage(&[("bob", 600)]), 2400);
-        check(predicted, 0.2 + (120.0 + 600.0) / 1200.0);
+    /// Returns the IDs of the users who have a slice in this group.
+    pub(super) fn user_ids(&self) -> impl Iterator<Item = u32> {
+        let entries = fs::read_dir(&self.memory).into_iter().flatten().flatten();
+        entries.filter_map(|entry| {
+            let name = entry.file_name();
+            let uid = name.to_str()?.strip_prefix("user-")?;
+            uid.strip_suffix(".slice")?.parse().ok()
+        })
     }
+
+    /// Returns the CPU time that the group has used.
+    pub(super) fn cpu_time(&self) -> Option<Duration> {
+        let stat = read(&self.cpu, "cpu.stat").unwrap_or_default();
+        let of_version_2 = stat_value(&stat, "usage_usec").map(Duration::from_micros);
+        of_version_2.or_else(|| number(&self.cpu, "cpuacct.usage").map(Duration::from_nanos))
+    }
+
+    /// Returns how many cores the group may use, by its quota and its set of processors.
+    pub(super) fn core_limit(&self) -> Option<f64> {
+        let text = read(&self.cpu, "cpu.max").or_else(|| {
+            let quota = read(&self.cpu, "cpu.cfs_quota_us")?;
+            Some(quota + " " + &read(&self.cpu, "cpu.cfs_period_us")?)
+        });
+        let allowed = read(&self.cpuset, "cpuset.cpus.effective")
+            .or_else(|| read(&self.cpuset, "cpuset.effective_cpus"));
+        let n_allowed = allowed.and_then(|list| cpu::online(&list)).map(f64::from);
+        let limits = [text.and_then(|text| quota(&text)), n_allowed];
+        limits.into_iter().flatten().reduce(f64::min)
+    }
+
+    /// Returns the memory of the group. None without the memory controller.
+    pub(super) fn memory(&self) -> Option<GroupMemory> {
+        let stat = read(&self.memory, "memory.stat")?;
+        let value = |key| stat_value(&stat, key);
+        if let Some(anonymous) = value("total_rss") {
+            return Some(GroupMemory {
+                resident: anonymous.saturating_add(value("total_shmem").unwrap_or(0)),
+                swapped: value("total_swap"),
+                limit: value("hierarchical_memory_limit"),
+            });
+        }
+        // Pages in zswap are counted as swapped.
+        let not_resident = ["active_file", "inactive_file", "slab_reclaimable", "zswap"];
+        let current = number(&self.memory, "memory.current")?;
+        let resident = not_resident
+            .into_iter()
+            .filter_map(value)
+            .fold(current, u64::saturating_sub);
+        let limits = ["memory.max", "memory.high"].map(|name| number(&self.memory, name));
+        // The pages of the swap cache are in RAM and in swap.
+        let in_both = value("swapcached").unwrap_or(0);
+        Some(GroupMemory {
+            resident,
+            swapped: number(&self.memory, "memory.swap.current")
+                .map(|bytes| bytes.saturating_sub(in_both)),
+            limit: limits.into_iter().flatten().min(),
+        })
+    }
+
+    /// Returns whether the kernel can limit this group, which is not so for the real root.
+    pub(super) fn is_nested(&self) -> bool {
+        self.memory.join("memory.max").exists()
+    }
+}
+
+impl GroupMemory {
+    /// Returns the part in swap that may return to RAM. What exceeds the group's limit stays in swap.
+    pub(super) fn returning(&self) -> Option<u64> {
+        let room = self.limit.unwrap_or(u64::MAX).saturating_sub(self.resident);
+        Some(self.swapped?.min(room))
+    }
+}
+
+fn read(directory: &Path, name: &str) -> Option<String> {
+    fs::read_to_string(directory.join(name)).ok()
+}
+
+/// Returns None also for `max`.
+fn number(directory: &Path, name: &str) -> Option<u64> {
+    read(directory, name)?.trim().parse().ok()
+}
+
+/// Returns a value from lines of the form `KEY VALUE`.
+pub(super) fn stat_value(stat: &str, key: &str) -> Option<u64> {
+    let mut values = stat.lines().filter_map(|line| line.strip_prefix(key));
+    values.find_map(|rest| rest.strip_prefix(' ')?.trim().parse().ok())
+}
+
+/// Parses `QUOTA PERIOD`, and returns the number of cores. No limit is written as `max` or `-1`.
+pub(super) fn quota(text: &str) -> Option<f64> {
+    let mut numbers = text.split_ascii_whitespace().map(str::parse::<u32>);
+    let (quota, period) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+    (quota > 0 && period > 0).then(|| f64::from(quota) / f64::from(period))
 }

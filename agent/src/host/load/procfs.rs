@@ -2,11 +2,16 @@
 //!
 //! They return `None` if the text has an unexpected format.
 
-/// Memory in units of 10^6 bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Memory {
-    pub(super) total_mb: u64,
-    pub(super) used_mb: u64,
+/// The memory of the machine, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HostMemory {
+    pub total: u64,
+    /// What is free, or in caches that give way.
+    pub available: u64,
+    /// What is only in swap.
+    pub swapped: u64,
+    /// The RAM in which zswap and zram keep a part of that.
+    pub compressed: u64,
 }
 
 /// Returns the load averages of one and five minutes in `/proc/loadavg`, see proc_loadavg(5).
@@ -22,11 +27,11 @@ pub(super) fn load_averages(text: &str) -> Option<(f64, f64)> {
 }
 
 /// The time of all processors since the start of the host, in ticks.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct CpuTimes {
-    pub(super) total: f64,
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct CpuTimes {
+    pub total: f64,
     /// Includes waiting for disks, which counts in the load average.
-    pub(super) idle: f64,
+    pub idle: f64,
 }
 
 /// Parses the first line of `/proc/stat`, see proc_stat(5).
@@ -49,24 +54,41 @@ pub(super) fn cpu_times(text: &str) -> Option<CpuTimes> {
 }
 
 /// Parses `/proc/meminfo`, see proc_meminfo(5).
-pub(super) fn memory(text: &str) -> Option<Memory> {
-    let kb = |name: &str| {
+pub(super) fn memory(text: &str) -> Option<HostMemory> {
+    let bytes = |name: &str| {
         let line = text
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-        line.trim()
-            .strip_suffix("kB")?
-            .trim_end()
-            .parse::<u64>()
-            .ok()
+        let kb: u64 = line.trim().strip_suffix("kB")?.trim_end().parse().ok()?;
+        kb.checked_mul(1024)
     };
-    let total = kb("MemTotal")?;
-    let available = kb("MemAvailable")?;
-    let to_mb = |kb: u64| kb.checked_mul(1024).map(|bytes| bytes / 1_000_000);
-    Some(Memory {
-        total_mb: to_mb(total)?,
-        used_mb: to_mb(total.saturating_sub(available))?,
+    let or_zero = |name| bytes(name).unwrap_or(0);
+    let swap_in_use = or_zero("SwapTotal").saturating_sub(or_zero("SwapFree"));
+    Some(HostMemory {
+        total: bytes("MemTotal")?,
+        available: bytes("MemAvailable")?,
+        swapped: swap_in_use.saturating_sub(or_zero("SwapCached")),
+        compressed: or_zero("Zswap"),
     })
+}
+
+/// Parses `/proc/spl/kstat/zfs/arcstats`. Returns the bytes that ZFS's cache gives up on demand, down to its minimum size.
+/// `MemAvailable` does not include them.
+pub(super) fn reclaimable_arc(text: &str) -> Option<u64> {
+    let value = |name: &str| {
+        text.lines().find_map(|line| {
+            // The columns are the name, a type and the value.
+            let mut words = line.split_ascii_whitespace();
+            (words.next()? == name).then(|| words.nth(1)?.parse::<u64>().ok())?
+        })
+    };
+    Some(value("size")?.saturating_sub(value("c_min")?))
+}
+
+/// Parses the `mm_stat` of a zram device, see the kernel's admin-guide/blockdev/zram.rst. Returns the bytes of RAM that
+/// the device takes.
+pub(super) fn zram_use(text: &str) -> Option<u64> {
+    text.split_ascii_whitespace().nth(2)?.parse().ok()
 }
 
 /// Parses a file of `/proc/pressure`. Returns the share of the last 10 s in which some task
@@ -84,7 +106,7 @@ pub(super) fn pressure(text: &str) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Memory, load_averages, memory, pressure};
+    use super::{load_averages, memory, pressure};
 
     #[test]
     fn load_averages_are_parsed() {
@@ -103,14 +125,12 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_in_millions_of_bytes() {
-        let gb = |total_mb, used_mb| Some(Memory { total_mb, used_mb });
+    fn memory_needs_its_total_and_available_size() {
         let rows = [
             (
                 "MemTotal: 16000000 kB\nMemFree: 1 kB\nMemAvailable: 12000000 kB\n",
-                gb(16384, 4096),
+                Some((16_384_000_000, 12_288_000_000)),
             ),
-            ("MemTotal: 100 kB\nMemAvailable: 200 kB\n", gb(0, 0)),
             ("MemTotal: 100 kB\n", None),
             ("MemAvailable: 100 kB\n", None),
             (
@@ -124,7 +144,8 @@ mod tests {
             ("", None),
         ];
         for (text, expected) in rows {
-            assert_eq!(memory(text), expected, "{text:?}");
+            let sizes = memory(text).map(|memory| (memory.total, memory.available));
+            assert_eq!(sizes, expected, "{text:?}");
         }
     }
 

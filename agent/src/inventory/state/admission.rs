@@ -278,7 +278,7 @@ impl State {
         }
         let counts = self.counts(now.instant);
         let n_logins = f64::from(counts.reserved) + f64::from(counts.recently_started);
-        let capacity = self.load.map_or(0.0, |load| load.capacity());
+        let capacity = self.load().map_or(0.0, |load| load.capacity());
         let limit = (LOGINS_PER_CAPACITY * capacity).max(LOGINS_AT_LEAST);
         n_logins >= limit && !forced
     }

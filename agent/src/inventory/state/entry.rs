@@ -12,10 +12,12 @@ pub(super) struct SessionEntry {
     pub(super) record: SessionRecord,
     /// When its state last changed, in seconds since 1970-01-01 UTC.
     pub(super) last_used: u64,
+    /// When this agent process first saw it, and its age at that time.
+    first_seen: (Instant, Duration),
     /// Since when it has been running. None while suspended.
-    pub(super) active_since: Option<Instant>,
+    active_since: Option<Instant>,
     /// Running time before the last suspension.
-    pub(super) active_before: Duration,
+    active_before: Duration,
 }
 
 impl SessionEntry {
@@ -25,6 +27,16 @@ impl SessionEntry {
             last_used: self.last_used,
             ..self.record.summary()
         }
+    }
+
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        let (at, age) = self.first_seen;
+        age.saturating_add(now.saturating_duration_since(at))
+    }
+
+    /// Returns its total running time, without suspensions. None while it is suspended.
+    pub(super) fn active_time(&self, now: Instant) -> Option<Duration> {
+        Some(self.active_before + now.saturating_duration_since(self.active_since?))
     }
 
     /// Returns whether the session was started or resumed a short time ago.
@@ -42,6 +54,7 @@ impl SessionEntry {
         Self {
             record,
             last_used: 0,
+            first_seen: (now, Duration::ZERO),
             active_since,
             active_before: Duration::ZERO,
         }
@@ -55,6 +68,7 @@ impl SessionEntry {
         // If the session runs, it was resumed when its state last changed.
         let since_resumed = age(&record.last_seen_at).unwrap_or(since_start);
         let mut entry = Self::started(record, now);
+        entry.first_seen = (now, since_start);
         if entry.active_since.is_some() {
             entry.active_since = Some(now.checked_sub(since_resumed).unwrap_or(now));
             entry.active_before = since_start.saturating_sub(since_resumed);

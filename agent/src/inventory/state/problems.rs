@@ -7,7 +7,11 @@ use super::{Blame, Culprit, Snapshot};
 impl Snapshot {
     /// Returns what operators should know about the sessions of this server.
     pub fn problems(&self) -> Vec<Problem> {
-        let found = [self.failing_starts(), self.exceeded_limit()];
+        let found = [
+            self.failing_starts(),
+            self.exceeded_limit(),
+            self.shortage.clone(),
+        ];
         found.into_iter().flatten().collect()
     }
 

@@ -198,10 +198,10 @@ fn age_of_older_sessions_comes_from_the_database() {
     assert_eq!(fixture.counts(), (3, 1, 2, 0));
     fixture.pass(20);
     assert_eq!(fixture.counts(), (3, 1, 1, 0));
-    let active = fixture.state.active_sessions(fixture.now().instant);
+    let active = fixture.state.live_sessions(fixture.now().instant);
     let active = active
         .iter()
-        .map(|session| (session.user.as_str(), session.active.as_secs()));
+        .filter_map(|session| Some((session.user.as_str(), session.active?.as_secs())));
     let active: Vec<(&str, u64)> = active.collect();
     assert_eq!(active, [("alice", 30), ("bob", 3020), ("dave", 20)]);
 }
@@ -212,12 +212,46 @@ fn suspended_time_is_not_active_time() {
     fixture.read(&[running("alice")]);
     fixture.pass(100);
     fixture.read(&[suspended("alice")]);
-    let active = |fixture: &Fixture| fixture.state.active_sessions(fixture.now().instant);
-    assert_eq!(active(&fixture), []);
+    let times = |fixture: &Fixture| {
+        let session = fixture.state.live_sessions(fixture.now().instant).remove(0);
+        (
+            session.age.as_secs(),
+            session.active.map(|time| time.as_secs()),
+        )
+    };
+    assert_eq!(times(&fixture), (100, None));
     fixture.pass(1000);
     fixture.read(&[running("alice")]);
     fixture.pass(5);
-    assert_eq!(active(&fixture)[0].active, Duration::from_secs(105));
+    assert_eq!(times(&fixture), (1105, Some(105)));
+}
+
+#[test]
+fn session_counts_as_young_from_its_reservation_until_it_has_grown() {
+    let mut fixture = Fixture::new(None, None);
+    let old = record("bob", SessionState::Running, 900);
+    fixture.read(std::slice::from_ref(&old));
+    assert_eq!(fixture.snapshot().state.demand, None);
+    fixture.state.measurement = Some(crate::inventory::Measurement::default());
+    let counts = |fixture: &Fixture| {
+        let rows = fixture.snapshot().state.demand.unwrap();
+        Vec::from_iter(
+            rows.iter()
+                .map(|row| (row.profile.clone(), row.reserved, row.young)),
+        )
+    };
+    let profile = SessionProfileId::parse("cad").ok();
+    let request = Request {
+        profile: profile.clone(),
+        ..request("alice")
+    };
+    fixture.state.admit(&request, fixture.now());
+    assert_eq!(counts(&fixture), [(profile.clone(), 1, 0)]);
+    fixture.read(&[old, running("alice")]);
+    fixture.pass(899);
+    assert_eq!(counts(&fixture), [(profile, 0, 1)]);
+    fixture.pass(1);
+    assert_eq!(counts(&fixture), []);
 }
 
 #[test]
@@ -363,7 +397,7 @@ fn xpra_sessions_count_but_are_not_resumed() {
         fixture.read(&[]);
         assert_eq!(fixture.counts(), (1, 0, 0, 0));
         assert_eq!(fixture.snapshot().sessions[&session.id], session);
-        assert_eq!(fixture.state.active_sessions(at).len(), 1);
+        assert_eq!(fixture.state.live_sessions(at).len(), 1);
     }
     assert_eq!(fixture.admit("alice"), Verdict::Reserve);
     assert_eq!(fixture.admit("bob"), Verdict::Refused(Refusal::Full));

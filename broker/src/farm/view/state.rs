@@ -24,7 +24,7 @@ use super::{FarmView, NodeView, RefusedUsers, ResponseTime, RevokedServers};
 use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
-use crate::placement::CapacityBounds;
+use crate::placement::{CapacityBounds, Estimates};
 use record::NodeRecord;
 
 mod notices;
@@ -40,8 +40,6 @@ pub(super) struct FarmState {
     restored: Vec<NodeId>,
     /// Whether the index of host names is outdated.
     names_changed: bool,
-    averaged_at: Instant,
-    bounds: CapacityBounds,
     history: History,
 }
 
@@ -50,13 +48,12 @@ impl FarmState {
         Self {
             view: FarmView {
                 started: Some(now),
+                bounds,
                 ..FarmView::default()
             },
             nodes: HashMap::new(),
             restored: Vec::new(),
             names_changed: false,
-            averaged_at: now,
-            bounds,
             history,
         }
     }
@@ -292,7 +289,7 @@ impl FarmState {
         }
     }
 
-    /// Applies the passage of time: forgets old placements, updates the averages and marks silent servers
+    /// Applies the passage of time: forgets old placements, updates the estimates and marks silent servers
     /// as down.
     pub(super) fn tick(&mut self, now: Instant) {
         let changes_with_time = |server: &&Arc<NodeView>| {
@@ -315,16 +312,9 @@ impl FarmState {
             }
             self.replace(next, now);
         }
-        let elapsed = now.saturating_duration_since(self.averaged_at);
-        self.averaged_at = now;
-        let live = self
-            .view
-            .nodes()
-            .filter(|server| server.reachability.is_live());
-        self.view.averages = self
-            .view
-            .averages
-            .updated(live.map(|server| &server.state), elapsed);
+        let live = self.view.nodes().filter(|it| it.reachability.is_live());
+        let states = Vec::from_iter(live.map(|server| &server.state));
+        self.view.estimates = Arc::new(Estimates::from_states(&states));
         self.mark_silent_as_down(now);
         self.reindex();
     }
@@ -424,7 +414,9 @@ impl FarmState {
         {
             self.names_changed = true;
         }
-        if current.installs_keys != next.installs_keys {
+        if current.installs_keys != next.installs_keys
+            || current.member.advert.labels != next.member.advert.labels
+        {
             self.view.profile_servers = Arc::default();
         }
         self.view.nodes.insert(&current.node, Arc::new(next));
@@ -491,6 +483,7 @@ fn unknown_state() -> NodeState {
         version: Version::default(),
         counts: Counts::default(),
         load: None,
+        demand: None,
         readiness: Readiness::NotReady {
             reason: "this broker is not connected to its agent yet".to_owned(),
         },

@@ -105,7 +105,8 @@ fn cost_of(event: &WatchEvent) -> Duration {
     };
     let n_problems = event.problems.as_ref().map_or(0, |all| all.problems.len());
     // Each message lists the profiles of all sessions, and they are cheap.
-    let n_profiles = event.profiles.len() / 16;
+    let demand = event.state.as_ref().and_then(|it| it.demand.as_ref());
+    let n_profiles = (event.profiles.len() + demand.map_or(0, |all| all.profiles.len())) / 16;
     let n_notices = event.notices.len() + event.withdrawn_notices.len();
     // A report repeats all of its entries, too.
     let n_reported = event.starts.as_ref().map_or(0, |all| {

@@ -85,8 +85,10 @@ pub(crate) fn state(generation: u64, version: u64, active: u32) -> NodeState {
         load: Some(Load {
             cores: 4,
             mhz: 2400,
+            memory_total_mb: 64_000,
             ..Load::default()
         }),
+        demand: None,
         readiness: Readiness::Ready,
     }
 }

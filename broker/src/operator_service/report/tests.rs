@@ -65,6 +65,7 @@ fn servers_are_found_by_each_of_their_names() {
     let (view, members, now) = farm();
     let find = |name: &str| {
         let request = StatusRequest {
+            with_profiles: false,
             servers: vec![name.to_owned()],
             labels: String::new(),
         };
@@ -162,6 +163,7 @@ fn servers_are_selected_by_their_labels() {
     let members = Members::default();
     let select = |labels: &str| {
         let request = StatusRequest {
+            with_profiles: false,
             servers: vec![],
             labels: labels.to_owned(),
         };

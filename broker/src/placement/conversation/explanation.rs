@@ -5,18 +5,18 @@ use std::fmt;
 use proto::NodeId;
 
 use super::{Candidate, Outcome, Placement};
+use crate::placement::Room;
 
 impl Placement<'_> {
     /// Returns the servers that had their share of new sessions, and would otherwise have got this
     /// one.
     pub fn over_share(&self) -> impl Iterator<Item = &NodeId> {
-        let chosen_demand = self.chosen().map(|chosen| chosen.score.demand());
+        let chosen = self.chosen();
         self.candidates
             .iter()
             .filter(move |candidate| {
-                let is_as_good =
-                    chosen_demand.is_some_and(|demand| candidate.score.demand() <= demand);
-                candidate.score.over_share && is_as_good
+                let is_better = chosen.is_some_and(|chosen| candidate.order(chosen).is_lt());
+                candidate.is_over_share && candidate.is_not_asked() && is_better
             })
             .map(|candidate| candidate.near.server.node)
     }
@@ -29,10 +29,8 @@ impl Placement<'_> {
     }
 
     fn write_result(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let n = self.candidates.len();
-        let n_servers = n + self.reserve.len();
         let Some(chosen) = self.chosen() else {
-            let text = if n_servers == 0 && self.excluded.is_empty() {
+            let text = if self.candidates.is_empty() && self.excluded.is_empty() {
                 "no server is up and suits this client"
             } else if self.candidates.is_empty() {
                 "no server takes new sessions"
@@ -42,11 +40,14 @@ impl Placement<'_> {
             return f.write_str(text);
         };
         write!(f, "on {}, ", chosen.near.server.node)?;
-        let n_better = self
-            .candidates
-            .iter()
-            .filter(|candidate| candidate.order(chosen).is_lt())
-            .count();
+        if let Some(name) = self.pools.get(chosen.pool).and_then(|pool| pool.name) {
+            write!(f, "preferred as {name}, ")?;
+        }
+        let peers = self.candidates.iter().filter(|it| it.pool == chosen.pool);
+        let n = peers.clone().count();
+        let in_reserve = self.reserve.iter().filter(|(_, pool)| *pool == chosen.pool);
+        let n_servers = n + in_reserve.count();
+        let n_better = peers.filter(|peer| peer.order(chosen).is_lt()).count();
         if n_servers == 1 {
             f.write_str("the only server")?;
         } else if n_better == 0 {
@@ -57,7 +58,19 @@ impl Placement<'_> {
         if n_servers > n {
             write!(f, " among {n_servers} servers")?;
         }
-        write!(f, ": load {}", chosen.score)
+        write!(f, ": load {}", chosen.score)?;
+        let room = Room::from_state(chosen.near.server.state, self.profile, self.estimates);
+        if let Some(room) = room {
+            let (estimate, n_sessions) = (self.estimates.get(self.profile), room.sessions());
+            write!(
+                f,
+                "; a session {estimate}, and there was room for {n_sessions}"
+            )?;
+        }
+        match self.exhausted {
+            Some(name) => write!(f, "; no room on the preferred {name}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -82,7 +95,11 @@ impl fmt::Display for Placement<'_> {
         for (n, candidate) in not_asked.take(MAX_NAMED).enumerate() {
             let lead = if n == 0 { "; next best " } else { ", " };
             let node = candidate.near.server.node;
-            write!(f, "{lead}{node} {:.2}", candidate.score.total())?;
+            write!(f, "{lead}{node} {:.2}", candidate.score.load())?;
+            let over_share = candidate.is_over_share.then_some("over its share");
+            if let Some(drawback) = candidate.score.drawback().or(over_share) {
+                write!(f, " ({drawback})")?;
+            }
         }
         for (n, (node, why)) in self.excluded.iter().take(MAX_NAMED).enumerate() {
             let lead = if n == 0 { "; excluded " } else { ", " };
@@ -103,12 +120,13 @@ const MAX_NAMED: usize = 4;
 
 #[cfg(test)]
 mod tests {
+    use expect_test::expect;
     use proto::{Drain, Readiness};
 
-    use crate::placement::testing::{Member, begin, farm, servers, user};
+    use crate::placement::testing::{Member, begin, farm, servers, sized, user};
 
-    /// Checks the text after so many timeouts.
-    fn check(members: &[Member], n_timeouts: usize, expected: &str) {
+    /// Returns the text after so many timeouts.
+    fn text(members: &[Member], n_timeouts: usize) -> String {
         let servers = servers(members);
         let mut placement = begin(&user("alice"), &servers);
         for _ in 0..n_timeouts {
@@ -118,23 +136,22 @@ mod tests {
         if placement.step().is_some() {
             placement.admitted();
         }
-        assert_eq!(placement.to_string(), expected);
+        placement.to_string()
     }
 
     #[test]
     fn candidates_are_named_with_their_results() {
-        check(
-            &farm(20),
-            0,
-            "on s0, the least loaded of 8 candidates among 20 servers: load 0.01 (cpu 0.01, \
-             memory 0.01, logins 0.00); next best s12 0.14, s13 0.20, s3 0.20, s16 0.39",
-        );
-        check(
-            &farm(20),
-            2,
-            "on s13, number 3 of 8 candidates among 20 servers: load 0.20 (cpu 0.20, memory 0.01, \
-             logins 0.00); s0 timed out; s12 timed out; next best s3 0.20, s16 0.39, s6 0.39, s8 0.51",
-        );
+        expect!["on s0, the least loaded of 8 candidates among 20 servers: load 0.18 (cpu 0.01, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 75; next best s12 0.31, s13 0.37, s3 0.37, s16 0.56"].assert_eq(&text(&farm(20), 0));
+        expect!["on s13, number 3 of 8 candidates among 20 servers: load 0.37 (cpu 0.20, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 60; s0 timed out; s12 timed out; next best s3 0.37, s16 0.56, s6 0.56, s8 0.71"].assert_eq(&text(&farm(20), 2));
+    }
+
+    #[test]
+    fn drawbacks_of_other_candidates_are_named() {
+        let mut members = farm(4);
+        members[0].placed = 9;
+        members[2].state = sized(16, 20.0);
+        members[3].state.load.as_mut().unwrap().memory_used_mb = 65_000;
+        expect!["on s1, number 2 of 4 candidates: load 0.25 (cpu 0.07, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 70; next best s0 0.18 (over its share), s2 3.26 (short of cores), s3 4.42 (short of memory)"].assert_eq(&text(&members, 0));
     }
 
     #[test]
@@ -147,18 +164,9 @@ mod tests {
                 _ => member.state.readiness = Readiness::Draining(Drain::new("new disks")),
             }
         }
-        check(
-            &members,
-            0,
-            "on s0, the only server: load 0.01 (cpu 0.01, memory 0.01, logins 0.00); \
-             excluded s1 suspect, s2 leaving, s3 draining, s4 draining and 4 more",
-        );
-        check(
-            &members[1..],
-            0,
-            "no server takes new sessions; \
-             excluded s1 suspect, s2 leaving, s3 draining, s4 draining and 4 more",
-        );
+        expect!["on s0, the only server: load 0.18 (cpu 0.01, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 75; excluded s1 suspect, s2 leaving, s3 draining, s4 draining and 4 more"].assert_eq(&text(&members, 0));
+        expect!["no server takes new sessions; excluded s1 suspect, s2 leaving, s3 draining, s4 draining and 4 more"]
+            .assert_eq(&text(&members[1..], 0));
     }
 
     #[test]
@@ -167,12 +175,7 @@ mod tests {
         for member in &mut members {
             member.state.load = None;
         }
-        check(
-            &members,
-            0,
-            "on s0, the least loaded of 2 candidates: load 0.00 (cpu 0.00, memory 0.00, logins \
-             0.00); next best s1 0.00; no server has reported its load",
-        );
-        check(&[], 0, "no server is up and suits this client");
+        expect!["on s0, the least loaded of 2 candidates: load 0.00 (cpu 0.00, memory 0.00, growth 0.00, logins 0.00); next best s1 0.00; no server has reported its load"].assert_eq(&text(&members, 0));
+        assert_eq!(text(&[], 0), "no server is up and suits this client");
     }
 }

@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
-use proto::{Drain, Readiness};
+use proto::{Drain, ProfileDemand, Readiness};
 
-use super::{Ask, Averages, MAX_ASKS, Outcome, Placement, SAMPLE_SIZE};
-use crate::placement::testing::{KEY, Member, asked, begin, farm, servers, sized, user};
+use super::{Ask, Estimates, MAX_ASKS, NewSession, Outcome, Placement};
+use crate::placement::candidates::SAMPLE_SIZE;
+use crate::placement::testing::{
+    Member, asked, begin, context, farm, servers, sized, user, with_demand,
+};
 
 /// Answers successive requests: `c` refused as crowded, `f` refused since the user's last session did not start,
 /// `d` refused as draining, `t` timed out.
@@ -66,7 +69,12 @@ fn login_looks_at_a_sample_of_a_large_farm() {
         n_looks.set(n_looks.get() + 1);
         servers.get(idx).copied()
     };
-    Placement::begin(&user("alice"), 5000, server_at, Averages::default(), KEY);
+    let session = NewSession {
+        user: &user("alice"),
+        profile: None,
+        preferred: &[],
+    };
+    Placement::begin(session, 5000, server_at, context(&Estimates::default()));
     assert_eq!(n_looks.get(), SAMPLE_SIZE);
 }
 
@@ -157,7 +165,7 @@ fn state_from_a_refusal_updates_the_score() {
     placement.refused(&state);
     let s0 = placement.in_order()[0];
     assert_eq!(s0.outcome, Outcome::Crowded);
-    assert!((s0.score.logins - 0.25 * 99.0 / 16.0).abs() < 1e-9);
+    assert!((s0.score.logins - 0.5 * 99.0 / 16.0).abs() < 1e-9);
 }
 
 #[test]
@@ -191,6 +199,28 @@ fn servers_on_which_sessions_do_not_start_are_the_last_choice() {
         member.state.counts.failed_starts = 2;
     }
     assert_eq!(talk(&members, "tt"), "s0 s2 s1");
+}
+
+#[test]
+fn lack_of_memory_is_worse_than_lack_of_cores() {
+    let mut members = graded(3);
+    members[0].state.load.as_mut().unwrap().memory_used_mb = 63_000;
+    members[1].state = sized(16, 40.0);
+    members[2].state = sized(16, 14.0);
+    assert_eq!(talk(&members, "tt"), "s2 s1 s0");
+}
+
+#[test]
+fn server_that_does_not_report_its_young_sessions_is_not_taken_for_empty() {
+    let class = ProfileDemand {
+        young: 10,
+        ..ProfileDemand::default()
+    };
+    let mut members = graded(2);
+    members[0].state = with_demand(sized(16, 0.0), [class]);
+    assert_eq!(talk(&members, ""), "s1");
+    members[1].state.demand = None;
+    assert_eq!(talk(&members, ""), "s0");
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Tests of the score: tables and properties.
 
 use proptest::prelude::{any, prop_assert, proptest};
-use proto::{Counts, Load};
+use proto::{Counts, Load, NodeState, ProfileDemand, Resources};
 
-use super::Score;
-use crate::placement::Averages;
-use crate::placement::testing::ready;
+use super::{Estimates, Score, Shortage};
+use crate::placement::testing::{gb, profile, ready, sized, with_demand};
 
 /// 16 reference cores, 64 GB of memory with 62 GB for sessions, half of it used.
 const LOAD: Load = Load {
@@ -31,18 +30,35 @@ const COUNTS: Counts = Counts {
     unexplained_starts: 0,
 };
 
-const AVERAGES: Averages = Averages {
-    cpu_per_session: 0.2,
-    memory_per_session_gb: 0.5,
-};
-
 /// A difference from [`COUNTS`] and [`LOAD`].
 type Change = fn(&mut Counts, &mut Load);
 
+/// Returns the score of a server whose agent does not report its young sessions.
 fn score(change: Change) -> Score {
     let (mut counts, mut load) = (COUNTS, LOAD);
     change(&mut counts, &mut load);
-    Score::of(&ready(counts, load), &AVERAGES)
+    score_of(&NodeState {
+        demand: None,
+        ..ready(counts, load)
+    })
+}
+
+/// A session needs 0.72 GB and 0.2 cores.
+fn score_of(state: &NodeState) -> Score {
+    Score::from_state(state, None, &Estimates::default())
+}
+
+/// Returns the score of a server for a session of cad, if another server has measured so many users with 16 GB.
+fn score_for_cad(state: &NodeState, measured_users: u32) -> Score {
+    let cad = ProfileDemand {
+        profile: Some(profile("cad")),
+        measured_users,
+        typical: gb(16.0),
+        largest: gb(16.0),
+        ..ProfileDemand::default()
+    };
+    let estimates = Estimates::from_states(&[&with_demand(sized(16, 0.0), [cad])]);
+    Score::from_state(state, Some(&profile("cad")), &estimates)
 }
 
 fn near(a: f64, b: f64) -> bool {
@@ -53,22 +69,22 @@ fn near(a: f64, b: f64) -> bool {
 fn score_follows_the_formula() {
     let estimated_cpu = 0.75 * 16.0 + 0.25 * 0.2 * 20.0 + 0.2 * (3.0 + 2.0 + 1.0);
     let rows: [(Change, [f64; 3]); 4] = [
-        // CPU: predicted 4 + suspended 0.1*0.2*10 + this login 0.2. Memory: 31 GB used + 0.5 GB, of 62.
-        (|_, _| {}, [4.4 / 16.0, 31.5 / 62.0, 0.0]),
+        // CPU: predicted 4 + suspended 0.1*0.2*10 + this login 0.2. Memory: 31 GB used + 0.72 GB, of 62.
+        (|_, _| {}, [4.4 / 16.0, 31.72 / 62.0, 0.0]),
         (
             |counts, _| counts.reserved = 3,
-            [5.0 / 16.0, 33.0 / 62.0, 1.5 / 16.0],
+            [5.0 / 16.0, 33.88 / 62.0, 3.0 / 16.0],
         ),
         (
             |counts, _| counts.recently_started = 4,
-            [4.4 / 16.0, 32.5 / 62.0, 1.0 / 16.0],
+            [4.4 / 16.0, 33.16 / 62.0, 2.0 / 16.0],
         ),
         (
             |counts, load| {
                 (counts.recently_started, counts.reserved) = (4, 2);
                 (load.predicted, load.mhz) = (None, 4800);
             },
-            [estimated_cpu / 32.0, 33.5 / 62.0, 2.0 / 32.0],
+            [estimated_cpu / 32.0, 34.6 / 62.0, 4.0 / 32.0],
         ),
     ];
     for (change, expected) in rows {
@@ -80,66 +96,122 @@ fn score_follows_the_formula() {
 }
 
 #[test]
-fn total_combines_all_parts() {
-    for (cpu, memory, under_pressure, over_share, total) in [
-        (0.3, 0.5, false, false, 0.73),
-        (0.5, 0.3, false, false, 0.73),
-        (0.3, 0.5, true, false, 10.73),
-        (0.3, 0.5, false, true, 10.73),
+fn young_sessions_count_with_the_need_of_their_profile() {
+    // Young sessions, the GB that they use, reservations, and the GB that the server will need.
+    for (young, used_gb, reserved, expected_gb) in [
+        (0, 0.0, 0, 31.0 + 16.0),
+        (0, 0.0, 1, 31.0 + 32.0),
+        (1, 1.0, 0, 30.0 + 32.0),
+        // One that has outgrown its profile leaves no more room for the next.
+        (1, 25.0, 1, 31.0 + 32.0),
     ] {
-        let score = Score {
-            cpu,
-            memory,
-            logins: 0.2,
-            under_pressure,
-            over_share,
-            starts_fail: false,
+        let row = ProfileDemand {
+            profile: Some(profile("cad")),
+            reserved,
+            young,
+            young_use: gb(used_gb),
+            ..ProfileDemand::default()
         };
-        assert!(near(score.total(), total), "{score:?}");
+        let score = score_for_cad(&with_demand(ready(COUNTS, LOAD), [row]), 5);
+        assert!(
+            near(score.memory, expected_gb / 62.0),
+            "{young} {reserved}: {score:?}"
+        );
     }
 }
 
 #[test]
-fn each_sign_of_pressure_sets_under_pressure() {
-    let rows: [(Change, bool); 11] = [
-        (|_, _| {}, false),
-        (|_, load| load.pressure_cpu = Some(0.5), false),
-        (|_, load| load.pressure_cpu = Some(0.51), true),
-        (|_, load| load.pressure_memory = Some(0.1), false),
-        (|_, load| load.pressure_memory = Some(0.11), true),
-        (|_, load| load.memory_used_mb = 60_000, false),
-        (|_, load| load.memory_used_mb = 61_000, true),
+fn guess_says_whether_one_session_fits_but_is_not_summed() {
+    assert_eq!(score_for_cad(&sized(4, 0.0), 1).shortage, Shortage::Memory);
+    let class = ProfileDemand {
+        profile: Some(profile("cad")),
+        young: 5,
+        ..ProfileDemand::default()
+    };
+    let state = with_demand(sized(16, 0.0), [class]);
+    assert_eq!(score_for_cad(&state, 1).shortage, Shortage::None);
+    assert_eq!(score_for_cad(&state, 5).shortage, Shortage::Memory);
+}
+
+#[test]
+fn growth_is_equal_if_young_sessions_are_in_proportion_to_free_memory() {
+    let growth = |young, memory_used_mb| {
+        let row = ProfileDemand {
+            young,
+            ..ProfileDemand::default()
+        };
+        let load = Load {
+            cores: 64,
+            memory_used_mb,
+            ..LOAD
+        };
+        score_of(&with_demand(ready(COUNTS, load), [row])).growth
+    };
+    // With the new one, 5 in 20 GB and 15 in 60 GB.
+    assert!(near(growth(4, 44_000), growth(14, 4_000)));
+    assert!(growth(5, 44_000) > growth(14, 4_000));
+}
+
+#[test]
+fn load_combines_all_parts() {
+    for (cpu, memory) in [(0.3, 0.5), (0.5, 0.3)] {
+        let score = Score {
+            cpu,
+            memory,
+            growth: 1.0,
+            logins: 0.2,
+            ..Score::default()
+        };
+        assert!(near(score.load(), 1.73), "{score:?}");
+    }
+}
+
+#[test]
+fn each_sign_of_scarcity_is_a_shortage() {
+    let rows: [(Change, Shortage); 13] = [
+        (|_, _| {}, Shortage::None),
+        (|_, load| load.pressure_cpu = Some(0.5), Shortage::None),
+        (|_, load| load.pressure_cpu = Some(0.51), Shortage::Cores),
+        (|_, load| load.predicted = Some(14.7), Shortage::None),
+        (|_, load| load.predicted = Some(14.9), Shortage::Cores),
+        (|_, load| load.pressure_memory = Some(0.1), Shortage::None),
+        (
+            |_, load| load.pressure_memory = Some(0.11),
+            Shortage::Memory,
+        ),
+        (|_, load| load.memory_used_mb = 60_000, Shortage::None),
+        (|_, load| load.memory_used_mb = 61_000, Shortage::Memory),
         // The load average counts only if there is no pressure figure.
-        (|_, load| load.load1 = 99.0, false),
+        (|_, load| load.load1 = 99.0, Shortage::None),
         (
             |_, load| (load.load1, load.pressure_cpu) = (24.0, None),
-            false,
+            Shortage::None,
         ),
         (
             |_, load| (load.load1, load.pressure_cpu) = (24.5, None),
-            true,
+            Shortage::Cores,
         ),
-        (|_, load| load.pressure_memory = None, false),
+        (|_, load| load.pressure_memory = None, Shortage::None),
     ];
     for (idx, (change, expected)) in rows.into_iter().enumerate() {
-        assert_eq!(score(change).under_pressure, expected, "row {idx}");
+        assert_eq!(score(change).shortage, expected, "row {idx}");
     }
 }
 
 #[test]
 fn small_machines_keep_half_of_the_memory_for_sessions() {
     for (total, used, expected) in [
-        (2_000, 800, 0.5 / 1.0),
-        (2_000, 1_300, 0.8 / 1.0),
-        (4_000, 1_000, 0.5 / 2.0),
-        (5_000, 1_000, 0.5 / 3.0),
+        (2_000, 800, 0.72 / 1.0),
+        (2_000, 1_300, 1.02 / 1.0),
+        (4_000, 1_000, 0.72 / 2.0),
+        (5_000, 1_000, 0.72 / 3.0),
     ] {
         let load = Load {
             memory_total_mb: total,
             memory_used_mb: used,
             ..LOAD
         };
-        let score = Score::of(&ready(COUNTS, load), &AVERAGES);
+        let score = score_of(&ready(COUNTS, load));
         assert!(near(score.memory, expected), "{used} of {total}: {score:?}");
     }
 }
@@ -152,13 +224,16 @@ fn only_logins_count_without_a_load() {
     };
     let mut state = ready(counts, LOAD);
     state.load = None;
-    assert!(near(Score::of(&state, &AVERAGES).total(), 1.5));
+    assert!(near(score_of(&state).load(), 3.0));
 }
 
 #[test]
 fn score_is_formatted_for_logs() {
     let text = score(|counts, _| counts.reserved = 3).to_string();
-    assert_eq!(text, "0.66 (cpu 0.31, memory 0.53, logins 0.09)");
+    assert_eq!(
+        text,
+        "2.17 (cpu 0.31, memory 0.55, growth 1.40, logins 0.19)"
+    );
 }
 
 proptest! {
@@ -169,7 +244,11 @@ proptest! {
         memory in any::<(u64, u64)>(),
         numbers in any::<[f64; 3]>(),
         optional in any::<(Option<f64>, Option<f64>)>(),
+        row in any::<Option<[u32; 4]>>(),
     ) {
+        let row = row.map(|[reserved, young, memory_mb, millicores]| ProfileDemand {
+            reserved, young, young_use: Resources { memory_mb, millicores }, ..ProfileDemand::default()
+        });
         let counts = Counts { active: counts[0], suspended: counts[1], recently_started: counts[2], reserved: counts[3], failed_starts: counts[3], unused_places: counts[2], unexplained_starts: 0 };
         for (cores, mhz, total) in [(cores, mhz, memory.0), (0, 0, 0), (0, mhz, 0), (cores, 0, 1)] {
             let load = Load {
@@ -177,8 +256,11 @@ proptest! {
                 predicted: optional.0.map(|_| numbers[2]), load1: numbers[0], load5: numbers[1],
                 pressure_cpu: optional.0, pressure_memory: optional.1, busy: None,
             };
-            let score = Score::of(&ready(counts, load), &AVERAGES);
-            prop_assert!(score.total().is_finite() && score.total() >= 0.0, "{score:?}");
+            let score = score_of(&NodeState {
+                demand: row.clone().map(|row| [row].into()),
+                ..ready(counts, load)
+            });
+            prop_assert!(score.load().is_finite() && score.load() >= 0.0, "{score:?}");
         }
     }
 
@@ -186,8 +268,8 @@ proptest! {
     fn additional_load_never_improves_the_score(extra in any::<[u16; 3]>()) {
         let [suspended, recently_started, reserved] = extra.map(u32::from);
         let counts = Counts { suspended: COUNTS.suspended + suspended, recently_started, reserved, ..COUNTS };
-        let loaded = Score::of(&ready(counts, LOAD), &AVERAGES);
+        let loaded = score_of(&NodeState { demand: None, ..ready(counts, LOAD) });
         let unloaded = score(|_, _| {});
-        prop_assert!(loaded.total() >= unloaded.total());
+        prop_assert!(loaded.load() >= unloaded.load());
     }
 }

@@ -1,5 +1,6 @@
 //! What is known before a server is asked: who wants what, the settings, and one snapshot of the profile's servers.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::v1::LoginProof;
@@ -10,7 +11,7 @@ use crate::farm::agents::AgentLink;
 use crate::farm::names::{ServerAddress, address_for_client};
 use crate::farm::view::{FarmView, NodeView, ProfileServers};
 use crate::legacy_agents::LegacyServer;
-use crate::placement::PlacementKey;
+use crate::placement::{PlacementKey, Preferred};
 use crate::profiles::{ProfileHost, SessionProfile};
 use crate::requests::selected::Selected;
 use crate::requests::wanted_desktop::WantedDesktop;
@@ -25,6 +26,8 @@ pub struct Applicant<'a> {
     /// Whether this host has the account. If only the X2Go servers have it, they may spell its name in another case.
     pub has_account: bool,
     pub client: Client<'a>,
+    /// The address of the client, as ACLs see it.
+    pub address: IpAddr,
 }
 
 /// The kinds of clients that selection tells apart.
@@ -156,6 +159,21 @@ impl<'a> Facts<'a> {
             }
         };
         has_right_port.then_some(server)
+    }
+
+    /// Returns the hosts that the profile prefers for this client.
+    pub(super) fn preferred(&self) -> Vec<Preferred<'a, '_>> {
+        let entries = self.mesh.preferences();
+        let applicable = entries.filter(|(entry, _)| entry.applies_to(self.applicant.address));
+        let with_legacy = applicable.map(|(entry, mut preferred)| {
+            for (idx, server) in (self.mesh.count()..).zip(self.legacy) {
+                if entry.names(server.host) {
+                    preferred.servers.to_mut().push(idx);
+                }
+            }
+            preferred
+        });
+        with_legacy.collect()
     }
 
     /// Like [`Self::server_at`], by the name of the server.

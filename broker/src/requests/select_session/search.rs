@@ -13,7 +13,7 @@ use super::presence::Reply;
 use super::progress::Progress;
 use crate::farm::agents::{Refusal, describe_refusal};
 use crate::farm::view::feed::FarmEvent;
-use crate::placement::{self, Ask, Placement, Prior, Reason, best_first};
+use crate::placement::{self, Ask, NewSession, Placement, Prior, Reason, best_first};
 use crate::requests::selected::Selected;
 
 /// The search among the servers with a session or a reservation of the user.
@@ -116,15 +116,14 @@ impl<'a> SlotSearch<'a> {
                 },
             })
         };
-        let (user, averages) = (facts.applicant.user, facts.view.averages());
+        let session = NewSession {
+            user: facts.applicant.user,
+            profile: Some(&facts.applicant.profile.id),
+            preferred: &facts.preferred(),
+        };
+        let context = facts.view.placement_context(facts.policy.key);
         Self {
-            placement: Placement::begin(
-                user,
-                facts.n_hosts(),
-                server_at,
-                averages,
-                facts.policy.key,
-            ),
+            placement: Placement::begin(session, facts.n_hosts(), server_at, context),
             pass,
             current: None,
         }

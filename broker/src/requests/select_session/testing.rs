@@ -217,7 +217,7 @@ fn answer_with<'a>(call: Call<'a>, word: &str, legacy: &'a [LegacyServer<'a>]) -
     }
 }
 
-/// Builds the facts of a login of alice. The profile has the servers up to s7.
+/// Builds the facts of a login of alice from 10.1.0.7. The profile has the servers up to s7.
 pub(super) fn with_facts<T>(
     settings: &str,
     farm: &str,
@@ -245,7 +245,11 @@ pub(super) fn with_facts<T>(
         has("rootless"),
         has("published")
     );
-    let profile = profile(&format!("host={}\n{kind}\n{limit}", hosts.join(",")));
+    let prefer = settings.split_once("prefer=").map_or("", |(_, list)| list);
+    let hosts = hosts.join(",");
+    let profile = profile(&format!(
+        "host={hosts}\n{kind}\n{limit}\nbroker-prefer={prefer}"
+    ));
     let (legacy, mesh): (Vec<_>, Vec<_>) = servers
         .iter()
         .partition(|words| words.iter().any(|word| word.starts_with("legacy")));
@@ -277,6 +281,7 @@ pub(super) fn with_facts<T>(
         profile: &profile,
         proof: None,
         has_account: !has("no-account"),
+        address: [10, 1, 0, 7].into(),
         client: clients
             .into_iter()
             .find(|(word, _)| has(*word))

@@ -42,6 +42,28 @@ fn user_gets_the_existing_desktop_or_reservation_first() {
 }
 
 #[test]
+fn both_clients_get_preferred_servers_unless_they_can_resume() {
+    for client in ["choosing", "browser"] {
+        check(
+            &format!("{client} prefer=10.2.0.0/16 s1, 10.1.0.0/16 s3, s2"),
+            &[
+                ("s1; s2; s3; s4", "admit s3: slot => new on s3"),
+                ("s1; s2; s3 draining; s4", "admit s2: slot => new on s2"),
+                (
+                    "s1; s2 down; s3",
+                    "admit s3: timeout, admit s1: slot => new on s1",
+                ),
+                (
+                    "s1 suspended; s2; s3",
+                    "admit s1 existing patiently: suspended => resume on s1",
+                ),
+            ],
+        );
+    }
+    check("prefer=s3", &[("s1; s2; s3 legacy", " => new on s3")]);
+}
+
+#[test]
 fn login_pings_many_servers_after_three_have_timed_out() {
     let farm = "s1; s2; s3; s4; s5; s6; s7";
     let lost = "admit s3: timeout, admit s6: timeout, admit s4: timeout";

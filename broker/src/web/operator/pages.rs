@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use proto::operator::{CheckLoginResponse, Replica, Server, Session};
+use proto::operator::{CheckLoginResponse, ProfileCapacity, Replica, Server, Session};
 use proto::{LoginClient, Problem, Step};
 
 use crate::operator_service::events::Events;
-use crate::operator_service::text::{ago, client, details, each_host, hang, remaining, user_load};
+use crate::operator_service::text::{
+    ago, client, details, each_host, hang, remaining, session_need, user_load,
+};
 use crate::operator_service::{LoginReport, ServerState, StepRow, summary};
 
 /// What all pages show.
@@ -33,6 +35,7 @@ pub(super) struct FarmPage {
     pub(super) frame: Frame,
     pub(super) servers: Vec<Server>,
     pub(super) replicas: Vec<Replica>,
+    pub(super) profiles: Vec<ProfileCapacity>,
     pub(super) problems: Vec<Problem>,
     pub(super) events: Events,
 }

@@ -124,7 +124,9 @@ impl SimulatedAgent {
         state.generation = Generation(self.generation);
         state.version = Version(self.gossip_state.milliseconds());
         let n_admitted = self.admitted.borrow().len();
-        state.counts.reserved = u32::try_from(n_admitted).unwrap_or(u32::MAX);
+        for _ in 0..n_admitted {
+            state.add_reservation(None);
+        }
         if *self.is_leaving.borrow() {
             state.readiness = Readiness::Leaving;
         }

@@ -1,8 +1,8 @@
 //! Simulated servers with names, loads and sessions like in a real farm.
 
 use proto::{
-    Counts, Generation, HostNames, Load, NodeId, NodeState, Readiness, Session, SessionId,
-    SessionState, Username, Version,
+    Counts, Demand, Generation, HostNames, Load, NodeId, NodeState, ProfileDemand, Readiness,
+    Resources, Session, SessionId, SessionProfileId, SessionState, Username, Version,
 };
 
 use super::requests::user;
@@ -76,9 +76,24 @@ impl Server {
                 ..Counts::default()
             },
             load: Some(self.load.unwrap_or(load)),
+            demand: Some(demand()),
             readiness: Readiness::Ready,
         }
     }
+}
+
+/// Returns the report of a server that has measured four profiles, each with a young session.
+fn demand() -> Demand {
+    let row = |n: u32| ProfileDemand {
+        profile: SessionProfileId::parse(&format!("measured{n}")).ok(),
+        reserved: 0,
+        young: 1,
+        young_use: Resources::from_gb_and_cores(0.5, 0.1),
+        largest: Resources::from_gb_and_cores(4.0, 1.0),
+        measured_users: 20,
+        typical: Resources::from_gb_and_cores(f64::from(n), 0.2),
+    };
+    (1..=4).map(row).collect()
 }
 
 /// Returns session `number` of the farm, which is session `idx` of its server.

@@ -127,7 +127,10 @@ fn concurrent_logins_are_limited_unless_forced() {
     ];
     for (n_reserved, n_started, load, is_refused) in rows {
         let mut fixture = Fixture::ready();
-        fixture.state.load = load;
+        fixture.state.measurement = load.map(|load| crate::inventory::Measurement {
+            load,
+            ..Default::default()
+        });
         let started = (0..n_started).map(|n| running(&format!("started{n}")));
         fixture.read(&started.collect::<Vec<_>>());
         for n in 0..n_reserved {

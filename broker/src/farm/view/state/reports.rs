@@ -167,7 +167,7 @@ impl FarmState {
     /// Warns about a server that would get more than its share of new sessions.
     pub(in crate::farm::view) fn over_share(&mut self, node: &NodeId, now: Instant) {
         if self.record(node).claim_warning(now) {
-            warn!(%node, "a server would get more than its share of new sessions, so others are preferred; if it was not empty before, check the load that it reports");
+            warn!(%node, "a server would get more than its share of new sessions, so others are preferred; if it is much larger than they are, set max-server-cores and max-server-memory; otherwise, unless it was empty, check the load that it reports");
         }
     }
 
@@ -183,6 +183,11 @@ impl FarmState {
             };
             server.state = NodeState {
                 load: load.or(server.state.load),
+                // An agent that has just started has neither.
+                demand: match load {
+                    Some(_) => reported.demand.clone(),
+                    None => server.state.demand.clone(),
+                },
                 ..reported.clone()
             };
         }
@@ -191,7 +196,7 @@ impl FarmState {
     /// Returns a reported load with a capacity within the configured bounds.
     fn bounded(&mut self, node: &NodeId, load: Option<Load>, now: Instant) -> Option<Load> {
         let reported = load?;
-        let bounded = self.bounds.apply(reported);
+        let bounded = self.view.bounds.apply(reported);
         if bounded != reported && self.record(node).claim_warning(now) {
             let cores = reported.cores;
             let memory_mb = reported.memory_total_mb;

@@ -132,11 +132,23 @@ fn farm_page_names_servers_that_are_not_ready() {
         version: "0.5.0".to_owned(),
         ..Replica::default()
     };
+    let capacity = |profile: &str, sessions, memory_mb, room| proto::operator::ProfileCapacity {
+        profile: profile.to_owned(),
+        sessions,
+        memory_mb,
+        millicores: memory_mb / 10,
+        is_measured: true,
+        room,
+    };
     let replicas = vec![replica("broker1", true), replica("broker2", true)];
     let page = FarmPage {
         frame: frame(),
         servers: farm(),
         replicas: replicas.clone(),
+        profiles: vec![
+            capacity("desktop", 142, 1400, 96),
+            capacity("cad", 29, 15_800, 0),
+        ],
         problems: vec![
             Problem::new(
                 Code::HostUnreachable,
@@ -156,6 +168,7 @@ fn farm_page_names_servers_that_are_not_ready() {
             "s3 down had 8 running and 2 suspended sessions - - - - 29 d 16 minutes",
             "s5 draining &#34;new disks&#34;, suspends in 2 hours (2026-11-28 19:01 UTC) 4 1 11 % 24 %",
             "broker2 ready 20 d 0.5.0",
+            "desktop 1.4 GB, 0.14 cores 142 96 more cad 15.8 GB, 1.58 cores 29 no more",
             "alice on s4, which has a suspended session 12 seconds ago broker1",
         ],
     );
@@ -169,6 +182,7 @@ fn farm_page_names_servers_that_are_not_ready() {
         frame: frame(),
         servers,
         replicas,
+        profiles: Vec::new(),
         problems: Vec::new(),
         events,
     };

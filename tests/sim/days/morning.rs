@@ -1,0 +1,352 @@
+//! The servers, sessions and logins of one morning. They are the same for every policy.
+//!
+//! Memory is in 10^9 bytes, CPU in reference cores, and time in seconds from the first login.
+
+use broker::placement::CapacityBounds;
+
+use crate::rng::Rng;
+
+/// A kind of morning. Its logins fill the farm to a share of what it can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Day {
+    /// Users of very different sizes arrive during three hours.
+    Slow,
+    /// A class logs in within two minutes, and starts its program some minutes later. The farm has never seen its profile.
+    NewClass,
+    /// The same class was there yesterday.
+    KnownClass,
+    /// The class uses the profile of everybody else, and needs much more than they do.
+    ClassInCommonProfile,
+    /// A new class on a farm that has one server of several times the size of the others.
+    OneLargeServer,
+    /// The same farm with a class in the common profile. The operator has set `max-server-cores` and `max-server-memory`.
+    OneLargeServerWithBounds,
+    /// Light users may use all servers. Heavy users need 16 GB, and may use only some.
+    LightAndHeavy,
+    /// Users have left jobs running, in suspended sessions and over SSH. Cores are the scarce resource.
+    Jobs,
+    /// Some servers are full of suspended sessions, which are partly in swap. Their users come back after the new ones.
+    Suspended,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Profile {
+    Desktop,
+    Class,
+    Heavy,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Machine {
+    pub(super) cores: u32,
+    pub(super) mhz: u32,
+    pub(super) memory: f64,
+    /// `MemoryMax` of `user.slice`.
+    pub(super) memory_limit: Option<f64>,
+    /// Whether one user's threads wait at a `CPUQuota`, which the kernel counts as pressure.
+    pub(super) has_throttled_user: bool,
+    /// The CPU demand of jobs outside all sessions.
+    pub(super) jobs: f64,
+    pub(super) takes_heavy: bool,
+    /// The sessions that are there before the first login.
+    pub(super) residents: Vec<Session>,
+    /// The sessions of the day before.
+    pub(super) yesterday: Vec<Session>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Session {
+    /// Identifies its user.
+    pub(super) number: usize,
+    pub(super) profile: Profile,
+    pub(super) login_at: f64,
+    /// Until then, it is an idle desktop.
+    pub(super) grows_at: f64,
+    pub(super) memory: f64,
+    pub(super) cpu: f64,
+    /// None if it runs. Otherwise, the share of its memory that is in swap.
+    pub(super) suspended: Option<f64>,
+}
+
+#[derive(Debug)]
+pub(super) struct Morning {
+    pub(super) machines: Vec<Machine>,
+    /// Sorted by time.
+    pub(super) logins: Vec<Session>,
+    pub(super) bounds: CapacityBounds,
+    /// The time between two measurements of the agents. It is longer than in reality, to save time.
+    pub(super) interval: f64,
+}
+
+/// What the sessions of a group of users need. Their sizes are log-normally distributed.
+#[derive(Clone, Copy, Debug)]
+struct Group {
+    profile: Profile,
+    memory: f64,
+    cpu: f64,
+    spread: f64,
+}
+
+/// Draws the parts of a morning.
+struct Generator {
+    rng: Rng,
+    fill: f64,
+    n_users: usize,
+    machines: Vec<Machine>,
+}
+
+impl Day {
+    pub(super) const ALL: [Self; 9] = [
+        Self::Slow,
+        Self::NewClass,
+        Self::KnownClass,
+        Self::ClassInCommonProfile,
+        Self::OneLargeServer,
+        Self::OneLargeServerWithBounds,
+        Self::LightAndHeavy,
+        Self::Jobs,
+        Self::Suspended,
+    ];
+}
+
+impl Machine {
+    /// Returns the memory that sessions can have.
+    pub(super) fn memory_for_users(&self) -> f64 {
+        self.memory_limit.unwrap_or(self.memory - SYSTEM_MEMORY)
+    }
+
+    pub(super) fn capacity(&self) -> f64 {
+        f64::from(self.cores) * self.speed()
+    }
+
+    pub(super) fn speed(&self) -> f64 {
+        f64::from(self.mhz) / 2400.0
+    }
+
+    pub(super) fn takes(&self, profile: Profile) -> bool {
+        profile != Profile::Heavy || self.takes_heavy
+    }
+}
+
+impl Morning {
+    pub(super) fn draw(day: Day, n_servers: usize, fill: f64, seed: u64) -> Self {
+        let mut farm = Generator {
+            rng: Rng::new(seed, 100 * n_servers as u64 + day as u64),
+            fill,
+            n_users: 0,
+            machines: Vec::new(),
+        };
+        farm.add_machines(day, n_servers);
+        let desktop = farm.desktop();
+        farm.add_residents(day, desktop);
+        let mut logins = farm.logins(day, desktop);
+        logins.sort_by(|a, b| a.login_at.total_cmp(&b.login_at));
+        let end = logins.last().map_or(0.0, |last| last.login_at);
+        Self {
+            machines: farm.machines,
+            logins,
+            bounds: match day {
+                Day::OneLargeServerWithBounds => CapacityBounds {
+                    cores: 96,
+                    memory_mb: 768_000,
+                },
+                _ => CapacityBounds::default(),
+            },
+            interval: (end / 100.0).max(10.0),
+        }
+    }
+}
+
+impl Generator {
+    fn between(&mut self, least: f64, most: f64) -> f64 {
+        least + (most - least) * self.rng.unit()
+    }
+
+    fn add_machines(&mut self, day: Day, n_servers: usize) {
+        for number in 0..n_servers {
+            let (cores, memory) = match (day, number) {
+                (Day::OneLargeServer | Day::OneLargeServerWithBounds, 0) => (96, 768.0),
+                (Day::OneLargeServer | Day::OneLargeServerWithBounds, _) => {
+                    SIZES[self.rng.below(4)]
+                }
+                // Every farm has a server for heavy users.
+                (Day::LightAndHeavy, 0) => SIZES[SIZES.len() - 1 - self.rng.below(4)],
+                _ => SIZES[self.rng.below(SIZES.len())],
+            };
+            let is_limited = number > 0 && self.rng.unit() < 0.1;
+            let machine = Machine {
+                cores,
+                mhz: 2000 + 100 * self.rng.below(12) as u32,
+                memory,
+                memory_limit: is_limited.then_some(memory / 2.0),
+                has_throttled_user: self.rng.unit() < 0.1,
+                jobs: 0.0,
+                takes_heavy: number == 0 || self.rng.unit() < 0.7,
+                residents: Vec::new(),
+                yesterday: Vec::new(),
+            };
+            self.machines.push(machine);
+        }
+    }
+
+    fn total(&self, amount: impl Fn(&Machine) -> f64) -> f64 {
+        self.machines.iter().map(amount).sum()
+    }
+
+    /// Returns users of this size. If they filled all memory, they would take between a quarter and two thirds of the cores.
+    fn group(&mut self, profile: Profile, memory: f64, spread: f64) -> Group {
+        let cores_per_gb = self.total(Machine::capacity) / self.total(Machine::memory_for_users);
+        Group {
+            profile,
+            memory,
+            cpu: memory * cores_per_gb * self.between(0.25, 0.67),
+            spread,
+        }
+    }
+
+    fn desktop(&mut self) -> Group {
+        let memory = self.between(1.0, 3.0);
+        self.group(Profile::Desktop, memory, 0.6)
+    }
+
+    fn session(&mut self, group: Group, login_at: f64, grows_after: f64) -> Session {
+        let median = (-group.spread * group.spread / 2.0).exp();
+        self.n_users += 1;
+        Session {
+            number: self.n_users,
+            profile: group.profile,
+            login_at,
+            grows_at: login_at + grows_after,
+            memory: group.memory * self.rng.logn(median, group.spread),
+            cpu: group.cpu * self.rng.logn(median, group.spread),
+            suspended: None,
+        }
+    }
+
+    /// Returns grown sessions that take up to a share of a machine's memory, and of its cores.
+    fn old_sessions(&mut self, server: usize, group: Group, share: f64) -> Vec<Session> {
+        let machine = &self.machines[server];
+        let (mut memory, mut cpu) = (machine.memory_for_users(), machine.capacity());
+        let (least_memory, least_cpu) = ((1.0 - share) * memory, (1.0 - share) * cpu);
+        let mut sessions = Vec::new();
+        loop {
+            let session = self.session(group, -4.0 * 3600.0, 0.0);
+            (memory, cpu) = (memory - session.memory, cpu - session.cpu);
+            if memory < least_memory || cpu < least_cpu {
+                return sessions;
+            }
+            sessions.push(session);
+        }
+    }
+
+    fn add_residents(&mut self, day: Day, desktop: Group) {
+        for server in 0..self.machines.len() {
+            let is_special = self.rng.unit() < 0.35;
+            let share = match day {
+                Day::Suspended if is_special => self.between(0.6, 0.9),
+                Day::Jobs => self.between(0.05, 0.2),
+                // It was rebooted.
+                _ if self.rng.unit() < 0.15 => 0.0,
+                _ => self.between(0.15, 0.5),
+            };
+            let mut residents = self.old_sessions(server, desktop, share);
+            if day == Day::Suspended && is_special {
+                let swapped = self.between(0.3, 0.9);
+                for session in &mut residents {
+                    session.suspended = Some(swapped);
+                }
+            }
+            if day == Day::Jobs && is_special {
+                let cpu = self.between(0.4, 0.8) * self.machines[server].capacity();
+                match residents.first_mut().filter(|_| self.rng.unit() < 0.7) {
+                    Some(session) => (session.cpu, session.suspended) = (cpu, Some(0.0)),
+                    None => self.machines[server].jobs = cpu,
+                }
+            }
+            self.machines[server].residents = residents;
+        }
+    }
+
+    fn add_yesterday(&mut self, group: Group) {
+        for server in 0..self.machines.len() {
+            if self.machines[server].takes(group.profile) {
+                let sessions = self.old_sessions(server, group, 0.5);
+                self.machines[server].yesterday.extend(sessions);
+            }
+        }
+    }
+
+    /// Returns how many more users of a group fill the farm. Each machine holds as many as its scarcer resource allows.
+    fn n_to_fill(&self, group: Group) -> f64 {
+        self.total(|machine| {
+            let residents = machine.residents.iter();
+            let memory: f64 = residents.clone().map(|session| session.memory).sum();
+            let cpu: f64 = residents.map(|session| session.cpu).sum();
+            let by_memory = (self.fill * machine.memory_for_users() - memory) / group.memory;
+            by_memory.min((self.fill * machine.capacity() - cpu - machine.jobs) / group.cpu)
+        })
+    }
+
+    fn logins(&mut self, day: Day, desktop: Group) -> Vec<Session> {
+        match day {
+            Day::Slow => self.wave(desktop, 1.0, 3.0 * 3600.0),
+            Day::Suspended => self.wave(desktop, 1.0, 1200.0),
+            Day::NewClass | Day::KnownClass | Day::OneLargeServer => {
+                let size = self.between(2.0, 8.0);
+                let class = self.group(Profile::Class, size, 0.1);
+                if day == Day::KnownClass {
+                    self.add_yesterday(class);
+                }
+                self.wave(class, 1.0, 120.0)
+            }
+            Day::ClassInCommonProfile | Day::OneLargeServerWithBounds => {
+                let size = self.between(4.0, 8.0);
+                let class = self.group(Profile::Desktop, size, 0.1);
+                self.wave(class, 1.0, 120.0)
+            }
+            Day::LightAndHeavy => {
+                let heavy = self.group(Profile::Heavy, 16.0, 0.2);
+                self.add_yesterday(heavy);
+                let for_heavy = self.total(|it| f64::from(it.takes_heavy) * it.memory_for_users());
+                let part = 0.6 * for_heavy / self.total(Machine::memory_for_users);
+                let mut logins = self.wave(heavy, part, 900.0);
+                logins.extend(self.wave(desktop, 1.0 - part, 900.0));
+                logins
+            }
+            Day::Jobs => {
+                let computing = Group {
+                    profile: Profile::Class,
+                    cpu: 4.0 * desktop.cpu,
+                    ..desktop
+                };
+                self.wave(computing, 1.0, 1800.0)
+            }
+        }
+    }
+
+    /// Returns at least one login, within so many seconds. Together they take a `part` of the room that is to be filled.
+    fn wave(&mut self, group: Group, part: f64, seconds: f64) -> Vec<Session> {
+        let n_logins = (part * self.n_to_fill(group)).round().max(1.0) as usize;
+        let login = |_| {
+            let (login_at, grows_after) = (self.between(0.0, seconds), self.between(180.0, 600.0));
+            self.session(group, login_at, grows_after)
+        };
+        (0..n_logins).map(login).collect()
+    }
+}
+
+/// Cores and memory of the desktop servers that several universities have published, the small ones first.
+const SIZES: [(u32, f64); 10] = [
+    (4, 16.0),
+    (8, 32.0),
+    (8, 48.0),
+    (16, 64.0),
+    (8, 132.0),
+    (24, 94.0),
+    (32, 125.0),
+    (40, 188.0),
+    (48, 251.0),
+    (64, 376.0),
+];
+
+pub(super) const SYSTEM_MEMORY: f64 = 1.5;
