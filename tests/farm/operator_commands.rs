@@ -31,7 +31,7 @@ fn operators_see_and_control_a_farm_with_real_sessions() {
     commands.ask("x2gobrokerctl explain alice");
     commands.ask("x2gobrokerctl explain alice --at 2000-01-01");
     commands.order("x2gobrokerctl undrain s2");
-    commands.ask("x2gobrokerctl simulate --without s1");
+    commands.ask("x2gobrokerctl simulate --without s1 | grep -v 'lacks memory or cores'");
     commands.order("x2gobrokerctl message --label rack=a 'Update at 20:00'");
     // The lines before the last one depend on when the command looks at the server.
     commands.order("x2gobrokerctl drain s1 --deadline 3s --then suspend --wait | tail -n 1");
@@ -125,6 +125,17 @@ pub(crate) fn masked(line: &str) -> String {
         }
         None => line.to_owned(),
     };
+    // The room on the servers depends on this machine.
+    let mut line = line
+        .replace(" (short of cores)", "")
+        .replace(" (short of memory)", "");
+    if line.contains(" cores") {
+        let is_figure = |word: &str| word.trim_end_matches(';').parse::<f64>().is_ok();
+        let words = line
+            .split(' ')
+            .map(|word| if is_figure(word) { "N" } else { word });
+        line = Vec::from_iter(words).join(" ");
+    }
     let columns = line.split("  ").map(str::trim);
     let columns = columns.filter(|column| !column.is_empty()).map(|column| {
         let words: Vec<&str> = column.split(' ').collect();

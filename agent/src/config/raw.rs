@@ -71,8 +71,8 @@ keys! {
     pub seeds: Vec<String> = Vec::new(),
     /// Additional names by which session profiles refer to this server.
     pub names: Vec<String> = Vec::new(),
-    /// Directory for persistent state, such as the gossip generation, the drain state and temporary
-    /// keys.
+    /// Directory for persistent state, such as the gossip generation, the drain state, temporary
+    /// keys and the measured needs of profiles.
     pub state_directory: PathBuf = PathBuf::from("/var/lib/x2gobroker-agent"),
     /// Path of x2goserver's SQLite session database. Default: `x2go_sessions` in the home directory
     /// of `x2gouser`.

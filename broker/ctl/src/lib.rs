@@ -87,7 +87,7 @@ enum Command {
     /// The exit status is 0 if there is a server on which no step fails, 1 if there is none or a broker
     /// refuses the user, and 2 if the command line is invalid.
     CheckLogin(check_login::Options),
-    /// Show the servers and brokers of the farm, or one server in detail with --node.
+    /// Show the servers and brokers of the farm and the room for each profile, or one server in detail with --node.
     Status(Selection),
     /// List sessions, including the last known sessions of servers that are down.
     ///
@@ -109,8 +109,8 @@ enum Command {
     Usage(usage::Options),
     /// Simulate session placement, the loss of a server, or a limit on suspended sessions.
     ///
-    /// This command changes nothing. The simulated logins use a session profile that includes all
-    /// servers.
+    /// This command changes nothing. The simulated logins use the profiles of the lost sessions. Without such
+    /// sessions, they can use all servers, and need as much as an average session.
     Simulate(simulate::Options),
     /// List the desktops that a user may view or control: the user's own and those shared by other
     /// users.

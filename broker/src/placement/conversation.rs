@@ -393,10 +393,11 @@ impl<'s> Placement<'s> {
         if pool.n_failures < MAX_PREFERRED_FAILURES {
             return;
         }
-        self.reserve.retain(|(_, pool)| *pool != failed_pool);
-        for candidate in &mut self.candidates {
-            if candidate.pool == failed_pool {
-                candidate.pool = last_pool + 1;
+        let of_reserve = self.reserve.iter_mut().map(|(_, pool)| pool);
+        let of_candidates = self.candidates.iter_mut().map(|it| &mut it.pool);
+        for pool in of_reserve.chain(of_candidates) {
+            if *pool == failed_pool {
+                *pool = last_pool + 1;
             }
         }
     }

@@ -153,6 +153,8 @@ fn preferences_work_among_5000_servers() {
 #[test]
 fn explanation_names_the_entry() {
     let (_, text, _) = talk(&loaded(&[0, 13, 5]), &[&[1], &[2]], "");
-    let expected = expect_test::expect!["on s2, preferred as @second, the only server: load 0.50 (cpu 0.33, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 50; no room on the preferred @first; next best s0 0.18, s1 1.36"];
+    let expected = expect_test::expect![
+        "on s2, preferred as @second, the only server: load 0.50 (cpu 0.33, memory 0.01, growth 0.17, logins 0.00); a session may need 0.7 GB and 0.20 cores, and there was room for 50; no room on the preferred @first; next best s0 0.18, s1 1.36"
+    ];
     expected.assert_eq(&text);
 }
