@@ -23,13 +23,20 @@ const OURS: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("pki", &["proto", "runtime"]),
     ("pki/runtime", &["proto"]),
+    ("broker/logins", &["proto", "runtime"]),
     ("agent/gossip", &["pki", "proto", "runtime"]),
     ("agent/shim", &[]),
-    ("agent", &["gossip", "pki", "proto", "runtime", "shim"]),
+    (
+        "agent",
+        &["gossip", "logins", "pki", "proto", "runtime", "shim"],
+    ),
     ("agent/screen", &["agent", "proto", "runtime"]),
-    ("broker", &["gossip", "pki", "proto", "runtime"]),
-    ("broker/authservice", &["pki", "proto", "runtime", "shim"]),
-    ("broker/oidc", &["pki", "proto", "runtime"]),
+    ("broker", &["gossip", "logins", "pki", "proto", "runtime"]),
+    (
+        "broker/authservice",
+        &["logins", "pki", "proto", "runtime", "shim"],
+    ),
+    ("broker/oidc", &["logins", "pki", "proto", "runtime"]),
     (
         "broker/ctl",
         &["broker", "gossip", "pki", "proto", "runtime"],
@@ -37,7 +44,7 @@ const OURS: &[(&str, &[&str])] = &[
     ("broker/gateway", &["broker", "pki", "proto", "runtime"]),
     (
         "broker/tools",
-        &["broker", "ctl", "pki", "proto", "runtime"],
+        &["broker", "ctl", "logins", "pki", "proto", "runtime"],
     ),
     (
         "tests",
@@ -71,6 +78,7 @@ const OWNERS: &[(&str, &[&str])] = &[
             "broker",
             "broker/authservice",
             "broker/gateway",
+            "broker/logins",
             "broker/oidc",
             "broker/tools",
             "pki",

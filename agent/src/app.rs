@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use gossip::{Mesh, MeshSetup, MtlsTransport};
+use logins::ended_logins::EndedLogins;
 use pki::{ChannelLimits, MeshStream, Role, mesh_server};
 use proto::{Advert, Generation, Problem};
-use runtime::ended_logins::EndedLogins;
 use runtime::process::{Parts, notify_ready};
 use runtime::socket::LocalSocket;
 use runtime::{Board, Clock};

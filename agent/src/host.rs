@@ -182,7 +182,7 @@ pub(crate) async fn has_shell(user: &Username) -> bool {
     let user = user.clone();
     let found = ask(move || {
         let account = User::from_name(user.as_str()).ok().flatten();
-        account.is_some_and(|account| runtime::runs_commands(&account.shell))
+        account.is_some_and(|account| logins::runs_commands(&account.shell))
     });
     tokio::time::timeout(LOOK_UP_TIMEOUT, found).await == Ok(Some(true))
 }

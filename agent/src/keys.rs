@@ -36,8 +36,8 @@ use tokio_util::task::TaskTracker;
 use crate::shim_client::{KeyEdit, ShimClient};
 use journal::Journal;
 pub use line::LineRules;
+use logins::ended_logins::{EndedLogins, Login};
 use runtime::Clock;
-use runtime::ended_logins::{EndedLogins, Login};
 pub use sshd::sshd_knows_utc_expiry;
 
 /// Settings of [`Keys`].

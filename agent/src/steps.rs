@@ -22,10 +22,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use logins::NameService;
 use nix::unistd::User;
 use proto::screen::BrowserAccess;
 use proto::{Code, NodeId, Step, StepResult, Username};
-use runtime::{NameService, locked};
+use runtime::locked;
 use shim::folder_state::FolderState;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};

@@ -36,13 +36,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logins::ended_logins::{Login, Scope};
 use pki::IdentityWatch;
 use proto::Secret;
 use proto::logins::LoginRules;
 use proto::v1::ProofBasis;
 use proto::{AccountCheck, BrokerUser, Dialogue, LoginClient, NodeId, PamVerdict, Username};
 use runtime::Clock;
-use runtime::ended_logins::{Login, Scope};
 use std::net::IpAddr;
 use tokio::time::sleep;
 use tracing::{debug, info};

@@ -279,7 +279,7 @@ fn as_root(site: &LabSite, broker: HostName, script: &str) -> String {
     )
 }
 
-const SETTINGS: &str = runtime::sign_on::SETTINGS_FILE;
+const SETTINGS: &str = logins::sign_on::SETTINGS_FILE;
 /// What the package does.
 const INSTALL: &str = "
     useradd --system x2gobroker-oidc

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logins::{LookupPauses, LookupSchedule};
 use proto::logins::{KnownName, LoginRule, LoginRules};
 use proto::{BrokerUser, Code, Problem, Username};
-use runtime::{LookupPauses, LookupSchedule};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};

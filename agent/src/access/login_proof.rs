@@ -3,10 +3,10 @@
 //! A broker's process faces the network. So its certificate alone must not open accounts: it also
 //! needs a proof of the login that `x2gobroker-authservice` signed, whose key it can't read.
 
+use logins::ended_logins::{EndedLogins, Login, Scope};
 use pki::{IdentityWatch, Role, Signers, Subject, VerifyStatementError};
 use proto::{BrokerUser, LoginFacts, MAX_SKEW, TUNNEL_PROOF_LIFE, Username, gateway_audience, v1};
 use runtime::Clock;
-use runtime::ended_logins::{EndedLogins, Login, Scope};
 
 use super::listed_names::Logins;
 

@@ -10,8 +10,8 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use logins::ended_logins::Login;
 use proto::{KeyFile, MAX_KEY_LIFE, Username};
-use runtime::ended_logins::Login;
 
 use crate::shim_client::KeyEdit;
 

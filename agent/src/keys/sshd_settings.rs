@@ -12,11 +12,11 @@ pub(crate) mod written;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use logins::pam_stack::{further_factors, reached_factors};
 use nix::unistd::geteuid;
 use proto::{Code, KeyFile, Problem};
 use runtime::AgentAccount;
 use runtime::files::{FileState, directory_of, file_state};
-use runtime::pam_stack::{further_factors, reached_factors};
 
 use super::KeysMode;
 use super::requested::requested_files;

@@ -3,9 +3,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logins::ended_logins::{EndedLogins, Login, Scope};
 use proto::{ADD_KEY_TIMEOUT, KeyFile, KeyGrant, KeyOutcome, PublicKey, Username};
 use runtime::Clock;
-use runtime::ended_logins::{EndedLogins, Login, Scope};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

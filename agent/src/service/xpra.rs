@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use logins::free_display;
 use proto::{Session, SessionId, SessionState, Username};
-use runtime::{LogLimit, free_display};
+use runtime::LogLimit;
 use shim::xpra::{PROGRAM, display_at};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

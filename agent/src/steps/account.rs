@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use logins::Outage;
 use nix::unistd::User;
 use proto::{Code, Step, StepResult, Username};
-use runtime::{Clock, Outage};
+use runtime::Clock;
 use time::Date;
 use time::macros::format_description;
 
@@ -14,7 +15,7 @@ use crate::host;
 pub(super) async fn look_up(user: &Username) -> (Option<User>, StepResult) {
     let user = user.clone();
     let found = host::ask(move || match User::from_name(user.as_str()) {
-        Ok(Some(account)) if runtime::runs_commands(&account.shell) => {
+        Ok(Some(account)) if logins::runs_commands(&account.shell) => {
             let found = Step::Account.passed(format!("{}, user ID {}", account.name, account.uid));
             (Some(account), found)
         }

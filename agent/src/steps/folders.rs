@@ -7,9 +7,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use logins::pam_stack::{SERVICES, creates_homes};
 use proto::{Code, Step, StepResult, Username};
 use runtime::locked;
-use runtime::pam_stack::{SERVICES, creates_homes};
 use shim::folder_state::FolderState;
 use tokio::task::JoinSet;
 use tokio::time::timeout;

@@ -69,7 +69,7 @@ fn check_owner(file: &Path) -> io::Result<()> {
 
 fn check_shell(user: &str) -> io::Result<()> {
     match User::from_name(user)? {
-        Some(account) if runtime::runs_commands(&account.shell) => Ok(()),
+        Some(account) if logins::runs_commands(&account.shell) => Ok(()),
         _ => refuse("your account has no login shell on this host"),
     }
 }

@@ -7,6 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 
+use logins::pam_stack::{CODE_SEPARATOR_FILE, SERVICES, factors, lacks_enrolment};
 use nix::unistd::{Uid, User, setresuid};
 use nonstick::items::{Items, ItemsMut};
 use nonstick::{
@@ -17,7 +18,6 @@ use proto::{
     AccountCheck, BrokerUser, Dialogue, PamAnswer, PamPolicy, PamQuestion, PamRefusal, PamVerdict,
     Prompt, PromptKind,
 };
-use runtime::pam_stack::{CODE_SEPARATOR_FILE, SERVICES, factors, lacks_enrolment};
 use tracing::{error, info, warn};
 use zeroize::Zeroizing;
 

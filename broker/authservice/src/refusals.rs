@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use logins::NameService;
 use nix::unistd::User;
 use proto::{Code, PamAnswer, PamRefusal, PamVerdict, Problem, split_domain};
-use runtime::{NameService, locked};
+use runtime::locked;
 use tokio::time::Instant;
 
 /// What the last checks of passwords have shown.

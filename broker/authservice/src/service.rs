@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use logins::pam_stack::CODE_SEPARATOR_FILE;
 use proto::v1::{self, ProofBasis, ProofRequest};
 use proto::{Code, MAX_PAM_MESSAGE, PamAnswer, PamQuestion, PamRefusal, PamVerdict, Problem};
-use runtime::pam_stack::CODE_SEPARATOR_FILE;
 use runtime::socket::{receive, send};
 use tokio::io::Interest;
 use tokio::net::UnixStream;

@@ -10,10 +10,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use logins::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
 use proto::{PamAnswer, PamPolicy, PamVerdict, Problem};
 use runtime::locked;
-use runtime::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 

@@ -174,7 +174,7 @@ async fn start(user: &str, wanted: u32, commands: &[String]) -> io::Result<u32> 
         let text = format!("you have {MAX_SESSIONS} or more xpra sessions");
         return Err(io::Error::other(text));
     }
-    let display = runtime::free_display(wanted)?;
+    let display = logins::free_display(wanted)?;
     let number = display.to_string();
     let mut arguments = vec![user, "startxpralogin", &number];
     arguments.extend(commands.iter().map(String::as_str));

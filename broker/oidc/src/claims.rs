@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
+use logins::sign_on::SignOnSettings;
 use proto::v1::{SignOnAnswer, SignOnResult};
-use runtime::sign_on::SignOnSettings;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -7,10 +7,10 @@ use http::header::{ACCEPT, CONTENT_TYPE, LOCATION};
 use http::{Method, Response, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Bytes;
+use logins::sign_on::{SETTINGS_FILE, SignOnSettings};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use pki::http_client::{HttpClient, request_for};
 use runtime::distribution::system_roots;
-use runtime::sign_on::{SETTINGS_FILE, SignOnSettings};
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::rustls::{self, CertificateError};
 

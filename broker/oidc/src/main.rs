@@ -12,11 +12,11 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
+use logins::sign_on::SignOnSettings;
 use proto::Stored as _;
 use proto::v1::OidcRequest;
 use runtime::files::MAX_FILE_BYTES;
 use runtime::process;
-use runtime::sign_on::SignOnSettings;
 
 use provider::Provider;
 

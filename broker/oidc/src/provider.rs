@@ -8,9 +8,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, Response, StatusCode, header};
 use hyper::body::Bytes;
+use logins::sign_on::{SignOnAttempt, SignOnSettings};
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
 use runtime::Clock;
-use runtime::sign_on::{SignOnAttempt, SignOnSettings};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

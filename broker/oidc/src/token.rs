@@ -6,8 +6,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
+use logins::sign_on::SignOnSettings;
 use runtime::Clock;
-use runtime::sign_on::SignOnSettings;
 use serde::Deserialize;
 use serde_json::Value;
 

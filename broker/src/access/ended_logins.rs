@@ -1,7 +1,7 @@
 //! Ended logins, for users who can type their names in several spellings.
 
+use logins::ended_logins::{EndedLogins, Login, Scope};
 use proto::{BrokerUser, LoginFacts};
-use runtime::ended_logins::{EndedLogins, Login, Scope};
 
 use super::accounts::Accounts;
 

@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use proto::{Code, PamFactor, Problem};
-use runtime::distribution::Distribution;
-use runtime::pam_stack::{
+use logins::pam_stack::{
     MAX_FILES, Need, SERVICES, admits_unenrolled, find, lacks_secrets, lines, need,
     unreached_factor,
 };
+use proto::{Code, PamFactor, Problem};
+use runtime::distribution::Distribution;
 
 use crate::config::load;
 

@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use logins::pam_stack::{SERVICES, factors};
 use proto::v1::{BrokerFactors, MissingProgramsRequest, MissingProgramsResponse};
 use proto::{Code, NodeId, PamPolicy, Problem};
 use runtime::nearest;
-use runtime::pam_stack::{SERVICES, factors};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use logins::pam_stack::weaker_factors;
 use pki::ConnectError;
 use proto::{Code, MAX_SKEW, NodeId, PamPolicy, Problem};
-use runtime::pam_stack::weaker_factors;
 use runtime::{Checks, Schedule, milliseconds};
 use tokio::runtime::Handle;
 use tonic::Status;

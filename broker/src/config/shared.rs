@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use logins::pam_stack::CODE_SEPARATOR_FILE;
+use logins::sign_on::SETTINGS_FILE;
 use proto::operator::SourceFile;
 use runtime::distribution::Distribution;
 use runtime::files::{self, FileError, cannot};
-use runtime::pam_stack::CODE_SEPARATOR_FILE;
-use runtime::sign_on::SETTINGS_FILE;
 use runtime::{milliseconds, sha256};
 
 use super::keys::PROSE;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use logins::ended_logins::{EndTimes, EndedLogins, Scope};
 use proto::{Generation, NodeId};
-use runtime::ended_logins::{EndTimes, EndedLogins, Scope};
 use runtime::{Clock, DAY, milliseconds};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use runtime::{Board, LogLimit, Lookup, LookupPauses, LookupSchedule};
+use logins::{Lookup, LookupPauses, LookupSchedule};
+use runtime::{Board, LogLimit};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use logins::sign_on::SETTINGS_FILE;
 use proto::NodeId;
 use proto::operator::HealthResponse;
-use runtime::sign_on::SETTINGS_FILE;
 
 use crate::config::BROKER_FOLDER;
 

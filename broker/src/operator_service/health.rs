@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use logins::pam_stack::CODE_SEPARATOR_FILE;
+use logins::sign_on::SETTINGS_FILE;
 use pki::Role;
 use proto::operator::{HealthRequest, HealthResponse};
 use proto::{NodeId, PamPolicy};
-use runtime::pam_stack::CODE_SEPARATOR_FILE;
 use runtime::sha256;
-use runtime::sign_on::SETTINGS_FILE;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::{Code, Status};

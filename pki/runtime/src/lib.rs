@@ -1,5 +1,5 @@
 //! What every service of the project needs: clock, start and stop, local sockets, files, limits for log
-//! lines, texts of errors, random bytes, and reports of problems. Knows nothing about certificates.
+//! lines, texts of errors, random bytes, and reports of problems. Knows nothing about certificates, users or sessions.
 
 mod agent_account;
 mod board;
@@ -7,26 +7,19 @@ mod checks;
 mod clock;
 mod digest;
 mod disk;
-mod displays;
 pub mod distribution;
-pub mod ended_logins;
 mod error_chain;
 pub mod files;
 pub mod frames;
 mod local_time;
 mod lock;
 mod log_limit;
-mod lookup_schedule;
-mod name_service;
 mod near;
 pub mod network;
 mod owner;
-pub mod pam_stack;
 pub mod process;
 pub mod program;
 mod random;
-mod shell;
-pub mod sign_on;
 pub mod socket;
 mod text;
 mod units;
@@ -38,18 +31,14 @@ pub use checks::{Checks, Schedule};
 pub use clock::{Clock, DAY, ManualClock, after, milliseconds, parse_rfc3339, rfc3339};
 pub use digest::sha256;
 pub use disk::{full_disk, is_disk_full};
-pub use displays::free_display;
 pub use error_chain::{NoConnection, chain_text};
 pub use local_time::{local_date_time, local_days, local_time, parse_time};
 pub use lock::locked;
 pub use log_limit::LogLimit;
-pub use lookup_schedule::{Lookup, LookupPauses, LookupSchedule};
-pub use name_service::{NameService, Outage};
 pub use near::nearest;
 pub use owner::{OwnerGroups, become_owner, untrusted_part};
 pub use random::{NoRandomness, hex, random_bytes, unhex};
 pub use rustls_pki_types::UnixTime;
-pub use shell::runs_commands;
 pub use text::{log_name, printable, printable_lines};
 pub use units::hidden_units;
 pub use version::version;

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use logins::pam_stack::reached_factors;
 use pki::provision::{ChangeTime, Host, sshd};
 use proto::{Code, KeyFile, Problem};
-use runtime::pam_stack::reached_factors;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 

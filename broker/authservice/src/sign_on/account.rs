@@ -4,10 +4,10 @@ use std::ffi::CString;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use logins::sign_on::SignOnSettings;
 use nix::unistd::{User, getgrouplist};
 use proto::v1::{SignOnAnswer, SignOnResult};
 use proto::{PamAnswer, PamVerdict, Username, controls_display, split_domain};
-use runtime::sign_on::SignOnSettings;
 use shim::target::{self, Account};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

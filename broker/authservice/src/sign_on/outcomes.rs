@@ -1,8 +1,8 @@
 //! Tells from the outcomes of callbacks whether every sign-on fails.
 
+use logins::sign_on::{SignOnSettings, helper};
 use proto::Problem;
 use proto::v1::{SignOnAnswer, SignOnResult};
-use runtime::sign_on::{SignOnSettings, helper};
 use tokio::time::Instant;
 
 #[derive(Debug)]

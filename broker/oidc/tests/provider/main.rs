@@ -12,11 +12,11 @@ mod mock;
 
 use std::time::Duration;
 
+use logins::sign_on::helper::problem_in;
 use proto::v1::{OidcRequest, SignOnAnswer, SignOnResult};
 use proto::{Code, Stored as _};
 use runtime::locked;
 use runtime::program::{isolated, run_isolated};
-use runtime::sign_on::helper::problem_in;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};

@@ -5,7 +5,7 @@ use proto::v1::{self, SpentAuthId, SpentAuthIds};
 
 use crate::auth::failures::{Keys, LoginNews};
 use crate::auth::used_authids::Used;
-use runtime::ended_logins::{EndTimes, Scope};
+use logins::ended_logins::{EndTimes, Scope};
 
 impl From<LoginNews> for v1::LoginNews {
     fn from(news: LoginNews) -> Self {

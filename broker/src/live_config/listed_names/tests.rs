@@ -33,7 +33,7 @@ async fn group_that_vanishes_for_a_moment_keeps_its_meaning() {
     assert!(!names.have_changed);
     assert_eq!(names.new_or_uncertain().count(), 1, "it is looked up soon");
     let now = tokio::time::Instant::now();
-    let retry = (now + RETRY_INTERVAL, runtime::Lookup::Retry);
+    let retry = (now + RETRY_INTERVAL, logins::Lookup::Retry);
     assert_eq!(names.schedule.next(now, false), retry);
 
     // It is back.

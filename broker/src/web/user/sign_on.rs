@@ -11,8 +11,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{AppendHeaders, IntoResponse as _, Redirect, Response};
 use http::{HeaderMap, StatusCode, Uri, header};
+use logins::sign_on::SignOnAttempt;
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
-use runtime::sign_on::SignOnAttempt;
 use tracing::info;
 
 use super::login::new_cookie;

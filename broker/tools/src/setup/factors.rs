@@ -6,12 +6,12 @@ use anyhow::{Context as _, Result, ensure};
 use broker::auth::pam::Pam;
 use broker::checks::{PAM_SERVICE, missing_secrets};
 use broker::config::{Config, PAM_FILE};
+use logins::pam_stack::{
+    CODE_SEPARATOR_FILE, SERVICES, admits_unenrolled, factors, lacks_secrets, weaker_factors,
+};
 use pki::provision::Host;
 use proto::{PamFactor, PamPolicy};
 use runtime::files::{PRIVATE, write_file};
-use runtime::pam_stack::{
-    CODE_SEPARATOR_FILE, SERVICES, admits_unenrolled, factors, lacks_secrets, weaker_factors,
-};
 
 use super::bundle::{Bundle, File};
 use super::copy::Differences;

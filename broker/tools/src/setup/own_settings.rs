@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use broker::config::OwnPart;
 use broker::config_keys::{ENV, MAY_DIFFER, OWN_KEYS};
+use logins::sign_on::{SETTINGS_FILE, SignOnSettings};
 use runtime::network::address_on_route;
-use runtime::sign_on::{SETTINGS_FILE, SignOnSettings};
 use serde::{Deserialize, Serialize};
 
 use super::edit::{Key, Settings};

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
+use logins::sign_on::SETTINGS_FILE;
 use pki::provision::systemd::{self, BROKER_UNIT, UnitAction};
 use pki::provision::{AGENT_PROGRAM, Change, Host, Plan};
 use runtime::AgentAccount;
-use runtime::sign_on::SETTINGS_FILE;
 
 use super::accounts::{self, AccountFacts};
 use super::facts::{ADDRESS_FILE, BROKER_SOCKET, PREVIOUS_FILES, configuration};

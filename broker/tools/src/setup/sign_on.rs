@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::terminal::print;
 use broker::config::Config;
 use clap::Args;
+use logins::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
 use pki::provision::{Change, Executor, FileFacts, Host, Plan, RunOptions};
 use runtime::files::{PRIVATE, directory_of};
-use runtime::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
 
 use super::bundle::{Bundle, File, ensure_only_root_writes};
 use super::edit;

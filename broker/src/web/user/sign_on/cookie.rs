@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderMap, Uri};
-use runtime::sign_on::SignOnAttempt;
+use logins::sign_on::SignOnAttempt;
 
 use crate::web::common::{cookie_value, cookies};
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use broker::auth::pam::Pam;
 use broker::config::Config;
+use logins::pam_stack::{SERVICES, uses_sssd};
+use logins::sign_on::{SignOnAttempt, SignOnSettings, helper};
 use pki::http_client;
 use pki::provision::Host;
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
 use runtime::distribution::system_roots;
-use runtime::pam_stack::{SERVICES, uses_sssd};
-use runtime::sign_on::{SignOnAttempt, SignOnSettings, helper};
 use tokio::time::timeout;
 
 use crate::setup::factors::policy;

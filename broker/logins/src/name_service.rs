@@ -16,9 +16,9 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::clock::{Clock, DAY};
-use crate::files::{PRIVATE, read_optional, write_file};
-use crate::lock::locked;
+use runtime::files::{PRIVATE, read_optional, write_file};
+use runtime::locked;
+use runtime::{Clock, DAY};
 
 /// Watches the name service. Cheap to clone.
 #[derive(Clone, Debug)]

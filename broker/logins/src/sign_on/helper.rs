@@ -10,8 +10,8 @@ use tokio::time::timeout;
 use zeroize::Zeroizing;
 
 use super::settings::SignOnSettings;
-use crate::program::{isolated, run_isolated};
-use crate::text::printable;
+use runtime::printable;
+use runtime::program::{isolated, run_isolated};
 
 /// Exchanges the code of a callback for a name. Without a callback, only checks the provider. Needs root.
 pub async fn run(settings: &SignOnSettings, callback: Option<SignOnCallback>) -> SignOnAnswer {

@@ -5,8 +5,8 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use crate::digest::sha256;
-use crate::random::{NoRandomness, random_bytes};
+use runtime::sha256;
+use runtime::{NoRandomness, random_bytes};
 
 /// Random bytes that the browser keeps. All values are derived from them, so any broker can take the callback.
 pub struct SignOnAttempt(pub [u8; 32]);

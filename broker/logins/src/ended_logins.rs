@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::error_chain::chain_text;
-use crate::files::{self, FileError, PRIVATE};
+use runtime::chain_text;
+use runtime::files::{self, FileError, PRIVATE};
 
 /// Milliseconds since 1970.
 pub type EndTimes = BTreeMap<Scope, u64>;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use proto::PamFactor;
 
-use crate::digest::sha256;
-use crate::files;
+use runtime::files;
+use runtime::sha256;
 
 /// Returns the modules of a service that may ask for more than a password. Any unknown one counts.
 pub fn further_factors(service: &str) -> BTreeSet<String> {

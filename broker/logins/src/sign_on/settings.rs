@@ -10,10 +10,10 @@ use nix::unistd::geteuid;
 use proto::PamFactor;
 use serde::{Deserialize, Serialize};
 
-use crate::digest::sha256;
-use crate::files::{self, cannot};
-use crate::owner::untrusted_part;
-use crate::random::hex;
+use runtime::files::{self, cannot};
+use runtime::hex;
+use runtime::sha256;
+use runtime::untrusted_part;
 
 /// The keys are named after the options of `x2gobroker-setup sign-on`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -236,7 +236,7 @@ const MAX_URL_BYTES: usize = 500;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::write_file;
+    use runtime::files::write_file;
 
     const VALID: &str = "issuer = 'https://id.example.org'\nclient-id = 'x2go'\nclient-secret = '4711'\n\
         public-url = 'https://desk.example.org/'\nclaim = 'uid'\n";
