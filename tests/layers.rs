@@ -43,8 +43,12 @@ const OURS: &[(&str, &[&str])] = &[
     ),
     ("broker/gateway", &["broker", "pki", "proto", "runtime"]),
     (
+        "broker/setup",
+        &["broker", "logins", "pki", "proto", "runtime"],
+    ),
+    (
         "broker/tools",
-        &["broker", "ctl", "logins", "pki", "proto", "runtime"],
+        &["broker", "ctl", "pki", "proto", "runtime"],
     ),
     (
         "tests",
@@ -80,6 +84,7 @@ const OWNERS: &[(&str, &[&str])] = &[
             "broker/gateway",
             "broker/logins",
             "broker/oidc",
+            "broker/setup",
             "broker/tools",
             "pki",
             "pki/runtime",

@@ -55,7 +55,10 @@ fn programs() -> impl Iterator<Item = Command> {
         pki::renewal::cli::Cli::command(),
     ];
     let of_broker = broker::cli::commands().into_iter();
-    of_broker.chain(tools::commands()).chain(others)
+    of_broker
+        .chain(tools::commands())
+        .chain([setup::command()])
+        .chain(others)
 }
 
 /// Returns the generated pages, by name.

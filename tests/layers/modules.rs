@@ -106,7 +106,6 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "keygen",
             "loadchecker",
             "pubkeyauthorizer",
-            "setup",
             "testagent",
             "testauth",
         ],

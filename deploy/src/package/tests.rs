@@ -67,6 +67,7 @@ fn programs() -> BTreeSet<String> {
         "broker",
         "broker/authservice",
         "broker/gateway",
+        "broker/setup",
         "broker/tools",
         "pki",
     ];

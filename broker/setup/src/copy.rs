@@ -1,0 +1,307 @@
+//! Makes the files of this broker equal to those of another one, except for what belongs to one broker.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use broker::config::{HttpsConfig, PAM_FILE, pam_access_files};
+use pki::provision::{Change, Content, FileFacts, Host, Owner};
+use runtime::Clock;
+use runtime::files::{PRIVATE, directory_of};
+
+use crate::bundle::{Bundle, distribution, ensure_only_root_writes};
+use crate::edit::Settings;
+use crate::facts::PREVIOUS_FILES;
+use crate::history::{History, Revision};
+use crate::https::inspect;
+use crate::own_settings::OwnSettings;
+
+/// The files that differ from the other broker's.
+pub(crate) struct Differences {
+    files: Vec<Difference>,
+    /// Also has the files that are already equal.
+    copied: Vec<PathBuf>,
+    /// Why a change of the source does not reach this broker, and what the operator has to do.
+    pub(crate) missed: Vec<String>,
+    /// What stays as it is, for the operator.
+    kept: Vec<String>,
+}
+
+struct Difference {
+    path: PathBuf,
+    /// None if the file is new.
+    old: Option<FileFacts>,
+    content: Content,
+    mode: u32,
+    owner: Owner,
+    undoes: Option<Revision>,
+}
+
+impl Differences {
+    pub(crate) fn read(host: &Host, bundle: &Bundle, own: &OwnSettings) -> Result<Self> {
+        let mut found = Self {
+            files: Vec::new(),
+            copied: Vec::new(),
+            missed: Vec::new(),
+            kept: Vec::new(),
+        };
+        for file in &bundle.files {
+            let path = file.path.clone();
+            if own.files.contains(&path) {
+                found.kept.push(format!("its own {}", path.display()));
+                continue;
+            }
+            if host.path(&path).is_symlink() {
+                let here = host.file(&path)?;
+                let here = here.as_ref().map_or(&[][..], |file| &file.content);
+                if own.differs(
+                    &path,
+                    Some(here),
+                    &own.digests(&path, Some(&file.content()?)),
+                ) {
+                    found.missed.push(format!(
+                        "no copy replaces a link, so make the change yourself in {}",
+                        path.display()
+                    ));
+                }
+                found
+                    .kept
+                    .push(format!("{}, which is a link", path.display()));
+                continue;
+            }
+            if file.path == Path::new(PAM_FILE) && bundle.distribution != distribution() {
+                let source = file.content()?;
+                let (source, here) = (String::from_utf8_lossy(&source), host.text(&path)?);
+                let (wanted, found_here) = (pam_access_files(&source), pam_access_files(&here));
+                found.missed.extend(wanted.difference(&found_here).map(|rules| {
+                    format!("this broker has another distribution, so add pam_access with {rules} to {PAM_FILE} yourself")
+                }));
+                found.kept.push(format!(
+                    "{PAM_FILE}, since the other broker has another distribution"
+                ));
+                continue;
+            }
+            ensure_only_root_writes(nearest_folder(&host.path(&path)))?;
+            let old = host.file(&path)?;
+            let own_content = old.as_ref().map_or(&[][..], |old| &old.content);
+            let content = own.merge(&path, file.content()?, own_content, &mut found.kept)?;
+            found.copied.push(path.clone());
+            let owner = host.root_with_group(&file.group)?.with_context(|| {
+                format!(
+                    "{} needs the group {}; create it on this host",
+                    path.display(),
+                    file.group
+                )
+            })?;
+            let mode = file.mode & 0o777;
+            if !old.as_ref().is_some_and(|old| {
+                *old.content == content && old.mode == mode && old.owner.group == owner.group
+            }) {
+                found.files.push(Difference {
+                    path,
+                    old,
+                    content: Content(content),
+                    mode,
+                    owner,
+                    undoes: None,
+                });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Finds the changes that the copy would undo, and makes `history` what it is afterwards. `own` has only what this
+    /// broker keeps, and `either` also what the source keeps.
+    pub(crate) fn compare_history(
+        &mut self,
+        host: &Host,
+        bundle: &Bundle,
+        own: &OwnSettings,
+        either: &OwnSettings,
+        history: &mut History,
+    ) -> Result<()> {
+        let node = host.name()?;
+        for path in &self.copied {
+            let old = host.file(path)?;
+            let old = old.as_ref().map(|file| file.content.as_slice());
+            history.note(node.as_str(), own, path, old);
+            let theirs = bundle
+                .revisions
+                .as_ref()
+                .map(|all| all.get(path).map_or(&[][..], Vec::as_slice));
+            let digests = own.digests(path, self.new_content(path).or(old));
+            let changed = self
+                .files
+                .iter_mut()
+                .find(|file| file.path == *path && own.differs(path, old, &digests));
+            match changed {
+                Some(file) => file.undoes = history.unknown_to_source(path, theirs).cloned(),
+                // A change was made and taken back here. A third broker may still have it.
+                None if history.descends_from(path, theirs.unwrap_or_default()) => continue,
+                None => {}
+            }
+            // A change of another broker may be in the settings that the source does not pass on.
+            let unchanged = theirs
+                .filter(|_| either.keeps_more_in(path, own))
+                .and_then(|theirs| history.if_behind_others(path, theirs, bundle.host.as_deref()));
+            history.adopt(path, digests, unchanged.as_deref().or(theirs));
+        }
+        Ok(())
+    }
+
+    /// Returns a line for each file in which the copy undoes a change.
+    pub(crate) fn undone(&self) -> String {
+        let line = |file: &Difference| {
+            Some(format!(
+                "\n  {} has {}",
+                file.path.display(),
+                file.undoes.as_ref()?
+            ))
+        };
+        self.files.iter().filter_map(line).collect()
+    }
+
+    /// Fails if an expired certificate would replace a valid one, whichever program uses it. The renewal of the certificate in
+    /// `https` undoes nothing, although certbot's hook has installed each one on its own host.
+    pub(crate) fn compare_certificates(
+        &mut self,
+        host: &Host,
+        https: Option<&HttpsConfig>,
+    ) -> Result<()> {
+        let now = Clock::system().now();
+        let mut renewed = Vec::new();
+        for file in &self.files {
+            let Some(old) = &file.old else { continue };
+            let Some((old, new)) =
+                inspect(host, &old.content)?.zip(inspect(host, &file.content.0)?)
+            else {
+                continue;
+            };
+            ensure!(
+                now <= new.validity.end || old.validity.end < now,
+                "{} of the other broker has expired, and the one here has not",
+                file.path.display()
+            );
+            if let Some(https) = https.filter(|https| https.certificate == file.path)
+                && new.names == old.names
+                && new.validity.start > old.validity.start
+            {
+                renewed = vec![&https.certificate, &https.key];
+            }
+        }
+        for file in self
+            .files
+            .iter_mut()
+            .filter(|file| renewed.contains(&&file.path))
+        {
+            file.undoes = None;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
+    /// Returns None for a file that stays as it is.
+    pub(crate) fn new_content(&self, path: &Path) -> Option<&[u8]> {
+        let file = self.files.iter().find(|file| file.path == path)?;
+        Some(&file.content.0)
+    }
+
+    /// A missing file is like an empty one.
+    pub(crate) fn content_afterwards(&self, host: &Host, path: &Path) -> Result<Vec<u8>> {
+        Ok(match self.new_content(path) {
+            Some(content) => content.to_vec(),
+            None => host
+                .file(path)?
+                .map(|file| file.content.to_vec())
+                .unwrap_or_default(),
+        })
+    }
+
+    pub(crate) fn replaces_files(&self) -> bool {
+        self.files.iter().any(|file| file.old.is_some())
+    }
+
+    /// Lists the changes, without values.
+    pub(crate) fn describe(&self) -> String {
+        let mut text = String::new();
+        for Difference {
+            path, old, content, ..
+        } in &self.files
+        {
+            let what = match old {
+                None => "new".to_owned(),
+                Some(old) if *old.content == content.0 => "group or mode".to_owned(),
+                Some(old) if path.extension().is_some_and(|ending| ending == "conf") => {
+                    let keys =
+                        Settings(old.content.to_vec()).differences(&Settings(content.0.clone()));
+                    if keys.is_empty() {
+                        "no setting".to_owned()
+                    } else {
+                        keys.join(", ")
+                    }
+                }
+                Some(_) => "content".to_owned(),
+            };
+            text += &format!("Change in {}: {what}\n", path.display());
+        }
+        if self.is_empty() {
+            text += "The files of this broker are up to date\n";
+        }
+        text.extend(
+            self.kept
+                .iter()
+                .map(|kept| format!("This broker keeps {kept}\n")),
+        );
+        text
+    }
+
+    /// Saves the files that [`Self::changes`] replaces. One whose change is undone also gets a name that no later copy reuses.
+    pub(crate) fn backups(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for file in &self.files {
+            let Some((old, path)) = file.old.as_ref().zip(file.path.strip_prefix("/").ok()) else {
+                continue;
+            };
+            let saved = Path::new(PREVIOUS_FILES).join(path);
+            changes.push(Change::CreateDirectory {
+                path: directory_of(&saved).into(),
+                mode: 0o700,
+            });
+            if file.undoes.is_some() {
+                let digest = runtime::hex(&runtime::sha256::<4>(&old.content));
+                changes.push(Change::write(
+                    format!("{}.{digest}", saved.display()),
+                    old.content.as_slice(),
+                    PRIVATE,
+                ));
+            }
+            changes.push(Change::write(saved, old.content.as_slice(), PRIVATE));
+        }
+        changes
+    }
+
+    pub(crate) fn changes(&self) -> impl Iterator<Item = Change> {
+        // New files first, since a running broker reads a changed one at once, which may name them.
+        let (new, changed): (Vec<_>, Vec<_>) =
+            self.files.iter().partition(|file| file.old.is_none());
+        new.into_iter().chain(changed).map(|file| Change::Write {
+            path: file.path.clone(),
+            content: file.content.clone(),
+            mode: file.mode,
+            owner: Some(file.owner),
+        })
+    }
+}
+
+/// Returns the innermost folder above a file that exists.
+fn nearest_folder(path: &Path) -> &Path {
+    let mut folders = directory_of(path).ancestors();
+    folders
+        .find(|folder| folder.exists())
+        .unwrap_or(Path::new("/"))
+}
+
+#[cfg(test)]
+mod tests;

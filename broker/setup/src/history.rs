@@ -1,0 +1,163 @@
+//! The revisions from which each shared file descends, so that a copy can tell whether it would undo a change.
+//!
+//! A broker notes a revision when a copy in either direction finds a file changed. The revisions travel with the file. A copy
+//! undoes nothing if the last revision here is among those of the source.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use pki::provision::{Change, Host, STATE_DIRECTORY};
+use runtime::Clock;
+use runtime::files::PRIVATE;
+use serde::{Deserialize, Serialize};
+
+use crate::own_settings::{Digest, OwnSettings};
+
+/// Empty before the first copy. Later versions read it.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct History {
+    pub(crate) was_source: bool,
+    files: BTreeMap<PathBuf, FileHistory>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct FileHistory {
+    /// Of the file on this host.
+    digests: Vec<Digest>,
+    revisions: Revisions,
+}
+
+/// The oldest one first.
+pub(crate) type Revisions = Vec<Revision>;
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Revision {
+    /// None if it has come from a broker that keeps no revisions.
+    host: Option<String>,
+    /// When it was noted, in microseconds since 1970. This only tells revisions apart, so clocks need not agree.
+    id: u64,
+}
+
+impl History {
+    pub(crate) fn read(host: &Host) -> Result<Self> {
+        host.file(HISTORY_FILE)?.map_or(Ok(Self::default()), |file| {
+            serde_json::from_slice(&file.content)
+                .with_context(|| format!("{HISTORY_FILE} is damaged; remove it, and check the next copy with --dry-run"))
+        })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
+    pub(crate) fn revisions(&self) -> BTreeMap<PathBuf, Revisions> {
+        let files = self.files.iter();
+        files
+            .map(|(path, file)| (path.clone(), file.revisions.clone()))
+            .collect()
+    }
+
+    /// Adds a revision if a file was created, changed or removed on this host.
+    pub(crate) fn note(
+        &mut self,
+        host: &str,
+        own: &OwnSettings,
+        path: &Path,
+        content: Option<&[u8]>,
+    ) {
+        let file = self.files.entry(path.to_owned()).or_default();
+        if own.differs(path, content, &file.digests) {
+            file.add_revision(Some(host.to_owned()));
+        }
+        file.digests = own.digests(path, content);
+    }
+
+    /// Returns the last revision here, unless the source has it. Version 0.4.0 sends none, and is taken to have only its own.
+    pub(crate) fn unknown_to_source(
+        &self,
+        path: &Path,
+        theirs: Option<&[Revision]>,
+    ) -> Option<&Revision> {
+        let file = self.files.get(path)?;
+        let last = file.revisions.last()?;
+        theirs
+            .map_or(last.host.is_some(), |theirs| !theirs.contains(last))
+            .then_some(last)
+    }
+
+    pub(crate) fn descends_from(&self, path: &Path, theirs: &[Revision]) -> bool {
+        let both = self.files.get(path).zip(theirs.last());
+        both.is_some_and(|(file, last)| file.revisions.contains(last))
+    }
+
+    /// Returns the revisions here, if this host lacks one of the source that another host has made.
+    pub(crate) fn if_behind_others(
+        &self,
+        path: &Path,
+        theirs: &[Revision],
+        source: Option<&str>,
+    ) -> Option<Revisions> {
+        let own = &self.files.get(path)?.revisions;
+        let mut missed = theirs.iter().filter(|revision| !own.contains(revision));
+        missed
+            .any(|revision| revision.host.as_deref() != source)
+            .then(|| own.clone())
+    }
+
+    /// Notes that a file is now the source's.
+    pub(crate) fn adopt(&mut self, path: &Path, digests: Vec<Digest>, theirs: Option<&[Revision]>) {
+        let file = self.files.entry(path.to_owned()).or_default();
+        let is_noted = file.digests == digests
+            && file
+                .revisions
+                .last()
+                .is_some_and(|last| last.host.is_none());
+        file.digests = digests;
+        match theirs {
+            Some(theirs) => file.revisions = theirs.to_vec(),
+            None if is_noted => {}
+            None => file.add_revision(None),
+        }
+    }
+
+    pub(crate) fn store(&self) -> Result<[Change; 2]> {
+        Ok([
+            Change::CreateDirectory {
+                path: STATE_DIRECTORY.into(),
+                mode: 0o700,
+            },
+            Change::write(HISTORY_FILE, serde_json::to_vec(self)?, PRIVATE),
+        ])
+    }
+}
+
+impl FileHistory {
+    fn add_revision(&mut self, host: Option<String>) {
+        let id = Clock::system()
+            .since_epoch()
+            .as_micros()
+            .try_into()
+            .unwrap_or(u64::MAX);
+        self.revisions.push(Revision { host, id });
+        self.revisions
+            .drain(..self.revisions.len().saturating_sub(MAX_REVISIONS));
+    }
+}
+
+impl fmt::Display for Revision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "a change that was made on {}",
+            self.host
+                .as_deref()
+                .unwrap_or("a broker with an older version")
+        )
+    }
+}
+
+pub(crate) const HISTORY_FILE: &str = "/var/lib/x2gobroker-setup/history.json";
+/// A broker that has missed more changes of one file needs `--overwrite`.
+const MAX_REVISIONS: usize = 200;

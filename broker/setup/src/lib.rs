@@ -1,0 +1,127 @@
+//! `x2gobroker-setup`: makes this host the first broker of a farm, or a further one, and keeps the brokers equal.
+//!
+//! Each action reads facts, plans, and lets [`pki::provision`] apply the plan. A second run completes an interrupted one.
+
+mod accounts;
+mod bundle;
+mod copy;
+mod edit;
+mod export;
+mod factors;
+mod facts;
+mod first_broker;
+mod further_broker;
+mod history;
+mod host_keys;
+mod https;
+mod known_hosts;
+mod mode;
+mod options;
+mod output;
+mod own_settings;
+mod permissions;
+mod push;
+mod retire;
+mod serving;
+mod sign_on;
+mod source;
+mod ssh;
+#[cfg(test)]
+mod testing;
+
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+use broker::cli::program::end_tool;
+use broker::cli::terminal::print;
+use broker::config::OwnPart;
+use clap::{CommandFactory as _, Parser as _};
+use pki::provision::{BrokerPart, Executor, Host, Plan};
+use runtime::{AgentAccount, process};
+
+use accounts::AccountFacts;
+use https::{CERTIFICATE, HttpsFiles};
+use options::{Action, Setup};
+use output::{PROGRAM, warn_of_exposure};
+use retire::RetireFacts;
+
+/// Returns the command line, for the man page.
+pub fn command() -> clap::Command {
+    Setup::command()
+}
+
+pub fn setup() -> ExitCode {
+    let options = Setup::parse();
+    let done = process::block_on(Box::pin(run(&options)));
+    end_tool(PROGRAM, done.map(|()| ExitCode::SUCCESS))
+}
+
+async fn run(options: &Setup) -> Result<()> {
+    let run = options.run_options();
+    let host = &run.host();
+    ensure!(host.is_privileged(), "run this as root");
+    match options.action() {
+        Action::SetUp
+            if options.unless_own
+                && facts::configuration(host)?
+                    .own_parts
+                    .contains(&OwnPart::Certificate) =>
+        {
+            Ok(())
+        }
+        Action::SetUp => first_broker::run(options).await,
+        Action::CopyFrom(source) => Box::pin(further_broker::run(options, source)).await,
+        Action::Export => export::run(host, options).await,
+        Action::Push => Box::pin(push::run(host, options)).await,
+        Action::AcceptHostKeys => {
+            let executor = Executor::new(PROGRAM, run).await?;
+            executor.finish(known_hosts::plan_acceptance(host)?).await
+        }
+        Action::ListBrokers => print(&String::from_iter(
+            ssh::other_brokers(host)
+                .await?
+                .into_values()
+                .map(|line| line + "\n"),
+        )),
+        Action::SignOn(sign_on) => sign_on.run().await,
+        Action::SwitchAccount(to) => {
+            let executor = Executor::new(PROGRAM, run).await?;
+            executor.finish(plan_account(host, to).await?).await
+        }
+        Action::WithdrawExposedKey => {
+            let executor = Executor::new(PROGRAM, run).await?;
+            executor
+                .finish(HttpsFiles::read(host).await?.plan_withdrawal())
+                .await?;
+            warn_of_exposure(host, CERTIFICATE.as_ref());
+            Ok(())
+        }
+        Action::PrintPlan(part) => {
+            print(&(serde_json::to_string(&plan_part(host, part).await?)? + "\n"))
+        }
+    }
+}
+
+async fn plan_account(host: &Host, to: AgentAccount) -> Result<Plan> {
+    let facts = AccountFacts::read(host).await?;
+    if to == AgentAccount::Own {
+        accounts::check_separable(host).await?;
+    }
+    Ok(accounts::plan(&facts, to))
+}
+
+/// Plans the broker's part of a command, once the earlier steps are done.
+async fn plan_part(host: &Host, part: BrokerPart) -> Result<Plan> {
+    Ok(match part {
+        BrokerPart::AddAgent => {
+            plan_account(host, AgentAccount::Own)
+                .await
+                .unwrap_or_else(|obstacle| {
+                    let mut plan = Plan::default();
+                    plan.warn(obstacle);
+                    plan
+                })
+        }
+        BrokerPart::Retire => retire::plan(RetireFacts::read(host).await?),
+    })
+}

@@ -1,0 +1,40 @@
+//! Gets the files and tokens for this broker from another host.
+
+use std::io;
+
+use anyhow::{Context as _, Result};
+use pki::provision::{CA_PROGRAM, SETUP_PROGRAM, TokenSource};
+use pki::{NodeName, Role};
+
+use crate::bundle::Bundle;
+use crate::ssh::{read_limited, run_on};
+
+/// Returns the files of the broker at an SSH destination, or on standard input for `-`.
+pub(crate) fn fetch(source: &str, options: &[&str]) -> Result<Bundle> {
+    if source == "-" {
+        return Bundle::parse(&read_limited(io::stdin().lock())?);
+    }
+    let mut command = vec![SETUP_PROGRAM, "--export"];
+    command.extend(options);
+    Bundle::parse(&run_on(source, &command)?)
+}
+
+/// Returns a copy of the CA at an SSH destination.
+pub(crate) fn fetch_ca(ca: &str) -> Result<String> {
+    run_on(ca, &[CA_PROGRAM, "export"])
+}
+
+/// Returns a token from the CA at an SSH destination.
+pub(crate) fn fetch_token(ca: &str, role: Role, node: Option<&NodeName>) -> Result<String> {
+    let output = run_on(
+        ca,
+        &[&[CA_PROGRAM][..], &TokenSource::arguments(role, node)].concat(),
+    )?;
+    // Without what a login shell prints.
+    let line = output
+        .lines()
+        .rfind(|line| line.contains("x2gobroker-join "));
+    Ok(line
+        .with_context(|| format!("{ca} has sent no token"))?
+        .to_owned())
+}
