@@ -49,9 +49,9 @@ fn programs() -> impl Iterator<Item = Command> {
         agent::cli::authorized_keys::Cli::command(),
         agent::cli::agentd::Cli::command(),
         agent::cli::move_sessions::Cli::command(),
-        pki::cli::Cli::command(),
-        pki::provision::join::Cli::command(),
-        pki::provision::retire::Cli::command(),
+        ca_cli::Cli::command(),
+        provision::join::Cli::command(),
+        provision::retire::Cli::command(),
         pki::renewal::cli::Cli::command(),
     ];
     let of_broker = broker::cli::commands().into_iter();

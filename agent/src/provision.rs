@@ -1,4 +1,4 @@
-//! The changes that make a host an X2Go server of a farm, and that undo this. See [`pki::provision`].
+//! The changes that make a host an X2Go server of a farm, and that undo this. See [`provision`].
 
 mod key_command;
 mod leave;

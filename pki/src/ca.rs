@@ -37,33 +37,32 @@ use issued::REVOKED;
 use trusted::write_ca;
 
 pub use absent::absent_member;
-pub(crate) use address::own_address;
-pub(crate) use address::with_port;
+pub use address::{host_and_port, own_address, with_port};
 pub use authority::IssueRequest;
 pub use copy::CaCopy;
-pub(crate) use generation::Superseded;
+pub use generation::Superseded;
 pub use issue::{Issued, issue};
-pub(crate) use issued::IssuedLeaf;
-pub(crate) use key_holders::{KEY_HOLDERS, key_holders};
+pub use issued::IssuedLeaf;
+pub use key_holders::{KEY_HOLDERS, key_holders};
 pub use lines::MAX_ISSUED_BYTES;
 pub(crate) use member_files::{next_key, write_member};
-pub(crate) use promotion::{Knowledge, Promoted, promote};
-pub(crate) use rotation::rotate;
+pub use promotion::{Knowledge, Promoted, promote};
+pub use rotation::rotate;
 pub(crate) use search::{around_member, find_newest};
-pub(crate) use serve::{ServeOptions, serve};
+pub use serve::{ServeOptions, serve};
 pub use spare::SpareCa;
-pub use this_host::{CaLocation, StoredCa, member_directory};
-pub(crate) use this_host::{has_ca_key, place_of_farm_ca};
-pub(crate) use tokens::{StoredToken, TokenRequest, create_token, roles_of_host};
+pub(crate) use this_host::has_ca_key;
+pub use this_host::{CaLocation, StoredCa, member_directory, place_of_farm_ca};
+pub use tokens::{StoredToken, TokenRequest, create_token, roles_of_host};
 
 /// Returns the last valid certificate of each member and role.
-pub(crate) fn members(dir: &Path, clock: &Clock) -> Result<Vec<IssuedLeaf>> {
+pub fn members(dir: &Path, clock: &Clock) -> Result<Vec<IssuedLeaf>> {
     let authority = Authority::open(dir, clock.now())?;
     Ok(last_of_members(authority.usable()))
 }
 
 /// Returns the expired certificates that their hosts can still exchange for new ones.
-pub(crate) fn absent_members(dir: &Path, clock: &Clock) -> Result<Vec<IssuedLeaf>> {
+pub fn absent_members(dir: &Path, clock: &Clock) -> Result<Vec<IssuedLeaf>> {
     let authority = Authority::open(dir, clock.now())?;
     let now = authority.now;
     let leaves = authority.leaves.iter();
@@ -103,9 +102,9 @@ pub fn init_ca(dir: &Path, farm: &FarmName, clock: &Clock) -> Result<()> {
 
 /// What the revocation of a host has made invalid.
 #[derive(Debug)]
-pub(crate) struct Revoked {
-    pub(crate) leaves: Vec<IssuedLeaf>,
-    pub(crate) tokens: Vec<StoredToken>,
+pub struct Revoked {
+    pub leaves: Vec<IssuedLeaf>,
+    pub tokens: Vec<StoredToken>,
 }
 
 /// Revokes all certificates of a host, and removes the tokens that it could use. Its next certificates,
@@ -113,12 +112,7 @@ pub(crate) struct Revoked {
 ///
 /// If the list has no certificate of the host, the name is probably wrong, and the call
 /// fails. With `may_be_unknown`, it succeeds: the list of a restored CA can lack all certificates of a host.
-pub(crate) fn revoke(
-    dir: &Path,
-    node: &NodeName,
-    may_be_unknown: bool,
-    clock: &Clock,
-) -> Result<Revoked> {
+pub fn revoke(dir: &Path, node: &NodeName, may_be_unknown: bool, clock: &Clock) -> Result<Revoked> {
     let mut authority = Authority::open(dir, clock.now())?;
     let revoked = authority.exclude(node, Cause::Revoked);
     // Lines that are not understood can be about this host, too.

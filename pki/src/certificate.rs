@@ -18,13 +18,13 @@ use crate::store;
 
 /// The fields of a certificate. Parsing does not verify the signature.
 #[derive(Debug)]
-pub(crate) struct CertificateFacts {
+pub struct CertificateFacts {
     /// The organisation of the holder. In certificates of this crate, it is the name of the farm.
-    pub(crate) organisation: String,
+    pub organisation: String,
     /// The serial number in hexadecimal.
-    pub(crate) serial: String,
-    pub(crate) not_before: UnixTime,
-    pub(crate) not_after: UnixTime,
+    pub serial: String,
+    pub not_before: UnixTime,
+    pub not_after: UnixTime,
     pub(crate) public_key: Vec<u8>,
     /// The public key with its algorithm.
     pub(crate) key_info: SubjectPublicKeyInfoDer<'static>,
@@ -85,7 +85,7 @@ pub enum FactsError {
 }
 
 impl FactsError {
-    pub(crate) fn in_file(self, path: &Path) -> FileError {
+    pub fn in_file(self, path: &Path) -> FileError {
         let text = format!("the certificate {} is not usable", path.display());
         FileError::because(text, self)
     }
@@ -98,7 +98,7 @@ impl CertificateFacts {
     }
 
     /// Parses a certificate in DER.
-    pub(crate) fn read(der: &[u8]) -> Result<Self, FactsError> {
+    pub fn read(der: &[u8]) -> Result<Self, FactsError> {
         let Ok((&[], parsed)) = X509Certificate::from_der(der) else {
             return Err(FactsError::NotACertificate);
         };
@@ -131,7 +131,7 @@ impl CertificateFacts {
     }
 
     /// Returns the member that the certificate names.
-    pub(crate) fn subject(&self) -> Result<Subject, FactsError> {
+    pub fn subject(&self) -> Result<Subject, FactsError> {
         match self.farm_uris.as_slice() {
             [] => Err(FactsError::NoSubject),
             [uri] => Subject::from_uri(uri).map_err(FactsError::Subject),

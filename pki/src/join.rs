@@ -4,6 +4,7 @@ mod certificates;
 mod files;
 mod request;
 
-pub(crate) use certificates::{get_certificates, keep_certificates};
-pub(crate) use files::MemberDir;
-pub(crate) use request::{Temporary, one_connection, resolve, with_name};
+pub use certificates::{get_certificates, keep_certificates};
+pub use files::MemberDir;
+pub use request::Temporary;
+pub(crate) use request::{one_connection, resolve, with_name};

@@ -12,7 +12,7 @@ use crate::name::Role;
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     /// The main role of the host.
-    pub(crate) role: Role,
+    pub role: Role,
     /// The address of the CA service, as `HOST:PORT`.
     pub(crate) address: String,
     /// SHA-256 of the root certificate in DER.

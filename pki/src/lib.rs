@@ -26,26 +26,24 @@
 //! This is the only crate that builds rustls configurations. TLS resumption is disabled on the mesh,
 //! since a resumed connection would keep the old certificate.
 //!
-//! [`cli`] is the program of the CA, which also issues certificates over the network. [`provision`] changes
-//! hosts, from joining to retirement, and [`renewal`] is the service that renews their certificates.
+//! [`ca`] is the farm's CA, which also issues certificates over the network. [`join`] gets a host's first certificates, and
+//! [`renewal`] is the service that renews them. The crates `ca-cli` and `provision` have the commands for these.
 
-mod ca;
+pub mod ca;
 mod certificate;
-pub mod cli;
 mod contact;
 mod exposed_keys;
 pub mod http_client;
 mod identity;
-mod join;
+pub mod join;
 mod join_token;
 mod name;
-pub mod provision;
 pub mod renewal;
 mod renewal_schedule;
 mod revocation;
 mod roster;
 mod signature;
-mod store;
+pub mod store;
 mod tls;
 mod tls_config;
 
@@ -54,7 +52,7 @@ pub use ca::{
     init_ca, issue, member_directory,
 };
 pub use certificate::create::{MEMBER_DNS_NAME, WebCertificate, requested_key};
-pub use certificate::{FactsError, Issuance};
+pub use certificate::{CertificateFacts, FactsError, Issuance};
 pub use contact::{CaOutage, certificate_end, has_joined};
 pub use exposed_keys::{
     EXPOSED_KEYS, contains_private_key, exposed_key_problem, exposes_private_key, with_exposed_keys,
@@ -65,6 +63,7 @@ pub use identity::{
 };
 pub use join_token::{JoinToken, TokenSyntaxError};
 pub use name::{FarmName, NameError, NodeName, Role, Subject};
+pub use renewal_schedule::RENEWABLE_FOR;
 pub use roster::{
     Departure, ListedBroker, departed_servers, listed_brokers, note_seen_brokers, seen_brokers,
 };

@@ -117,7 +117,7 @@ impl Role {
     }
 
     /// Parses the role of a new member. [`Self::Ca`] is none: the CA service certifies itself.
-    pub(crate) fn parse_of_member(text: &str) -> Result<Self, NameError> {
+    pub fn parse_of_member(text: &str) -> Result<Self, NameError> {
         match Self::parse(text)? {
             Self::Ca => Err(NameError::new(text, ROLE)),
             role => Ok(role),

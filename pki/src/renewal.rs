@@ -66,7 +66,7 @@ pub async fn reach_ca(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
 
 /// What the CA service says about the certificate in a directory.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum CertificateStatus {
+pub enum CertificateStatus {
     Missing,
     Accepted {
         can_leave: bool,
@@ -76,10 +76,7 @@ pub(crate) enum CertificateStatus {
 }
 
 /// Fails if the CA service does not answer.
-pub(crate) async fn certificate_status(
-    dir: &Path,
-    clock: &Clock,
-) -> anyhow::Result<CertificateStatus> {
+pub async fn certificate_status(dir: &Path, clock: &Clock) -> anyhow::Result<CertificateStatus> {
     if !files::exists(&dir.join(LEAF_CERTIFICATE))? {
         return Ok(CertificateStatus::Missing);
     }
@@ -129,7 +126,7 @@ async fn fetch_roster(dir: &Path, clock: &Clock) -> anyhow::Result<Option<Roster
 }
 
 /// Has the certificate in a directory revoked, and removes it.
-pub(crate) async fn give_up_certificate(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
+pub async fn give_up_certificate(dir: &Path, clock: &Clock) -> anyhow::Result<()> {
     let mut request = tonic::Request::new(LeaveRequest {});
     request.set_timeout(CALL_TIMEOUT);
     let mut ca = connect_member(dir, clock).await?;

@@ -12,7 +12,7 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long after its end the CA service renews the certificate of an absent host: a farm may be switched
 /// off for a summer.
-pub(crate) const RENEWABLE_FOR: Duration = Duration::from_secs(90 * DAY.as_secs());
+pub const RENEWABLE_FOR: Duration = Duration::from_secs(90 * DAY.as_secs());
 
 /// Returns the time after which a certificate is renewed: after 28 % to 33 % of its lifetime. The
 /// random serial number decides, so that members that joined together don't renew together.

@@ -14,11 +14,11 @@ use rustls_pki_types::pem::PemObject;
 pub(crate) use keys::{KeyAccess, read_any_keys, read_keys};
 
 /// The default directory of a CA.
-pub(crate) const DEFAULT_CA_DIR: &str = "/var/lib/x2gobroker-ca";
+pub const DEFAULT_CA_DIR: &str = "/var/lib/x2gobroker-ca";
 /// The default directory of a CA in the first version.
-pub(crate) const FIRST_CA_DIR: &str = "/etc/x2go/ca";
+pub const FIRST_CA_DIR: &str = "/etc/x2go/ca";
 /// The default directory for the files of members, with a subdirectory for each role.
-pub(crate) const DEFAULT_NODE_DIR: &str = "/etc/x2go/pki";
+pub const DEFAULT_NODE_DIR: &str = "/etc/x2go/pki";
 
 /// The member's leaf, followed by the issuing CA.
 pub const LEAF_CERTIFICATE: &str = "leaf.crt";
@@ -31,12 +31,12 @@ pub(crate) const REVOCATIONS: &str = "revoked";
 /// The address of the CA service that renews the leaf of this member, as `HOST:PORT`.
 pub(crate) const CA_ADDRESS: &str = "ca-address";
 
-pub(crate) const ROOT_CERTIFICATE: &str = "root.crt";
-pub(crate) const ISSUING_CERTIFICATE: &str = "issuing.crt";
+pub const ROOT_CERTIFICATE: &str = "root.crt";
+pub const ISSUING_CERTIFICATE: &str = "issuing.crt";
 pub(crate) const ISSUING_KEY: &str = "issuing.key";
 
 /// Reads all certificates of a PEM file, in order. An error if there is none.
-pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
+pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     parse_certificates(path, &read(path, |_| Ok(()))?)
 }
 
@@ -74,14 +74,14 @@ pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, F
 }
 
 /// Moves an absolute path below `root`, which is `/` except in tests.
-pub(crate) fn below(root: &Path, path: impl AsRef<Path>) -> PathBuf {
+pub fn below(root: &Path, path: impl AsRef<Path>) -> PathBuf {
     let path = path.as_ref();
     path.strip_prefix("/")
         .map_or_else(|_| path.to_owned(), |rest| root.join(rest))
 }
 
 /// Returns the directory of the CA on this host. A CA of the first version is found where it is.
-pub(crate) fn ca_dir(root: &Path) -> PathBuf {
+pub fn ca_dir(root: &Path) -> PathBuf {
     let has_ca = |dir: &Path| dir.join(ISSUING_CERTIFICATE).try_exists();
     let default = below(root, DEFAULT_CA_DIR);
     let first = below(root, FIRST_CA_DIR);
@@ -94,7 +94,7 @@ pub(crate) fn ca_dir(root: &Path) -> PathBuf {
 
 /// Locks the files of a CA until the returned file is dropped. Waits while another process or task has the
 /// lock.
-pub(crate) fn lock(dir: &Path) -> Result<File, FileError> {
+pub fn lock(dir: &Path) -> Result<File, FileError> {
     let path = dir.join(".lock");
     let file = OpenOptions::new()
         .write(true)

@@ -213,8 +213,6 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "ca",
             "join",
             "renewal",
-            "provision",
-            "cli",
         ],
     ),
     (

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ::provision::{AGENT_CONFIG, AgentPart, Executor, Plan, RunOptions};
 use anyhow::{Context as _, ensure};
 use clap::{ArgGroup, Parser};
-use pki::provision::{AGENT_CONFIG, AgentPart, Executor, Plan, RunOptions};
 use proto::{Code, Findings, KeyFile, Problem};
 use runtime::{Clock, process};
 use tokio::runtime::{Builder, Runtime};

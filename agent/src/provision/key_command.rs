@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use nix::unistd::geteuid;
-use pki::provision::{Change, Host, NEW_AGENT_CONFIG, Plan};
+use provision::{Change, Host, NEW_AGENT_CONFIG, Plan};
 use runtime::distribution::selinux_enforces;
 use runtime::files::PUBLIC;
 

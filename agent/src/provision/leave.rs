@@ -7,13 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use pki::provision::{Change, Executor, OnFailure, Plan, RunOptions, Transaction};
 use pki::renewal::reach_ca;
 use pki::{ChannelLimits, Expect, IdentityPublisher, LEAF_CERTIFICATE, Role};
 use proto::usage::{KEPT_DAYS, Key, MAX_ANSWER_BYTES, Report, describe_gaps};
 use proto::v1::agent_client::AgentClient;
 use proto::v1::{StatusRequest, UsageRequest, UsageResponse};
 use proto::{AtDeadline, Deadline, Drain, NodeId, NodeState, Readiness};
+use provision::{Change, Executor, OnFailure, Plan, RunOptions, Transaction};
 use runtime::{Clock, files};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;

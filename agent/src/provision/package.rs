@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use pki::provision::{Change, Executor, Plan, RunOptions};
+use provision::{Change, Executor, Plan, RunOptions};
 use runtime::files::PUBLIC;
 
 use super::server::{PROGRAM, plan_following};

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::Result;
-use pki::provision::systemd::{self, AGENT_UNIT, RENEW_UNIT, UnitAction};
-use pki::provision::{AgentPart, Change, Executor, Host, NEW_SERVER, Plan, RunOptions};
 use proto::KeyFile;
+use provision::systemd::{self, AGENT_UNIT, RENEW_UNIT, UnitAction};
+use provision::{AgentPart, Change, Executor, Host, NEW_SERVER, Plan, RunOptions};
 
 use super::key_command::{self, KeyCommandFacts};
 use super::sshd::{self, DropIns, SshdFacts};

@@ -6,8 +6,8 @@ mod penalties;
 mod trial;
 
 use anyhow::{Result, ensure};
-use pki::provision::{Change, Plan, Transaction};
 use proto::KeyFile;
+use provision::{Change, Plan, Transaction};
 
 use crate::keys::KeysMode;
 use crate::keys::socket::HELPER_ACCOUNT;

@@ -9,8 +9,8 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
-use pki::provision::systemd::{UnitAction, UnitState};
-use pki::provision::{Change, FileFacts, Host, Journal, OnFailure, Plan, Transaction};
+use provision::systemd::{UnitAction, UnitState};
+use provision::{Change, FileFacts, Host, Journal, OnFailure, Plan, Transaction};
 
 pub(crate) struct TuningFacts {
     agent_options: Option<FileFacts>,

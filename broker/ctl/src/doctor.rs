@@ -17,11 +17,11 @@ use broker::operator_service::text::{by_hosts, each_host, without_consequences};
 use broker::operator_service::{ServerState, summary};
 use clap::Args;
 use gossip::SeedCheck;
-use pki::provision::Host;
-use pki::provision::systemd::{self, AGENT_UNIT, UnitState};
 use pki::{LEAF_CERTIFICATE, ROOTS, Role, member_directory};
 use proto::operator::{CompareFilesRequest, Replica, Server};
 use proto::{Code, Findings, Problem, Subject};
+use provision::Host;
+use provision::systemd::{self, AGENT_UNIT, UnitState};
 use runtime::AgentAccount;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use pki::provision::systemd::{UnitAction, UnitState};
-use pki::provision::{
+use provision::systemd::{UnitAction, UnitState};
+use provision::{
     AGENT_CONFIG, AGENT_PROGRAM, Change, GroupEntry, Host, Journal, OnFailure, Plan, Transaction,
     groups_of, sshd,
 };

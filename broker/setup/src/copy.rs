@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use broker::config::{HttpsConfig, PAM_FILE, pam_access_files};
-use pki::provision::{Change, Content, FileFacts, Host, Owner};
+use provision::{Change, Content, FileFacts, Host, Owner};
 use runtime::Clock;
 use runtime::files::{PRIVATE, directory_of};
 

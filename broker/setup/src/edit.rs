@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use broker::config::PROSE;
 use broker::config_keys::ENV;
 use broker::ini::{Entry, Ini, unquoted};
-use pki::provision::{Change, FileFacts};
+use provision::{Change, FileFacts};
 
 /// A key, with its section. The settings of `defaults.conf` have the section [`ENV`].
 pub(crate) type Key<'a> = (&'a str, &'a str);

@@ -6,9 +6,9 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use broker::auth::pam::Pam;
 use broker::config::{BROKER_FOLDER, PAM_FILE, load};
-use pki::provision::systemd::{self, CA_UNIT};
-use pki::provision::{CA_PROGRAM, Executor, Host, Plan, RunOptions, TokenSource};
 use pki::{CaCopy, CaLocation, ROOTS, Role, member_directory};
+use provision::systemd::{self, CA_UNIT};
+use provision::{CA_PROGRAM, Executor, Host, Plan, RunOptions, TokenSource};
 
 use crate::bundle::Bundle;
 use crate::facts::{ROLES, configuration, origin, own_settings, stored_address};

@@ -9,8 +9,8 @@ use broker::config::{Config, PAM_FILE};
 use logins::pam_stack::{
     CODE_SEPARATOR_FILE, SERVICES, admits_unenrolled, factors, lacks_secrets, weaker_factors,
 };
-use pki::provision::Host;
 use proto::{PamFactor, PamPolicy};
+use provision::Host;
 use runtime::files::{PRIVATE, write_file};
 
 use crate::bundle::{Bundle, File};

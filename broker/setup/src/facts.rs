@@ -7,12 +7,12 @@ use broker::cli::options::SourceOptions;
 use broker::cli::sources::{self, without_warnings};
 use broker::config::Config;
 use broker::config::load::Origin;
-use pki::provision::systemd::{self, BROKER_UNIT, CA_UNIT, UnitAction};
-use pki::provision::{
+use pki::{NodeName, ROOTS, Role, member_directory};
+use provision::systemd::{self, BROKER_UNIT, CA_UNIT, UnitAction};
+use provision::{
     AGENT_PROGRAM, BrokerPart, Change, Host, JoinFacts, JoinRequest, Journal, OnFailure, Part,
     Plan, TokenSource, Tuning, plan_join,
 };
-use pki::{NodeName, ROOTS, Role, member_directory};
 use runtime::files;
 
 use crate::own_settings::OwnSettings;

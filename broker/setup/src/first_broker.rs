@@ -5,13 +5,13 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::cli::terminal::print;
-use pki::provision::systemd::{AGENT_UNIT, BROKER_UNIT, CA_UNIT, is_active};
-use pki::provision::{
-    AGENT_PROGRAM, CA_PROGRAM, Change, Executor, FileFacts, Host, Plan, STATE_DIRECTORY,
-    TokenSource,
-};
 use pki::{
     CaLocation, FarmName, NodeName, Role, StoredCa, load_identity_as_root, member_directory,
+};
+use provision::systemd::{AGENT_UNIT, BROKER_UNIT, CA_UNIT, is_active};
+use provision::{
+    AGENT_PROGRAM, CA_PROGRAM, Change, Executor, FileFacts, Host, Plan, STATE_DIRECTORY,
+    TokenSource,
 };
 use runtime::Clock;
 use runtime::files::{MAX_FILE_BYTES, PRIVATE};

@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result, ensure};
 use broker::cli::sources::without_warnings;
 use broker::cli::terminal::print;
 use broker::config::{Config, OwnPart};
-use pki::provision::{
+use pki::{CaCopy, CaLocation, ROOTS, Role, StoredCa, member_directory};
+use provision::{
     CA_PROGRAM, Change, Executor, Host, JoinFacts, OnFailure, Plan, SpareFacts, TokenSource,
     Transaction, plan_spare,
 };
-use pki::{CaCopy, CaLocation, ROOTS, Role, StoredCa, member_directory};
 
 use crate::bundle::Bundle;
 use crate::copy::Differences;

@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use pki::provision::{Change, Host, STATE_DIRECTORY};
+use provision::{Change, Host, STATE_DIRECTORY};
 use runtime::Clock;
 use runtime::files::PRIVATE;
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use broker::config::{Config, OwnPart};
-use pki::provision::systemd::{AGENT_UNIT, UnitAction};
-use pki::provision::{
+use provision::systemd::{AGENT_UNIT, UnitAction};
+use provision::{
     AGENT_PROGRAM, Change, Content, FileFacts, Host, Journal, Plan, Transaction, sshd,
 };
 use runtime::files::PRIVATE;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::HttpsConfig;
-use pki::provision::{Change, Content, FileFacts, Host, Journal, Owner, Plan, groups_of};
 use pki::{EXPOSED_KEYS, NodeName, WebCertificate};
+use provision::{Change, Content, FileFacts, Host, Journal, Owner, Plan, groups_of};
 use runtime::files::{self, PRIVATE, PUBLIC, directory_of, write_file};
 use runtime::{Clock, UnixTime};
 use tokio::time::timeout;

@@ -3,7 +3,7 @@
 use std::io;
 
 use anyhow::{Context as _, Result};
-use pki::provision::{Change, Host, Plan, SETUP_PROGRAM};
+use provision::{Change, Host, Plan, SETUP_PROGRAM};
 use serde::{Deserialize, Serialize};
 
 use crate::output::warn;

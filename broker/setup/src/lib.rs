@@ -1,6 +1,6 @@
 //! `x2gobroker-setup`: makes this host the first broker of a farm, or a further one, and keeps the brokers equal.
 //!
-//! Each action reads facts, plans, and lets [`pki::provision`] apply the plan. A second run completes an interrupted one.
+//! Each action reads facts, plans, and lets [`provision`] apply the plan. A second run completes an interrupted one.
 
 mod accounts;
 mod bundle;
@@ -36,7 +36,7 @@ use broker::cli::program::end_tool;
 use broker::cli::terminal::print;
 use broker::config::OwnPart;
 use clap::{CommandFactory as _, Parser as _};
-use pki::provision::{BrokerPart, Executor, Host, Plan};
+use provision::{BrokerPart, Executor, Host, Plan};
 use runtime::{AgentAccount, process};
 
 use accounts::AccountFacts;

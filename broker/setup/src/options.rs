@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Parser, Subcommand};
-use pki::provision::{BrokerPart, RunOptions, Tuning};
 use pki::{FarmName, NodeName};
+use provision::{BrokerPart, RunOptions, Tuning};
 use runtime::AgentAccount;
 
 use crate::mode::Request;
@@ -69,7 +69,7 @@ pub(crate) struct Setup {
 
     /// Name or address that other farm hosts use to reach the CA on this host. Later runs remember it
     /// [default: this host's address on the default route, or its only address].
-    #[arg(long, value_name = "HOST", value_parser = pki::cli::host_and_port)]
+    #[arg(long, value_name = "HOST", value_parser = pki::ca::host_and_port)]
     pub(crate) address: Option<String>,
 
     /// Join the farm of another broker, and copy its files; see FURTHER BROKERS. Run the command

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use broker::cli::terminal::{note, print};
 use broker::config::Config;
-use pki::provision::Host;
+use provision::Host;
 
 use crate::https::{DEFAULTS, advice_for_clients};
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use broker::cli::terminal::{note, print};
-use pki::provision::{Host, SETUP_PROGRAM};
+use provision::{Host, SETUP_PROGRAM};
 
 use crate::options::Setup;
 use crate::output::PROGRAM;

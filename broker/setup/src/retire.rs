@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use logins::sign_on::SETTINGS_FILE;
-use pki::provision::systemd::{self, BROKER_UNIT, UnitAction};
-use pki::provision::{AGENT_PROGRAM, Change, Host, Plan};
+use provision::systemd::{self, BROKER_UNIT, UnitAction};
+use provision::{AGENT_PROGRAM, Change, Host, Plan};
 use runtime::AgentAccount;
 
 use crate::accounts::{self, AccountFacts};

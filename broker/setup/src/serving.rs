@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::MeshConfig;
 use broker::operator_service::events::{ANSWER_TIMEOUT, ReplicaClients};
 use pki::IdentityPublisher;
-use pki::provision::{Executor, Host, RunOptions};
 use proto::operator::{ConfigState, HealthRequest};
+use provision::{Executor, Host, RunOptions};
 use runtime::Clock;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -10,7 +10,7 @@ use broker::cli::terminal::print;
 use broker::config::Config;
 use clap::Args;
 use logins::sign_on::{SETTINGS_FILE, SignOnSettings, helper};
-use pki::provision::{Change, Executor, FileFacts, Host, Plan, RunOptions};
+use provision::{Change, Executor, FileFacts, Host, Plan, RunOptions};
 use runtime::files::{PRIVATE, directory_of};
 
 use crate::bundle::{Bundle, File, ensure_only_root_writes};

@@ -3,8 +3,8 @@
 use std::io;
 
 use anyhow::{Context as _, Result};
-use pki::provision::{CA_PROGRAM, SETUP_PROGRAM, TokenSource};
 use pki::{NodeName, Role};
+use provision::{CA_PROGRAM, SETUP_PROGRAM, TokenSource};
 
 use crate::bundle::Bundle;
 use crate::ssh::{read_limited, run_on};

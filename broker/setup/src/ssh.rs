@@ -6,9 +6,9 @@ use std::net::ToSocketAddrs as _;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use pki::provision::Host;
-use pki::provision::systemd::{self, RENEW_UNIT};
 use pki::{CaOutage, Role, listed_brokers, member_directory};
+use provision::Host;
+use provision::systemd::{self, RENEW_UNIT};
 
 use crate::bundle::{MAX_BYTES, ensure_only_root_writes};
 use crate::facts::configuration;

@@ -1,6 +1,6 @@
 //! Applies plans in unit tests.
 
-use pki::provision::{Executor, Host, Plan, RunOptions};
+use provision::{Executor, Host, Plan, RunOptions};
 use runtime::process::block_on;
 
 pub(crate) fn apply(host: &Host, plan: Plan) -> anyhow::Result<()> {

@@ -70,6 +70,8 @@ fn programs() -> BTreeSet<String> {
         "broker/setup",
         "broker/tools",
         "pki",
+        "pki/ca-cli",
+        "pki/provision",
     ];
     let sources = crates.map(|krate| names(&root().join(krate).join("src/bin")));
     let programs = sources.iter().flatten();

@@ -4,10 +4,17 @@ use std::net::{IpAddr, SocketAddr};
 
 use runtime::network::{all_addresses, default_addresses};
 
+use crate::join_token::parse_address;
 use crate::name::NodeName;
 
+/// Parses the address of the CA service like new hosts do, which would refuse a token with a wrong one.
+pub fn host_and_port(text: &str) -> Result<String, String> {
+    let wrong = || format!("{text:?} is not of the form HOST or HOST:PORT");
+    parse_address(&with_port(text)).ok_or_else(wrong)
+}
+
 /// Adds the default port of the CA service if there is none.
-pub(crate) fn with_port(address: &str) -> String {
+pub fn with_port(address: &str) -> String {
     if let Ok(ip) = address.trim_matches(['[', ']']).parse::<IpAddr>() {
         return SocketAddr::new(ip, DEFAULT_CA_PORT).to_string();
     }
@@ -25,7 +32,7 @@ pub(crate) fn own_name() -> anyhow::Result<NodeName> {
 }
 
 /// Returns the address of this host on the default route, or else its only one. IPv4 comes first.
-pub(crate) fn own_address() -> Option<IpAddr> {
+pub fn own_address() -> Option<IpAddr> {
     if let Some(address) = default_addresses().first() {
         return Some(*address);
     }

@@ -29,7 +29,7 @@ pub struct CaCopy {
 
 impl CaCopy {
     /// The limit of its text.
-    pub(crate) const MAX_BYTES: usize = 2 * MAX_LIST_BYTES;
+    pub const MAX_BYTES: usize = 2 * MAX_LIST_BYTES;
 
     /// Has `x2gobroker-ca` copy the CA of this host. Root must not read in the directory of that service itself.
     pub async fn export(program: &Path) -> Result<Self> {
@@ -37,7 +37,7 @@ impl CaCopy {
     }
 
     /// Like [`Self::export`], for a backup in `dir`, even if it has had a successor.
-    pub(crate) async fn export_restored(program: &Path, dir: &Path) -> Result<Self> {
+    pub async fn export_restored(program: &Path, dir: &Path) -> Result<Self> {
         let option = format!("--dir={}", dir.display());
         Self::from_program(program, &["export", "--restored", &option]).await
     }
@@ -48,7 +48,7 @@ impl CaCopy {
         Self::parse(&Zeroizing::new(text.context("the CA can't be copied")?))
     }
 
-    pub(crate) fn of_directory(dir: &Path) -> Result<Self> {
+    pub fn of_directory(dir: &Path) -> Result<Self> {
         ensure!(
             files::exists(&dir.join(ISSUING_CERTIFICATE))?,
             "{} holds no CA",

@@ -14,7 +14,7 @@ use runtime::files::{self, FileError, PRIVATE};
     "a promoted spare has superseded this CA; use x2gobroker-ca on that host, repeat there what you have revoked here \
      since the promotion, and run here: systemctl disable x2gobroker-ca"
 )]
-pub(crate) struct Superseded;
+pub struct Superseded;
 
 /// Returns the generation of the CA in `dir`, unless it is [`Superseded`].
 pub(super) fn of_active(dir: &Path) -> Result<u64> {

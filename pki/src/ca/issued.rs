@@ -15,13 +15,13 @@ use crate::name::{NodeName, Role};
 
 /// An entry of the list: a leaf, or the revocation of a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct IssuedLeaf {
+pub struct IssuedLeaf {
     /// The serial number in hexadecimal.
-    pub(crate) serial: String,
-    pub(crate) role: Role,
-    pub(crate) node: NodeName,
+    pub serial: String,
+    pub role: Role,
+    pub node: NodeName,
     /// End of the validity period.
-    pub(crate) not_after: UnixTime,
+    pub not_after: UnixTime,
     /// The address from which the host called the CA service.
     pub(crate) address: Option<IpAddr>,
     pub(crate) is_revoked: bool,

@@ -10,7 +10,7 @@ use runtime::files::{self, FileError, PRIVATE};
 use super::authority::Authority;
 use crate::name::NodeName;
 
-pub(crate) fn key_holders(dir: &Path) -> Result<BTreeSet<String>, FileError> {
+pub fn key_holders(dir: &Path) -> Result<BTreeSet<String>, FileError> {
     let text = files::read_optional(&dir.join(KEY_HOLDERS))?;
     Ok(text.split_whitespace().map(str::to_owned).collect())
 }
@@ -30,4 +30,4 @@ pub(super) fn note(authority: &Authority, node: &NodeName, has_key: bool) -> Res
 }
 
 /// A line with the name of each host.
-pub(crate) const KEY_HOLDERS: &str = "key-holders";
+pub const KEY_HOLDERS: &str = "key-holders";

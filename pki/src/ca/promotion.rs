@@ -27,30 +27,31 @@ use crate::store::{
 };
 
 /// What this host has last heard from the CA.
-pub(crate) struct Knowledge {
+#[derive(Debug)]
+pub struct Knowledge {
     dir: PathBuf,
     /// The name or address under which this host knows the CA.
     ca_host: String,
     revocations: Revocations,
     issuing_cas: Vec<CertificateDer<'static>>,
     /// When the revocations were last known to be complete.
-    pub(crate) as_of: Option<UnixTime>,
+    pub as_of: Option<UnixTime>,
 }
 
 /// What a promotion has done.
 #[derive(Debug)]
-pub(crate) struct Promoted {
+pub struct Promoted {
     /// The members whose certificates in the copy it has revoked, as `ROLE NODE`.
-    pub(crate) excluded: BTreeSet<String>,
+    pub excluded: BTreeSet<String>,
     /// Whether members expect a new root that the copy lacks.
-    pub(crate) cancels_rotation: bool,
+    pub cancels_rotation: bool,
     /// Where the files are that were in the directory before.
-    pub(crate) previous: Option<PathBuf>,
+    pub previous: Option<PathBuf>,
 }
 
 impl Knowledge {
     /// Reads the directory of the authservice. In that of the broker, the broker's process could drop a revocation.
-    pub(crate) fn read(dir: &Path) -> Result<Self> {
+    pub fn read(dir: &Path) -> Result<Self> {
         let leaf = dir.join(LEAF_CERTIFICATE);
         ensure!(
             files::exists(&leaf)?,
@@ -88,11 +89,7 @@ impl Knowledge {
     }
 
     /// Returns where the CA of the farm answers, if it does.
-    pub(crate) async fn find_running(
-        &self,
-        copy: &CaCopy,
-        clock: &Clock,
-    ) -> Result<Option<SocketAddr>> {
+    pub async fn find_running(&self, copy: &CaCopy, clock: &Clock) -> Result<Option<SocketAddr>> {
         let last = ca_address(&self.dir)?;
         let mut addresses = around_member(&self.dir, &last);
         // Its name may have gone with its host.
@@ -127,12 +124,7 @@ impl Knowledge {
 }
 
 /// Creates the CA of the next generation in `dir`. It appears only when it is complete.
-pub(crate) fn promote(
-    copy: &CaCopy,
-    known: &Knowledge,
-    dir: &Path,
-    clock: &Clock,
-) -> Result<Promoted> {
+pub fn promote(copy: &CaCopy, known: &Knowledge, dir: &Path, clock: &Clock) -> Result<Promoted> {
     let now = clock.now();
     let cancels_rotation = known.check_rotation(copy, now)?;
     let draft = dir.with_extension("new");

@@ -15,7 +15,7 @@ use super::authority::{Authority, SERVICE};
 use super::trusted::{DEFAULT_LEAF_VALIDITY, successor_dir, successors, write_ca};
 
 /// Creates a successor of the CA in `dir`, unless there is one. Returns when it begins to sign.
-pub(crate) fn rotate(dir: &Path, clock: &Clock) -> Result<UnixTime> {
+pub fn rotate(dir: &Path, clock: &Clock) -> Result<UnixTime> {
     add_successor(&Authority::open(dir, clock.now())?)
 }
 

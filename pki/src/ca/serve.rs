@@ -26,18 +26,18 @@ use crate::tls::{ChannelLimits, ListenerLimits, MeshListener, mesh_server};
 
 /// The settings of the CA service.
 #[derive(Debug, Clone)]
-pub(crate) struct ServeOptions {
+pub struct ServeOptions {
     /// The directory of the CA.
-    pub(crate) dir: PathBuf,
+    pub dir: PathBuf,
     /// The address to listen on.
-    pub(crate) listen: SocketAddr,
+    pub listen: SocketAddr,
     /// Validity period of the leaves that members renew.
-    pub(crate) leaf_validity: Duration,
+    pub leaf_validity: Duration,
 }
 
 impl ServeOptions {
     /// Returns the validity period of leaves without an option. A promoted CA has that of its predecessor.
-    pub(crate) fn default_validity(dir: &Path) -> anyhow::Result<Duration> {
+    pub fn default_validity(dir: &Path) -> anyhow::Result<Duration> {
         let path = dir.join(LIFE);
         match files::read_optional(&path)?.trim() {
             "" => Ok(DEFAULT_VALIDITY),
@@ -49,7 +49,7 @@ impl ServeOptions {
 }
 
 /// Runs the service until `stop`, or until it is superseded.
-pub(crate) async fn serve(
+pub async fn serve(
     options: &ServeOptions,
     clock: &Clock,
     stop: CancellationToken,

@@ -32,14 +32,14 @@ impl SpareCa {
     }
 
     /// Returns the path, content and mode of each file. Other accounts can see only which root a spare has.
-    pub(crate) fn files(&self, copy: &CaCopy) -> [(PathBuf, String, u32); 2] {
+    pub fn files(&self, copy: &CaCopy) -> [(PathBuf, String, u32); 2] {
         [
             (self.0.join(COPY), copy.to_text(), PRIVATE),
             (self.0.join(ROOT_ID), copy.newest_root(), PUBLIC),
         ]
     }
 
-    pub(crate) fn read(&self) -> Result<CaCopy> {
+    pub fn read(&self) -> Result<CaCopy> {
         ensure!(
             self.exists(),
             "this host has no spare CA, or has already promoted it; run this command on a broker that was set up with --spare-ca, or restore a \

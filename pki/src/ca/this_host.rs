@@ -59,7 +59,7 @@ impl StoredCa {
         Self::read(&store::ca_dir(root))
     }
 
-    pub(crate) fn read(dir: &Path) -> Result<Option<Self>> {
+    pub fn read(dir: &Path) -> Result<Option<Self>> {
         if !files::exists(&dir.join(ISSUING_CERTIFICATE))? {
             return Ok(None);
         }
@@ -77,7 +77,7 @@ impl StoredCa {
     }
 
     /// Returns all CAs and the spare, each with the directory that holds nothing else.
-    pub(crate) fn find_all(root: &Path) -> Result<Vec<(PathBuf, Self)>> {
+    pub fn find_all(root: &Path) -> Result<Vec<(PathBuf, Self)>> {
         let mut found = Vec::new();
         for (outer, dir) in ca_directories(root) {
             // Nothing answers in place of a key without its certificates.
@@ -119,7 +119,7 @@ impl StoredCa {
 
     /// Returns the address of a promoted CA that this host has heard from. Only root's certificates count, since a broker
     /// process could otherwise keep the CA from revoking it.
-    pub(crate) fn known_successor(&self, root: &Path) -> Option<String> {
+    pub fn known_successor(&self, root: &Path) -> Option<String> {
         Role::ALL
             .into_iter()
             .filter(|role| role.belongs_to_root())
@@ -132,7 +132,7 @@ impl StoredCa {
     }
 
     /// Looks for a running CA that has this key, and makes this copy dispensable.
-    pub(crate) async fn find_successor(&self, root: &Path, clock: &Clock) -> Option<SocketAddr> {
+    pub async fn find_successor(&self, root: &Path, clock: &Clock) -> Option<SocketAddr> {
         let mut addresses = on_hosts(self.brokers.iter().filter_map(|leaf| leaf.address), None);
         for member in member_directories(root) {
             if let Ok(last) = ca_address(&member) {
@@ -154,7 +154,7 @@ pub fn member_directory(role: Role) -> PathBuf {
 }
 
 /// Returns where the CA of this host's farm is, for a message. None if the host is in no farm.
-pub(crate) fn place_of_farm_ca(root: &Path) -> Option<String> {
+pub fn place_of_farm_ca(root: &Path) -> Option<String> {
     let member = member_directories(root).find(|member| member.join(LEAF_CERTIFICATE).exists())?;
     Some(ca_address(&member).map_or_else(
         |_by_hand| "on another host".to_owned(),

@@ -23,23 +23,23 @@ use crate::store::{self, ROOT_CERTIFICATE};
 
 /// The contents of a new token.
 #[derive(Debug, Clone)]
-pub(crate) struct TokenRequest {
+pub struct TokenRequest {
     /// The main role of the hosts. A token for brokers also allows the role auth.
-    pub(crate) role: Role,
+    pub role: Role,
     /// The only host that can use the token. None for any host that is not a member yet.
-    pub(crate) node: Option<NodeName>,
+    pub node: Option<NodeName>,
     /// Whether any host can take the name of a server that has left the farm.
-    pub(crate) reuses_names: bool,
+    pub reuses_names: bool,
     /// The number of hosts that can join with it.
-    pub(crate) uses: u16,
+    pub uses: u16,
     /// How long it can be used.
-    pub(crate) validity: Duration,
+    pub validity: Duration,
     /// The address of the CA service for new hosts, as `HOST:PORT`.
-    pub(crate) address: String,
+    pub address: String,
 }
 
 /// Creates a token of the CA in `dir`.
-pub(crate) fn create_token(
+pub fn create_token(
     dir: &Path,
     request: &TokenRequest,
     clock: &Clock,
@@ -194,7 +194,7 @@ fn is_same_host(one: &NodeName, other: &NodeName) -> bool {
 }
 
 /// Returns the roles for which a host with this main role needs certificates.
-pub(crate) fn roles_of_host(role: Role) -> &'static [Role] {
+pub fn roles_of_host(role: Role) -> &'static [Role] {
     match role {
         Role::Agent => &[Role::Agent],
         Role::Broker => &[Role::Broker, Role::Auth],
@@ -207,15 +207,15 @@ pub(crate) fn roles_of_host(role: Role) -> &'static [Role] {
 
 /// A token as the CA keeps it.
 #[derive(Debug)]
-pub(crate) struct StoredToken {
+pub struct StoredToken {
     /// The digest of the secret.
     digest: String,
-    pub(crate) role: Role,
-    pub(crate) node: Option<NodeName>,
+    pub role: Role,
+    pub node: Option<NodeName>,
     reuses_names: bool,
     /// The number of hosts that can still join with it.
-    pub(crate) uses: u16,
-    pub(crate) end: UnixTime,
+    pub uses: u16,
+    pub end: UnixTime,
     /// Digests of the last requests that have used it, the newest first.
     used_by: Vec<String>,
 }

@@ -11,7 +11,7 @@ use crate::join_token::JoinToken;
 use crate::name::{NodeName, Role};
 
 /// Returns whether the CA accepts the certificate in each directory. If so, stores its address, since it may have moved.
-pub(crate) async fn keep_certificates(
+pub async fn keep_certificates(
     token: &JoinToken,
     node: &NodeName,
     directories: &[MemberDir],
@@ -33,7 +33,7 @@ pub(crate) async fn keep_certificates(
 }
 
 /// Gets a certificate for each directory. Returns a report for the operator.
-pub(crate) async fn get_certificates(
+pub async fn get_certificates(
     token: &JoinToken,
     node: &NodeName,
     directories: &[MemberDir],

@@ -22,18 +22,14 @@ use crate::store::{DEFAULT_NODE_DIR, REVOCATIONS, ROOTS, read_certificates};
 
 /// The directory with the certificate of a role on this host.
 #[derive(Debug)]
-pub(crate) struct MemberDir {
+pub struct MemberDir {
     pub(super) role: Role,
     path: PathBuf,
 }
 
 impl MemberDir {
     /// Creates the directory below `root`, and gives it to the user and group of the service.
-    pub(crate) fn create(
-        root: &Path,
-        role: Role,
-        owner: Option<(u32, u32)>,
-    ) -> anyhow::Result<Self> {
+    pub fn create(root: &Path, role: Role, owner: Option<(u32, u32)>) -> anyhow::Result<Self> {
         let base = root.join(DEFAULT_NODE_DIR.trim_start_matches('/'));
         let path = base.join(role.as_str());
         let create = || {

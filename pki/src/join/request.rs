@@ -24,7 +24,7 @@ use crate::tls::{
 /// The CA service can't be reached or did not answer. The same call can succeed later.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Temporary(String);
+pub struct Temporary(String);
 
 /// Requests the first certificates of a host from a CA of at least this generation. Returns them with the name
 /// of the farm.

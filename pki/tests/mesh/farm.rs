@@ -29,8 +29,8 @@ pub(crate) fn start() -> UnixTime {
 /// Runs a command of `x2gobroker-ca`. Returns its output or its error.
 pub(crate) fn run_ca(line: &str, clock: &Clock) -> Result<String, String> {
     let arguments = format!("x2gobroker-ca {line}");
-    let cli = pki::cli::Cli::try_parse_from(arguments.split_whitespace());
-    let done = pki::cli::execute(cli.map_err(|usage| usage.to_string())?, clock);
+    let cli = ca_cli::Cli::try_parse_from(arguments.split_whitespace());
+    let done = ca_cli::execute(cli.map_err(|usage| usage.to_string())?, clock);
     done.map_err(|error| format!("{error:#}"))
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
-use pki::provision::sshd;
 use proto::KeyFile;
+use provision::sshd;
 use runtime::files::directory_of;
 use runtime::program::run;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 
-use pki::provision::Host;
-use pki::provision::sshd::{listen_addresses, print_settings};
+use provision::Host;
+use provision::sshd::{listen_addresses, print_settings};
 use runtime::files::write_file;
 
 use super::printed::{OWN_FILE, Scope, value_of};

@@ -1,7 +1,7 @@
 //! Our two files in sshd's directory, and the plans that take them away. These also work while sshd rejects its settings.
 
 use anyhow::Result;
-use pki::provision::{Change, Host, Journal, OnFailure, Plan, Transaction};
+use provision::{Change, Host, Journal, OnFailure, Plan, Transaction};
 use runtime::files::PUBLIC;
 
 use crate::keys::sshd_settings::printed::{OWN_FILE, value_of};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use logins::pam_stack::reached_factors;
-use pki::provision::{ChangeTime, Host, sshd};
 use proto::{Code, KeyFile, Problem};
+use provision::{ChangeTime, Host, sshd};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Component, Path};
 
 use anyhow::{Context as _, Result, anyhow};
-use pki::provision::{Host, sshd};
+use provision::{Host, sshd};
 use runtime::files::directory_of;
 
 use super::drop_ins::FILES;

@@ -2,7 +2,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use pki::provision::Plan;
+use provision::Plan;
 use tempfile::TempDir;
 
 use super::{Bundle, Change, Differences, Host, OwnSettings, PREVIOUS_FILES};

@@ -3,7 +3,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use broker::config::HttpsConfig;
-use pki::{NodeName, WebCertificate, provision};
+use pki::{NodeName, WebCertificate};
 use runtime::process::block_on;
 use runtime::{Clock, DAY, UnixTime};
 use tempfile::TempDir;

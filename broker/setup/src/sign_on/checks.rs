@@ -9,8 +9,8 @@ use broker::config::Config;
 use logins::pam_stack::{SERVICES, uses_sssd};
 use logins::sign_on::{SignOnAttempt, SignOnSettings, helper};
 use pki::http_client;
-use pki::provision::Host;
 use proto::v1::{SignOnAnswer, SignOnCallback, SignOnResult};
+use provision::Host;
 use runtime::distribution::system_roots;
 use tokio::time::timeout;
 

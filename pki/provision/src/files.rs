@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use runtime::files::{FileError, cannot, directory_of, write_file, write_file_as};
 
-use super::host::{FileFacts, Host, Owner};
+use crate::host::{FileFacts, Host, Owner};
 
 /// What the changed paths were before, in the order of the changes.
 #[derive(Default)]
-pub(super) struct FileBackup(Vec<(PathBuf, Original)>);
+pub(crate) struct FileBackup(Vec<(PathBuf, Original)>);
 
 enum Original {
     Missing,
@@ -21,7 +21,7 @@ enum Original {
 }
 
 impl FileBackup {
-    pub(super) fn create_directory(&mut self, path: &Path, mode: u32) -> Result<(), FileError> {
+    pub(crate) fn create_directory(&mut self, path: &Path, mode: u32) -> Result<(), FileError> {
         let missing: Vec<_> = path
             .ancestors()
             .take_while(|folder| !folder.exists())
@@ -38,7 +38,7 @@ impl FileBackup {
         Ok(())
     }
 
-    pub(super) fn write(
+    pub(crate) fn write(
         &mut self,
         path: &Path,
         content: &[u8],
@@ -52,7 +52,7 @@ impl FileBackup {
         })
     }
 
-    pub(super) fn remove(&mut self, path: &Path) -> Result<(), FileError> {
+    pub(crate) fn remove(&mut self, path: &Path) -> Result<(), FileError> {
         self.replace(path, || delete(path))
     }
 
@@ -73,7 +73,7 @@ impl FileBackup {
     }
 
     /// Goes on after an error, and returns the first one.
-    pub(super) fn restore(self) -> Result<(), FileError> {
+    pub(crate) fn restore(self) -> Result<(), FileError> {
         let mut result = Ok(());
         for (path, original) in self.0.into_iter().rev() {
             result = result.and(match original {
@@ -93,14 +93,14 @@ impl FileBackup {
     }
 }
 
-pub(super) fn set_group(path: &Path, group: u32, mode: u32) -> Result<(), FileError> {
+pub(crate) fn set_group(path: &Path, group: u32, mode: u32) -> Result<(), FileError> {
     chown(path, None, Some(group))
         .and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)))
         .map_err(cannot("write", path))
 }
 
 /// Follows no link.
-pub(super) fn delete(path: &Path) -> Result<(), FileError> {
+pub(crate) fn delete(path: &Path) -> Result<(), FileError> {
     let deleted = match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Ok(found) if found.is_dir() => fs::remove_dir_all(path),

@@ -8,21 +8,21 @@ use clap::Args;
 use runtime::{Clock, rfc3339};
 use zeroize::Zeroizing;
 
-use crate::ca::{CaCopy, Knowledge, Promoted, SpareCa, member_directory, promote};
-use crate::name::Role;
-use crate::provision::systemd::{self, CA_UNIT, UnitAction};
-use crate::provision::{Change, Executor, Plan, RunOptions, SpareFacts, plan_spare};
-use crate::store::{DEFAULT_CA_DIR, ROOTS};
+use pki::Role;
+use pki::ca::{CaCopy, Knowledge, Promoted, SpareCa, member_directory, promote};
+use pki::store::{DEFAULT_CA_DIR, ROOTS};
+use provision::systemd::{self, CA_UNIT, UnitAction};
+use provision::{Change, Executor, Plan, RunOptions, SpareFacts, plan_spare};
 
 #[derive(Debug, Args)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// Promote a backup that you have restored to the CA directory, instead of a spare.
     #[arg(long)]
     restored: bool,
 }
 
 impl Options {
-    pub(super) async fn run(&self, dir: &Path, run: &RunOptions, clock: &Clock) -> Result<()> {
+    pub(crate) async fn run(&self, dir: &Path, run: &RunOptions, clock: &Clock) -> Result<()> {
         let host = run.host();
         let executor = Executor::new(PROGRAM, run).await?;
         let known = Knowledge::read(&host.path(member_directory(Role::Auth)))?;
@@ -58,7 +58,7 @@ impl Options {
     }
 }
 
-pub(super) async fn store_spare(run: &RunOptions) -> Result<()> {
+pub(crate) async fn store_spare(run: &RunOptions) -> Result<()> {
     let host = run.host();
     ensure!(host.is_privileged(), "run this as root");
     let roots = host.text(member_directory(Role::Auth).join(ROOTS))?;

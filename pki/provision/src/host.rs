@@ -12,9 +12,9 @@ use runtime::{AgentAccount, program};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::ca::CaCopy;
-use crate::name::NodeName;
-use crate::store::below;
+use pki::NodeName;
+use pki::ca::CaCopy;
+use pki::store::below;
 
 /// Its methods take paths as the host itself names them. Only tests have another root than `/`. There, programs are also
 /// below the root, and all accounts have the IDs of the caller.

@@ -6,13 +6,13 @@ use anyhow::{Result, ensure};
 use runtime::{DAY, rfc3339};
 use rustls_pki_types::UnixTime;
 
-use crate::certificate::CertificateFacts;
-use crate::store::{
+use pki::CertificateFacts;
+use pki::store::{
     ISSUING_CERTIFICATE, LEAF_CERTIFICATE, ROOT_CERTIFICATE, ROOTS, read_certificates,
 };
 
 /// Describes the certificates in a file, or in the directory of a CA or member.
-pub(super) fn show(path: &Path, now: UnixTime) -> Result<String> {
+pub(crate) fn show(path: &Path, now: UnixTime) -> Result<String> {
     let mut files = vec![path.to_owned()];
     if path.is_dir() {
         files = [

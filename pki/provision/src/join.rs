@@ -8,13 +8,13 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser};
 use runtime::process;
 
-use super::change::TokenSource;
-use super::executor::{Executor, RunOptions};
-use super::membership::{JoinFacts, JoinRequest, Tuning, plan_join};
-use super::plan::OnFailure;
-use crate::join::Temporary;
-use crate::join_token::{JoinToken, TokenSyntaxError};
-use crate::name::NodeName;
+use crate::change::TokenSource;
+use crate::executor::{Executor, RunOptions};
+use crate::membership::{JoinFacts, JoinRequest, Tuning, plan_join};
+use crate::plan::OnFailure;
+use pki::NodeName;
+use pki::join::Temporary;
+use pki::{JoinToken, TokenSyntaxError};
 
 /// Join this host to an X2Go farm.
 ///

@@ -2,12 +2,12 @@
 
 use anyhow::{Result, ensure};
 
-use super::change::Change;
-use super::host::Host;
-use super::journal::Journal;
-use super::plan::Plan;
-use super::systemd::{self, CA_UNIT, RENEW_UNIT, UnitAction};
-use crate::ca::{CaCopy, SpareCa};
+use crate::change::Change;
+use crate::host::Host;
+use crate::journal::Journal;
+use crate::plan::Plan;
+use crate::systemd::{self, CA_UNIT, RENEW_UNIT, UnitAction};
+use pki::ca::{CaCopy, SpareCa};
 
 #[derive(Debug)]
 pub struct SpareFacts {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::host::Host;
+use crate::host::Host;
 
 #[derive(Debug)]
 pub struct GroupEntry {
@@ -31,7 +31,7 @@ pub async fn groups_of(host: &Host, user: &str) -> Result<Vec<GroupEntry>> {
         .collect())
 }
 
-pub(super) async fn remove_from_group(host: &Host, user: &str, group: &str) -> Result<()> {
+pub(crate) async fn remove_from_group(host: &Host, user: &str, group: &str) -> Result<()> {
     if groups_of(host, user)
         .await?
         .iter()
@@ -42,7 +42,7 @@ pub(super) async fn remove_from_group(host: &Host, user: &str, group: &str) -> R
     Ok(())
 }
 
-pub(super) async fn transfer_files(host: &Host, path: &Path, from: &str, to: &str) -> Result<()> {
+pub(crate) async fn transfer_files(host: &Host, path: &Path, from: &str, to: &str) -> Result<()> {
     let Ok(path) = host.path(path).canonicalize() else {
         return Ok(());
     };
@@ -55,7 +55,7 @@ pub(super) async fn transfer_files(host: &Host, path: &Path, from: &str, to: &st
     Ok(())
 }
 
-pub(super) async fn restrict_program(host: &Host, path: &str, group: &str) -> Result<()> {
+pub(crate) async fn restrict_program(host: &Host, path: &str, group: &str) -> Result<()> {
     // For updates. The RPM package has a script for that.
     if host
         .run("dpkg-statoverride", &["--list", path])

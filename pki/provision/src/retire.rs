@@ -7,16 +7,16 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
 use runtime::{Clock, process};
 
-use super::change::Change;
-use super::executor::{Executor, RunOptions, fetch};
-use super::host::{AGENT_PROGRAM, Host, SETUP_PROGRAM};
-use super::journal::Journal;
-use super::plan::{AgentPart, BrokerPart, OnFailure, Part, Plan};
-use super::systemd::{self, CA_UNIT, RENEW_UNIT, UnitAction, units_for};
-use crate::ca::{StoredCa, member_directory};
-use crate::name::Role;
-use crate::renewal::{CertificateStatus, certificate_status};
-use crate::store::{DEFAULT_NODE_DIR, ROOTS};
+use crate::change::Change;
+use crate::executor::{Executor, RunOptions, fetch};
+use crate::host::{AGENT_PROGRAM, Host, SETUP_PROGRAM};
+use crate::journal::Journal;
+use crate::plan::{AgentPart, BrokerPart, OnFailure, Part, Plan};
+use crate::systemd::{self, CA_UNIT, RENEW_UNIT, UnitAction, units_for};
+use pki::Role;
+use pki::ca::{StoredCa, member_directory};
+use pki::renewal::{CertificateStatus, certificate_status};
+use pki::store::{DEFAULT_NODE_DIR, ROOTS};
 
 /// Take this host out of its X2Go farm for good.
 ///

@@ -8,7 +8,7 @@ use std::fs;
 
 use runtime::files::{FileError, PRIVATE, cannot, directory_of, make_directory, write_file};
 
-use super::host::Host;
+use crate::host::Host;
 
 /// The names of the tasks. Later versions read them, so they can't change.
 #[derive(Clone, Debug, Default)]
@@ -23,12 +23,12 @@ impl Journal {
         self.0.contains(task)
     }
 
-    pub(super) fn tasks(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
 
     /// Returns whether the task is new.
-    pub(super) fn begin(host: &Host, task: &str) -> Result<bool, FileError> {
+    pub(crate) fn begin(host: &Host, task: &str) -> Result<bool, FileError> {
         let mut journal = Self::read(host)?;
         let is_new = journal.0.insert(task.to_owned());
         if is_new {
@@ -37,7 +37,7 @@ impl Journal {
         Ok(is_new)
     }
 
-    pub(super) fn finish(host: &Host, task: &str) -> Result<(), FileError> {
+    pub(crate) fn finish(host: &Host, task: &str) -> Result<(), FileError> {
         let mut journal = Self::read(host)?;
         if journal.0.remove(task) {
             journal.write(host)?;

@@ -3,14 +3,14 @@
 use anyhow::{Context as _, Result};
 use runtime::files::{self, PUBLIC};
 
-use super::change::{Change, TokenSource};
-use super::host::{AGENT_CONFIG, Host, Owner};
-use super::journal::Journal;
-use super::plan::{AgentPart, OnFailure, Part, Plan, Transaction};
-use super::systemd::{self, units_for};
-use crate::ca::{member_directory, roles_of_host};
-use crate::name::{NodeName, Role};
-use crate::store::LEAF_CERTIFICATE;
+use crate::change::{Change, TokenSource};
+use crate::host::{AGENT_CONFIG, Host, Owner};
+use crate::journal::Journal;
+use crate::plan::{AgentPart, OnFailure, Part, Plan, Transaction};
+use crate::systemd::{self, units_for};
+use pki::ca::{member_directory, roles_of_host};
+use pki::store::LEAF_CERTIFICATE;
+use pki::{NodeName, Role};
 
 #[derive(Clone, Copy, Debug)]
 pub struct JoinFacts {
@@ -109,7 +109,7 @@ pub fn plan_join(facts: JoinFacts, request: JoinRequest) -> Plan {
 }
 
 /// Returns the account of the service with this role.
-pub(super) fn owner_of(host: &Host, role: Role) -> Result<Owner> {
+pub(crate) fn owner_of(host: &Host, role: Role) -> Result<Owner> {
     let (name, package) = match role {
         Role::Agent => (host.agent_account().name(), "x2gobroker-agent"),
         Role::Broker => ("x2gobroker", "x2gobroker-daemon"),

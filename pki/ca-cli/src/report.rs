@@ -6,13 +6,13 @@ use std::path::Path;
 use runtime::{after, rfc3339};
 use rustls_pki_types::UnixTime;
 
-use crate::ca::{Issued, IssuedLeaf, KEY_HOLDERS, Revoked, StoredToken, TokenRequest};
-use crate::join_token::JoinToken;
-use crate::name::{FarmName, NodeName, Role, Subject};
-use crate::renewal_schedule::RENEWABLE_FOR;
-use crate::store::{DEFAULT_CA_DIR, DEFAULT_NODE_DIR};
+use pki::JoinToken;
+use pki::RENEWABLE_FOR;
+use pki::ca::{Issued, IssuedLeaf, KEY_HOLDERS, Revoked, StoredToken, TokenRequest};
+use pki::store::{DEFAULT_CA_DIR, DEFAULT_NODE_DIR};
+use pki::{FarmName, NodeName, Role, Subject};
 
-pub(super) fn init(farm: &FarmName, dir: &Path) -> String {
+pub(crate) fn init(farm: &FarmName, dir: &Path) -> String {
     let mut start = "systemctl enable --now x2gobroker-ca".to_owned();
     let mut option = String::new();
     if dir != Path::new(DEFAULT_CA_DIR) {
@@ -32,7 +32,7 @@ Then create a token for each new host here. The output has the command for that 
     )
 }
 
-pub(super) fn token(token: &JoinToken, request: &TokenRequest) -> String {
+pub(crate) fn token(token: &JoinToken, request: &TokenRequest) -> String {
     let hosts = match (&request.node, request.uses) {
         (Some(node), _) => format!("on {node}"),
         (None, 1) => "on the new host".to_owned(),
@@ -46,7 +46,7 @@ pub(super) fn token(token: &JoinToken, request: &TokenRequest) -> String {
     format!("Run as root {hosts}{package}:\n  x2gobroker-join {token}\n")
 }
 
-pub(super) fn issue(issued: &Issued) -> String {
+pub(crate) fn issue(issued: &Issued) -> String {
     let Subject { role, node, .. } = &issued.subject;
     let from = issued.directory.display();
     let service = match role {
@@ -71,7 +71,7 @@ that the {service} runs as, the key with mode 0600; then remove them here:
     )
 }
 
-pub(super) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
+pub(crate) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
     let mut text = String::new();
     for token in &revoked.tokens {
         let StoredToken { role, uses, .. } = token;
@@ -101,7 +101,7 @@ pub(super) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
     text
 }
 
-pub(super) fn key_holders(holders: &BTreeSet<String>) -> String {
+pub(crate) fn key_holders(holders: &BTreeSet<String>) -> String {
     if holders.is_empty() {
         return String::new();
     }
@@ -113,7 +113,7 @@ pub(super) fn key_holders(holders: &BTreeSet<String>) -> String {
 }
 
 /// Returns a warning if a revoked host can still issue certificates.
-pub(super) fn revoked_holder(node: &NodeName, holders: &BTreeSet<String>, dir: &Path) -> String {
+pub(crate) fn revoked_holder(node: &NodeName, holders: &BTreeSet<String>, dir: &Path) -> String {
     let mut text = key_holders(holders);
     if holders.contains(node.as_str()) {
         text += &format!(
@@ -126,7 +126,7 @@ pub(super) fn revoked_holder(node: &NodeName, holders: &BTreeSet<String>, dir: &
 }
 
 /// `begin` is when the new CA begins to sign.
-pub(super) fn rotate(begin: UnixTime, dir: &Path) -> String {
+pub(crate) fn rotate(begin: UnixTime, dir: &Path) -> String {
     format!(
         "The new CA signs certificates from {} on, when all members know it.\n\
          Now make a new backup of {}, and renew each spare with x2gobroker-setup --spare-ca.\n",
@@ -135,7 +135,7 @@ pub(super) fn rotate(begin: UnixTime, dir: &Path) -> String {
     )
 }
 
-pub(super) fn members(members: &[IssuedLeaf]) -> String {
+pub(crate) fn members(members: &[IssuedLeaf]) -> String {
     members
         .iter()
         .map(|leaf| {
@@ -145,7 +145,7 @@ pub(super) fn members(members: &[IssuedLeaf]) -> String {
         .collect()
 }
 
-pub(super) fn absent(members: &[IssuedLeaf]) -> String {
+pub(crate) fn absent(members: &[IssuedLeaf]) -> String {
     members
         .iter()
         .map(|leaf| {

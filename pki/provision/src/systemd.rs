@@ -3,8 +3,8 @@
 use anyhow::{Result, anyhow};
 use serde::{Deserialize, Serialize};
 
-use super::host::Host;
-use crate::name::Role;
+use crate::host::Host;
+use pki::Role;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnitAction {
@@ -56,11 +56,11 @@ impl UnitState {
         self.values("ActiveState").next().unwrap_or_default()
     }
 
-    pub(super) fn has(&self, property: &str, wanted: &[&str]) -> bool {
+    pub(crate) fn has(&self, property: &str, wanted: &[&str]) -> bool {
         self.values(property).any(|value| wanted.contains(&value))
     }
 
-    pub(super) fn values<'a>(&'a self, property: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn values<'a>(&'a self, property: &'a str) -> impl Iterator<Item = &'a str> {
         self.0
             .lines()
             .filter_map(move |line| line.strip_prefix(property)?.strip_prefix('='))
@@ -115,7 +115,7 @@ pub async fn enabled_services(host: &Host) -> Result<Vec<String>> {
 }
 
 /// Returns the units that a join starts.
-pub(super) fn units_for(role: Role) -> &'static [&'static str] {
+pub(crate) fn units_for(role: Role) -> &'static [&'static str] {
     const AUTHSERVICE: &str = "x2gobroker-authservice.service";
     match role {
         Role::Agent => &[RENEW_UNIT, "x2gobroker-task.socket", AGENT_UNIT],
@@ -127,7 +127,7 @@ pub(super) fn units_for(role: Role) -> &'static [&'static str] {
     }
 }
 
-pub(super) async fn apply(
+pub(crate) async fn apply(
     host: &Host,
     action: UnitAction,
     units: &[impl AsRef<str>],
@@ -153,7 +153,7 @@ pub(super) async fn apply(
         })
 }
 
-pub(super) async fn systemctl(host: &Host, arguments: &[&str]) -> Result<String> {
+pub(crate) async fn systemctl(host: &Host, arguments: &[&str]) -> Result<String> {
     host.run("systemctl", arguments).await
 }
 

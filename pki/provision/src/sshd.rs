@@ -12,8 +12,8 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::host::{ChangeTime, Host};
-use super::systemd::{UnitState, is_active, systemctl};
+use crate::host::{ChangeTime, Host};
+use crate::systemd::{UnitState, is_active, systemctl};
 
 /// Returns the output of `sshd -T` with these options, also while sshd is stopped. Debian's sshd tells nothing without a
 /// directory that exists only while its service runs.
@@ -52,7 +52,7 @@ pub async fn find_unit(host: &Host) -> Option<(&'static str, UnitState)> {
 }
 
 /// The state of sshd before a reload, and how to tell that it is back.
-pub(super) struct SshdReload {
+pub(crate) struct SshdReload {
     host: Host,
     unit: &'static str,
     has_socket: bool,
@@ -65,7 +65,7 @@ pub(super) struct SshdReload {
 impl SshdReload {
     /// Fails if sshd would not survive a reload, which also applies the operator's pending edits. Returns None if sshd does
     /// not run under systemd, or has not loaded the edit at `edited_at`.
-    pub(super) async fn prepare(
+    pub(crate) async fn prepare(
         host: &Host,
         edited_at: Option<ChangeTime>,
     ) -> Result<Option<Self>> {
@@ -105,7 +105,7 @@ impl SshdReload {
         }))
     }
 
-    pub(super) async fn run(&self) -> Result<()> {
+    pub(crate) async fn run(&self) -> Result<()> {
         // A reload ends an sshd that has its socket from systemd. Open connections survive a restart.
         let command = if self.has_socket {
             "try-restart"
@@ -116,7 +116,7 @@ impl SshdReload {
     }
 
     /// Brings sshd back after a failed reload.
-    pub(super) async fn recover(&self) -> Result<()> {
+    pub(crate) async fn recover(&self) -> Result<()> {
         let recovered = if self.has_socket {
             self.reset_start_limit().await;
             let listening = systemctl(&self.host, &["start", SOCKET]).await;

@@ -5,14 +5,14 @@ use std::fmt::Display;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use super::change::Change;
+use crate::change::Change;
 
 /// Programs pass it to each other as JSON.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Plan(pub(super) Vec<Step>);
+pub struct Plan(pub(crate) Vec<Step>);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Apply(Transaction),
     /// Planned by the program of a role when the earlier steps are done.
     #[serde(skip)]

@@ -13,19 +13,19 @@ use runtime::files::{cannot, directory_of, make_directory};
 use runtime::{Clock, printable_lines};
 use tokio::time::{Instant, sleep};
 
-use super::accounts;
-use super::change::{Change, TokenSource};
-use super::files::{self, FileBackup};
-use super::host::{AGENT_PROGRAM, CA_PROGRAM, Host, SETUP_PROGRAM};
-use super::journal::Journal;
-use super::membership::owner_of;
-use super::plan::{OnFailure, Part, Plan, Step, Transaction};
-use super::sshd::SshdReload;
-use super::systemd::{self, UnitAction, systemctl, units_for};
-use crate::ca::roles_of_host;
-use crate::join::{MemberDir, get_certificates, keep_certificates};
-use crate::name::{NodeName, Role};
-use crate::renewal::give_up_certificate;
+use crate::accounts;
+use crate::change::{Change, TokenSource};
+use crate::files::{self, FileBackup};
+use crate::host::{AGENT_PROGRAM, CA_PROGRAM, Host, SETUP_PROGRAM};
+use crate::journal::Journal;
+use crate::membership::owner_of;
+use crate::plan::{OnFailure, Part, Plan, Step, Transaction};
+use crate::sshd::SshdReload;
+use crate::systemd::{self, UnitAction, systemctl, units_for};
+use pki::ca::roles_of_host;
+use pki::join::{MemberDir, get_certificates, keep_certificates};
+use pki::renewal::give_up_certificate;
+use pki::{NodeName, Role};
 
 // The options of each command that changes a host. A doc comment would become the command's help.
 #[derive(Clone, Debug, Default, Args)]
@@ -249,7 +249,7 @@ impl Executor {
 }
 
 /// Asks the program of a role for its part of a plan.
-pub(super) async fn fetch(host: &Host, part: Part) -> Result<Plan> {
+pub(crate) async fn fetch(host: &Host, part: Part) -> Result<Plan> {
     let (program, value) = match part {
         Part::Agent(part) => (AGENT_PROGRAM, part.to_possible_value()),
         Part::Broker(part) => (SETUP_PROGRAM, part.to_possible_value()),

@@ -5,13 +5,13 @@ use std::path::Path;
 use anyhow::{Error, Result, bail};
 use runtime::Clock;
 
-use crate::ca::{StoredCa, Superseded, place_of_farm_ca};
-use crate::provision::Host;
-use crate::provision::systemd::{self, CA_UNIT};
-use crate::store::{ISSUING_CERTIFICATE, ca_dir};
+use pki::ca::{StoredCa, Superseded, place_of_farm_ca};
+use pki::store::{ISSUING_CERTIFICATE, ca_dir};
+use provision::Host;
+use provision::systemd::{self, CA_UNIT};
 
 /// Fails, and names the right host, if the CA in `dir` is missing or has a successor.
-pub(super) async fn refuse_inactive(host: &Host, dir: &Path) -> Result<()> {
+pub(crate) async fn refuse_inactive(host: &Host, dir: &Path) -> Result<()> {
     refuse_missing(host, dir)?;
     // The command itself reports files that are damaged.
     let Ok(Some(ca)) = StoredCa::read(dir) else {
@@ -29,7 +29,7 @@ pub(super) async fn refuse_inactive(host: &Host, dir: &Path) -> Result<()> {
     })
 }
 
-pub(super) fn refuse_missing(host: &Host, dir: &Path) -> Result<()> {
+pub(crate) fn refuse_missing(host: &Host, dir: &Path) -> Result<()> {
     if let Some(place) = place_of_other_ca(host, dir) {
         bail!(
             "this host has no CA. The CA of its farm is {place}; run the command there. If that CA is lost, run on the broker \
@@ -40,7 +40,7 @@ pub(super) fn refuse_missing(host: &Host, dir: &Path) -> Result<()> {
 }
 
 /// A new CA on a member is right if the old one was stolen, so this is no error.
-pub(super) fn warning_for_init(host: &Host, dir: &Path) -> String {
+pub(crate) fn warning_for_init(host: &Host, dir: &Path) -> String {
     place_of_other_ca(host, dir).map_or_else(String::new, |place| {
         format!(
             "x2gobroker-ca: warning: this host is a member of a farm whose CA is {place}. A new CA founds another farm, which \

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize as _;
 
-use super::host::{ChangeTime, FileFacts, Owner};
-use super::systemd::{UnitAction, units_for};
-use crate::join_token::JoinToken;
-use crate::name::{NodeName, Role};
+use crate::host::{ChangeTime, FileFacts, Owner};
+use crate::systemd::{UnitAction, units_for};
+use pki::JoinToken;
+use pki::{NodeName, Role};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Change {
@@ -132,7 +132,7 @@ impl Change {
     }
 
     /// Returns the line for `--dry-run`. None for checks and bookkeeping.
-    pub(super) fn describe(&self) -> Option<String> {
+    pub(crate) fn describe(&self) -> Option<String> {
         Some(match self {
             Self::Begin(_)
             | Self::Finish(_)

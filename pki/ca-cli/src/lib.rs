@@ -15,14 +15,14 @@ use anyhow::{Context as _, ensure};
 use clap::{Args, Parser, Subcommand};
 use runtime::{Clock, DAY, OwnerGroups, become_owner, process};
 
-use crate::ca::{
+use pki::ca::{
     CaCopy, IssueRequest, ServeOptions, Superseded, TokenRequest, absent_members, create_token,
-    init_ca, issue, key_holders, members, own_address, revoke, rotate, serve, with_port,
+    host_and_port, init_ca, issue, key_holders, members, own_address, revoke, rotate, serve,
+    with_port,
 };
-use crate::join_token::parse_address;
-use crate::name::{FarmName, NodeName, Role};
-use crate::provision::{Host, RunOptions};
-use crate::store::{self, FIRST_CA_DIR, ca_dir};
+use pki::store::{self, FIRST_CA_DIR, ca_dir};
+use pki::{FarmName, NodeName, Role};
+use provision::{Host, RunOptions};
 
 /// Certificate authority for an X2Go farm.
 ///
@@ -337,12 +337,6 @@ fn duration(text: &str) -> Result<Duration, String> {
     proto::parse_duration(text)
         .filter(|duration| !duration.is_zero())
         .ok_or_else(|| format!("{text:?} is not a duration such as 30m, 1h or 14d"))
-}
-
-/// Parses the address of the CA service like new hosts do, which would refuse a token with a wrong one.
-pub fn host_and_port(text: &str) -> Result<String, String> {
-    let wrong = || format!("{text:?} is not of the form HOST or HOST:PORT");
-    parse_address(&with_port(text)).ok_or_else(wrong)
 }
 
 /// `EX_CONFIG` of sysexits.h. The unit does not restart after it.
