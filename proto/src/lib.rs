@@ -35,6 +35,7 @@ pub mod screen;
 mod secret;
 mod session;
 mod spelling;
+pub mod sshd;
 mod start;
 mod step;
 mod tunnel;

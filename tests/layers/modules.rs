@@ -248,6 +248,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
         &[
             "v1",
             "spelling",
+            "sshd",
             "normal_form",
             "reason",
             "duration",

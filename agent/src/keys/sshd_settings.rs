@@ -14,6 +14,7 @@ use std::path::Path;
 
 use logins::pam_stack::{further_factors, reached_factors};
 use nix::unistd::geteuid;
+use proto::sshd::SshdSettings;
 use proto::{Code, KeyFile, Problem};
 use runtime::AgentAccount;
 use runtime::files::{FileState, directory_of, file_state};
@@ -22,7 +23,7 @@ use super::KeysMode;
 use super::requested::requested_files;
 pub(crate) use demands::Demands;
 pub(crate) use printed::Scope;
-use printed::{HELPER, OWN_FILE, Settings, can_be_named};
+use printed::{HELPER, KeySettings, OWN_FILE, can_be_named};
 use written::Written;
 
 /// Returns a problem if our settings hide those of the operator, or if brokers have requested keys that sshd does
@@ -61,7 +62,7 @@ pub(crate) async fn check(
 
 async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -> Option<Problem> {
     match print(own_key, Scope::General).await {
-        Ok(printed) => unfound_keys(&printed, mode, requested),
+        Ok(settings) => unfound_keys(&settings, mode, requested),
         // Without its directory, sshd does not run, which the steps of a login report.
         Err(error)
             if geteuid().is_root()
@@ -79,7 +80,7 @@ async fn check_in_force(mode: KeysMode, requested: &[KeyFile], own_key: &Path) -
 }
 
 /// Returns the settings of sshd. `own_key` is a private key of the agent.
-pub(crate) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<String> {
+pub(crate) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<SshdSettings> {
     match printed::print(own_key, scope).await {
         // Some files can be only for root, such as those of cloud-init.
         Err(error) if !geteuid().is_root() => saved::settings(scope).ok_or(error),
@@ -115,14 +116,12 @@ pub(crate) struct Revision {
 }
 
 impl Revision {
-    /// `printed` is the output of `sshd -T`.
-    pub(crate) fn takes_password_alone(&self, printed: &str) -> bool {
-        demands::takes_password_alone(printed, self.asks_for_factor)
+    pub(crate) fn takes_password_alone(&self, settings: &SshdSettings) -> bool {
+        demands::takes_password_alone(settings, self.asks_for_factor)
     }
 
-    /// `printed` is the output of `sshd -T`.
-    pub(crate) fn demands(&self, printed: &str) -> Demands {
-        Demands::of(printed, &self.text, &self.factors)
+    pub(crate) fn demands(&self, settings: &SshdSettings) -> Demands {
+        Demands::of(settings, &self.text, &self.factors)
     }
 
     pub(crate) fn read() -> Self {
@@ -142,13 +141,13 @@ impl Revision {
     }
 }
 
-/// Returns a problem if sshd does not find the requested keys with the settings that it has printed.
+/// Returns a problem if sshd does not find the requested keys with these settings.
 pub(crate) fn unfound_keys(
-    printed: &str,
+    settings: &SshdSettings,
     mode: KeysMode,
     requested: &[KeyFile],
 ) -> Option<Problem> {
-    let settings = Settings::parse(printed);
+    let settings = KeySettings::from(settings);
     let cause = match mode {
         KeysMode::Files => {
             let unread = requested.iter().find(|file| !settings.reads(file))?;

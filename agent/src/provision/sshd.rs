@@ -11,7 +11,7 @@ use provision::{Change, Plan, Transaction};
 
 use crate::keys::KeysMode;
 use crate::keys::socket::HELPER_ACCOUNT;
-use crate::keys::sshd_settings::printed::{OWN_FILE, Settings, added_files, can_be_named};
+use crate::keys::sshd_settings::printed::{KeySettings, OWN_FILE, added_files, can_be_named};
 use crate::keys::sshd_settings::unnamed_file;
 pub(super) use drop_ins::DropIns;
 use drop_ins::{BROKERS_FILE, RELOAD, replace};
@@ -52,7 +52,7 @@ pub(super) fn plan_switch_to_command(
 ) -> Option<Plan> {
     let mut update = Update::for_set_up(facts, KeysMode::Command, &[KeyFile::default()]);
     let is_free =
-        Settings::parse(&facts.printed).command.is_empty() && !facts.has_block_with_command;
+        KeySettings::from(&facts.settings).command.is_empty() && !facts.has_block_with_command;
     update.files.changes.push(config);
     update.files.report += report;
     (is_free && update.problem.is_none()).then(|| update.into_plan(facts))
@@ -96,7 +96,7 @@ impl Update {
         update.notes.extend(facts.note_on_factors.clone());
         if mode == KeysMode::Files {
             // sshd uses the first value.
-            let afterwards = Settings::parse(&format!("{}{}", update.keys_text, facts.printed));
+            let afterwards = KeySettings::parse(&format!("{}{}", update.keys_text, facts.settings));
             update.problem = facts
                 .requested
                 .iter()
@@ -126,7 +126,7 @@ impl Update {
             .first()
             .filter(|_| mode == KeysMode::Files)
             .map(advice_for_unread);
-        self.keys_text = match Settings::parse(&facts.printed).additions(mode, &wanted) {
+        self.keys_text = match KeySettings::from(&facts.settings).additions(mode, &wanted) {
             // sshd may read our file in a way that the facts don't show.
             Ok(lines) if lines.is_empty() && facts.decided.is_empty() => before.clone(),
             Ok(lines) if lines.is_empty() => lines,

@@ -12,6 +12,7 @@ use std::time::Duration;
 use nix::unistd::{Group, User, getgrouplist};
 use pki::LEAF_KEY;
 use proto::screen::BrowserAccess;
+use proto::sshd::SshdSettings;
 use proto::{Code, KeyFile, Step, StepResult, Username};
 use runtime::locked;
 use tokio::sync::Semaphore;
@@ -25,7 +26,7 @@ use crate::host;
 use crate::keys::requested::requested_files;
 use crate::keys::sshd_settings::{Demands, Revision, Scope};
 use crate::keys::{KeysMode, sshd_settings};
-use rules::{Conditions, Rules};
+use rules::Conditions;
 
 /// Asks sshd, and remembers its general settings while its files stay the same.
 #[derive(Debug)]
@@ -44,7 +45,7 @@ struct Known {
     read_at: Instant,
     conditions: Conditions,
     /// None if sshd does not tell them, for example because only root can read a file.
-    general: Option<Rules>,
+    general: Option<SshdSettings>,
     demands: Demands,
     /// The local ports on which a password is enough from outside.
     password_ports: BTreeSet<u16>,
@@ -76,9 +77,13 @@ impl Sshd {
         }
         let general = self.ask(Scope::General).await;
         let mut password_ports = BTreeSet::new();
-        for port in general.as_ref().map(Rules::ports).unwrap_or_default() {
+        for port in general
+            .as_ref()
+            .map(SshdSettings::ports)
+            .unwrap_or_default()
+        {
             let outside = self.ask(Scope::Outside(port)).await;
-            if outside.is_some_and(|rules| written.takes_password_alone(rules.as_str())) {
+            if outside.is_some_and(|settings| written.takes_password_alone(&settings)) {
                 password_ports.insert(port);
             }
         }
@@ -88,7 +93,7 @@ impl Sshd {
         let known = Known {
             password_ports,
             conditions: Conditions::of(&written.text),
-            demands: written.demands(general.as_ref().map_or("", Rules::as_str)),
+            demands: written.demands(&general.clone().unwrap_or_default()),
             general,
             read_at: Instant::now(),
             written,
@@ -103,7 +108,7 @@ impl Sshd {
     pub(super) fn ports(&self) -> BTreeSet<u16> {
         let ports = self
             .known()
-            .and_then(|known| known.general.as_ref().map(Rules::ports));
+            .and_then(|known| known.general.as_ref().map(SshdSettings::ports));
         ports.unwrap_or_default()
     }
 
@@ -147,44 +152,45 @@ impl Sshd {
 
     /// Assumes the defaults of sshd while its settings are unknown. Blocks briefly.
     pub(super) fn for_browsers(&self) -> BrowserAccess {
-        let rules = self.known().and_then(|known| known.general.clone());
-        algorithms::for_browsers(&rules.unwrap_or_else(|| Rules::new("")), &self.own_key)
+        let settings = self.known().and_then(|known| known.general.clone());
+        algorithms::for_browsers(&settings.unwrap_or_default(), &self.own_key)
     }
 
     pub(super) fn of_all_users(&self) -> StepResult {
         match self.unconditional() {
-            Some(rules) => {
-                without_tunnel(&rules).unwrap_or_else(|| Step::Sshd.passed("sshd allows a tunnel"))
-            }
+            Some(settings) => without_tunnel(&settings)
+                .unwrap_or_else(|| Step::Sshd.passed("sshd allows a tunnel")),
             None => Step::Sshd.unknown(UNKNOWN),
         }
     }
 
     pub(super) async fn of_user(&self, account: &User) -> StepResult {
-        let Some(rules) = self.rules_of(&account.name).await else {
+        let Some(settings) = self.settings_of(&account.name).await else {
             return Step::Sshd.unknown(UNKNOWN);
         };
         let mut groups = Vec::new();
-        if rules.name_groups() {
+        if rules::names_groups(&settings) {
             let account = account.clone();
             match host::ask(move || groups_of(&account)).await.flatten() {
                 Some(found) => groups = found,
                 None => return Step::Sshd.unknown("the groups of the user can't be looked up"),
             }
         }
-        match rules.refusal(&account.name, &groups) {
+        match rules::refusal(&settings, &account.name, &groups) {
             Some(keyword) => Step::Sshd.failed(
                 Code::SshdRefuses,
                 format!("{keyword} of sshd excludes the user"),
             ),
-            None => without_tunnel(&rules)
+            None => without_tunnel(&settings)
                 .unwrap_or_else(|| Step::Sshd.passed("sshd admits the user, with a tunnel")),
         }
     }
 
     /// Users can still type their passwords, so this step never fails. Another check reports where sshd looks for keys.
     pub(super) fn keys_of_all_users(&self) -> StepResult {
-        let refused = self.unconditional().and_then(|rules| without_keys(&rules));
+        let refused = self
+            .unconditional()
+            .and_then(|settings| without_keys(&settings));
         refused
             .filter(|_| !self.key_files().is_empty())
             .unwrap_or_else(|| Step::Keys.unknown(UNKNOWN))
@@ -192,9 +198,9 @@ impl Sshd {
 
     /// A broker's first request tells which file it uses.
     pub(super) fn ignores_keys(&self) -> bool {
-        self.unconditional().is_some_and(|rules| {
-            let unfound = sshd_settings::unfound_keys(rules.as_str(), self.keys, &self.key_files());
-            rules.against_keys().is_some()
+        self.unconditional().is_some_and(|settings| {
+            let unfound = sshd_settings::unfound_keys(&settings, self.keys, &self.key_files());
+            rules::against_keys(&settings).is_some()
                 || unfound.is_some_and(|problem| problem.code == Code::KeysUnread)
         })
     }
@@ -204,11 +210,11 @@ impl Sshd {
         if requested.is_empty() {
             return Step::Keys.unknown("no temporary key was installed since the agent started");
         }
-        let Some(rules) = self.rules_of(user.as_str()).await else {
+        let Some(settings) = self.settings_of(user.as_str()).await else {
             return Step::Keys.unknown(UNKNOWN);
         };
-        without_keys(&rules).unwrap_or_else(|| {
-            match sshd_settings::unfound_keys(rules.as_str(), self.keys, &requested) {
+        without_keys(&settings).unwrap_or_else(|| {
+            match sshd_settings::unfound_keys(&settings, self.keys, &requested) {
                 Some(problem) => Step::Keys.warning(problem.code, problem.text),
                 None => Step::Keys.passed("sshd finds temporary keys"),
             }
@@ -220,9 +226,9 @@ impl Sshd {
         if self.keys != KeysMode::Files || !self.key_files().contains(&KeyFile::default()) {
             return None;
         }
-        let rules = self.known().and_then(|known| known.general.clone());
-        let is_strict =
-            rules.is_none_or(|rules| rules.values("strictmodes").all(|value| value == "yes"));
+        let settings = self.known().and_then(|known| known.general.clone());
+        let is_strict = settings
+            .is_none_or(|settings| settings.values("StrictModes").all(|value| value == "yes"));
         user_files::key_warning(findings, is_strict)
     }
 
@@ -234,14 +240,14 @@ impl Sshd {
         requested_files(&self.state_directory)
     }
 
-    fn unconditional(&self) -> Option<Rules> {
+    fn unconditional(&self) -> Option<SshdSettings> {
         let known = self
             .known()
             .filter(|known| known.conditions == Conditions::None)?;
         known.general.clone()
     }
 
-    async fn rules_of(&self, user: &str) -> Option<Rules> {
+    async fn settings_of(&self, user: &str) -> Option<SshdSettings> {
         let known = self.known().filter(|known| known.general.is_some())?;
         match known.conditions {
             Conditions::None => known.general.clone(),
@@ -254,9 +260,9 @@ impl Sshd {
         }
     }
 
-    async fn ask(&self, scope: Scope<'_>) -> Option<Rules> {
-        let printed = timeout(STEP_TIMEOUT, sshd_settings::print(&self.own_key, scope)).await;
-        Some(Rules::new(&printed.ok()?.ok()?))
+    async fn ask(&self, scope: Scope<'_>) -> Option<SshdSettings> {
+        let settings = timeout(STEP_TIMEOUT, sshd_settings::print(&self.own_key, scope)).await;
+        settings.ok()?.ok()
     }
 
     fn known(&self) -> Option<Arc<Known>> {
@@ -264,18 +270,18 @@ impl Sshd {
     }
 }
 
-fn without_tunnel(rules: &Rules) -> Option<StepResult> {
+fn without_tunnel(settings: &SshdSettings) -> Option<StepResult> {
     let text = format!(
         "sshd has \"{}\", which X2Go does not work with",
-        rules.against_sessions()?
+        rules::against_sessions(settings)?
     );
     Some(Step::Sshd.failed(Code::SshdForbidsSessions, text))
 }
 
-fn without_keys(rules: &Rules) -> Option<StepResult> {
+fn without_keys(settings: &SshdSettings) -> Option<StepResult> {
     let text = format!(
         "sshd has \"{}\", so users must type their passwords",
-        rules.against_keys()?
+        rules::against_keys(settings)?
     );
     Some(Step::Keys.warning(Code::KeysRefused, text))
 }

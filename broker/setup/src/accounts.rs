@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use proto::sshd::SshdSettings;
 use provision::systemd::{UnitAction, UnitState};
 use provision::{
     AGENT_CONFIG, AGENT_PROGRAM, Change, GroupEntry, Host, Journal, OnFailure, Plan, Transaction,
@@ -246,19 +247,15 @@ async fn check_sshd(host: &Host) -> Result<()> {
         .with_context(|| format!("there is no user {name}"))?;
     let login = format!("user={name},host=localhost,addr=127.0.0.1");
     // An sshd that has never run can't tell.
-    let settings = host
-        .run(sshd::PROGRAM, &["-T", "-C", &login])
-        .await
-        .unwrap_or_default();
-    let value = |key: &str| {
-        let mut lines = settings.lines().filter_map(|line| line.split_once(' '));
-        lines.find_map(|(found, value)| found.eq_ignore_ascii_case(key).then_some(value))
-    };
+    let printed = host.run(sshd::PROGRAM, &["-T", "-C", &login]).await;
+    let settings = SshdSettings::parse(&printed.unwrap_or_default());
     ensure!(
-        value("AuthorizedKeysCommandUser") != Some(name),
+        settings.value("AuthorizedKeysCommandUser") != Some(name),
         "sshd asks for keys as {name}; set AuthorizedKeysCommandUser x2gobroker-keys"
     );
-    let patterns = value("AuthorizedKeysFile").unwrap_or(".ssh/authorized_keys");
+    let patterns = settings
+        .value("AuthorizedKeysFile")
+        .unwrap_or(".ssh/authorized_keys");
     for pattern in patterns.split(' ') {
         let file = pattern
             .replace("%h/", "")

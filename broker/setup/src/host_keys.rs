@@ -37,12 +37,9 @@ struct KeyFile {
 
 impl HostKeyFacts {
     pub(crate) async fn read(host: &Host) -> Result<Self> {
-        let settings = sshd::print_settings(host, &[]).await?;
+        let settings = sshd::read_settings(host, &[]).await?;
         let mut pairs = Vec::new();
-        let paths = settings
-            .lines()
-            .filter_map(|line| line.strip_prefix("hostkey "));
-        for path in paths.filter(|path| host.exists(path)) {
+        for path in settings.host_keys().filter(|path| host.exists(path)) {
             pairs.push(KeyPair {
                 private: KeyFile::read(host, path)?,
                 public: KeyFile::read(host, &format!("{path}.pub"))?,
@@ -50,9 +47,7 @@ impl HostKeyFacts {
         }
         Ok(Self {
             pairs,
-            has_certificates: settings
-                .lines()
-                .any(|line| line.starts_with("hostcertificate ")),
+            has_certificates: settings.has_host_certificate(),
             marker: host.text(SHARING_MARKER)?,
             has_agent: host.exists(AGENT_PROGRAM),
             needs_reload: Journal::read(host)?.is_unfinished(RELOAD),

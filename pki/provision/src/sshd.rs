@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use proto::sshd::SshdSettings;
 use runtime::files::file_state;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
@@ -15,28 +16,19 @@ use tokio::time::{sleep, timeout};
 use crate::host::{ChangeTime, Host};
 use crate::systemd::{UnitState, is_active, systemctl};
 
-/// Returns the output of `sshd -T` with these options, also while sshd is stopped. Debian's sshd tells nothing without a
-/// directory that exists only while its service runs.
-pub async fn print_settings(host: &Host, options: &[&str]) -> Result<String> {
+/// Runs `sshd -T` with these options, also while sshd is stopped. Debian's sshd tells nothing without a directory that
+/// exists only while its service runs.
+pub async fn read_settings(host: &Host, options: &[&str]) -> Result<SshdSettings> {
     let attempt = async || {
         let _or_not_needed = DirBuilder::new().mode(0o755).create(host.path("/run/sshd"));
         host.run(PROGRAM, &[&["-T"], options].concat()).await
     };
-    match attempt().await {
+    let printed = match attempt().await {
         // A restart has just removed it.
         Err(error) if format!("{error:#}").contains("/run/sshd") => attempt().await,
         printed => printed,
-    }
-}
-
-pub fn listen_addresses(printed: &str) -> Vec<SocketAddr> {
-    let address = |line: &str| {
-        line.to_lowercase()
-            .strip_prefix("listenaddress ")?
-            .parse()
-            .ok()
     };
-    printed.lines().filter_map(address).collect()
+    Ok(SshdSettings::parse(&printed?))
 }
 
 /// Returns None if systemd does not manage sshd.
@@ -69,7 +61,7 @@ impl SshdReload {
         host: &Host,
         edited_at: Option<ChangeTime>,
     ) -> Result<Option<Self>> {
-        let mut addresses = listen_addresses(&print_settings(host, &[]).await?);
+        let mut addresses = read_settings(host, &[]).await?.listen_addresses();
         let Some((unit, service)) = find_unit(host).await else {
             return Ok(None);
         };

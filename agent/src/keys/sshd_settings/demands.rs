@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::printed::{find_value, value_of};
+use proto::sshd::{SshdSettings, value_of};
 
 #[derive(Debug)]
 pub(crate) struct Demands {
@@ -17,14 +17,15 @@ pub(crate) struct Demands {
 }
 
 impl Demands {
-    /// `printed` is the output of `sshd -T`, `written` the content of its files, and `factors` those of its PAM service.
-    pub(crate) fn of(printed: &str, written: &str, factors: &BTreeSet<String>) -> Self {
-        let value = |keyword| find_value(printed, keyword);
-        let is_on = |keyword| value(keyword) == Some("yes");
+    /// `written` is the content of sshd's files, and `factors` those of its PAM service.
+    pub(crate) fn of(settings: &SshdSettings, written: &str, factors: &BTreeSet<String>) -> Self {
+        let is_on = |keyword| settings.is_on(keyword);
         let has_keys = is_on("PubkeyAuthentication");
         let uses_pam = is_on("UsePAM") && WITH_PAM.into_iter().any(is_on);
         let factors = factors.iter().filter(|_| has_keys && uses_pam);
-        let methods = value(METHODS).filter(|methods| has_keys && !allows_key_alone(methods));
+        let methods = settings
+            .value(METHODS)
+            .filter(|methods| has_keys && !allows_key_alone(methods));
         Self {
             factors: factors.cloned().collect(),
             methods: methods.map(str::to_owned),
@@ -58,10 +59,9 @@ impl Demands {
     }
 }
 
-/// Returns whether a password is enough to log in. `printed` is the output of `sshd -T`.
-pub(super) fn takes_password_alone(printed: &str, pam_asks_for_factor: bool) -> bool {
-    let value = |keyword| find_value(printed, keyword);
-    let is_on = |keyword| value(keyword) == Some("yes");
+/// Returns whether a password is enough to log in.
+pub(super) fn takes_password_alone(settings: &SshdSettings, pam_asks_for_factor: bool) -> bool {
+    let is_on = |keyword| settings.is_on(keyword);
     if is_on("UsePAM") && pam_asks_for_factor {
         return false;
     }
@@ -73,7 +73,7 @@ pub(super) fn takes_password_alone(printed: &str, pam_asks_for_factor: bool) -> 
         "keyboard-interactive" | "keyboard-interactive:pam" => by_prompt,
         _ => false,
     };
-    let mut lists = value(METHODS).unwrap_or("any").split(' ');
+    let mut lists = settings.value(METHODS).unwrap_or("any").split(' ');
     lists.any(|list| list.split(',').all(takes_password))
 }
 
@@ -107,7 +107,7 @@ const WITH_PAM: [&str; 3] = [
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{Demands, takes_password_alone};
+    use super::{Demands, SshdSettings, takes_password_alone};
 
     #[test]
     fn password_is_enough_if_one_list_of_methods_needs_nothing_else() {
@@ -126,7 +126,7 @@ mod tests {
             let printed = format!(
                 "usepam {pam}\npasswordauthentication {password}\nkbdinteractiveauthentication {prompts}\nauthenticationmethods {methods}\n"
             );
-            let found = takes_password_alone(&printed, has_factor);
+            let found = takes_password_alone(&SshdSettings::parse(&printed), has_factor);
             assert_eq!(found, expected, "{printed}{has_factor}");
         }
     }
@@ -155,7 +155,7 @@ mod tests {
             let printed = format!(
                 "usepam yes\npubkeyauthentication yes\nkbdinteractiveauthentication yes\nauthenticationmethods {methods}\n"
             );
-            let demands = Demands::of(&printed, written, &set(of_sshd));
+            let demands = Demands::of(&SshdSettings::parse(&printed), written, &set(of_sshd));
             let found = [demands.skipped(&set(of_brokers)), demands.beyond_key()];
             assert_eq!(
                 found.map(|it| it.is_some()),

@@ -8,16 +8,16 @@ use anyhow::{Context as _, bail, ensure};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use proto::KeyFile;
-use provision::sshd;
+use proto::sshd::{SshdSettings, value_of};
 use runtime::files::directory_of;
 use runtime::program::run;
 
 use crate::keys::KeysMode;
 use crate::keys::socket::HELPER_ACCOUNT;
 
-/// The settings in force that concern keys, as `sshd -T` prints them.
+/// The settings that concern keys.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settings {
+pub(crate) struct KeySettings {
     /// Values of `AuthorizedKeysFile`.
     pub(super) files: Vec<String>,
     /// The words of `AuthorizedKeysCommand`.
@@ -37,7 +37,7 @@ pub(crate) enum Scope<'a> {
 
 /// Returns the settings of sshd. sshd needs a host key for that. Only root can read those of
 /// this host, so others name a key of their own.
-pub(super) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<String> {
+pub(super) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<SshdSettings> {
     // sshd would silently leave out the files in this directory.
     let included = directory_of(Path::new(OWN_FILE));
     ensure!(
@@ -51,6 +51,7 @@ pub(super) async fn print(own_key: &Path, scope: Scope<'_>) -> anyhow::Result<St
     arguments.extend(connection.iter().flat_map(|connection| ["-C", connection]));
     run(sshd::PROGRAM, &arguments, Stdio::null(), RUN_TIMEOUT)
         .await
+        .map(|printed| SshdSettings::parse(&printed))
         .with_context(|| format!("\"{} {}\" failed", sshd::PROGRAM, arguments.join(" ")))
 }
 
@@ -72,21 +73,28 @@ pub(super) fn is_forbidden(path: &Path) -> bool {
     access(path, AccessFlags::R_OK) == Err(Errno::EACCES)
 }
 
-impl Settings {
-    pub(crate) fn parse(printed: &str) -> Self {
-        let value = |name: &str| {
-            let line = find_value(printed, name);
-            line.unwrap_or_default()
+impl From<&SshdSettings> for KeySettings {
+    fn from(settings: &SshdSettings) -> Self {
+        let words = |keyword| {
+            let value = settings.value(keyword).unwrap_or_default();
+            value
                 .split_whitespace()
                 .filter(|word| *word != "none")
                 .map(str::to_owned)
                 .collect()
         };
         Self {
-            files: value("authorizedkeysfile"),
-            command: value("authorizedkeyscommand"),
-            command_user: value("authorizedkeyscommanduser"),
+            files: words("AuthorizedKeysFile"),
+            command: words("AuthorizedKeysCommand"),
+            command_user: words("AuthorizedKeysCommandUser"),
         }
+    }
+}
+
+impl KeySettings {
+    /// Parses lines of a configuration file.
+    pub(crate) fn parse(lines: &str) -> Self {
+        Self::from(&SshdSettings::parse(lines))
     }
 
     pub(crate) fn reads(&self, file: &KeyFile) -> bool {
@@ -160,18 +168,9 @@ impl Settings {
     }
 }
 
-/// Returns the first value for a keyword, which is the one that sshd uses.
-pub(crate) fn find_value<'a>(settings: &'a str, keyword: &str) -> Option<&'a str> {
-    settings.lines().find_map(|line| value_of(line, keyword))
-}
-
-/// Returns the value in a line of settings, if the line has this keyword.
-pub(crate) fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
-    let separators = [' ', '\t', '='];
-    let (found, value) = line.trim_start().split_once(separators)?;
-    found
-        .eq_ignore_ascii_case(keyword)
-        .then_some(value.trim_start_matches(separators))
+/// Returns the first value for a keyword in the text of a configuration file.
+pub(crate) fn find_value<'a>(text: &'a str, keyword: &str) -> Option<&'a str> {
+    text.lines().find_map(|line| value_of(line, keyword))
 }
 
 /// Returns whether a setting of sshd can name this file.
@@ -210,7 +209,7 @@ pub(crate) const HELPER: &str = "/usr/lib/x2go/x2gobroker-authorizedkeys";
 mod tests {
     use proto::KeyFile;
 
-    use super::{ADDED, Settings, added_files};
+    use super::{ADDED, KeySettings, added_files};
     use crate::keys::KeysMode;
     use crate::keys::requested::requested_files;
 
@@ -265,15 +264,12 @@ mod tests {
             (debian, KeysMode::Off, String::new()),
         ] {
             let files = &wanted[..usize::from(mode == KeysMode::Files)];
-            let added = Settings::parse(printed).additions(mode, files).unwrap();
+            let added = KeySettings::parse(printed).additions(mode, files).unwrap();
             assert_eq!(
                 added.replace(&format!("{ADDED} {}\n", wanted[0]), ""),
                 expected
             );
-            // sshd prints names of settings in lower case.
-            let words = added.replace("AuthorizedKeys", "authorizedkeys");
-            let words = words.replace("File", "file").replace("Command", "command");
-            let again = Settings::parse(&words.replace("commandUser", "commanduser"));
+            let again = KeySettings::parse(&added);
             assert_eq!(again.additions(mode, files).unwrap(), "");
         }
         for (other, mode) in [
@@ -289,10 +285,12 @@ mod tests {
             ("authorizedkeysfile none\n", KeysMode::Files),
             ("authorizedkeysfile /etc/ssh/keys/%u\n", KeysMode::Files),
         ] {
-            Settings::parse(other).additions(mode, &wanted).unwrap_err();
+            KeySettings::parse(other)
+                .additions(mode, &wanted)
+                .unwrap_err();
         }
         let relative = "authorizedkeysfile .x2go/authorized_keys\n";
-        let added = Settings::parse(relative).additions(KeysMode::Files, &wanted);
+        let added = KeySettings::parse(relative).additions(KeysMode::Files, &wanted);
         assert_eq!(added.unwrap(), "");
     }
 }

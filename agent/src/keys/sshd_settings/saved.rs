@@ -3,57 +3,55 @@
 //! The file has the output of `sshd -T`, and the lines that make settings depend on a condition. The output for
 //! outside addresses follows, with a prefix for each port.
 
-use std::collections::BTreeSet;
 use std::fs;
-use std::net::SocketAddr;
 
+use proto::sshd::{SshdSettings, value_of};
 use provision::Host;
-use provision::sshd::{listen_addresses, print_settings};
+use provision::sshd::read_settings;
 use runtime::files::write_file;
 
-use super::printed::{OWN_FILE, Scope, value_of};
+use super::printed::{OWN_FILE, Scope};
 use super::written::Written;
 
 /// Saves the settings. There is no file while sshd rejects them.
 pub(crate) async fn store(host: &Host) -> anyhow::Result<()> {
-    let Ok(mut text) = print_settings(host, &[]).await else {
+    let Ok(general) = read_settings(host, &[]).await else {
         let _or_missing = fs::remove_file(host.path(FILE));
         return Ok(());
     };
     let written = Written::read(&host.path(OWN_FILE)).all_text();
     let is_condition = |line: &&str| has_blocks(line) || value_of(line, "include").is_some();
-    text.extend(
-        written
-            .lines()
-            .filter(is_condition)
-            .flat_map(|line| ["\n", line]),
-    );
-    for port in BTreeSet::from_iter(listen_addresses(&text).iter().map(SocketAddr::port)) {
+    let mut text = general.to_string();
+    let conditions = written.lines().filter(is_condition);
+    text.extend(conditions.flat_map(|line| [line, "\n"]));
+    for port in general.ports() {
         let connection = Scope::Outside(port).connection().unwrap_or_default();
-        let printed = print_settings(host, &["-C", &connection])
-            .await
-            .unwrap_or_default();
-        let prefix = outside_prefix(port);
-        text.extend(printed.lines().flat_map(|line| ["\n", &prefix, line]));
+        let outside = read_settings(host, &["-C", &connection]).await;
+        let (outside, prefix) = (
+            outside.unwrap_or_default().to_string(),
+            outside_prefix(port),
+        );
+        text.extend(outside.lines().flat_map(|line| [&prefix, line, "\n"]));
     }
     // The unit has the agent's group.
-    Ok(write_file(&host.path(FILE), text + "\n", 0o640)?)
+    Ok(write_file(&host.path(FILE), text, 0o640)?)
 }
 
 pub(super) fn read() -> Option<String> {
     fs::read_to_string(FILE).ok()
 }
 
-pub(super) fn settings(scope: Scope<'_>) -> Option<String> {
-    match scope {
-        Scope::General => read(),
-        Scope::User(_) => None,
+pub(super) fn settings(scope: Scope<'_>) -> Option<SshdSettings> {
+    let text = match scope {
+        Scope::General => read()?,
+        Scope::User(_) => return None,
         Scope::Outside(port) => {
             let (text, prefix) = (read()?, outside_prefix(port));
             let lines = text.lines().filter_map(|line| line.strip_prefix(&prefix));
-            Some(lines.flat_map(|line| [line, "\n"]).collect())
+            lines.flat_map(|line| [line, "\n"]).collect()
         }
-    }
+    };
+    Some(SshdSettings::parse(&text))
 }
 
 fn outside_prefix(port: u16) -> String {

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use proto::sshd::value_of;
 use proto::{KeyFile, Username};
 
-use super::printed::{Settings, added_files, can_be_named, find_value, is_forbidden, value_of};
+use super::printed::{KeySettings, added_files, can_be_named, find_value, is_forbidden};
 use crate::host;
 use crate::keys::KeysMode;
 
@@ -76,8 +77,8 @@ impl Written {
     /// Describes a change of the operator that has no effect because of our file.
     pub(crate) fn hidden(&self) -> Option<String> {
         let own_text = self.own_text()?;
-        let own = Settings::parse(own_text);
-        let hidden = |keyword, is_kept: &dyn Fn(&Settings) -> bool| {
+        let own = KeySettings::parse(own_text);
+        let hidden = |keyword, is_kept: &dyn Fn(&KeySettings) -> bool| {
             let (first, _) = self
                 .general()
                 .find(|(_, line)| value_of(line, keyword).is_some())?;
@@ -86,7 +87,7 @@ impl Written {
             }
             if let Some((path, line)) = self.of_operator(keyword) {
                 let text = format!("hides this line of {}: {}", path.display(), line.trim());
-                return (!is_kept(&Settings::parse(line))).then_some(text);
+                return (!is_kept(&KeySettings::parse(line))).then_some(text);
             }
             let source = Path::new(find_value(own_text, marker(keyword, own_text))?);
             // Only root can read some files.
@@ -98,7 +99,7 @@ impl Written {
                 )
             })
         };
-        let has_their_files = |theirs: &Settings| {
+        let has_their_files = |theirs: &KeySettings| {
             let is_added = |file: &str| added_files(own_text).any(|added| added == file);
             theirs.reads_homes()
                 && theirs.files.iter().all(|file| own.files.contains(file))
@@ -107,7 +108,7 @@ impl Written {
                     .iter()
                     .all(|file| is_added(file) || theirs.files.contains(file))
         };
-        let runs_their_command = |theirs: &Settings| match theirs.command.first() {
+        let runs_their_command = |theirs: &KeySettings| match theirs.command.first() {
             Some(program) => own.command.contains(program),
             None => !own.command.iter().any(|word| word == "--also"),
         };
@@ -123,7 +124,7 @@ impl Written {
 
     /// Returns a name in our file that makes sshd end connections.
     pub(super) fn harmful_name(&self) -> Option<String> {
-        let files = Settings::parse(self.own_text()?).files;
+        let files = KeySettings::parse(self.own_text()?).files;
         files.into_iter().find(|file| !can_be_named(file))
     }
 
@@ -134,7 +135,7 @@ impl Written {
         wanted: &[KeyFile],
     ) -> Option<(&Path, &str)> {
         let leaves_keys_out = |line: &str| {
-            let settings = Settings::parse(line);
+            let settings = KeySettings::parse(line);
             match mode {
                 KeysMode::Files if value_of(line, "authorizedkeysfile").is_some() => {
                     !wanted.iter().all(|file| settings.reads(file))
@@ -200,7 +201,7 @@ mod tests {
 
     use proto::KeyFile;
 
-    use super::{Settings, Written};
+    use super::{KeySettings, Written};
     use crate::keys::KeysMode;
 
     const DEBIAN: &str = "authorizedkeysfile .ssh/authorized_keys .ssh/authorized_keys2\n";
@@ -212,7 +213,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir(folder.path().join("sshd_config.d")).unwrap();
         let own = folder.path().join("sshd_config.d/01-x2gobroker.conf");
-        let lines = Settings::parse(before).additions(mode, &[KeyFile::default()]);
+        let lines = KeySettings::parse(before).additions(mode, &[KeyFile::default()]);
         fs::write(&own, lines.unwrap()).unwrap();
         fs::write(folder.path().join(name), text).unwrap();
         Written::read(&own)

@@ -1,10 +1,11 @@
 //! Our two files in sshd's directory, and the plans that take them away. These also work while sshd rejects its settings.
 
 use anyhow::Result;
+use proto::sshd::value_of;
 use provision::{Change, Host, Journal, OnFailure, Plan, Transaction};
 use runtime::files::PUBLIC;
 
-use crate::keys::sshd_settings::printed::{OWN_FILE, value_of};
+use crate::keys::sshd_settings::printed::OWN_FILE;
 
 /// The texts of missing files are empty.
 pub(crate) struct DropIns {

@@ -6,25 +6,26 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use logins::pam_stack::reached_factors;
+use proto::sshd::{SshdSettings, value_of};
 use proto::{Code, KeyFile, Problem};
 use provision::{ChangeTime, Host, sshd};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use super::drop_ins::{BROKERS_FILE, DropIns, EXEMPT_LIST, KEYWORDS};
-use super::trial::print_with;
+use super::trial::settings_with;
 use crate::config::{RawConfig, with_port};
 use crate::keys::KeysMode;
 use crate::keys::requested::requested_files;
 use crate::keys::socket::HELPER_ACCOUNT;
 use crate::keys::sshd_settings::Revision;
-use crate::keys::sshd_settings::printed::{OWN_FILE, find_value, value_of};
+use crate::keys::sshd_settings::printed::{OWN_FILE, find_value};
 use crate::keys::sshd_settings::written::Written;
 
 pub(crate) struct SshdFacts {
     pub(super) drop_ins: DropIns,
-    /// The operator's settings: the output of `sshd -T` without our files.
-    pub(super) printed: String,
+    /// The operator's settings, without our files.
+    pub(super) settings: SshdSettings,
     /// The keywords for which sshd would take the value in our files.
     pub(super) decided: Vec<&'static str>,
     pub(super) written: Written,
@@ -44,32 +45,32 @@ pub(crate) struct SshdFacts {
 
 impl SshdFacts {
     /// Needs only a few of the agent's settings, so that sshd can be set up before the others are right.
-    pub(crate) async fn read(host: &Host, settings: &RawConfig) -> Result<Self> {
+    pub(crate) async fn read(host: &Host, config: &RawConfig) -> Result<Self> {
         ensure!(host.is_privileged(), "run this as root");
         let written = Written::read(&host.path(OWN_FILE));
         let edited_at = written
             .paths()
             .filter_map(|path| host.changed_at(host.name_of(path)))
             .max();
-        let printed = print_with(host, ["", ""]).await?;
+        let settings = settings_with(host, ["", ""]).await?;
         let beside_brokers = Written::read(&host.path(BROKERS_FILE));
         let exemptions = beside_brokers
             .of_operator(EXEMPT_LIST)
             .and_then(|(_, line)| value_of(line, EXEMPT_LIST));
         Ok(Self {
             drop_ins: DropIns::read(host)?,
-            decided: decided_keywords(host, &printed).await?,
+            decided: decided_keywords(host, &settings).await?,
             followed_exemptions: exemptions.unwrap_or_default().to_owned(),
             hides_setting: written.hidden().is_some(),
             has_block_with_command: written.block_without_keys(KeysMode::Command, &[]).is_some(),
             edited_at,
             has_unit: sshd::find_unit(host).await.is_some(),
             has_helper_account: host.account(HELPER_ACCOUNT)?.is_some(),
-            requested: requested_files(&host.path(&settings.state_directory)),
-            brokers: brokers(host, settings).await,
-            note_on_factors: note_on_factors(&printed).filter(|_| host.is_local()),
+            requested: requested_files(&host.path(&config.state_directory)),
+            brokers: brokers(host, config).await,
+            note_on_factors: note_on_factors(&settings).filter(|_| host.is_local()),
             written,
-            printed,
+            settings,
         })
     }
 
@@ -87,24 +88,29 @@ pub(crate) fn needs_following(host: &Host) -> bool {
 }
 
 /// sshd may not read our directory, or find a keyword in an earlier file.
-async fn decided_keywords(host: &Host, printed: &str) -> Result<Vec<&'static str>> {
+async fn decided_keywords(host: &Host, settings: &SshdSettings) -> Result<Vec<&'static str>> {
     let keys = format!(
         "AuthorizedKeysFile /{PROBE}\nAuthorizedKeysCommand /{PROBE}\nAuthorizedKeysCommandUser nobody\n"
     );
-    let brokers = find_value(printed, EXEMPT_LIST).map(|_| format!("{EXEMPT_LIST} {PROBE}\n"));
-    let probed = print_with(host, [&keys, &brokers.unwrap_or_default()]).await?;
-    let is_decided =
-        |keyword: &&str| find_value(&probed, keyword).is_some_and(|value| value.ends_with(PROBE));
+    let brokers = settings
+        .value(EXEMPT_LIST)
+        .map(|_| format!("{EXEMPT_LIST} {PROBE}\n"));
+    let probed = settings_with(host, [&keys, &brokers.unwrap_or_default()]).await?;
+    let is_decided = |keyword: &&str| {
+        probed
+            .value(keyword)
+            .is_some_and(|value| value.ends_with(PROBE))
+    };
     Ok(KEYWORDS.into_iter().filter(is_decided).collect())
 }
 
 /// Returns the addresses of the brokers that the CA lists, or else the addresses of the seeds.
-async fn brokers(host: &Host, settings: &RawConfig) -> BTreeSet<IpAddr> {
-    let listed = pki::listed_brokers(&host.path(&settings.identity));
+async fn brokers(host: &Host, config: &RawConfig) -> BTreeSet<IpAddr> {
+    let listed = pki::listed_brokers(&host.path(&config.identity));
     let mut addresses: BTreeSet<_> = listed.iter().map(|broker| broker.address).collect();
     let mut names: Vec<_> = listed.iter().map(pki::ListedBroker::seed).collect();
     if names.is_empty() {
-        names = settings
+        names = config
             .seeds
             .iter()
             .flat_map(|seed| with_port(seed))
@@ -118,10 +124,10 @@ async fn brokers(host: &Host, settings: &RawConfig) -> BTreeSet<IpAddr> {
     addresses
 }
 
-fn note_on_factors(printed: &str) -> Option<String> {
+fn note_on_factors(settings: &SshdSettings) -> Option<String> {
     // This host may be a broker, too.
     let text = Revision::read()
-        .demands(printed)
+        .demands(settings)
         .skipped(&reached_factors("x2gobroker"))?;
     let remedy = Problem::new(Code::FactorSkipped, "").remedy;
     Some(format!(

@@ -9,11 +9,10 @@ use anyhow::{Result, ensure};
 
 use super::drop_ins::{BROKERS_FILE, EXEMPT_LIST};
 use super::facts::SshdFacts;
-use crate::keys::sshd_settings::printed::find_value;
 
 /// Returns the text of our file, which adds the brokers to the operator's own list. Empty if no file is needed.
 pub(super) fn exemption(facts: &SshdFacts) -> Result<String> {
-    let Some(theirs) = find_value(&facts.printed, EXEMPT_LIST).map(entries) else {
+    let Some(theirs) = facts.settings.value(EXEMPT_LIST).map(entries) else {
         return Ok(String::new());
     };
     let mut wanted = with_brokers(&theirs, &facts.brokers);

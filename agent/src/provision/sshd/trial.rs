@@ -8,14 +8,15 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Component, Path};
 
 use anyhow::{Context as _, Result, anyhow};
+use proto::sshd::{SshdSettings, value_of};
 use provision::{Host, sshd};
 use runtime::files::directory_of;
 
 use super::drop_ins::FILES;
-use crate::keys::sshd_settings::printed::{OWN_FILE, value_of};
+use crate::keys::sshd_settings::printed::OWN_FILE;
 
-/// Returns the output of `sshd -T`. `texts` are for each of [`FILES`].
-pub(super) async fn print_with(host: &Host, texts: [&str; 2]) -> Result<String> {
+/// `texts` are for each of [`FILES`].
+pub(super) async fn settings_with(host: &Host, texts: [&str; 2]) -> Result<SshdSettings> {
     let folder = tempfile::Builder::new()
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir_in(host.path("/run"))
@@ -24,9 +25,9 @@ pub(super) async fn print_with(host: &Host, texts: [&str; 2]) -> Result<String> 
     copy_file(host, &copy, Path::new(MAIN_FILE))
         .and_then(|()| link_drop_ins(host, &copy, texts))
         .context("the settings of sshd in /etc/ssh can't be read")?;
-    let printed =
-        sshd::print_settings(host, &["-f", &copy.path(MAIN_FILE).to_string_lossy()]).await;
-    printed
+    let settings =
+        sshd::read_settings(host, &["-f", &copy.path(MAIN_FILE).to_string_lossy()]).await;
+    settings
         .map_err(|error| anyhow!(format!("{error:#}").replace(&*copy.root().to_string_lossy(), "")))
 }
 

@@ -7,21 +7,20 @@ use proto::PublicKey;
 use proto::screen::{
     BrowserAccess, BrowserSshd, CIPHERS, HOST_KEY_TYPES, KEY_EXCHANGES, LoginKeyType,
 };
-
-use super::rules::Rules;
+use proto::sshd::SshdSettings;
 
 /// `own_key` is the key that the agent has named to sshd, which lists it among the host keys. Blocks briefly.
-pub(super) fn for_browsers(rules: &Rules, own_key: &Path) -> BrowserAccess {
+pub(super) fn for_browsers(settings: &SshdSettings, own_key: &Path) -> BrowserAccess {
     for (keyword, offered) in [("KexAlgorithms", &KEY_EXCHANGES[..]), ("Ciphers", &CIPHERS)] {
-        if !offered.iter().any(|name| allows(rules, keyword, name)) {
+        if !offered.iter().any(|name| allows(settings, keyword, name)) {
             return Err(lacks(keyword, offered));
         }
     }
-    let host_key = host_key(rules, own_key)?;
+    let host_key = host_key(settings, own_key)?;
     // Before OpenSSH 8.5, the keyword has another name.
     let accepts = |name| {
-        allows(rules, "PubkeyAcceptedAlgorithms", name)
-            && allows(rules, "PubkeyAcceptedKeyTypes", name)
+        allows(settings, "PubkeyAcceptedAlgorithms", name)
+            && allows(settings, "PubkeyAcceptedKeyTypes", name)
     };
     // Enterprise Linux 8 has its crypto policy on the command line of sshd. In FIPS mode, it has no such host key.
     let has_ed25519 = host_key.as_str().starts_with(ED25519);
@@ -32,13 +31,13 @@ pub(super) fn for_browsers(rules: &Rules, own_key: &Path) -> BrowserAccess {
     };
     Ok(BrowserSshd {
         login_key: Some(login_key),
-        ports: rules.ports().into_iter().collect(),
+        ports: settings.ports().into_iter().collect(),
         ..BrowserSshd::with_host_key(host_key)
     })
 }
 
-fn host_key(rules: &Rules, own_key: &Path) -> Result<PublicKey, String> {
-    let named = rules.values("HostKey");
+fn host_key(settings: &SshdSettings, own_key: &Path) -> Result<PublicKey, String> {
+    let named = settings.host_keys();
     let mut files = Vec::from_iter(named.filter(|file| Path::new(file) != own_key));
     if files.is_empty() {
         files.extend(DEFAULT_HOST_KEYS);
@@ -50,7 +49,7 @@ fn host_key(rules: &Rules, own_key: &Path) -> Result<PublicKey, String> {
     };
     let keys = Vec::from_iter(files.iter().filter_map(read));
     let allowed = HOST_KEY_TYPES.into_iter();
-    let mut allowed = allowed.filter(|name| allows(rules, "HostKeyAlgorithms", name));
+    let mut allowed = allowed.filter(|name| allows(settings, "HostKeyAlgorithms", name));
     // sshd uses the first key of a type.
     let found = allowed.find_map(|name| keys.iter().find(|key| key.as_str().starts_with(name)));
     found.cloned().ok_or_else(|| {
@@ -60,8 +59,8 @@ fn host_key(rules: &Rules, own_key: &Path) -> Result<PublicKey, String> {
 }
 
 /// A keyword that sshd does not print forbids nothing.
-fn allows(rules: &Rules, keyword: &str, algorithm: &str) -> bool {
-    let mut lists = rules.values(keyword);
+fn allows(settings: &SshdSettings, keyword: &str, algorithm: &str) -> bool {
+    let mut lists = settings.values(keyword);
     lists.all(|list| list.split(',').any(|name| name == algorithm))
 }
 
@@ -81,7 +80,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    use super::{Rules, for_browsers};
+    use super::{SshdSettings, for_browsers};
 
     #[test]
     fn keys_follow_the_settings_or_the_obstacle_is_named() {
@@ -123,8 +122,8 @@ mod tests {
                 "sshd has no Ed25519 or ECDSA HostKey",
             ),
         ] {
-            let rules = Rules::new(&format!("{host_keys}{printed}"));
-            let found = for_browsers(&rules, Path::new("/own.key")).map(|sshd| {
+            let settings = SshdSettings::parse(&format!("{host_keys}{printed}"));
+            let found = for_browsers(&settings, Path::new("/own.key")).map(|sshd| {
                 let (host_key, _) = sshd.host_key.as_str().split_once(' ').unwrap();
                 format!("{host_key} {:?}", sshd.login_key.unwrap())
             });

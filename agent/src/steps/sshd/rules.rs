@@ -1,11 +1,6 @@
 //! What the settings of sshd mean for a login, see sshd_config(5).
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-/// The output of `sshd -T`. Cheap to clone.
-#[derive(Clone, Debug)]
-pub(super) struct Rules(Arc<str>);
+use proto::sshd::{SshdSettings, value_of};
 
 /// What the settings depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +44,7 @@ impl Conditions {
     }
 }
 
-/// Such a block changes none of the [`Rules`]. One without lines comes from a file that only root can read.
+/// Such a block changes no result of this module. One without lines comes from a file that only root can read.
 fn is_only_about_passwords(block: &[&str]) -> bool {
     let is_about_passwords = |line: &&str| {
         has_keyword(line, "PasswordAuthentication")
@@ -61,90 +56,60 @@ fn is_only_about_passwords(block: &[&str]) -> bool {
 }
 
 fn has_keyword(line: &str, keyword: &str) -> bool {
-    line.split_once([' ', '\t', '='])
-        .is_some_and(|(first, _)| first.eq_ignore_ascii_case(keyword))
+    value_of(line, keyword).is_some()
 }
 
-impl Rules {
-    pub(super) fn new(printed: &str) -> Self {
-        Self(printed.into())
-    }
+/// Returns a line with which no X2Go session can start. Clients run commands, and get the picture through a tunnel.
+pub(super) fn against_sessions(settings: &SshdSettings) -> Option<String> {
+    AGAINST_SESSIONS
+        .iter()
+        .find_map(|(keyword, value)| line_if(settings, keyword, |found| found == *value))
+}
 
-    pub(super) fn as_str(&self) -> &str {
-        &self.0
-    }
+/// Returns a line with which sshd refuses temporary keys.
+pub(super) fn against_keys(settings: &SshdSettings) -> Option<String> {
+    line_if(settings, "PubkeyAuthentication", |value| value == "no").or_else(|| {
+        line_if(settings, "RequiredRSASize", |value| {
+            value.parse().is_ok_and(|bits: u32| bits > KEY_BITS)
+        })
+    })
+}
 
-    pub(super) fn ports(&self) -> BTreeSet<u16> {
-        let port = |address: &str| address.split(' ').next()?.rsplit_once(':')?.1.parse().ok();
-        self.values("ListenAddress").filter_map(port).collect()
-    }
+pub(super) fn names_groups(settings: &SshdSettings) -> bool {
+    settings.value("AllowGroups").is_some() || settings.value("DenyGroups").is_some()
+}
 
-    /// Returns the number of connections without a login from which sshd drops further ones.
-    pub(super) fn max_startups(&self) -> Option<usize> {
-        let limits = self
-            .values("MaxStartups")
-            .chain(self.values("PerSourceMaxStartups"));
-        limits
-            .filter_map(|value| value.split(':').next()?.parse().ok())
-            .min()
-    }
+/// Returns the keyword that excludes a user from every address.
+pub(super) fn refusal(
+    settings: &SshdSettings,
+    user: &str,
+    groups: &[String],
+) -> Option<&'static str> {
+    let has_group = |pattern: &str| groups.iter().any(|group| matches(pattern, group));
+    // The part after the last @ is for the address of the client.
+    let may_be_user =
+        |pattern: &str| matches(pattern.rsplit_once('@').map_or(pattern, |it| it.0), user);
+    let is_user = |pattern: &str| !pattern.contains('@') && matches(pattern, user);
+    let denies = |keyword, is_meant: &dyn Fn(&str) -> bool| {
+        settings.values(keyword).any(is_meant).then_some(keyword)
+    };
+    let omits = |keyword, is_meant: &dyn Fn(&str) -> bool| {
+        let mut patterns = settings.values(keyword).peekable();
+        (patterns.peek().is_some() && !patterns.any(is_meant)).then_some(keyword)
+    };
+    denies("DenyUsers", &is_user)
+        .or_else(|| omits("AllowUsers", &may_be_user))
+        .or_else(|| denies("DenyGroups", &has_group))
+        .or_else(|| omits("AllowGroups", &has_group))
+}
 
-    /// Returns a line with which no X2Go session can start. Clients run commands, and get the picture through a tunnel.
-    pub(super) fn against_sessions(&self) -> Option<String> {
-        AGAINST_SESSIONS
-            .iter()
-            .find_map(|(keyword, value)| self.line_if(keyword, |it| it == *value))
-    }
-
-    /// Returns a line with which sshd refuses temporary keys.
-    pub(super) fn against_keys(&self) -> Option<String> {
-        self.line_if("PubkeyAuthentication", |it| it == "no")
-            .or_else(|| {
-                self.line_if("RequiredRSASize", |it| {
-                    it.parse().is_ok_and(|bits: u32| bits > KEY_BITS)
-                })
-            })
-    }
-
-    pub(super) fn name_groups(&self) -> bool {
-        self.values("AllowGroups")
-            .chain(self.values("DenyGroups"))
-            .next()
-            .is_some()
-    }
-
-    /// Returns the keyword that excludes a user from every address.
-    pub(super) fn refusal(&self, user: &str, groups: &[String]) -> Option<&'static str> {
-        let has_group = |pattern: &str| groups.iter().any(|group| matches(pattern, group));
-        // The part after the last @ is for the address of the client.
-        let may_be_user =
-            |pattern: &str| matches(pattern.rsplit_once('@').map_or(pattern, |it| it.0), user);
-        let is_user = |pattern: &str| !pattern.contains('@') && matches(pattern, user);
-        let denies = |keyword, is_meant: &dyn Fn(&str) -> bool| {
-            self.values(keyword).any(is_meant).then_some(keyword)
-        };
-        let omits = |keyword, is_meant: &dyn Fn(&str) -> bool| {
-            let mut patterns = self.values(keyword).peekable();
-            (patterns.peek().is_some() && !patterns.any(is_meant)).then_some(keyword)
-        };
-        denies("DenyUsers", &is_user)
-            .or_else(|| omits("AllowUsers", &may_be_user))
-            .or_else(|| denies("DenyGroups", &has_group))
-            .or_else(|| omits("AllowGroups", &has_group))
-    }
-
-    fn line_if(&self, keyword: &str, is_meant: impl Fn(&str) -> bool) -> Option<String> {
-        let value = self.values(keyword).find(|value| is_meant(value))?;
-        Some(format!("{keyword} {value}"))
-    }
-
-    /// sshd prints a line for each entry of a list.
-    pub(super) fn values(&self, keyword: &str) -> impl Iterator<Item = &str> {
-        let lines = self.0.lines().filter_map(|line| line.split_once(' '));
-        lines
-            .filter(move |(found, _)| found.eq_ignore_ascii_case(keyword))
-            .map(|(_, value)| value)
-    }
+fn line_if(
+    settings: &SshdSettings,
+    keyword: &str,
+    is_meant: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let value = settings.values(keyword).find(|value| is_meant(value))?;
+    Some(format!("{keyword} {value}"))
 }
 
 /// Matches a pattern with `*` and `?`, byte by byte as sshd does.
@@ -188,7 +153,7 @@ const KEY_BITS: u32 = 3072;
 
 #[cfg(test)]
 mod tests {
-    use super::{Conditions, Rules};
+    use super::{Conditions, SshdSettings, against_keys, against_sessions, refusal};
 
     #[test]
     fn block_that_only_concerns_passwords_is_no_condition() {
@@ -224,7 +189,7 @@ mod tests {
             ("allowusers ann\ndenyusers *", Some("DenyUsers")),
         ] {
             assert_eq!(
-                Rules::new(printed).refusal("ann", &groups),
+                refusal(&SshdSettings::parse(printed), "ann", &groups),
                 expected,
                 "{printed}"
             );
@@ -235,15 +200,18 @@ mod tests {
     fn lines_against_sessions_and_keys_are_named() {
         let usual = "listenaddress [::]:22\nlistenaddress 10.0.0.1:2222 rdomain a\nallowtcpforwarding local\n\
                      requiredrsasize 3072\n";
-        let rules = Rules::new(usual);
-        assert_eq!(rules.ports(), [22, 2222].into());
+        let settings = SshdSettings::parse(usual);
+        assert_eq!(settings.ports(), [22, 2222].into());
         assert_eq!(
-            (rules.against_sessions(), rules.against_keys()),
+            (against_sessions(&settings), against_keys(&settings)),
             (None, None)
         );
-        let rules = Rules::new("disableforwarding yes\nrequiredrsasize 4096\n");
-        assert_eq!(rules.against_sessions().unwrap(), "DisableForwarding yes");
-        assert_eq!(rules.against_keys().unwrap(), "RequiredRSASize 4096");
+        let settings = SshdSettings::parse("disableforwarding yes\nrequiredrsasize 4096\n");
+        assert_eq!(
+            against_sessions(&settings).unwrap(),
+            "DisableForwarding yes"
+        );
+        assert_eq!(against_keys(&settings).unwrap(), "RequiredRSASize 4096");
     }
 
     #[test]
