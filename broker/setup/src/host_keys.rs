@@ -45,6 +45,10 @@ impl HostKeyFacts {
                 public: KeyFile::read(host, &format!("{path}.pub"))?,
             });
         }
+        ensure!(
+            !pairs.is_empty(),
+            "found no SSH host key on this host; check the HostKey lines that sshd -T prints"
+        );
         Ok(Self {
             pairs,
             has_certificates: settings.has_host_certificate(),
