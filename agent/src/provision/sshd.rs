@@ -1,5 +1,6 @@
 //! The plans that make sshd find temporary keys, in addition to the keys of the operator's own settings.
 
+mod drop_in;
 mod drop_ins;
 mod facts;
 mod penalties;
@@ -13,15 +14,16 @@ use crate::keys::KeysMode;
 use crate::keys::socket::HELPER_ACCOUNT;
 use crate::keys::sshd_settings::printed::{KeySettings, OWN_FILE, added_files, can_be_named};
 use crate::keys::sshd_settings::unnamed_file;
+use drop_in::DropIn;
 pub(super) use drop_ins::DropIns;
-use drop_ins::{BROKERS_FILE, RELOAD, replace};
+use drop_ins::RELOAD;
 pub(super) use facts::{SshdFacts, needs_following};
 
 /// Changes to our two files, which take effect with one reload.
 #[derive(Default)]
 struct Update {
     files: Transaction,
-    /// Our file for keys afterwards.
+    /// Our lines for keys afterwards.
     keys_text: String,
     notes: String,
     /// Why sshd won't find all temporary keys even so.
@@ -64,7 +66,7 @@ pub(super) fn plan_following(facts: &SshdFacts, mode: KeysMode) -> Plan {
     if facts.hides_setting {
         update.set_keys(facts, mode, &[]);
     }
-    if !facts.drop_ins.brokers.is_empty()
+    if !facts.drop_ins.brokers.own_lines.is_empty()
         && let Err(error) = update.exempt_brokers(facts)
     {
         update.problem.get_or_insert(error.to_string());
@@ -108,7 +110,7 @@ impl Update {
 
     /// Keeps the key files that earlier runs have added.
     fn set_keys(&mut self, facts: &SshdFacts, mode: KeysMode, key_files: &[KeyFile]) {
-        let before = &facts.drop_ins.keys;
+        let before = &facts.drop_ins.keys.own_lines;
         let mut files: Vec<KeyFile> = added_files(before).flat_map(KeyFile::parse).collect();
         for file in key_files
             .iter()
@@ -126,7 +128,7 @@ impl Update {
             .first()
             .filter(|_| mode == KeysMode::Files)
             .map(advice_for_unread);
-        self.keys_text = match KeySettings::from(&facts.settings).additions(mode, &wanted) {
+        let keys_text = match KeySettings::from(&facts.settings).additions(mode, &wanted) {
             // sshd may read our file in a way that the facts don't show.
             Ok(lines) if lines.is_empty() && facts.decided.is_empty() => before.clone(),
             Ok(lines) if lines.is_empty() => lines,
@@ -134,36 +136,42 @@ impl Update {
                 self.problem = Some(error.to_string());
                 before.clone()
             }),
-            // The operator's settings allow no addition, so no file of ours may weaken them.
+            // The operator's settings allow no addition, so no line of ours may weaken them.
             Err(error) => {
                 self.problem = Some(error.to_string());
                 String::new()
             }
         };
-        let change = replace(OWN_FILE, before, &self.keys_text);
-        self.add(change, "users can log in with temporary keys");
+        self.set_lines(
+            &facts.drop_ins.keys,
+            &keys_text,
+            "users can log in with temporary keys",
+        );
+        self.keys_text = keys_text;
     }
 
     fn exempt_brokers(&mut self, facts: &SshdFacts) -> Result<()> {
         let text = penalties::exemption(facts);
-        let change = replace(
-            BROKERS_FILE,
+        let lines = text.as_deref().unwrap_or_default();
+        self.set_lines(
             &facts.drop_ins.brokers,
-            text.as_deref().unwrap_or_default(),
+            lines,
+            "sshd never locks out a broker",
         );
-        self.add(change, "sshd never locks out a broker");
         text.map(drop)
     }
 
-    fn add(&mut self, change: Option<Change>, purpose: &str) {
-        self.files.report += &match &change {
-            Some(Change::Write { path, .. }) => {
-                format!("Wrote {}, so that {purpose}\n", path.display())
-            }
-            Some(Change::Remove(path)) => format!("Removed {}\n", path.display()),
-            _ => return,
+    fn set_lines(&mut self, file: &DropIn, lines: &str, purpose: &str) {
+        let Some(change) = file.replace_own_lines(lines) else {
+            return;
         };
-        self.files.changes.extend(change);
+        let path = file.path;
+        self.files.report += &match change {
+            Change::Remove(_) => format!("Removed {path}\n"),
+            _ if lines.is_empty() => format!("Removed our lines from {path}; yours stay\n"),
+            _ => format!("Wrote {path}, so that {purpose}\n"),
+        };
+        self.files.changes.push(change);
     }
 
     fn into_plan(mut self, facts: &SshdFacts) -> Plan {

@@ -177,8 +177,11 @@ impl Written {
 /// Returns the start of the comment that names the file on which a setting of ours is based.
 fn marker(keyword: &str, own_text: &str) -> &'static str {
     let [files, command] = KEYWORDS;
-    let is_second =
-        keyword == command && own_text.lines().any(|line| value_of(line, files).is_some());
+    // Blocks in our file are the operator's.
+    let mut general = own_text
+        .lines()
+        .take_while(|line| value_of(line, "match").is_none());
+    let is_second = keyword == command && general.any(|line| value_of(line, files).is_some());
     if is_second {
         "#CommandCopied"
     } else {

@@ -24,7 +24,7 @@ use crate::keys::sshd_settings::written::Written;
 
 pub(crate) struct SshdFacts {
     pub(super) drop_ins: DropIns,
-    /// The operator's settings, without our files.
+    /// The operator's settings, without our lines.
     pub(super) settings: SshdSettings,
     /// The keywords for which sshd would take the value in our files.
     pub(super) decided: Vec<&'static str>,
@@ -52,14 +52,15 @@ impl SshdFacts {
             .paths()
             .filter_map(|path| host.changed_at(host.name_of(path)))
             .max();
-        let settings = settings_with(host, ["", ""]).await?;
+        let drop_ins = DropIns::read(host)?;
+        let texts = drop_ins.files().map(|file| file.without_own_lines.as_str());
+        let settings = settings_with(host, texts).await?;
         let beside_brokers = Written::read(&host.path(BROKERS_FILE));
         let exemptions = beside_brokers
             .of_operator(EXEMPT_LIST)
             .and_then(|(_, line)| value_of(line, EXEMPT_LIST));
         Ok(Self {
-            drop_ins: DropIns::read(host)?,
-            decided: decided_keywords(host, &settings).await?,
+            decided: decided_keywords(host, &drop_ins, &settings).await?,
             followed_exemptions: exemptions.unwrap_or_default().to_owned(),
             hides_setting: written.hidden().is_some(),
             has_block_with_command: written.block_without_keys(KeysMode::Command, &[]).is_some(),
@@ -69,6 +70,7 @@ impl SshdFacts {
             requested: requested_files(&host.path(&config.state_directory)),
             brokers: brokers(host, config).await,
             note_on_factors: note_on_factors(&settings).filter(|_| host.is_local()),
+            drop_ins,
             written,
             settings,
         })
@@ -88,14 +90,20 @@ pub(crate) fn needs_following(host: &Host) -> bool {
 }
 
 /// sshd may not read our directory, or find a keyword in an earlier file.
-async fn decided_keywords(host: &Host, settings: &SshdSettings) -> Result<Vec<&'static str>> {
+async fn decided_keywords(
+    host: &Host,
+    drop_ins: &DropIns,
+    settings: &SshdSettings,
+) -> Result<Vec<&'static str>> {
     let keys = format!(
         "AuthorizedKeysFile /{PROBE}\nAuthorizedKeysCommand /{PROBE}\nAuthorizedKeysCommandUser nobody\n"
     );
     let brokers = settings
         .value(EXEMPT_LIST)
         .map(|_| format!("{EXEMPT_LIST} {PROBE}\n"));
-    let probed = settings_with(host, [&keys, &brokers.unwrap_or_default()]).await?;
+    let keys = keys + &drop_ins.keys.operator_lines;
+    let brokers = brokers.unwrap_or_default() + &drop_ins.brokers.operator_lines;
+    let probed = settings_with(host, [&keys, &brokers]).await?;
     let is_decided = |keyword: &&str| {
         probed
             .value(keyword)

@@ -10,15 +10,15 @@ use anyhow::{Result, ensure};
 use super::drop_ins::{BROKERS_FILE, EXEMPT_LIST};
 use super::facts::SshdFacts;
 
-/// Returns the text of our file, which adds the brokers to the operator's own list. Empty if no file is needed.
+/// Returns the lines for our file, which add the brokers to the operator's own list. Empty if none are needed.
 pub(super) fn exemption(facts: &SshdFacts) -> Result<String> {
     let Some(theirs) = facts.settings.value(EXEMPT_LIST).map(entries) else {
         return Ok(String::new());
     };
     let mut wanted = with_brokers(&theirs, &facts.brokers);
     // Otherwise, our file would hide later changes of the operator's list.
-    let is_followed =
-        !facts.drop_ins.brokers.is_empty() || theirs == entries(&facts.followed_exemptions);
+    let is_followed = !facts.drop_ins.brokers.own_lines.is_empty()
+        || theirs == entries(&facts.followed_exemptions);
     if is_followed && facts.decided.contains(&EXEMPT_LIST) {
         return Ok(text_of(&wanted));
     }
@@ -29,7 +29,7 @@ pub(super) fn exemption(facts: &SshdFacts) -> Result<String> {
         missing.join(",")
     );
     Ok(if facts.decided.is_empty() {
-        facts.drop_ins.brokers.clone()
+        facts.drop_ins.brokers.own_lines.clone()
     } else {
         String::new()
     })
