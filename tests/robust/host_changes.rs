@@ -5,6 +5,7 @@ mod copies;
 mod host_keys;
 mod retirement;
 mod rooted_host;
+mod sshd;
 mod two_hosts;
 
 use rooted_host::assert_same;

@@ -9,6 +9,7 @@ use std::process::Output;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use proto::sshd::SshdSettings;
 use proto::v1;
 use tests::binaries;
 use tests::process::{command, run};
@@ -233,10 +234,12 @@ fn broker_example_forces_command_except_for_its_own_account() {
             .output()
             .unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
-        let forced = text
-            .lines()
-            .find_map(|line| line.strip_prefix("forcecommand "));
-        assert_eq!(forced, Some(expected), "{user}: {text}");
+        let settings = SshdSettings::parse(&text);
+        assert_eq!(
+            settings.value("ForceCommand"),
+            Some(expected),
+            "{user}: {text}"
+        );
     }
 }
 
