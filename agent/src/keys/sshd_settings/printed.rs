@@ -9,6 +9,7 @@ use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use proto::KeyFile;
 use proto::sshd::{SshdSettings, value_of};
+use provision::sshd;
 use runtime::files::directory_of;
 use runtime::program::run;
 
