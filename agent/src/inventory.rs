@@ -37,7 +37,7 @@ pub use processes::ProcError;
 pub(crate) use processes::has_process;
 pub use reading::{Owner, Reading, Skip};
 pub use sqlite::{DatabaseError, Locker, SessionDatabase};
-pub use state::admission::{LoginStage, Refusal, Request, Verdict};
+pub use state::admission::{LoginStage, Purpose, Refusal, Request, Verdict};
 pub use state::{Blame, Culprit, KnownKinds, Snapshot};
 
 impl Inventory {

@@ -36,7 +36,7 @@ use tonic::{Request, Response, Status};
 use crate::access::authorise::{Rpc, authorise, authorise_with_own};
 use crate::access::login_proof::LoginProofs;
 use crate::host::load::users::UserMeter;
-use crate::inventory::{self, Inventory, Refusal, Verdict};
+use crate::inventory::{self, Inventory, Purpose, Refusal, Verdict};
 use crate::keys::Keys;
 use crate::notices::desktops::Desktops;
 use crate::operations::Operations;
@@ -98,6 +98,7 @@ impl AgentService {
         request: Request<v1::AdmitRequest>,
     ) -> Result<v1::AdmitResponse, ServiceError> {
         let caller = authorise(request.extensions(), Rpc::Admit)?;
+        let purpose = Purpose::from(request.get_ref());
         let v1::AdmitRequest {
             node,
             user,
@@ -106,7 +107,7 @@ impl AgentService {
             proof,
             limited,
             only_new,
-            only_existing,
+            only_existing: _,
             target,
             call,
         } = request.into_inner();
@@ -124,7 +125,7 @@ impl AgentService {
             let request = inventory::Request {
                 user: user.clone(),
                 forced,
-                only_new,
+                purpose,
                 profile: profile.clone(),
                 is_limited: limited,
                 would_fail: stopped_by.is_some(),
@@ -132,8 +133,6 @@ impl AgentService {
             };
             if stopped_by.as_ref().is_some_and(lacks_account) {
                 Verdict::Refused(Refusal::NoAccount)
-            } else if only_existing {
-                self.inventory.confirm(&request)
             } else {
                 self.inventory.decide(&request)
             }

@@ -160,23 +160,15 @@ impl Agent for Service {
             .mix
             .as_ref()
             .is_some_and(|mix| mix.failing_check == Some(self.host));
-        let decide = if request.only_existing {
-            Inventory::confirm
-        } else {
-            Inventory::decide
-        };
-        let verdict = decide(
-            &self.inventory,
-            &inventory::Request {
-                user: Username::parse(&request.user).unwrap(),
-                forced: request.forced,
-                only_new: request.only_new,
-                profile: SessionProfileId::parse(&request.profile).ok(),
-                is_limited: request.limited,
-                would_fail: has_failing_check || account == Account::Denied,
-                call: NonZeroU64::new(request.call),
-            },
-        );
+        let verdict = self.inventory.decide(&inventory::Request {
+            user: Username::parse(&request.user).unwrap(),
+            forced: request.forced,
+            purpose: (&request).into(),
+            profile: SessionProfileId::parse(&request.profile).ok(),
+            is_limited: request.limited,
+            would_fail: has_failing_check || account == Account::Denied,
+            call: NonZeroU64::new(request.call),
+        });
         // The poller does this before the agent answers.
         self.inventory.save_profiles();
         self.be_busy().await;

@@ -122,22 +122,9 @@ impl Inventory {
 
     /// Like [`Self::admit`], with the sessions of the last poll.
     pub fn decide(&self, request: &Request) -> Verdict {
-        self.decide_with(State::admit, request)
-    }
-
-    /// Like [`Self::decide`], but makes no new reservation.
-    pub fn confirm(&self, request: &Request) -> Verdict {
-        self.decide_with(State::confirm, request)
-    }
-
-    fn decide_with(
-        &self,
-        rule: fn(&mut State, &Request, Now) -> Verdict,
-        request: &Request,
-    ) -> Verdict {
         let (mut state, now) = self.lock();
         let before = state.reservations.get(&request.user).cloned();
-        let verdict = rule(&mut state, request, now);
+        let verdict = state.admit(request, now);
         // Most logins change nothing, and a snapshot has copies of all sessions.
         if state.reservations.get(&request.user) != before.as_ref() {
             self.publish(&state, now);

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{Inventory, Reading, Refusal, Request, SessionDatabase, Verdict};
+use super::{Inventory, Purpose, Reading, Refusal, Request, SessionDatabase, Verdict};
 use crate::testing::Server;
 
 /// 2026-11-22 05:00 UTC.
@@ -31,7 +31,7 @@ fn request(name: &str) -> Request {
         call: None,
         user: Username::parse(name).unwrap(),
         forced: true,
-        only_new: false,
+        purpose: Purpose::ResumeOrStart,
         profile: None,
     }
 }

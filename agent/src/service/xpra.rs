@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::host::{self, sockets};
-use crate::inventory::{Inventory, Refusal, Request, Verdict};
+use crate::inventory::{Inventory, Purpose, Refusal, Request, Verdict};
 use crate::shim_client::{ShimClient, ShimError};
 
 /// Starts xpra sessions. Cheap to clone.
@@ -87,7 +87,7 @@ impl XpraStarter {
         let request = Request {
             user: user.clone(),
             forced: false,
-            only_new: true,
+            purpose: Purpose::StartXpra,
             profile: None,
             is_limited: false,
             would_fail: false,

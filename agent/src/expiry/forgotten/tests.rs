@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::Forgotten;
 use crate::config::SessionLimits;
-use crate::inventory::Request;
+use crate::inventory::{Purpose, Request};
 use crate::operations::Operations;
 use crate::testing::{Server, wait_real_time};
 
@@ -89,7 +89,7 @@ fn request(user: &str, profile: &str) -> Request {
     Request {
         user: Username::parse(user).unwrap(),
         forced: false,
-        only_new: false,
+        purpose: Purpose::ResumeOrStart,
         profile: SessionProfileId::parse(profile).ok(),
         is_limited: false,
         would_fail: false,

@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
+use proto::v1::AdmitRequest;
 pub use proto::v1::refused::Reason as Refusal;
 use proto::{RESERVATION_LIFE, Readiness, SessionProfileId, SessionRecord, Username};
 
@@ -17,8 +18,7 @@ pub struct Request {
     /// Ignore the limit on concurrent logins, failed steps, and failed attempts of the user. Brokers set this in their last
     /// attempt.
     pub forced: bool,
-    /// Only admit the user to a new session: for xpra, or beside one that can be resumed.
-    pub only_new: bool,
+    pub purpose: Purpose,
     /// The profile of the session. xpra sessions have none.
     pub profile: Option<SessionProfileId>,
     /// Whether the profile has a limit.
@@ -27,6 +27,48 @@ pub struct Request {
     pub would_fail: bool,
     /// The ID with which the broker can withdraw this request.
     pub call: Option<NonZeroU64>,
+}
+
+/// What an admission request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The user's sessions, or else a reservation.
+    ResumeOrStart,
+    /// A reservation, although the user may have a session to resume.
+    StartAnother,
+    /// A reservation for xpra. The user may be starting an X2Go session at the same time.
+    StartXpra,
+    /// The user's sessions, or else an existing reservation for the profile: a limit may allow no new one.
+    Confirm,
+    /// Like [`Self::StartAnother`], but only with an existing reservation for the profile.
+    ConfirmAnother,
+    /// Like [`Self::StartXpra`], but only with an existing reservation that has no profile.
+    ConfirmXpra,
+}
+
+impl Purpose {
+    fn may_resume(self) -> bool {
+        matches!(self, Self::ResumeOrStart | Self::Confirm)
+    }
+
+    fn is_xpra(self) -> bool {
+        matches!(self, Self::StartXpra | Self::ConfirmXpra)
+    }
+}
+
+/// The message has no field for xpra: a new session without a valid profile counts as an xpra session.
+impl From<&AdmitRequest> for Purpose {
+    fn from(request: &AdmitRequest) -> Self {
+        let has_profile = SessionProfileId::parse(&request.profile).is_ok();
+        match (request.only_existing, request.only_new, has_profile) {
+            (false, false, _) => Self::ResumeOrStart,
+            (false, true, true) => Self::StartAnother,
+            (false, true, false) => Self::StartXpra,
+            (true, false, _) => Self::Confirm,
+            (true, true, true) => Self::ConfirmAnother,
+            (true, true, false) => Self::ConfirmXpra,
+        }
+    }
 }
 
 /// How far the login of a user's browser has got.
@@ -54,10 +96,21 @@ pub enum Verdict {
 impl State {
     /// Decides an admission request, and adds a reservation if the user gets one.
     pub(in crate::inventory) fn admit(&mut self, request: &Request, now: Now) -> Verdict {
+        match request.purpose {
+            Purpose::ResumeOrStart | Purpose::StartAnother | Purpose::StartXpra => {
+                self.resume_or_reserve(request, now)
+            }
+            Purpose::Confirm | Purpose::ConfirmAnother | Purpose::ConfirmXpra => {
+                self.confirm(request, now)
+            }
+        }
+    }
+
+    fn resume_or_reserve(&mut self, request: &Request, now: Now) -> Verdict {
         if self.calls.is_withdrawn(request.call) {
             return Verdict::Refused(Refusal::NoSession);
         }
-        if !request.only_new {
+        if request.purpose.may_resume() {
             self.end_failed_attempt(&request.user, now);
         }
         if request.would_fail {
@@ -77,8 +130,8 @@ impl State {
                     saved_until: None,
                 };
                 let reservation = self.reservations.entry(request.user.clone()).or_insert(new);
-                // With `only_new`, no start is awaited: the user may rather resume a session.
-                if !request.only_new {
+                // For another session, no start is awaited: the user may rather resume a session.
+                if request.purpose.may_resume() {
                     // Each answer can lead to a start, so the time of an attempt counts from the last one.
                     reservation.awaited_since = Some(now.instant);
                 }
@@ -103,11 +156,10 @@ impl State {
                 offered.profile = Some(profile.clone());
             }
         }
-        // The reservation is now for the profile of this request, and lasts as long as a new one. A request that may be
+        // The reservation is now for the profile of this request, and lasts as long as a new one. A request
         // for xpra changes nothing: it has no profile, and the user may also be starting an X2Go session.
-        let may_be_for_xpra = request.only_new && request.profile.is_none();
         if verdict == Verdict::Reserve
-            && !may_be_for_xpra
+            && !request.purpose.is_xpra()
             && let Some(reservation) = self.reservations.get_mut(&request.user)
         {
             let before = reservation.clone();
@@ -122,18 +174,18 @@ impl State {
         verdict
     }
 
-    /// Like [`Self::admit`], but only for a session or a reservation for this profile that the user already has.
-    pub(in crate::inventory) fn confirm(&mut self, request: &Request, now: Now) -> Verdict {
+    /// Like [`Self::resume_or_reserve`], but only for a session or a reservation for this profile that the user already has.
+    fn confirm(&mut self, request: &Request, now: Now) -> Verdict {
         let reservation = self.reservations.get(&request.user);
         let has_place = reservation.is_some_and(|it| it.profile == request.profile);
         match self.decide(request, now) {
-            Verdict::Resume(_) => self.admit(request, now),
+            Verdict::Resume(_) => self.resume_or_reserve(request, now),
             Verdict::Reserve if has_place => {
-                if !request.only_new {
+                if request.purpose.may_resume() {
                     self.end_failed_attempt(&request.user, now);
                 }
                 if self.reservations.contains_key(&request.user) {
-                    self.admit(request, now)
+                    self.resume_or_reserve(request, now)
                 } else {
                     Verdict::Refused(Refusal::StartFailed)
                 }
@@ -236,7 +288,7 @@ impl State {
             Readiness::NotReady { .. } => (false, Some(Refusal::NotReady)),
             Readiness::Leaving => (false, Some(Refusal::Leaving)),
         };
-        if can_resume && !request.only_new {
+        if can_resume && request.purpose.may_resume() {
             let records = self.resumable_without_drain(&request.user, now);
             if !records.is_empty() {
                 return Verdict::Resume(records);
@@ -260,14 +312,15 @@ impl State {
     }
 
     fn should_try_elsewhere(&self, request: &Request, now: Instant) -> bool {
-        !request.forced && !request.only_new && self.starts.has_failed(&request.user, now)
+        !request.forced
+            && request.purpose.may_resume()
+            && self.starts.has_failed(&request.user, now)
     }
 
     /// The counts of this server can't say that only one profile fails, and brokers of earlier versions don't read all of them.
     fn fails_for_others(&self, request: &Request, now: Instant) -> bool {
-        let may_be_for_xpra = request.only_new && request.profile.is_none();
         let concerns_it = |blame: Blame| blame.concerns(request.profile.as_ref());
-        !request.forced && !may_be_for_xpra && self.warning(now).is_some_and(concerns_it)
+        !request.forced && !request.purpose.is_xpra() && self.warning(now).is_some_and(concerns_it)
     }
 
     /// Returns whether there are too many concurrent logins for the capacity of this server. `forced` ignores

@@ -11,7 +11,7 @@ use proto::{
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-use super::admission::{Refusal, Request, Verdict};
+use super::admission::{Purpose, Refusal, Request, Verdict};
 use super::{Now, Snapshot, State};
 use crate::inventory::profiles::Profiles;
 use crate::inventory::reading::Reading;
@@ -56,7 +56,7 @@ fn request(name: &str) -> Request {
         call: None,
         user: user(name),
         forced: false,
-        only_new: false,
+        purpose: Purpose::ResumeOrStart,
         profile: None,
     }
 }
@@ -341,7 +341,7 @@ fn sessions_of_profiles_are_counted() {
     assert_eq!(count(&fixture), Some(2));
     // An xpra session does not use bob's reservation for the profile.
     let request = Request {
-        only_new: true,
+        purpose: Purpose::StartXpra,
         ..request("bob")
     };
     assert_eq!(fixture.state.admit(&request, now), Verdict::Reserve);

@@ -1,9 +1,10 @@
+use proto::v1::AdmitRequest;
 use proto::{
     AtDeadline, Deadline, Drain, Load, SessionId, SessionProfileId, SessionRecord, SessionState,
 };
 
 use super::{Fixture, NOW, Refusal, Request, State, Verdict, record, request, running, suspended};
-use crate::inventory::LoginStage;
+use crate::inventory::{LoginStage, Purpose};
 
 #[test]
 fn verdict_depends_on_readiness_and_existing_sessions() {
@@ -73,7 +74,7 @@ fn sessions_of_x2go_allow_no_new_session_on_a_drained_or_full_server() {
         let mut fixture = Fixture::new(max_sessions, drain);
         fixture.read(&[suspended("alice")]);
         let request = Request {
-            only_new: true,
+            purpose: Purpose::StartXpra,
             ..request("alice")
         };
         let now = fixture.now();
@@ -179,13 +180,126 @@ fn only_a_session_or_a_reservation_for_the_same_profile_is_confirmed() {
     fixture.read(&[suspended("alice")]);
     let now = fixture.now();
     fixture.state.admit(&for_profile("bob", "cad"), now);
-    let mut confirm = |name, profile| fixture.state.confirm(&for_profile(name, profile), now);
+    let mut confirm = |name, profile| {
+        let request = Request {
+            purpose: Purpose::Confirm,
+            ..for_profile(name, profile)
+        };
+        fixture.state.admit(&request, now)
+    };
     assert!(matches!(confirm("alice", "cad"), Verdict::Resume(_)));
     assert_eq!(confirm("bob", "cad"), Verdict::Reserve);
     for (name, profile) in [("bob", "farm"), ("carol", "cad")] {
         assert_eq!(confirm(name, profile), Verdict::Refused(Refusal::NoSession));
     }
     assert_eq!(fixture.state.reservations.len(), 1);
+}
+
+/// Brokers of released versions rely on these answers.
+#[test]
+fn each_combination_of_flags_has_its_answers() {
+    // `only_existing`, `only_new` and the profile. Then the answers in the situations of `answers_to`.
+    for (only_existing, only_new, profile, expected) in [
+        (
+            false,
+            false,
+            "cad",
+            "Reserve Resume Reserve StartFailed WouldFail renewed",
+        ),
+        (
+            false,
+            false,
+            "",
+            "Reserve Resume Reserve StartFailed WouldFail renewed",
+        ),
+        (
+            false,
+            true,
+            "cad",
+            "Reserve Reserve Reserve Reserve WouldFail renewed",
+        ),
+        (
+            false,
+            true,
+            "",
+            "Reserve Reserve Reserve Reserve Reserve expired",
+        ),
+        (
+            true,
+            false,
+            "cad",
+            "NoSession Resume Reserve StartFailed NoSession renewed",
+        ),
+        (
+            true,
+            false,
+            "",
+            "NoSession Resume Reserve StartFailed NoSession renewed",
+        ),
+        (
+            true,
+            true,
+            "cad",
+            "NoSession NoSession Reserve Reserve NoSession renewed",
+        ),
+        (
+            true,
+            true,
+            "",
+            "NoSession NoSession Reserve Reserve NoSession expired",
+        ),
+    ] {
+        let message = AdmitRequest {
+            only_existing,
+            only_new,
+            profile: profile.to_owned(),
+            ..AdmitRequest::default()
+        };
+        assert_eq!(answers_to(&message), expected, "{message:?}");
+    }
+}
+
+/// Returns the verdicts for a user who has nothing, a session, a fresh reservation and an unused one, and on a server that
+/// fails for others. The last word tells whether the request has renewed the fresh reservation.
+fn answers_to(message: &AdmitRequest) -> String {
+    let first = for_profile("alice", &message.profile);
+    let [
+        mut empty,
+        mut with_session,
+        mut fresh,
+        mut unused,
+        mut failing,
+    ] = std::array::from_fn(|_| Fixture::ready());
+    with_session.read(&[suspended("alice")]);
+    for (fixture, age) in [(&mut fresh, 4), (&mut unused, 30)] {
+        fixture.state.admit(&first, fixture.now());
+        fixture.pass(age);
+    }
+    for name in ["bob", "carol"] {
+        failing.start(name, 1);
+    }
+    let request = Request {
+        purpose: message.into(),
+        ..first
+    };
+    let situations = [
+        &mut empty,
+        &mut with_session,
+        &mut fresh,
+        &mut unused,
+        &mut failing,
+    ];
+    let verdicts = situations.map(
+        |fixture| match fixture.state.admit(&request, fixture.now()) {
+            Verdict::Resume(_) => "Resume".to_owned(),
+            Verdict::Reserve => "Reserve".to_owned(),
+            Verdict::Refused(why) => format!("{why:?}"),
+        },
+    );
+    fresh.pass(59);
+    let is_renewed = fresh.snapshot().reserved.contains(&request.user);
+    let reservation = if is_renewed { "renewed" } else { "expired" };
+    format!("{} {reservation}", verdicts.join(" "))
 }
 
 #[test]
@@ -217,20 +331,21 @@ fn place_under_a_limit_survives_a_restart() {
 
 #[test]
 fn each_answer_has_a_whole_reservation() {
-    for rule in [State::admit, State::confirm] {
+    for purpose in [Purpose::ResumeOrStart, Purpose::Confirm] {
         let mut fixture = Fixture::ready();
         let request = for_profile("alice", "cad");
         fixture.state.admit(&request, fixture.now());
+        let request = Request { purpose, ..request };
         for _ in 0..2 {
             fixture.pass(4);
             let now = fixture.now();
-            assert_eq!(rule(&mut fixture.state, &request, now), Verdict::Reserve);
+            assert_eq!(fixture.state.admit(&request, now), Verdict::Reserve);
         }
         fixture.pass(59);
         assert_eq!(fixture.counts(), (0, 0, 0, 1));
         let now = fixture.now();
         assert_eq!(
-            rule(&mut fixture.state, &request, now),
+            fixture.state.admit(&request, now),
             Verdict::Refused(Refusal::StartFailed)
         );
         assert_eq!(fixture.counts(), (0, 0, 0, 0));
@@ -242,7 +357,7 @@ fn resuming_does_not_move_a_reservation_to_another_profile() {
     let mut fixture = Fixture::ready();
     fixture.read(&[suspended("alice")]);
     let beside = Request {
-        only_new: true,
+        purpose: Purpose::StartAnother,
         ..for_profile("alice", "farm")
     };
     fixture.state.admit(&beside, fixture.now());

@@ -7,7 +7,7 @@ use super::{Fixture, request, running, user};
 
 impl Fixture {
     /// Admits a user, whose session then lasts for so many seconds.
-    fn start(&mut self, name: &str, lasts: u64) {
+    pub(super) fn start(&mut self, name: &str, lasts: u64) {
         assert_eq!(self.admit(name), Verdict::Reserve);
         self.read(&[running(name)]);
         self.pass(lasts);
