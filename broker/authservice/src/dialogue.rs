@@ -122,10 +122,16 @@ impl PromptSender<'_> {
             let mut reading = pin!(read_step(&mut output));
             let step = match timeout_at(began + QUICK.min(deadline), &mut reading).await {
                 Ok(step) => step,
-                Err(_slow) if self.enter_lobby().await && n_prompts > 0 => reading.await,
-                Err(_slow) => timeout_at(began + deadline, reading)
-                    .await
-                    .context("PAM did not answer in time")?,
+                Err(_slow) => {
+                    let is_waiting = self.enter_lobby().await;
+                    if is_waiting && n_prompts > 0 {
+                        reading.await
+                    } else {
+                        timeout_at(began + deadline, reading)
+                            .await
+                            .context("PAM did not answer in time")?
+                    }
+                }
             }?;
             let Some(prompt) = step.prompt else {
                 return Ok(step);
