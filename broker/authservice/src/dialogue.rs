@@ -192,41 +192,63 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixStream;
     use tokio::sync::Semaphore;
+    use tokio::time::{Instant, sleep};
     use tokio_util::sync::CancellationToken;
 
     use super::{Dialogue, WaitingLogin, WaitingLogins};
 
-    fn verdict(from_person: &[u8], from_pam: &[u8]) -> Option<PamVerdict> {
-        relay(from_person, from_pam, 1).0
+    const PAM_TIMEOUT: Duration = Duration::from_secs(20);
+    const PERSON_TIMEOUT: Duration = Duration::from_secs(180);
+
+    struct Outcome {
+        verdict: Option<PamVerdict>,
+        /// What the person has received.
+        told: String,
+        /// On the paused clock.
+        seconds: u64,
     }
 
-    /// Returns the verdict for these bytes of a person and of a PAM process, which then hangs. Also returns what the
-    /// person gets.
-    fn relay(from_person: &[u8], from_pam: &[u8], n_places: usize) -> (Option<PamVerdict>, String) {
+    fn verdict(from_person: &[u8], from_pam: &[u8]) -> Option<PamVerdict> {
+        relay(from_person, from_pam, 1).verdict
+    }
+
+    /// Runs a dialogue with these bytes of a person, who sends them slowly, and of a PAM process, which then hangs.
+    fn relay(from_person: &[u8], from_pam: &[u8], n_places: usize) -> Outcome {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().unwrap();
         runtime.block_on(async {
             let (socket, mut person) = UnixStream::pair().unwrap();
-            person.write_all(from_person).await.unwrap();
+            person.writable().await.unwrap();
             socket.writable().await.unwrap();
             let (output, mut pam) = tokio::io::duplex(1 << 16);
             pam.write_all(from_pam).await.unwrap();
             let dialogue = Dialogue {
                 socket,
                 login: WaitingLogin::new("alice", ""),
-                waiting_logins: &WaitingLogins::new(n_places, Duration::from_secs(180)),
+                waiting_logins: &WaitingLogins::new(n_places, PERSON_TIMEOUT),
                 place: &mut Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
                 stop: &CancellationToken::new(),
             };
-            let answer = dialogue
-                .relay(tokio::io::sink(), output, Duration::from_secs(20))
-                .await;
+            let typing = async {
+                for part in from_person.chunks(32) {
+                    person.write_all(part).await.unwrap();
+                    sleep(Duration::from_secs(7)).await;
+                }
+                sleep(10 * PERSON_TIMEOUT).await;
+            };
+            let began = Instant::now();
+            let answer = tokio::select! {
+                answer = dialogue.relay(tokio::io::sink(), output, PAM_TIMEOUT) => answer,
+                () = typing => panic!("the dialogue does not end"),
+            };
+            let seconds = began.elapsed().as_secs();
             let mut told = Vec::new();
             let _or_reset = person.read_to_end(&mut told).await;
-            (
-                answer.ok().map(|answer| answer.verdict),
-                String::from_utf8_lossy(&told).into_owned(),
-            )
+            Outcome {
+                verdict: answer.ok().map(|answer| answer.verdict),
+                told: String::from_utf8_lossy(&told).into_owned(),
+                seconds,
+            }
         })
     }
 
@@ -245,15 +267,18 @@ mod tests {
             step(PromptKind::Hidden, "code"),
         );
         let quick = relay(b"", &[locked.clone(), granted()].concat(), 1);
-        assert_eq!(quick, (Some(PamVerdict::Granted), String::new()));
-        let (verdict, told) = relay(b"", &locked, 1);
+        assert_eq!(
+            (quick.verdict, &*quick.told),
+            (Some(PamVerdict::Granted), "")
+        );
+        let Outcome { verdict, told, .. } = relay(b"", &locked, 1);
         assert!(verdict.is_none() && told.contains("locked"), "{told}");
         let asking = [locked, code].concat();
         for (n_places, expected, end) in [
             (1, "code", PamVerdict::Refused),
             (0, "Too many people", PamVerdict::Unavailable),
         ] {
-            let (verdict, told) = relay(b"", &asking, n_places);
+            let Outcome { verdict, told, .. } = relay(b"", &asking, n_places);
             assert_eq!(verdict, Some(end));
             assert!(told.contains(expected), "{told}");
         }
@@ -284,7 +309,17 @@ mod tests {
     proptest! {
         #[test]
         fn no_bytes_of_a_person_decide_or_delay_the_verdict(bytes in any_stream()) {
-            prop_assert_ne!(verdict(&bytes, b""), Some(PamVerdict::Granted));
+            let silent = relay(&bytes, b"", 1);
+            prop_assert_ne!(silent.verdict, Some(PamVerdict::Granted));
+            prop_assert!(silent.seconds <= PAM_TIMEOUT.as_secs(), "{} s", silent.seconds);
+
+            let prompt = step(PromptKind::Hidden, "code");
+            let asked = relay(&bytes, &prompt, 1);
+            prop_assert_eq!(asked.verdict, Some(PamVerdict::Refused));
+            prop_assert!(asked.seconds <= PERSON_TIMEOUT.as_secs(), "{} s", asked.seconds);
+
+            let decided = relay(&bytes, &[prompt, granted()].concat(), 1);
+            prop_assert_eq!((decided.verdict, decided.seconds), (Some(PamVerdict::Granted), 0));
         }
 
         #[test]
