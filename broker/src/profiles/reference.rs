@@ -92,18 +92,33 @@ mod tests {
     use crate::profiles::SessionProfiles;
 
     #[test]
-    fn documented_keys_for_the_broker_are_known() {
-        for key in BROKER_KEYS.iter().map(|known| known.name) {
-            let text = format!("[a]\nhost=s1\n{key}=x\n");
-            let problems = match SessionProfiles::parse("p", &text) {
-                Ok((_, problems)) | Err(problems) => problems,
+    fn each_documented_key_for_the_broker_changes_the_profile() {
+        // An order has no effect without lists.
+        let defaults = "[DEFAULT]\nhost=s1,s2\ncommand=MATE\n\
+            acl-users-allow=ann\nacl-groups-allow=staff\nacl-clients-allow=192.0.2.9\n";
+        for key in BROKER_KEYS {
+            let parse = |value| {
+                let text = format!("{defaults}[a]\n{}={value}\n", key.name);
+                let (profiles, _) = SessionProfiles::parse("p", &text).unwrap();
+                format!("{:?}", profiles.get("a").unwrap())
             };
-            let unknown =
-                |text: &str| text.contains("not known") || text.contains("unknown ACL key");
-            assert!(
-                !problems.iter().any(|problem| unknown(&problem.text)),
-                "{key}"
-            );
+            let [first, second] = two_values(key.kind);
+            assert_eq!(parse(first), parse(first), "profiles can't be compared");
+            assert_ne!(parse(first), parse(second), "{} has no effect", key.name);
+        }
+    }
+
+    /// Returns two valid values of a documented type.
+    fn two_values(kind: &str) -> [&str; 2] {
+        match kind {
+            "number" => ["1", "2"],
+            "file name" => ["/a/%u", "/b/%u"],
+            _ if kind.starts_with("list of addresses") => ["192.0.2.1", "192.0.2.2"],
+            _ if kind.starts_with("list of desktop") => ["desktop", "application"],
+            _ if kind.starts_with("list of") => ["s1", "s2"],
+            choices => {
+                [choices.split([',', ' ']).next(), choices.rsplit(' ').next()].map(Option::unwrap)
+            }
         }
     }
 }
