@@ -37,6 +37,7 @@ fn provider_lets_only_ordinary_users_reach_their_desktops() {
     let site = &up_with_settings(2, &profiles, &branding, |_| {});
     let mut provider = provider::start(&site.lab);
     set_up(site);
+    check_account_of_helper(site);
     check_recipe_against_passwords(site);
 
     let user = &User::with_chromium(&site.lab);
@@ -58,6 +59,7 @@ fn provider_lets_only_ordinary_users_reach_their_desktops() {
 
     sign_on(user, "alice");
     user.does("see('Courses')");
+    check_account_of_helper(site);
     user.pictures("sign-on-list");
     user.does("click('Log out'), see('Log in with single sign-on')");
     check_second_factor(site, user);
@@ -161,6 +163,13 @@ fn set_up(site: &LabSite) {
             Progress::when(page.contains("single sign-on"), || page)
         });
     }
+}
+
+/// `x2gobroker-oidc` has run since the last check, and always with only its own user and group.
+fn check_account_of_helper(site: &LabSite) {
+    let expected = site.script(SECOND, "id x2gobroker-oidc");
+    let found = site.script(SECOND, "sort -u /run/oidc-ids; : >/run/oidc-ids");
+    assert_eq!(found, expected);
 }
 
 /// Returns the code block that contains this text.
@@ -280,8 +289,10 @@ fn as_root(site: &LabSite, broker: HostName, script: &str) -> String {
 }
 
 const SETTINGS: &str = logins::sign_on::SETTINGS_FILE;
-/// What the package does.
-const INSTALL: &str = "
+/// What the package does. A wrapper records the account under which the program runs.
+const INSTALL: &str = r#"
     useradd --system x2gobroker-oidc
     install -d -o root -m 755 /etc/x2go /etc/x2go/broker /usr/lib/x2gobroker
-    ln -s $(command -v x2gobroker-oidc) /usr/lib/x2gobroker";
+    install -o root -m 666 /dev/null /run/oidc-ids
+    printf '#!/bin/sh\nid >>/run/oidc-ids\nexec %s\n' "$(command -v x2gobroker-oidc)" >/usr/lib/x2gobroker/x2gobroker-oidc
+    chmod 755 /usr/lib/x2gobroker/x2gobroker-oidc"#;
