@@ -16,6 +16,7 @@ use crate::profiles::reference::{BROKER_KEYS, CLIENT_KEYS};
 /// The texts of the user page in `x2gobroker.conf`.
 pub const PROSE: Prose = Prose {
     keys: &["login-notice", "page-color", "page-title"],
+    colors: &["page-color"],
     is_key,
 };
 

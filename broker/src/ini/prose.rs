@@ -4,6 +4,8 @@
 #[derive(Clone, Copy, Debug)]
 pub struct Prose {
     pub keys: &'static [&'static str],
+    /// Those of `keys` that hold a colour, whose `#` begins no comment.
+    pub colors: &'static [&'static str],
     /// Whether a word before a colon is meant as a key of the file. Such a line ends the prose, so that no setting is
     /// published, or loses its effect.
     pub is_key: fn(&str) -> bool,
@@ -12,11 +14,16 @@ pub struct Prose {
 impl Prose {
     pub const NONE: Self = Self {
         keys: &[],
+        colors: &[],
         is_key: |_| true,
     };
 
     pub(super) fn includes(self, key: &str) -> bool {
         self.keys.contains(&key)
+    }
+
+    pub(super) fn is_color(self, key: &str) -> bool {
+        self.colors.contains(&key)
     }
 }
 
@@ -29,10 +36,17 @@ pub(crate) fn is_among<'a>(word: &str, mut keys: impl Iterator<Item = &'a str>) 
     }
 }
 
+/// Returns a colour such as `#8c1515` without the comment that may follow it.
+pub(super) fn hash_color(value: &str) -> Option<&str> {
+    let color = value.split([' ', '\t']).next()?;
+    let is_word = color.strip_prefix('#')?.starts_with(char::is_alphanumeric);
+    let comment = value.strip_prefix(color)?.trim_start();
+    (is_word && (comment.is_empty() || comment.starts_with(MARKS))).then_some(color)
+}
+
 /// Returns the text before the comment, if a line has one. A comment begins at the start of the line, or with `#` or `;`
 /// between blanks and outside a pair of double quotes.
 pub(super) fn before_comment(line: &str) -> Option<&str> {
-    const MARKS: [char; 2] = ['#', ';'];
     if line.starts_with(MARKS) {
         return Some("");
     }
@@ -56,3 +70,5 @@ pub(super) fn before_comment(line: &str) -> Option<&str> {
     }
     None
 }
+
+const MARKS: [char; 2] = ['#', ';'];

@@ -6,7 +6,7 @@ use std::path::Path;
 use proto::Code;
 
 use super::problem::Problem;
-use super::prose::{Prose, before_comment};
+use super::prose::{Prose, before_comment, hash_color};
 use super::sections::{DEFAULT_SECTION, Entry, Ini, Section};
 use super::values::{with_plain_quotes, without_comments};
 
@@ -34,6 +34,9 @@ impl Ini {
             let value = with_plain_quotes(&entry.value);
             if !prose.includes(&entry.key) {
                 return without_comments(&value);
+            }
+            if let Some(color) = hash_color(&value).filter(|_| prose.is_color(&entry.key)) {
+                return color.to_owned();
             }
             let cuts = value
                 .lines()

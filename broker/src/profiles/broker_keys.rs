@@ -44,6 +44,7 @@ fn refuse_unknown_rule(reader: &mut SectionReader<'_>, entry: &Entry) {
 /// The text of a profile on the user page.
 pub(super) const PROSE: Prose = Prose {
     keys: &["description"],
+    colors: &[],
     is_key: |word| {
         let known = BROKER_KEYS
             .iter()

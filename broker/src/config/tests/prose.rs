@@ -27,6 +27,35 @@ fn ordinary_text_is_shown_as_it_is() {
 }
 
 #[test]
+fn hash_of_a_colour_begins_no_comment() {
+    // The rest of the line, the colour, and whether it gets a note or a warning.
+    for (written, expected, is_reported) in [
+        (" = #8c1515", Some("8c1515"), false),
+        ("=#8C1515", Some("8c1515"), false),
+        (": #036", Some("003366"), false),
+        (" = #8c1515 # red", Some("8c1515"), false),
+        (" = #8c1515\t;red", Some("8c1515"), false),
+        (" = \"#8c1515\"", Some("8c1515"), false),
+        (" = '#8c1515'", Some("8c1515"), false),
+        (" = 8c1515", Some("8c1515"), false),
+        (" = 8c1515 # red", Some("8c1515"), true),
+        (" = #8c151", None, true),
+        (" = # 8c1515", None, true),
+        (" = #add one later", None, true),
+    ] {
+        let text = format!("{OPEN}[http]\npage-color{written}\n");
+        let (config, problems) = Origin::for_test().parse(&text, "").unwrap();
+        let color = config
+            .frontends
+            .branding
+            .color
+            .map(|color| color.to_string());
+        assert_eq!(color.as_deref(), expected, "{written}");
+        assert_eq!(!problems.is_empty(), is_reported, "{written}: {problems:?}");
+    }
+}
+
+#[test]
 fn comment_stays_private_and_gets_a_note() {
     for (notice, shown) in [
         ("Hello # secret", "Hello"),
