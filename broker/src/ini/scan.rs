@@ -30,6 +30,7 @@ impl Ini {
         prose: Prose,
     ) -> (Self, Vec<Problem>) {
         let (mut ini, mut problems) = Scan::run(file.as_ref(), text, Repeated::Merged, prose);
+        problems.extend(ini.take_notes());
         ini.map_values(|entry| {
             let value = with_plain_quotes(&entry.value);
             if !prose.includes(&entry.key) {
@@ -144,16 +145,26 @@ impl<'a> Scan<'a> {
             self.in_value = false;
             return self.error("the line is longer than 64 KB; continue it on an indented line");
         }
-        if content.starts_with(['#', ';']) {
-            return;
-        }
         if content.is_empty() {
             // An empty line continues the value if a deeper indented line follows.
             return self.continue_value("");
         }
         let indent = line.chars().take_while(|&c| is_blank(c)).count();
-        if self.in_value && indent > self.indent && !self.ends_value(content) {
-            return self.continue_value(content);
+        let is_indented = self.in_value && indent > self.indent;
+        if content.starts_with(['#', ';']) {
+            if is_indented {
+                let remedy = "to show it, put a word before the # or ;";
+                self.note_omitted_prose("is a comment", remedy);
+            }
+            return;
+        }
+        if is_indented {
+            if !self.ends_value(content) {
+                return self.continue_value(content);
+            }
+            let remedy =
+                "to show it, begin it with two words; if it is a setting, remove its indentation";
+            self.note_omitted_prose("is read as a key or a section, and ends the text", remedy);
         }
         self.indent = indent;
         match section_name(content) {
@@ -176,6 +187,29 @@ impl<'a> Scan<'a> {
             word_before(content, ": ").is_some()
         };
         has_key_and_colon || word_before(content, "=").is_some() || is_header(content)
+    }
+
+    /// Adds a note if the current line stands below prose. The note omits the line, which may hold a secret.
+    fn note_omitted_prose(&mut self, reason: &str, remedy: &str) {
+        let (prose, file, line) = (self.prose, self.file, self.line);
+        let Some(section) = self.section_mut() else {
+            return;
+        };
+        let above = section.entries.last();
+        let Some(entry) =
+            above.filter(|entry| prose.includes(&entry.key) && !prose.is_color(&entry.key))
+        else {
+            return;
+        };
+        let text = format!("users do not see this line, because it {reason}");
+        let note = Problem {
+            line: Some(line),
+            ..entry.problem(file, &section.name, text)
+        };
+        if self.ini.notes.len() < MAX_NOTES {
+            let note = note.with_code(Code::SettingIgnored).with_remedy(remedy);
+            self.ini.notes.push(note);
+        }
     }
 
     fn start_section(&mut self, name: &str) {
@@ -371,6 +405,9 @@ pub const MAX_ERRORS_IN_SECTION: usize = 10;
 
 /// Maximum number of errors reported for a file; parsing stops there.
 pub const MAX_ERRORS: usize = 10_000;
+
+/// Maximum number of notes about omitted lines. More would only repeat the same advice.
+const MAX_NOTES: usize = 100;
 
 /// The characters that are removed: soft hyphen, zero-width space, left-to-right mark, left-to-right embedding, word
 /// joiner, and byte order mark. Other invisible characters stay, because emojis and some languages need them.

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use proto::Problem;
+
 /// A parsed file: sections in file order, each value with its line.
 #[derive(Clone, Debug)]
 pub struct Ini {
@@ -9,6 +11,8 @@ pub struct Ini {
     pub(super) sections: Vec<Section>,
     /// Positions in `sections` by name.
     pub(super) index: HashMap<Box<str>, usize>,
+    /// About indented lines that are left out of the prose above them.
+    pub(super) notes: Vec<Problem>,
 }
 
 /// One section: its keys in file order.
@@ -41,12 +45,18 @@ impl Default for Ini {
         Self {
             defaults: Section::new(DEFAULT_SECTION.to_owned(), 0),
             sections: Vec::new(),
+            notes: Vec::new(),
             index: HashMap::new(),
         }
     }
 }
 
 impl Ini {
+    /// Removes and returns the notes about lines that are left out of prose.
+    pub(crate) fn take_notes(&mut self) -> Vec<Problem> {
+        std::mem::take(&mut self.notes)
+    }
+
     /// Returns the section `[DEFAULT]`; empty if the file has none.
     pub fn defaults(&self) -> &Section {
         &self.defaults

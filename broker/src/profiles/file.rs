@@ -70,6 +70,7 @@ impl SessionProfiles {
         let text = text.replace("\r\n", "\n");
         let lines: Vec<&str> = text.split(['\n', '\r']).collect();
         problems.extend(swallowed_rules(file, &ini, &lines));
+        problems.extend(ini.take_notes());
         let mut found = HashSet::new();
         let mut profiles = Vec::new();
         let mut name_lists = Vec::new();

@@ -482,3 +482,35 @@ fn description_takes_prose_but_no_rule_or_setting() {
     }
     assert!(parse("DenyUsers: bob").get("a").is_none());
 }
+
+/// Returns the line and the text of each note about a key, for a profile that ends with these lines.
+fn notes_about(key: &str, lines: &str) -> Vec<(Option<u32>, String)> {
+    let text = format!("[a]\nhost = s1\n{lines}\n");
+    let (profiles, problems) = SessionProfiles::parse("profiles", &text).unwrap();
+    assert!(profiles.get("a").is_some(), "{problems:?}");
+    problems
+        .into_iter()
+        .filter(|problem| problem.is_note() && problem.key.as_deref() == Some(key))
+        .map(|note| (note.line, note.text))
+        .collect()
+}
+
+#[test]
+fn line_that_is_left_out_of_a_description_gets_a_note() {
+    for (line, is_left_out) in [
+        ("  Phone = 4711", true),
+        ("\tE=mc2", true),
+        ("  type: laboratory", true),
+        ("  #214 is the room", true),
+        ("  ;-) Have fun", true),
+        ("  [Beta]", true),
+        ("  Phone: 4711", false),
+        ("  Our phone = 4711", false),
+        ("# A comment", false),
+        ("command = MATE\n  # A comment", false),
+    ] {
+        let notes = notes_about("description", &format!("description = Lab\n{line}"));
+        let lines = Vec::from_iter(notes.into_iter().filter_map(|(line, _)| line));
+        assert_eq!(lines, Vec::from_iter(is_left_out.then_some(4)), "{line}");
+    }
+}

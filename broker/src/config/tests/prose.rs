@@ -60,7 +60,8 @@ fn comment_stays_private_and_gets_a_note() {
     for (notice, shown) in [
         ("Hello # secret", "Hello"),
         ("Room #214\t;\tsecret\nBye", "Room #214\nBye"),
-        ("Hello\n#secret\nPhone: 1 ## secret", "Hello\nPhone: 1"),
+        ("Hello\n#secret\nPhone: 1", "Hello\nPhone: 1"),
+        ("Hello\nPhone: 1 ## secret", "Hello\nPhone: 1"),
         ("New 24\" screens # \"secret\"", "New 24\" screens"),
         ("\"Oui ; non\" ; \"secret\"", "Oui ; non"),
         ("#secret\nHello", "Hello"),
