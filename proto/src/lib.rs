@@ -61,7 +61,7 @@ pub use drain::{
 };
 pub use duration::{parse_duration, parse_seconds};
 pub use environment::DesktopEnvironment;
-pub use icon::icon_url;
+pub use icon::{IconError, icon_url};
 pub use key_grant::{
     ADD_KEY_TIMEOUT, KEY_LIFE, KeyFile, KeyFileError, KeyGrant, KeyOutcome, MAX_KEY_LIFE,
 };

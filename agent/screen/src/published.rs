@@ -77,7 +77,7 @@ impl Application {
         Some(Self {
             name: reason_line(name),
             comment: reason_line(value("Comment").unwrap_or_default()),
-            icon: icon_url(icon),
+            icon: icon_url(icon).ok(),
             command: command_of(value("Exec").filter(|command| !command.is_empty())?, name),
         })
     }

@@ -7,7 +7,7 @@ use proto::{Code, DesktopEnvironment, LabelCondition, SessionKind, SessionProfil
 use super::acl_lines::AclLines;
 use super::browser::{BrowserExclusion, BrowserOptions, browser_options};
 use super::host::{DEFAULT_SSH_PORT, ProfileHost};
-use super::key_types::NOT_SET;
+use super::key_types::{NOT_SET, client_keys};
 use super::keys::{self, ProfileKeys};
 use super::options::{self, ClientOption, Inherited, OptionValue};
 use super::preference::{Preference, read_preferences};
@@ -171,6 +171,7 @@ impl SessionProfile {
         let sshport = read_sshport(reader, &options);
         note_lan_speed(reader, &options);
         note_missing_kdrive(reader, &options);
+        note_unusable_icon(reader, &options);
         let max_sessions = broker_keys::max_sessions(reader);
         let id = match id {
             Ok(id) if !reader.is_broken() => id,
@@ -237,6 +238,39 @@ fn note_missing_kdrive(reader: &mut SectionReader<'_>, options: &[Arc<ClientOpti
             reader.problems.push(note);
         });
     }
+}
+
+fn note_unusable_icon(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>]) {
+    let icon = options::text_of(options, "icon").filter(|icon| !icon.is_empty());
+    let Some((icon, entry)) = icon.zip(reader.entry("icon")) else {
+        return;
+    };
+    reader.parse_once(entry, "note", |reader| {
+        let text = match proto::icon_url(icon) {
+            Err(error) => {
+                format!("the user page shows a symbol instead of this icon, because {error}")
+            }
+            Ok(_) if has_lost_last_line(reader, entry) => {
+                "this icon is incomplete, because its last line is read as a key".to_owned()
+            }
+            Ok(_) => return,
+        };
+        let note = reader.problem(entry, text).with_code(Code::SettingIgnored);
+        let remedy =
+            "write the output of base64 -w0 FILE, for a PNG, JPEG or SVG file of up to 48 KB";
+        reader.problems.push(note.with_remedy(remedy));
+    });
+}
+
+/// Base64 can end with `=`, which makes the last of several lines look like a key without a value.
+fn has_lost_last_line(reader: &SectionReader<'_>, icon: &Entry) -> bool {
+    let mut following = reader.entries().skip_while(|entry| entry.line != icon.line);
+    following.nth(1).is_some_and(|next| {
+        ["", "="].contains(&next.value.as_str())
+            && (next.key.len() + 1 + next.value.len()).is_multiple_of(4)
+            && next.key.bytes().all(|byte| byte.is_ascii_alphanumeric())
+            && !client_keys().any(|known| known == next.key)
+    })
 }
 
 fn read_sshport(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>]) -> u16 {

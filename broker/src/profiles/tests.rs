@@ -514,3 +514,29 @@ fn line_that_is_left_out_of_a_description_gets_a_note() {
         assert_eq!(lines, Vec::from_iter(is_left_out.then_some(4)), "{line}");
     }
 }
+
+#[test]
+fn icon_that_the_page_cannot_show_gets_a_note() {
+    let large = format!("/9j/{}", format!("\n  {}", "A".repeat(1024)).repeat(64));
+    for (icon, expected) in [
+        ("/usr/share/red.png", Some("in Base64")),
+        (":/img/icons/128x128/x2gosession.png", Some("in Base64")),
+        ("https://example.org/red.png", Some("in Base64")),
+        ("data:image/png;base64,iVBORw0KGgo=", Some("in Base64")),
+        ("R0lGODlh", Some("not a PNG")),
+        (&large, Some("48 KB")),
+        ("iVBORw0K\n  Ggo=", Some("incomplete")),
+        ("iVBORw0K\n  GgoA\ncommand=", None),
+        ("iVBORw0KGgo=", None),
+        ("\"iVBORw0KGgo=\"", None),
+        ("@ByteArray(iVBORw0KGgo=)", None),
+        ("not-set", None),
+        ("", None),
+    ] {
+        let notes = notes_about("icon", &format!("icon = {icon}"));
+        assert_eq!(notes.len(), usize::from(expected.is_some()), "{icon}");
+        for ((_, note), expected) in notes.iter().zip(expected) {
+            assert!(note.contains(expected), "{note}");
+        }
+    }
+}

@@ -74,7 +74,7 @@ impl Icons {
             .get(name)
             .map(PathBuf::as_path)
             .or(Some(Path::new(name)).filter(|path| path.is_absolute()))?;
-        icon_url(&STANDARD.encode(read(file)))
+        icon_url(&STANDARD.encode(read(file))).ok()
     }
 }
 

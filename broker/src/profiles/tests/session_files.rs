@@ -35,6 +35,8 @@ fn clients_read_session_files_as_if_they_were_their_own() {
     for file in FILES {
         let (profiles, mut problems) = parse(file);
         problems.retain(|problem| !problem.contains("with / in its ID"));
+        // The default icon is a path in X2Go Client's own resources.
+        problems.retain(|problem| !problem.contains("a symbol instead of this icon"));
         assert_eq!(problems, Vec::<String>::new());
         let sent = read_by_clients(&profiles);
         let mut meant = read(file);

@@ -43,6 +43,6 @@ fn keys_without_effect_get_the_line_that_would_work() {
 
 #[test]
 fn keys_of_clients_pass() {
-    let lines = "clipboard=none\nautologin=true\nkey=a\nicon=b\nmaxdim=false\nrdpserver=c\nsshproxytype=SSH\nlater-key=1";
+    let lines = "clipboard=none\nautologin=true\nkey=a\nicon=PHN2Zy8+\nmaxdim=false\nrdpserver=c\nsshproxytype=SSH\nlater-key=1";
     assert_eq!(warnings(lines), "");
 }

@@ -26,7 +26,7 @@ impl Card {
         } else {
             &profile.command
         };
-        let image = proto::icon_url(profile.icon());
+        let image = proto::icon_url(profile.icon()).ok();
         Self {
             name: name_of(profile).to_owned(),
             description: profile.description().to_owned(),
