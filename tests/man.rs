@@ -16,6 +16,8 @@ mod calls;
 mod config;
 #[path = "man/documents.rs"]
 mod documents;
+#[path = "man/effects.rs"]
+mod effects;
 #[path = "man/examples.rs"]
 mod examples;
 #[path = "man/limits.rs"]

@@ -31,6 +31,7 @@ pub use browser::{BrowserExclusion, BrowserLogin, BrowserOptions};
 pub use file::{MAX_ANSWER_BYTES, MAX_INHERITED_KEYS, SessionProfiles};
 pub(crate) use host::HostKey;
 pub use host::{DEFAULT_SSH_PORT, HostError, ProfileHost};
+pub use key_types::client_keys;
 pub use keys::{ProfileKeys, SshProxy};
 pub use name_lists::{Home, NamesOfKey};
 pub use options::OptionValue;

@@ -10,7 +10,7 @@ use super::stored::{folder, words};
 use super::{programs, root};
 
 /// Returns the paths and texts of all documents.
-fn documents() -> impl Iterator<Item = (PathBuf, String)> {
+pub(crate) fn documents() -> impl Iterator<Item = (PathBuf, String)> {
     let folders = [root(), root().join("docs")].into_iter();
     let files = folders.flat_map(|folder| fs::read_dir(folder).unwrap());
     let paths = files.map(|file| file.unwrap().path());

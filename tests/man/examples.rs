@@ -140,7 +140,7 @@ fn sshd_problems(text: &str) -> Vec<String> {
 }
 
 /// Returns the lines of running text, without the tags of list entries and without example blocks.
-fn paragraphs(page: &str) -> Vec<String> {
+pub(crate) fn paragraphs(page: &str) -> Vec<String> {
     let blocks = examples(page);
     let without = |text: String, block: &String| text.replace(&format!(".EX\n{block}"), "");
     let page = blocks.iter().fold(text(page), without);
@@ -151,7 +151,7 @@ fn paragraphs(page: &str) -> Vec<String> {
 }
 
 /// Returns each `KEY = VALUE` of this key, with the first word as its value.
-fn settings(paragraphs: &[String], key: &str) -> Vec<String> {
+pub(crate) fn settings(paragraphs: &[String], key: &str) -> Vec<String> {
     let mut found = Vec::new();
     for text in paragraphs {
         for start in [format!(" {key} = "), format!(" {key}=")] {

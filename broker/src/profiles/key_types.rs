@@ -18,7 +18,7 @@ pub(super) fn is_free_text(key: &str) -> bool {
 }
 
 /// Returns the keys of X2Go Client and pyhoca.
-pub(super) fn client_keys() -> impl Iterator<Item = &'static str> + Clone {
+pub fn client_keys() -> impl Iterator<Item = &'static str> + Clone {
     let documented = CLIENT_KEYS.iter().map(|known| known.name);
     documented.chain(CLIENT_FLAGS.iter().chain(OTHER_CLIENT_KEYS).copied())
 }
