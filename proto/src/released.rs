@@ -22,7 +22,7 @@ fn numbers_keep_their_meaning() {
 }
 
 /// For a new release, copy the file `numbers` that the build script writes. Never change an old one.
-const RELEASED: [(&str, &str); 5] = [
+const RELEASED: [(&str, &str); 6] = [
     (
         "6c24205c",
         include_str!("../../tests/data/released/6c24205c/proto-numbers"),
@@ -42,5 +42,9 @@ const RELEASED: [(&str, &str); 5] = [
     (
         "5d7334f9",
         include_str!("../../tests/data/released/5d7334f9/proto-numbers"),
+    ),
+    (
+        "46f98cf0",
+        include_str!("../../tests/data/released/46f98cf0/proto-numbers"),
     ),
 ];

@@ -103,6 +103,8 @@ mod tests {
             ("d12844eb/broker-state", 1_798_688_642_781),
             ("5d7334f9/agent-state", 1_798_863_502_341),
             ("5d7334f9/broker-state", 1_798_863_496_010),
+            ("46f98cf0/agent-state", 1_799_089_123_479),
+            ("46f98cf0/broker-state", 1_799_089_118_504),
         ] {
             let dir = tempfile::tempdir().unwrap();
             std::fs::copy(format!("{released}/{state}/{FILE}"), dir.path().join(FILE)).unwrap();

@@ -184,9 +184,13 @@ mod tests {
 
     #[test]
     fn released_line_is_replaced() {
-        let line = include_bytes!("../../../tests/data/released/5d7334f9/tuning-line.txt");
-        assert_eq!(rewrite(line, add_line), rewrite(b"", add_line));
-        assert_eq!(rewrite(line, remove_line), b"");
+        for line in [
+            &include_bytes!("../../../tests/data/released/5d7334f9/tuning-line.txt")[..],
+            include_bytes!("../../../tests/data/released/46f98cf0/tuning-line.txt"),
+        ] {
+            assert_eq!(rewrite(line, add_line), rewrite(b"", add_line));
+            assert_eq!(rewrite(line, remove_line), b"");
+        }
     }
 
     #[test]

@@ -291,8 +291,12 @@ mod tests {
 
     #[test]
     fn released_ledger_is_read_whole() {
-        let released = include_str!("../../../tests/data/released/d12844eb/agent-state/usage");
-        assert_eq!(Ledger::parse(released).to_text(), released);
+        for released in [
+            include_str!("../../../tests/data/released/d12844eb/agent-state/usage"),
+            include_str!("../../../tests/data/released/46f98cf0/agent-state/usage"),
+        ] {
+            assert_eq!(Ledger::parse(released).to_text(), released);
+        }
     }
 
     #[test]

@@ -276,3 +276,13 @@ fn released_history_is_read_whole() {
         expected.into()
     );
 }
+
+#[test]
+fn released_beginning_of_the_history_is_read() {
+    let data =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/released/46f98cf0/agent-state");
+    let read = History::new(&data)
+        .read(1_799_020_800..1_799_107_200)
+        .unwrap();
+    assert_eq!(read.begin, Some(1_799_089_123));
+}

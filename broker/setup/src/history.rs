@@ -161,3 +161,48 @@ impl fmt::Display for Revision {
 pub(crate) const HISTORY_FILE: &str = "/var/lib/x2gobroker-setup/history.json";
 /// A broker that has missed more changes of one file needs `--overwrite`.
 const MAX_REVISIONS: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use provision::Host;
+
+    use super::{History, OwnSettings};
+
+    const BROKERS: [&str; 2] = ["broker1", "broker2"];
+
+    /// Returns the released history of a broker, after it has noted its files with this text added to each.
+    fn released(broker: &str, added: &str) -> History {
+        let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released");
+        let host = Host::below(&Path::new(data).join("46f98cf0/setup").join(broker));
+        let own = OwnSettings {
+            config_file: "/etc/x2go/x2gobroker.conf".into(),
+            defaults_file: "/etc/x2go/broker/defaults.conf".into(),
+            parts: Vec::new(),
+            files: Vec::new(),
+        };
+        let mut history = History::read(&host).unwrap();
+        for path in history.revisions().keys() {
+            let content = std::fs::read_to_string(host.path(path)).unwrap() + added;
+            history.note(broker, &own, path, Some(content.as_bytes()));
+        }
+        history
+    }
+
+    #[test]
+    fn released_brokers_agree_and_each_can_push_an_edit() {
+        let [first, second] = BROKERS.map(|broker| released(broker, ""));
+        assert!(first.was_source && second.was_source);
+        assert_eq!(first.revisions().len(), 6);
+        assert!(first.revisions() == second.revisions());
+        for (source, target) in BROKERS.into_iter().zip([second, first]) {
+            let edited = released(source, "\n[new]\nkey = value\n");
+            for (path, revisions) in edited.revisions() {
+                let unchanged = &target.revisions()[&path];
+                assert!(target.unknown_to_source(&path, Some(&revisions)).is_none());
+                assert!(edited.unknown_to_source(&path, Some(unchanged)).is_some());
+            }
+        }
+    }
+}

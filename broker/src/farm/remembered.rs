@@ -294,6 +294,11 @@ mod tests {
         assert_eq!(parse(text)[&node("s1")].names, "s1 10.88.0.101");
         let text = include_str!("../../../tests/data/released/5d7334f9/broker-state/servers");
         assert_eq!(parse(text)[&node("s1")].names, "s1 10.92.0.101");
+        let text = include_str!("../../../tests/data/released/46f98cf0/broker-state/servers");
+        assert_eq!(
+            Vec::from_iter(parse(text).into_keys()),
+            ["broker1", "s1"].map(node)
+        );
     }
 
     #[test]

@@ -215,6 +215,7 @@ mod tests {
             ("5f1e0168", "", "auto cad farm one"),
             ("d12844eb", "", "desk"),
             ("5d7334f9", "", "desk"),
+            ("46f98cf0", "", "cad farm"),
         ] {
             let state = Path::new(RELEASED).join(version).join("broker-state");
             let copies = LastGood::of_broker(&state, site);

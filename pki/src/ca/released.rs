@@ -9,6 +9,7 @@ use runtime::{Clock, DAY, ManualClock};
 use rustls_pki_types::UnixTime;
 use tempfile::TempDir;
 
+use super::key_holders::key_holders;
 use super::{
     Authority, CaCopy, IssueRequest, Knowledge, generation, issue, members, promote, revoke, tokens,
 };
@@ -40,6 +41,7 @@ fn released(version: &str) -> (TempDir, Clock, ManualClock) {
     let here = tempfile::tempdir().unwrap();
     copy(&data.join(version), &here.path().join("data"));
     let seconds = match version {
+        "46f98cf0" => 1_799_089_200,
         "5d7334f9" => 1_798_863_660,
         "d12844eb" => 1_798_688_700,
         "5f1e0168" => 1_798_525_560,
@@ -90,6 +92,32 @@ fn released_spare_is_promoted_and_generations_are_read() {
 }
 
 #[test]
+fn released_revocation_and_key_holders_are_read_and_survive_a_promotion() {
+    let (here, clock, _) = released("46f98cf0");
+    let path = |name| here.path().join("data").join(name);
+    assert_eq!(
+        Vec::from_iter(key_holders(&path("ca")).unwrap()),
+        ["broker1", "broker2"]
+    );
+    for broker in ["identities/broker", "spare-identities/broker"] {
+        let departed = departed_servers(&path(broker)).unwrap();
+        assert_eq!(Vec::from_iter(departed.into_keys()), ["s1"], "{broker}");
+    }
+    let copy = CaCopy::parse(&fs::read_to_string(path("spare-ca/ca.pem")).unwrap()).unwrap();
+    let known = Knowledge::read(&path("spare-identities/auth")).unwrap();
+    promote(&copy, &known, &path("new-ca"), &clock).unwrap();
+    // The copy is older than the joins of broker2 and s1.
+    assert_eq!(
+        member_names(&path("new-ca"), &clock),
+        "agent/broker1 broker/broker1 operator/broker1 auth/broker1"
+    );
+    let [before, after] = ["ca/service/revoked", "new-ca/service/revoked"]
+        .map(|name| fs::read_to_string(path(name)).unwrap());
+    assert!(before.contains("excluded * s1"), "{before}");
+    assert!(before.lines().all(|line| after.contains(line)), "{after}");
+}
+
+#[test]
 fn released_ca_has_all_its_members() {
     for (version, expected) in [
         (
@@ -112,6 +140,10 @@ fn released_ca_has_all_its_members() {
         (
             "d12844eb",
             "agent/s1 agent/s9 broker/s1 operator/s1 auth/s1",
+        ),
+        (
+            "46f98cf0",
+            "agent/broker1 broker/broker1 broker/broker2 operator/broker1 operator/broker2 auth/broker1 auth/broker2",
         ),
     ] {
         let (here, clock, _) = released(version);
@@ -211,6 +243,13 @@ fn released_certificates_work_until_they_expire() {
         ("5d7334f9", "identities/auth", 30),
         ("5d7334f9", "identities/broker", 30),
         ("5d7334f9", "identities/operator", 90),
+        ("46f98cf0", "identities/agent", 30),
+        ("46f98cf0", "identities/auth", 30),
+        ("46f98cf0", "identities/broker", 30),
+        ("46f98cf0", "identities/operator", 90),
+        ("46f98cf0", "spare-identities/auth", 30),
+        ("46f98cf0", "spare-identities/broker", 30),
+        ("46f98cf0", "spare-identities/operator", 90),
     ] {
         let (here, clock, manual_clock) = released(version);
         let dir = here.path().join("data").join(member);

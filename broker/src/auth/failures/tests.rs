@@ -206,9 +206,18 @@ fn user_stays_known_at_an_address_after_a_restart() {
 
 #[test]
 fn released_addresses_are_read_whole() {
-    let text =
-        include_str!("../../../../tests/data/released/5d7334f9/broker-state/known-addresses");
-    let mut failures = failures();
-    failures.add_known(text);
-    assert_eq!(failures.known_as_text(1_798_863_600_000), text);
+    for (text, now) in [
+        (
+            include_str!("../../../../tests/data/released/5d7334f9/broker-state/known-addresses"),
+            1_798_863_600_000,
+        ),
+        (
+            include_str!("../../../../tests/data/released/46f98cf0/broker-state/known-addresses"),
+            1_799_089_200_000,
+        ),
+    ] {
+        let mut failures = failures();
+        failures.add_known(text);
+        assert_eq!(failures.known_as_text(now), text);
+    }
 }

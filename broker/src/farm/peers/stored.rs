@@ -120,6 +120,7 @@ mod tests {
         for released in [
             &include_bytes!("../../../../tests/data/released/d12844eb/broker-state/sessions")[..],
             include_bytes!("../../../../tests/data/released/5d7334f9/broker-state/sessions"),
+            include_bytes!("../../../../tests/data/released/46f98cf0/broker-state/sessions"),
         ] {
             assert_eq!(
                 StoredSessions::from_bytes(released).unwrap().to_bytes(),
