@@ -259,3 +259,22 @@ const RELOAD: &str = "host-keys";
 const NO_KEYS: &str = "the other broker has sent no SSH host keys; check sshd -T there, update it, or add --ssh-host-keys to --export";
 const ANNOUNCEMENT: &str = "This host gets the SSH host keys of the other broker. Whoever knows its present ones will see a changed \
     key:\nadmins, scripts, and X2Go Clients that have used it as a server or as a broker over SSH.\n";
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use provision::Host;
+
+    use super::{GAVE_OWN_KEYS, SHARING_MARKER};
+
+    #[test]
+    fn released_marker_tells_which_broker_gave_its_keys() {
+        let data = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released");
+        for (broker, expected) in [("broker1", GAVE_OWN_KEYS), ("broker2", "")] {
+            let host = Host::below(&Path::new(data).join("46f98cf0/setup").join(broker));
+            assert!(host.exists(SHARING_MARKER), "{broker}");
+            assert_eq!(host.text(SHARING_MARKER).unwrap(), expected);
+        }
+    }
+}

@@ -224,14 +224,14 @@ mod tests {
             let own = std::fs::read_to_string(own).unwrap();
             assert_eq!(Vec::from_iter(added_files(&own)), [requested[0].as_str()]);
         }
-        let own = std::fs::read_to_string(format!(
-            "{data}/5d7334f9/written-on-server/01-x2gobroker.conf"
-        ))
-        .unwrap();
-        assert_eq!(
-            Vec::from_iter(added_files(&own)),
-            [KeyFile::default().as_str()]
-        );
+        for version in ["5d7334f9", "46f98cf0"] {
+            let own = format!("{data}/{version}/written-on-server/01-x2gobroker.conf");
+            let own = std::fs::read_to_string(own).unwrap();
+            assert_eq!(
+                Vec::from_iter(added_files(&own)),
+                [KeyFile::default().as_str()]
+            );
+        }
     }
 
     #[test]
