@@ -36,7 +36,7 @@ fn start() -> (SmallFarm, SimulatedAgents) {
             cores: 64,
             mhz: 2400,
             memory_total_mb: 102_000,
-            memory_used_mb: 1000 * used_gb,
+            memory_used_mb: 1000 * used_gb - 500,
             predicted: Some(1.0),
             ..Load::default()
         });
