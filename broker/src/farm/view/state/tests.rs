@@ -316,6 +316,21 @@ fn kinds_of_the_hosts_of_a_profile_follow_the_servers() {
 }
 
 #[test]
+fn preferred_servers_follow_their_labels() {
+    let (mut farm, now) = farm();
+    let text = "[p]\nhost=s1\nbroker-prefer=@site=a\n";
+    let (profiles, _) = SessionProfiles::parse("profiles", text).unwrap();
+    for (labels, n_preferred) in [("site=a", 1), ("site=b", 0)] {
+        let mut labelled = Member::clone(&member("s1", true));
+        labelled.advert.labels = proto::Labels::parse(labels).unwrap();
+        farm.apply_members(&Members::from_iter([Arc::new(labelled)]), now);
+        let servers = farm.view().servers_of(profiles.get("p").unwrap());
+        let (_, preferred) = servers.preferences().next().unwrap();
+        assert_eq!(preferred.servers.len(), n_preferred, "{labels}");
+    }
+}
+
+#[test]
 fn only_a_server_that_is_gone_loses_its_name() {
     let (mut farm, now) = farm();
     let mut other = Member::clone(&member("s2", true));
