@@ -227,7 +227,8 @@ impl World {
     }
 
     fn choose(&mut self, arrival: usize, user: &Username, broker: usize) -> Option<usize> {
-        let (now, estimates) = (self.now, &self.estimates);
+        let now = self.now;
+        let estimates = &self.estimates;
         match self.policy {
             Policy::Ideal => self.ideal(),
             Policy::Naive => {
@@ -282,7 +283,8 @@ impl World {
         };
         let n = self.brokers.len();
         let broker = (self.arrivals[arrival].draft.broker + 1 + arrival % n.max(2)) % n;
-        let (now, estimates) = (self.now, &self.estimates);
+        let now = self.now;
+        let estimates = &self.estimates;
         let replica = &mut self.brokers[broker];
         replica.refresh(self.seed, &self.servers, now);
         let server = replica.retry(&placed, &mut self.servers, estimates, now);

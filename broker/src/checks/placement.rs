@@ -17,7 +17,8 @@ pub(crate) fn without_memory(_file: &str, settings: &Settings, view: &FarmView) 
 }
 
 fn lacking_memory(profile: &SessionProfile, view: &FarmView) -> Option<Problem> {
-    let (id, estimates) = (&profile.id, view.estimates());
+    let id = &profile.id;
+    let estimates = view.estimates();
     let Estimate::Measured(need) = estimates.get(Some(id)) else {
         return None;
     };

@@ -191,7 +191,9 @@ impl<'a> Scan<'a> {
 
     /// Adds a note if the current line stands below prose. The note omits the line, which may hold a secret.
     fn note_omitted_prose(&mut self, reason: &str, remedy: &str) {
-        let (prose, file, line) = (self.prose, self.file, self.line);
+        let prose = self.prose;
+        let file = self.file;
+        let line = self.line;
         let Some(section) = self.section_mut() else {
             return;
         };

@@ -39,7 +39,8 @@ pub(super) fn simulate(
     let mut servers: Vec<Simulated<'_>> = remaining.iter().copied().map(Simulated::new).collect();
     let indices = HashMap::from_iter(remaining.iter().zip(0..).map(|(it, idx)| (&it.node, idx)));
     let mut of_profiles = BTreeMap::<Option<&SessionProfileId>, Candidates<'_>>::new();
-    let (mut refused, mut without_room) = (0, 0);
+    let mut refused = 0;
+    let mut without_room = 0;
     // Without a number, the users of the lost servers log in again.
     let n_logins = request.logins.unwrap_or(lost_running);
     for number in 0..n_logins.min(MAX_LOGINS) {

@@ -117,7 +117,8 @@ impl<'s> Placement<'s> {
         server_at: impl Fn(usize) -> Option<Server<'s>>,
         context: Context<'s>,
     ) -> Self {
-        let (profile, estimates) = (session.profile, context.estimates);
+        let profile = session.profile;
+        let estimates = context.estimates;
         let sample = Pools::sample(
             &context.key.rendezvous(session.user),
             n_servers,
@@ -177,7 +178,8 @@ impl<'s> Placement<'s> {
         if all.clone().all(|state| state.demand.is_some()) {
             return;
         }
-        let (mut sum, mut n_servers) = (0.0, 0.0);
+        let mut sum = 0.0;
+        let mut n_servers = 0.0;
         let reporting = all.filter(|state| state.demand.is_some());
         for state in reporting.take(MAX_CANDIDATES) {
             let unreported = NodeState {

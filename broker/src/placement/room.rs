@@ -40,8 +40,7 @@ pub fn lacks_memory(
     profile: Option<&SessionProfileId>,
     estimates: &Estimates,
 ) -> bool {
-    let need = |profile: Option<&_>| estimates.get(profile).known_need();
-    with_new_session(state, profile, need)
+    known_forecast(state, profile, estimates)
         .is_some_and(|forecast| forecast.shortage() == Shortage::Memory)
 }
 
@@ -51,8 +50,7 @@ pub(super) fn is_below_overflow(
     profile: Option<&SessionProfileId>,
     estimates: &Estimates,
 ) -> bool {
-    let need = |profile: Option<&_>| estimates.get(profile).known_need();
-    with_new_session(state, profile, need)
+    known_forecast(state, profile, estimates)
         .is_some_and(|Forecast { memory, cpu }| !memory.exceeds(OVERFLOW) && !cpu.exceeds(OVERFLOW))
 }
 
@@ -69,6 +67,16 @@ pub(super) fn has_room_to_spare(state: &NodeState, profile: Option<&SessionProfi
     };
     with_new_session(state, profile, generous_need)
         .is_some_and(|forecast| forecast.shortage() == Shortage::None)
+}
+
+/// Returns the forecast with another session, from measured needs alone.
+fn known_forecast(
+    state: &NodeState,
+    profile: Option<&SessionProfileId>,
+    estimates: &Estimates,
+) -> Option<Forecast> {
+    let need = |profile: Option<&_>| estimates.get(profile).known_need();
+    with_new_session(state, profile, need)
 }
 
 fn with_new_session(

@@ -68,7 +68,8 @@ pub(super) fn count_without_room(morning: &Morning, policy: Policy) -> usize {
     let mut chosen = Vec::new();
     for login in &morning.logins {
         let cost = |server: usize| {
-            let (machine, total) = (&machines[server], totals[server].with(login));
+            let machine = &machines[server];
+            let total = totals[server].with(login);
             let (memory, cpu) = total.shares(machine);
             match policy {
                 Policy::Weighted => total.n_sessions as f64 / machine.memory,

@@ -35,7 +35,8 @@ impl Room {
     /// Returns the cores, with their mean use between two samples that are `seconds` apart. Time that a hypervisor has
     /// withheld counts as used. None if the use is unknown.
     pub(super) fn cores(before: &Sample, sample: &Sample, seconds: f64) -> Option<Self> {
-        let (earlier, times) = (before.cpu_times?, sample.cpu_times?);
+        let earlier = before.cpu_times?;
+        let times = sample.cpu_times?;
         let ticks = Some(times.total - earlier.total).filter(|ticks| *ticks > 0.0)?;
         let total = f64::from(sample.cores);
         let free = total * ((times.idle - earlier.idle) / ticks).clamp(0.0, 1.0);
