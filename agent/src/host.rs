@@ -8,7 +8,7 @@ pub mod cleaner;
 pub mod display;
 pub mod load;
 pub mod local_socket;
-pub(crate) mod programs;
+pub mod programs;
 pub mod sockets;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -4,6 +4,7 @@
 // A page also meets brokers and servers of older versions, which lack the optional fields.
 
 /** @typedef {{ server: string, session: string }} Place */
+/** Without a profile, it needs another client. @typedef {{ name: string, session: string, profile: string | null }} OtherSession */
 /** What the user can do after an end. @typedef {"retry" | "login" | "open" | "start"} NextAction */
 /** @typedef {"wait" | "info" | "error" | "visible" | "hidden" | "password" | "new-password"} PromptKind */
 /** @typedef {{ is: "prompt", kind: PromptKind, text: string, server: string | null }} Prompt */
@@ -18,7 +19,8 @@
  *   | { is: "warning", text: string }
  *   | { is: "address", address: string }
  *   | { is: "shown", server: string, session: string, has_frames?: boolean }
- *   | { is: "end", text: string, may_pass: boolean, needs_login: boolean, next?: NextAction, stuck?: Place | null }} ServerMessage
+ *   | { is: "end", text: string, may_pass: boolean, needs_login: boolean, next?: NextAction, stuck?: Place | null,
+ *       others?: OtherSession[] }} ServerMessage
  */
 
 /**

@@ -28,6 +28,8 @@ pub const LINGER: Duration = Duration::from_secs(10);
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
 /// After this time without a sign of life, a browser or replica counts as gone. Wireless networks pause for seconds.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// For [`Report::NoWindow`]. The page has a button for each.
+pub const MAX_HANDOVER_SESSIONS: usize = 5;
 
 /// The key exchanges that brokers offer to sshd.
 pub const KEY_EXCHANGES: [&str; 5] = [
@@ -225,6 +227,11 @@ pub enum Report {
     Replaced,
     /// The desktop has shown a window, so its start has succeeded. On standard error, when the connection ends.
     Started,
+    /// An application has ended without a window. It may have handed over to its instance in one of these sessions. On
+    /// standard error.
+    NoWindow(Vec<SessionId>),
+    /// The user's search path lacks the program of an application. On standard error.
+    NotInstalled,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -357,6 +364,13 @@ impl Report {
             "taken" => Some(Self::Taken),
             "replaced" => Some(Self::Replaced),
             "started" => Some(Self::Started),
+            "no-window" => Some(Self::NoWindow(
+                rest.split_whitespace()
+                    .take(MAX_HANDOVER_SESSIONS)
+                    .map(id)
+                    .collect::<Option<_>>()?,
+            )),
+            "not-installed" => Some(Self::NotInstalled),
             _ => None,
         }
     }
@@ -378,6 +392,11 @@ impl fmt::Display for Report {
             Self::Taken => f.write_str("taken"),
             Self::Replaced => f.write_str("replaced"),
             Self::Started => f.write_str("started"),
+            Self::NoWindow(ids) => {
+                f.write_str("no-window")?;
+                ids.iter().try_for_each(|id| write!(f, " {id}"))
+            }
+            Self::NotInstalled => f.write_str("not-installed"),
         }
     }
 }
@@ -497,6 +516,9 @@ mod tests {
             Report::Replaced,
             Report::Started,
             Report::Taken,
+            Report::NotInstalled,
+            Report::NoWindow(Vec::new()),
+            Report::NoWindow(vec![id.clone(), id.clone()]),
         ];
         for report in simple.into_iter().chain([shows, found, Report::Frames(id)]) {
             assert_eq!(Report::parse(&format!("Welcome!{report}")), Some(report));

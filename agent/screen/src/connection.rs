@@ -17,7 +17,8 @@ use super::crash::has_crashed;
 use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::relay::Relay;
 use super::runtime_dir::RuntimeDir;
-use super::session::{is_ending, own_sessions};
+use super::session::{NotInstalled, is_ending, own_sessions};
+use super::supervisor;
 
 /// Returns when the session is suspended or has ended, or the browser is gone.
 pub(super) async fn run(stop: CancellationToken) -> Result<()> {
@@ -28,6 +29,9 @@ pub(super) async fn run(stop: CancellationToken) -> Result<()> {
         .await;
     if let (None, Some(owner)) = (&shown, &mut owner) {
         owner.send(&OwnerCommand::Suspend).await;
+    }
+    if let Some(report) = session.as_ref().and_then(supervisor::read_report) {
+        writeln!(io::stderr(), "{report}")?;
     }
     // Any step can be the first to fail after a crash.
     if session.as_ref().is_some_and(has_crashed) {
@@ -152,6 +156,10 @@ fn finish(status: Option<OwnerStatus>) -> Result<()> {
         Some(OwnerStatus::Hangs) => {
             writeln!(io::stderr(), "{}", Report::Hangs)?;
             bail!("the session does not respond")
+        }
+        Some(OwnerStatus::NotInstalled) => {
+            writeln!(io::stderr(), "{}", Report::NotInstalled)?;
+            bail!(NotInstalled)
         }
         Some(OwnerStatus::Failed(why)) => bail!(why),
         Some(

@@ -40,6 +40,8 @@ pub(super) enum OwnerStatus {
     /// The session is suspended or has ended.
     Ended,
     Hangs,
+    /// The server lacks the program of an application.
+    NotInstalled,
     Failed(String),
 }
 

@@ -3,7 +3,7 @@
 //! It takes the part of X2Go Client on the server itself, in two processes. The `owner` of a desktop starts or
 //! resumes the session, and runs nxproxy on the display of a private VNC server. A `connection` carries VNC, sound and
 //! files for one browser, see [`proto::screen`]. The owner outlives its connections by some seconds, so that a
-//! reload starts and resumes nothing.
+//! reload starts and resumes nothing. The session of a single application also has a `supervisor`, which decides when it ends.
 
 mod applications;
 mod clipboard;
@@ -34,6 +34,7 @@ mod session;
 mod session_id;
 mod sound;
 mod startup;
+mod supervisor;
 mod umask;
 mod viewer;
 mod vnc_server;
@@ -42,6 +43,7 @@ mod window_list;
 mod workarounds;
 mod x11;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -58,6 +60,9 @@ struct Options {
     /// Run as the owner of a desktop. The program starts itself with this option.
     #[arg(long)]
     own: bool,
+    /// Run a program, and wait until it has ended and its session has no windows. An application's session runs this.
+    #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
+    supervise: Option<Vec<OsString>>,
     /// Wait until a session that is being started or resumed accepts a client. A hook of x2goserver uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     wake: Option<SessionId>,
@@ -159,6 +164,10 @@ fn main() -> ExitCode {
             check_crash: Some(session),
             ..
         } => return runtime::process::finish(NAME, Ok(crash::clean_up(&session))),
+        Options {
+            supervise: Some(command),
+            ..
+        } => supervisor::run(&command),
         Options { own: true, .. } => runtime::process::run(owner::run),
         Options { own: false, .. } => runtime::process::run(connection::run),
     };
@@ -166,3 +175,17 @@ fn main() -> ExitCode {
 }
 
 const NAME: &str = "x2gobroker-screen";
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::{NAME, Options};
+
+    #[test]
+    fn all_arguments_of_a_supervised_program_are_its_own() {
+        let command = ["editor", "--help", "--own", "-V", "--", "--supervise", "a"];
+        let options = Options::try_parse_from([NAME, "--supervise"].iter().chain(&command));
+        assert_eq!(options.unwrap().supervise.unwrap(), command);
+    }
+}

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::presentation::Presentation;
 use super::runtime_dir::{OwnerListener, RuntimeDir};
-use super::session::{ClientState, Hangs, Session, allowed_clipboard};
+use super::session::{ClientState, Hangs, NotInstalled, Session, allowed_clipboard};
 use super::sound::{self, Sound};
 use super::viewer::{Handover, Viewer};
 use crate::workarounds::drawing;
@@ -273,6 +273,9 @@ async fn resume(
 fn status_of(error: &anyhow::Error) -> OwnerStatus {
     if error.is::<Hangs>() {
         return OwnerStatus::Hangs;
+    }
+    if error.is::<NotInstalled>() {
+        return OwnerStatus::NotInstalled;
     }
     if error.is::<Taken>() {
         return OwnerStatus::Taken;

@@ -58,6 +58,18 @@ pub(super) fn parent_of(process: Pid) -> Option<Pid> {
         .map(Pid::from_raw)
 }
 
+/// Returns the start of the name of a process's program, also after its exit until its parent collects it.
+pub(super) fn name_of(process: Pid) -> Option<String> {
+    status_field(process, "Name:")
+}
+
+/// Returns whether a process was started with this `NAME=VALUE` in its environment.
+pub(super) fn has_variable(process: Pid, variable: &str) -> bool {
+    let environment = fs::read(folder_of_process(process).join("environ")).unwrap_or_default();
+    let mut variables = environment.split(|byte| *byte == 0);
+    variables.any(|found| found == variable.as_bytes())
+}
+
 /// Returns a value of proc_pid_status(5).
 pub(super) fn status_field(process: Pid, label: &str) -> Option<String> {
     let status = fs::read_to_string(folder_of_process(process).join("status")).ok()?;

@@ -5,10 +5,11 @@ use std::future::pending;
 use std::path::Path;
 use std::time::Duration;
 
+use agent::host::programs;
 use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use proto::screen::{Clipboard, ScreenRequest};
+use proto::screen::{Clipboard, PROGRAM, ScreenRequest};
 use proto::{DesktopEnvironment, SessionId, SessionKind, SessionRecord, program_name};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -42,6 +43,10 @@ pub(super) enum ClientState {
 #[derive(Debug, thiserror::Error)]
 #[error("the session does not respond")]
 pub(super) struct Hangs;
+
+#[derive(Debug, thiserror::Error)]
+#[error("its program is not installed")]
+pub(super) struct NotInstalled;
 
 impl Session {
     /// Only the user may have access to `folder`, here and below.
@@ -152,13 +157,27 @@ impl Session {
             SessionKind::KDriveRootless => SessionKind::Rootless,
             other => other,
         };
-        let program =
-            quote(&[&DesktopEnvironment::translate(program).replace(' ', "X2GO_SPACE_CHAR")]);
+        let (command, check) = match programs::application_command(program) {
+            Some(command) if kind == SessionKind::Rootless => (
+                format!("{PROGRAM} --supervise {command}"),
+                print_if_missing(&command),
+            ),
+            _ => (
+                DesktopEnvironment::translate(program).to_owned(),
+                String::new(),
+            ),
+        };
+        let command = quote(&[&command.replace(' ', programs::SPACE)]);
         let line = format!(
-            "{environment} DISPLAY=:{display} setsid --fork {WITH_SHORTCUTS} x2goruncommand {display} {agent_pid} {id} {sound_port} {program} nosnd {} &>/dev/null",
+            "{environment} DISPLAY=:{display} setsid --fork {WITH_SHORTCUTS} x2goruncommand {display} {agent_pid} {id} {sound_port} {command} nosnd {} &>/dev/null; {check}",
             kind.letter(),
         );
-        login::run("x2goruncommand", &line, folder).await.map(drop)
+        if login::run("x2goruncommand", &line, folder).await?.trim() == MISSING {
+            // So that the next attempt does not resume it.
+            let _or_ends_later = timeout(ANSWER_TIMEOUT, self.wait_until_gone()).await;
+            bail!(NotInstalled);
+        }
+        Ok(())
     }
 
     /// Returns when the X server has a client.
@@ -259,6 +278,16 @@ impl ClientState {
     }
 }
 
+/// Returns a line of bash that looks for the program of a command. Only a login shell knows the user's search path.
+fn print_if_missing(command: &str) -> String {
+    let program = command.split_whitespace().next().unwrap_or_default();
+    // x2goruncommand expands patterns, too.
+    format!(
+        "_program={}; type -P -- $_program >/dev/null || echo {MISSING}",
+        quote(&[program])
+    )
+}
+
 fn display_in(folder: &Path, number: u32, cookie: &str) -> Option<Display> {
     Some(Display {
         number,
@@ -326,6 +355,7 @@ fn link_of(kind: SessionKind) -> &'static str {
 
 /// In the session's folder. Programs read it whenever they connect to a sound server.
 pub(super) const SOUND_SETTINGS: &str = ".pulse-client.conf";
+const MISSING: &str = "missing";
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: &str = "us auto 0";
 const LEAVING_TIMEOUT: Duration = Duration::from_secs(3);

@@ -50,7 +50,7 @@ fn wait_for_window(x: &RustConnection) -> Result<()> {
     }
 }
 
-fn is_visible(x: &RustConnection, window: Window) -> Result<bool> {
+pub(super) fn is_visible(x: &RustConnection, window: Window) -> Result<bool> {
     let attributes = x.get_window_attributes(window)?.reply()?;
     Ok(attributes.map_state == MapState::VIEWABLE
         && attributes.class == WindowClass::INPUT_OUTPUT

@@ -5,7 +5,9 @@ use std::fs;
 use nix::sys::stat::Mode;
 use proto::{SessionId, SessionKind};
 
-use super::processes::{Process, folder_of_process, own_processes, parent_of, status_field};
+use super::processes::{
+    Process, folder_of_process, has_variable, own_processes, parent_of, status_field,
+};
 
 /// Returns the umask of the session's first X client, usually its session manager. The shells above that client may
 /// not have read the login files, and the programs below it may have chosen their own umask.
@@ -20,12 +22,7 @@ pub(super) fn desktop_umask(session: &SessionId) -> Mode {
     // Published applications are not started by the launcher.
     let variable = format!("X2GO_SESSION={session}");
     let is_published = |process: &&Process| {
-        let environment =
-            fs::read(folder_of_process(process.pid).join("environ")).unwrap_or_default();
-        session.as_str().contains(SessionKind::PUBLISHED)
-            && environment
-                .split(|byte| *byte == 0)
-                .any(|entry| entry == variable.as_bytes())
+        session.as_str().contains(SessionKind::PUBLISHED) && has_variable(process.pid, &variable)
     };
     let of_published = || first_umask(&processes, processes.iter().filter(is_published).collect());
     of_launcher.or_else(of_published).unwrap_or(PRIVATE)

@@ -16,7 +16,7 @@ use proto::screen::Keyboard;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use x11rb::connection::Connection as _;
-use x11rb::protocol::xproto::{AtomEnum, ConnectionExt as _, Window};
+use x11rb::protocol::xproto::{AtomEnum, ConnectionExt as _, MapState, Window, WindowClass};
 use x11rb::reexports::x11rb_protocol::xauth::{Family, get_auth};
 use x11rb::rust_connection::{DefaultStream, RustConnection};
 
@@ -47,6 +47,26 @@ pub(super) fn with_display<T: Send + 'static>(
 
 pub(crate) fn root_of(connection: &RustConnection) -> Result<Window> {
     Ok(connection.setup().roots.first().context("no screen")?.root)
+}
+
+/// Returns the windows that a window manager gets, the lowest one first.
+pub(crate) fn managed_windows(x: &RustConnection) -> Result<Vec<Window>> {
+    let children = x.query_tree(root_of(x)?)?.reply()?.children;
+    let asked: Result<Vec<_>, _> = children
+        .iter()
+        .map(|window| x.get_window_attributes(*window))
+        .collect();
+    let managed = children
+        .into_iter()
+        .zip(asked?)
+        .filter_map(|(window, answer)| {
+            let it = answer.reply().ok()?;
+            let is_managed = it.map_state == MapState::VIEWABLE
+                && it.class == WindowClass::INPUT_OUTPUT
+                && !it.override_redirect;
+            is_managed.then_some(window)
+        });
+    Ok(managed.collect())
 }
 
 /// Returns the start of a window's title.

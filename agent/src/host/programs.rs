@@ -1,8 +1,28 @@
-//! Whether this server has the programs that session profiles start.
+//! The programs that the commands of session profiles start on this server, and whether it has them.
 
 use std::path::Path;
 
-use proto::DesktopEnvironment;
+use proto::{DesktopEnvironment, SessionKind};
+
+/// x2goruncommand replaces this with a space.
+pub const SPACE: &str = "X2GO_SPACE_CHAR";
+
+/// Returns a command with the program that x2goserver would start for a word such as `TERMINAL`. None if it is no single
+/// application.
+pub fn application_command(command: &str) -> Option<String> {
+    let command = command.replace(SPACE, " ");
+    let word = command.split_whitespace().next()?;
+    let mut desktops = DesktopEnvironment::ALL.iter();
+    if word == SessionKind::PUBLISHED
+        || desktops.any(|desktop| [desktop.name, desktop.command].contains(&word))
+    {
+        return None;
+    }
+    let choices = GENERIC_APPLICATIONS.iter().find(|(name, _)| *name == word);
+    let mut programs = choices.into_iter().flat_map(|(_, programs)| *programs);
+    let program = programs.find(|program| Path::new(program).exists());
+    Some(command.replacen(word, program.unwrap_or(&word), 1))
+}
 
 /// Returns whether x2goserver can't start the command of a session profile here. If the program may be in a
 /// folder that only logins know, the answer is no.
@@ -39,12 +59,37 @@ fn may_be_in_search_path(program: &str) -> bool {
     has_others || folders.any(|folder| folder.join(program).exists())
 }
 
-/// x2goserver starts one of these for `TERMINAL`.
+/// For each of these words, x2goserver 4.1.0.3 and 4.1.0.6 start the first program that is installed.
+const GENERIC_APPLICATIONS: [(&str, &[&str]); 4] = [
+    ("TERMINAL", &TERMINALS),
+    (
+        "WWWBROWSER",
+        &[
+            "/usr/bin/firefox.real",
+            "/usr/bin/iceweasel",
+            "/usr/bin/firefox",
+            "/usr/bin/abrowser",
+            "/usr/bin/konqueror",
+            "/usr/bin/galeon",
+            "/usr/bin/chromium-browser",
+        ],
+    ),
+    (
+        "MAILCLIENT",
+        &[
+            "/usr/bin/thunderbird",
+            "/usr/bin/icedove",
+            "/usr/bin/kmail",
+            "/usr/bin/evolution",
+        ],
+    ),
+    ("OFFICE", &["/usr/bin/loffice", "/usr/bin/ooffice"]),
+];
 const TERMINALS: [&str; 7] = [
-    "/usr/bin/gnome-terminal",
     "/usr/bin/konsole",
-    "/usr/bin/lxterminal",
     "/usr/bin/mate-terminal",
+    "/usr/bin/gnome-terminal",
+    "/usr/bin/lxterminal",
     "/usr/bin/qterminal",
     "/usr/bin/rxvt",
     "/usr/bin/xterm",

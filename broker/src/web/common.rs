@@ -12,6 +12,7 @@ pub(super) use login::{
 pub(super) use modules::{join_modules, module};
 pub(super) use protection::{is_from_other_site, policy_for_inline_script, protect};
 pub(super) use render::{cookie_value, cookies, render};
+pub use socket::OtherSession;
 pub(super) use socket::{BrowserSocket, Disconnected, NextAction, ServerMessage, StuckSession};
 
 pub(super) const STYLE: &str = include_str!("../../static/style.css");

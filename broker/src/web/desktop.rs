@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::requests::{Desktop, NoDesktop};
+pub use crate::web::common::OtherSession;
 use crate::web::common::{BrowserSocket, ServerMessage};
 use ending::{EndReason, ServerFailure};
 pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
@@ -83,10 +84,29 @@ impl<G: DesktopGate> DesktopServices<G> {
             Err(end) => end,
         };
         if let EndReason::Server(failure) = &mut end {
-            Box::pin(self.find_cause(failure, desktop)).await;
+            match Box::pin(self.find_handover(failure, request, &desktop.node)).await {
+                Some(handover) => end = handover,
+                None => Box::pin(self.find_cause(failure, desktop)).await,
+            }
         }
         self.report_end(desktop, client, &end);
         Err(end)
+    }
+
+    /// Returns a better reason if the program may have handed over to another session of the user.
+    async fn find_handover(
+        &self,
+        failure: &ServerFailure,
+        request: &DesktopRequest,
+        node: &NodeId,
+    ) -> Option<EndReason> {
+        let candidates = Some(failure.handover_candidates()).filter(|ids| !ids.is_empty())?;
+        let mut sessions = self
+            .gate
+            .sessions_on(node, request, &self.feed.view())
+            .await;
+        sessions.retain(|other| candidates.iter().any(|id| id.as_str() == other.session));
+        (!sessions.is_empty()).then_some(EndReason::HandedOver(sessions))
     }
 
     /// Asks the agent for the cause of a failure, with the steps of `x2gobrokerctl check-login`.

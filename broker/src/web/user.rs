@@ -33,6 +33,8 @@ use crate::config::FrontendConfig;
 use crate::frontend::https::{ClientAddress, failure};
 use crate::web::common::{STYLE, login_scripts, protect};
 pub use login::credentials_in;
+pub(super) use offers::Offers;
+pub(super) use own_sessions::User;
 use state::PageState;
 pub use state::UserPage;
 

@@ -15,7 +15,7 @@ const RECONNECT_TIMEOUT = 120_000;
 /**
  * @typedef {{ is: "opening" | "pausing", text: string }
  *   | { is: "shown", place: Place, hasFrames: boolean }
- *   | { is: "ended", text: string, next: Next, stuck?: Place | null }} State
+ *   | { is: "ended", text: string, next: Next, stuck?: Place | null, others?: import("../messages.js").OtherSession[] }} State
  */
 /** @typedef {{ now(): number, after(delay: number, run: () => void): () => void }} Clock `after` returns a function that cancels. */
 /**
@@ -150,6 +150,7 @@ export class Connection {
           text: message.needs_login ? this.#whyLoggedOut(message.text) : message.text,
           next: message.next ?? (message.needs_login ? "login" : this.state.is === "shown" ? "open" : "retry"),
           stuck: message.stuck,
+          others: message.others,
         });
     }
   }

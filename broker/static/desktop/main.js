@@ -1,6 +1,6 @@
 // Connects the modules of the desktop page with each other, and shows the state of the connection.
 
-import { Prompts } from "../prompts.js";
+import { create, Prompts } from "../prompts.js";
 import { ApplicationMenu, WindowList } from "./applications.js";
 import { Clipboard } from "./clipboard.js";
 import { Connection } from "./connection.js";
@@ -144,6 +144,17 @@ function showState(state) {
   const stuck = state.is === "ended" && state.stuck;
   button("end").hidden = !stuck;
   button("end").onclick = () => stuck && endSession(stuck);
+  offerSessions((state.is === "ended" && state.others) || []);
+}
+
+/** @param {import("../messages.js").OtherSession[]} sessions */
+function offerSessions(sessions) {
+  const links = sessions.flatMap(({ name, session, profile }) => {
+    if (!profile) return [];
+    return [create("a", { className: "button main", href: `desktop?${new URLSearchParams({ profile, session })}`, textContent: `Open ${name}` }), " "];
+  });
+  element("others", HTMLElement).replaceChildren(...links);
+  button("again").classList.toggle("main", !links.length);
 }
 
 /** @param {string} text @param {import("./connection.js").Next | null} next null while something is going on */

@@ -5,11 +5,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use broker::farm::routes::Routes;
+use broker::farm::view::FarmView;
 use broker::profiles::{BrowserLogin, BrowserOptions};
 use broker::requests::{Cause, Desktop, NoDesktop, SelectedAgent};
-use broker::web::desktop::{DesktopGate, DesktopRequest, PromptOutcome};
-use proto::PublicKey;
+use broker::web::desktop::{DesktopGate, DesktopRequest, OtherSession, PromptOutcome};
 use proto::screen::{ByKeyType, Clipboard, Files, LoginKeyType};
+use proto::{NodeId, PublicKey};
 use tests::faults::{Client, Profile};
 use tokio::io::DuplexStream;
 use tokio::time::sleep;
@@ -66,6 +67,11 @@ impl DesktopGate for &Scene<'_> {
             key: (login != BrowserLogin::Password).then_some(LoginKeyType::Ed25519),
             proof: None,
         })
+    }
+
+    async fn sessions_on(&self, _: &NodeId, _: &DesktopRequest, _: &FarmView) -> Vec<OtherSession> {
+        // Only applications hand over, and this farm has desktops.
+        Vec::new()
     }
 
     async fn logged_out(&self, _: &DesktopRequest) {

@@ -11,11 +11,11 @@ use proto::SessionKind;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use x11rb::CURRENT_TIME;
-use x11rb::protocol::xproto::{ConnectionExt as _, InputFocus, MapState, Window, WindowClass};
+use x11rb::protocol::xproto::{ConnectionExt as _, InputFocus, Window};
 use x11rb::rust_connection::RustConnection;
 
 use crate::openbox::Openbox;
-use crate::x11::{Display, root_of, title_of};
+use crate::x11::{Display, managed_windows, title_of};
 
 /// What is known of the order before a resume.
 pub(crate) enum OldOrder {
@@ -125,26 +125,6 @@ fn focused_title(x: &RustConnection) -> Result<String> {
         }
         window = tree.parent;
     }
-}
-
-/// Returns the windows that a window manager gets, the lowest one first.
-fn managed_windows(x: &RustConnection) -> Result<Vec<Window>> {
-    let children = x.query_tree(root_of(x)?)?.reply()?.children;
-    let asked: Result<Vec<_>, _> = children
-        .iter()
-        .map(|window| x.get_window_attributes(*window))
-        .collect();
-    let managed = children
-        .into_iter()
-        .zip(asked?)
-        .filter_map(|(window, answer)| {
-            let it = answer.reply().ok()?;
-            let is_managed = it.map_state == MapState::VIEWABLE
-                && it.class == WindowClass::INPUT_OUTPUT
-                && !it.override_redirect;
-            is_managed.then_some(window)
-        });
-    Ok(managed.collect())
 }
 
 /// No event tells when the client has reported a window.

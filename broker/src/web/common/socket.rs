@@ -80,6 +80,9 @@ pub(in crate::web) enum ServerMessage<'a> {
         needs_login: bool,
         /// A session that the page offers to end.
         stuck: Option<StuckSession<'a>>,
+        /// Sessions that the page offers to open.
+        #[serde(skip_serializing_if = "<[_]>::is_empty")]
+        others: &'a [OtherSession],
     },
 }
 
@@ -100,6 +103,15 @@ pub(in crate::web) enum NextAction {
 pub(in crate::web) struct StuckSession<'a> {
     pub(in crate::web) server: &'a str,
     pub(in crate::web) session: &'a str,
+}
+
+/// A session of the user beside the one that the page has shown.
+#[derive(Debug, Serialize)]
+pub struct OtherSession {
+    pub(in crate::web) name: String,
+    pub(in crate::web) session: String,
+    /// The profile through which a browser opens it; None if it needs another client.
+    pub(in crate::web) profile: Option<String>,
 }
 
 /// The browser has closed the connection, or is silent.
@@ -280,12 +292,22 @@ mod tests {
             NextAction::Open,
             NextAction::Start,
         ];
+        let others = [Some("writer"), None].map(|profile| super::OtherSession {
+            name: "Writer".to_owned(),
+            session: session.to_owned(),
+            profile: profile.map(str::to_owned),
+        });
         messages.extend(actions.map(|next| ServerMessage::End {
             text,
             may_pass: false,
             next,
             needs_login: next == NextAction::Login,
             stuck: (next == NextAction::Retry).then_some(StuckSession { server, session }),
+            others: if next == NextAction::Retry {
+                &others
+            } else {
+                &[]
+            },
         }));
         crate::web::samples::expect("ServerMessage", messages);
     }

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
+use proto::screen::Report;
 use proto::{
     Code, DesktopEnvironment, NodeId, SessionId, SessionKind, SessionState, Step, StepResult,
+    program_name,
 };
 
 use super::choice::find_session;
 use super::ssh::ScreenError;
 use crate::farm::view::FarmView;
 use crate::requests::{Desktop, NoDesktop};
-use crate::web::common::{Disconnected, NextAction, ServerMessage, StuckSession};
+use crate::web::common::{Disconnected, NextAction, OtherSession, ServerMessage, StuckSession};
 
 /// The texts are for users.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +38,9 @@ pub(super) enum EndReason {
     /// The session has ended, for the reason in this sentence.
     #[error("{0}")]
     Finished(String),
+    /// With the sessions in which the program may run. There is at least one.
+    #[error("{}", handover_text(.0))]
+    HandedOver(Vec<OtherSession>),
 }
 
 /// A failure on the selected server.
@@ -66,6 +71,9 @@ pub(super) enum Symptom {
     Interrupted(ScreenError),
     #[error("the desktop has ended right after its start")]
     EndedAtOnce,
+    /// With the sessions to which it may have handed over, as the server claims.
+    #[error("the application has ended without a window")]
+    NoWindow(Vec<SessionId>),
 }
 
 /// How a desktop has left the page.
@@ -77,12 +85,36 @@ pub(super) enum Observation {
     Replaced,
     ScreenEnded {
         shown_for: Duration,
-        /// The server has seen a window of the desktop. Servers of version 0.3.0 never report that.
-        has_started: bool,
+        startup: Startup,
         failure: Option<ScreenError>,
         /// None if the session still runs, or its agent is silent.
         outcome: Option<SessionOutcome>,
     },
+}
+
+/// What the server has seen of a session's windows.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Startup {
+    /// Servers of version 0.3.0 never report anything.
+    Unknown,
+    HasShownWindow,
+    /// See [`Report::NoWindow`].
+    NoWindow(Vec<SessionId>),
+}
+
+impl Startup {
+    pub(super) fn from_reports(reports: &[Report]) -> Self {
+        let no_window = reports.iter().find_map(|report| match report {
+            Report::NoWindow(others) => Some(others.clone()),
+            _ => None,
+        });
+        match no_window {
+            // Its window may have been a splash screen.
+            Some(others) => Self::NoWindow(others),
+            None if reports.contains(&Report::Started) => Self::HasShownWindow,
+            None => Self::Unknown,
+        }
+    }
 }
 
 /// What the agent reports about a session that has left the screen.
@@ -152,11 +184,19 @@ impl EndReason {
             Observation::BrowserGone => return Self::BrowserGone,
             Observation::Replaced => return Self::TakenOver(desktop.options.kind),
             Observation::ScreenEnded {
+                startup: Startup::NoWindow(others),
+                ..
+            } => return Self::on_server(desktop, Symptom::NoWindow(others), None),
+            Observation::ScreenEnded {
                 shown_for,
-                has_started,
+                startup,
                 failure,
                 outcome,
-            } => (!has_started && shown_for < SETTLED, failure, outcome),
+            } => (
+                startup == Startup::Unknown && shown_for < SETTLED,
+                failure,
+                outcome,
+            ),
         };
         let noun = desktop.options.kind.noun();
         match (outcome, failure) {
@@ -174,13 +214,13 @@ impl EndReason {
             (Some(SessionOutcome::Notice { kind, cause, text }), _) => match (kind, cause) {
                 (Kind::Suspended, Cause::TakeOver) => Self::TakenOver(desktop.options.kind),
                 (Kind::Suspended, _) => Self::Suspended(text),
-                _ => Self::Finished(text),
+                _ => Self::finished(desktop, text),
             },
             (Some(SessionOutcome::Ended), _) if desktop.resume.is_none() && was_starting => {
                 Self::on_server(desktop, Symptom::EndedAtOnce, None)
             }
             (Some(SessionOutcome::Ended), _) => {
-                Self::Finished("Your session has ended.".to_owned())
+                Self::finished(desktop, "Your session has ended.".to_owned())
             }
             (_, Some(error)) => Self::on_server(desktop, Symptom::Interrupted(error), None),
             (Some(SessionOutcome::Suspended), None) => {
@@ -188,6 +228,22 @@ impl EndReason {
             }
             (None, None) => Self::Suspended(format!("Your {noun} was suspended, or has ended.")),
         }
+    }
+
+    /// The button "Files" goes with an application, just when its user wants the saved document.
+    fn finished(desktop: &Desktop, reason: String) -> Self {
+        if !desktop.options.kind.is_rootless() {
+            return Self::Finished(reason);
+        }
+        let server = desktop.node.short();
+        let way = if desktop.options.files.allows_download {
+            "To download them, start the application again, and click “Files”."
+        } else {
+            "To open them, start the application again."
+        };
+        Self::Finished(format!(
+            "{reason} The files that you have saved are still on {server}. {way}"
+        ))
     }
 
     /// Returns the last message for the page. `text` is that of this end.
@@ -209,6 +265,10 @@ impl EndReason {
             next,
             needs_login: next == NextAction::Login,
             stuck: failure.and_then(|failure| failure.stuck()),
+            others: match self {
+                Self::HandedOver(sessions) => sessions,
+                _ => &[],
+            },
         }
     }
 
@@ -222,14 +282,15 @@ impl EndReason {
             | Self::TooSoon
             | Self::TakenOver(_)
             | Self::Suspended(_)
-            | Self::Finished(_) => false,
+            | Self::Finished(_)
+            | Self::HandedOver(_) => false,
             Self::Server(failure) if failure.cause.is_some() => false,
             Self::Server(failure) => match &failure.symptom {
                 Symptom::NoKey | Symptom::NoTurn => true,
                 Symptom::Screen(error) | Symptom::Interrupted(error) => {
                     matches!(error, ScreenError::Connection(_) | ScreenError::Program(_))
                 }
-                Symptom::NotTried | Symptom::EndedAtOnce => false,
+                Symptom::NotTried | Symptom::EndedAtOnce | Symptom::NoWindow(_) => false,
             },
         }
     }
@@ -239,6 +300,14 @@ impl ServerFailure {
     /// Returns whether the steps of a login can explain it.
     pub(super) fn needs_check(&self) -> bool {
         !self.symptom.possible_causes().is_empty()
+    }
+
+    /// Returns the sessions to which the program may have handed over.
+    pub(super) fn handover_candidates(&self) -> &[SessionId] {
+        match &self.symptom {
+            Symptom::NoWindow(sessions) => sessions,
+            _ => &[],
+        }
     }
 
     /// Takes the cause from the results of these steps.
@@ -329,6 +398,9 @@ impl ServerFailure {
                 "Your {noun} has ended right after its start. {}",
                 self.advice_after_early_end()
             ),
+            Symptom::NoWindow(_) => "Your application has ended without showing a window. If this happens again, tell your \
+                administrator."
+                .to_owned(),
             Symptom::Screen(error) | Symptom::Interrupted(error) => match error {
                 ScreenError::HostKey => {
                     format!("{server} could not prove its identity; tell your administrator.")
@@ -352,6 +424,10 @@ impl ServerFailure {
                     "Your {noun} on {server} has crashed, and its programs have ended. If this happens again, tell your \
                      administrator."
                 ),
+                ScreenError::NotInstalled => format!(
+                    "The program {} is not installed on {server}. Tell your administrator.",
+                    program_name(&self.command)
+                ),
                 ScreenError::Program(error) => format!("{server} can't show your {noun}: {error}."),
                 ScreenError::Connection(_) | ScreenError::Refused => {
                     format!("The connection to {server} failed.")
@@ -373,7 +449,7 @@ impl Symptom {
         match self {
             Self::NoKey => &[Step::Home, Step::Keys],
             Self::Screen(ScreenError::Refused) => &[Step::Account, Step::Sshd, Step::Keys],
-            Self::Screen(ScreenError::Program(_)) | Self::EndedAtOnce => {
+            Self::Screen(ScreenError::Program(_)) | Self::EndedAtOnce | Self::NoWindow(_) => {
                 &[Step::Account, Step::Home, Step::Room, Step::Desktop]
             }
             Self::NoTurn | Self::NotTried | Self::Screen(_) | Self::Interrupted(_) => &[],
@@ -385,6 +461,14 @@ impl From<Disconnected> for EndReason {
     fn from(Disconnected: Disconnected) -> Self {
         Self::BrowserGone
     }
+}
+
+fn handover_text(sessions: &[OtherSession]) -> String {
+    let place = match sessions {
+        [only] => format!("It may have opened in your other session, “{}”.", only.name),
+        _ => "It may have opened in one of your other sessions.".to_owned(),
+    };
+    format!("The application has shown no window here. {place}")
 }
 
 pub(super) fn text_of(notice: &Notice, desktop: &Desktop) -> String {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use proto::screen::{ByKeyType, Keyboard, Size, Tab};
-use proto::{PublicKey, Username};
+use proto::{NodeId, PublicKey, Username};
 use runtime::Clock;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -14,10 +14,13 @@ use tokio_util::task::TaskTracker;
 use super::ssh::connect;
 use crate::auth::{Credentials, WhyDenied};
 use crate::farm::routes::Routes;
+use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
 use crate::keyed_limiter::KeyedLimiter;
 use crate::requests::{Desktop, NoDesktop, PageGate, WantedDesktop};
 use crate::telemetry::audit::Field;
+use crate::web::common::OtherSession;
+use crate::web::user::{Offers, User};
 
 /// The services that all desktops of a broker share.
 #[derive(Debug)]
@@ -67,6 +70,14 @@ pub trait DesktopGate {
         keys: ByKeyType<PublicKey>,
     ) -> impl Future<Output = Result<Desktop, NoDesktop>>;
 
+    /// Returns the user's sessions on a server, as the list of sessions offers them.
+    fn sessions_on(
+        &self,
+        node: &NodeId,
+        request: &DesktopRequest,
+        view: &FarmView,
+    ) -> impl Future<Output = Vec<OtherSession>>;
+
     /// Returns when the login has ended, for whatever reason.
     fn logged_out(&self, request: &DesktopRequest) -> impl Future<Output = ()>;
 
@@ -106,6 +117,19 @@ impl DesktopGate for PageGate {
             keys,
         )
         .await
+    }
+
+    async fn sessions_on(
+        &self,
+        node: &NodeId,
+        request: &DesktopRequest,
+        view: &FarmView,
+    ) -> Vec<OtherSession> {
+        let Some(user) = User::logged_in(self, request.credentials.clone(), request.client).await
+        else {
+            return Vec::new();
+        };
+        Offers::new(&self.settings(), view, &user).sessions_on(node, &user)
     }
 
     async fn logged_out(&self, request: &DesktopRequest) {

@@ -342,7 +342,9 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             | Report::Hangs
             | Report::Crashed
             | Report::Replaced
-            | Report::Started => Err(self
+            | Report::Started
+            | Report::NoWindow(_)
+            | Report::NotInstalled => Err(self
                 .failure(ScreenError::program("its answer makes no sense"))
                 .into()),
         }

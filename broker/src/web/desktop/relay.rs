@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::ending::{EndReason, Observation, SessionOutcome, last_notice, text_of};
+use super::ending::{EndReason, Observation, SessionOutcome, Startup, last_notice, text_of};
 use super::ssh::Screen;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
@@ -85,7 +85,7 @@ impl Shown {
         }
         Observation::ScreenEnded {
             shown_for,
-            has_started: self.screen.has_reported(&Report::Started),
+            startup: Startup::from_reports(&self.screen.last_reports()),
             failure,
             outcome,
         }

@@ -211,6 +211,7 @@ impl Screen {
             Some(0) => None,
             Some(_) if self.has_reported(&Report::Crashed) => Some(ScreenError::Crashed),
             Some(_) if self.has_reported(&Report::Hangs) => Some(ScreenError::Hangs),
+            Some(_) if self.has_reported(&Report::NotInstalled) => Some(ScreenError::NotInstalled),
             Some(_) => Some(ScreenError::program(
                 last.trim_start_matches("x2gobroker-screen: "),
             )),
@@ -220,11 +221,13 @@ impl Screen {
 
     /// Returns whether the program has ended with this report.
     pub(super) fn has_reported(&self, report: &Report) -> bool {
+        self.last_reports().contains(report)
+    }
+
+    /// Returns the reports on standard error.
+    pub(super) fn last_reports(&self) -> Vec<Report> {
         let errors = String::from_utf8_lossy(&self.output.errors);
-        errors
-            .lines()
-            .filter_map(Report::parse)
-            .any(|found| found == *report)
+        errors.lines().filter_map(Report::parse).collect()
     }
 }
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind};
-use proto::screen::{BrowserSshd, Clipboard, Files};
+use proto::screen::{BrowserSshd, Clipboard, Files, Report};
 use proto::{AtDeadline, Deadline, Drain, Readiness, SessionRecord};
 use tokio::time::Instant;
 
 use super::choice::{Choice, Validity, Wait};
-use super::ending::{EndReason, Observation, SessionOutcome};
+use super::ending::{EndReason, Observation, SessionOutcome, Startup};
 use super::ssh::{LoginKeys, ScreenError};
 use crate::farm::names::ServerAddress;
 use crate::farm::view::FarmView;
@@ -126,9 +126,21 @@ fn observation_gives_the_reason_and_the_button() {
     use SessionOutcome::{Ended, Suspended};
     let after = |seconds, failure, outcome| Observation::ScreenEnded {
         shown_for: Duration::from_secs(seconds),
-        has_started: false,
+        startup: Startup::Unknown,
         failure,
         outcome,
+    };
+    let application = |files| {
+        let mut desktop = start();
+        desktop.options.kind = proto::SessionKind::Rootless;
+        desktop.options.files = Files::parse(files).unwrap();
+        desktop
+    };
+    let reported = |reports: &[Report]| Observation::ScreenEnded {
+        shown_for: Duration::from_secs(60),
+        startup: Startup::from_reports(reports),
+        failure: None,
+        outcome: Some(Ended),
     };
     let lost = || Some(russh::Error::Disconnect.into());
     let notice = |kind, cause| {
@@ -186,7 +198,7 @@ fn observation_gives_the_reason_and_the_button() {
             start(),
             Observation::ScreenEnded {
                 shown_for: Duration::from_secs(5),
-                has_started: true,
+                startup: Startup::HasShownWindow,
                 failure: None,
                 outcome: Some(Ended),
             },
@@ -252,6 +264,27 @@ fn observation_gives_the_reason_and_the_button() {
             ),
             "By order.",
             "start",
+            false,
+        ),
+        (
+            application("download"),
+            reported(&[Report::Started]),
+            "still on s1. To download them",
+            "start",
+            false,
+        ),
+        (
+            application("upload"),
+            reported(&[Report::Started]),
+            "still on s1. To open them",
+            "start",
+            false,
+        ),
+        (
+            application("both"),
+            reported(&[Report::Started, Report::NoWindow(Vec::new())]),
+            "without showing a window",
+            "retry",
             false,
         ),
         (start(), after(9, None, None), "or has ended", "open", false),

@@ -18,7 +18,7 @@ use super::state::{PageState, UserPage, desktop_query};
 use crate::auth::{Credentials, Terms, WhyDenied};
 use crate::frontend::https::ClientAddress;
 use crate::net::connection_limits::ConnectionPermit;
-use crate::requests::PageLogin;
+use crate::requests::{PageGate, PageLogin};
 use crate::web::common::{
     EXPIRED, UNCHECKED, cookie_value, credentials_of, is_encrypted, login_socket,
 };
@@ -94,13 +94,22 @@ pub(super) async fn log_out(
 impl UserPage {
     /// Returns the user whose cookie a browser sends; None if it is missing or no longer valid.
     pub(super) async fn user(&self, headers: &HeaderMap, client: IpAddr) -> Option<User> {
-        let credentials = credentials_in(headers)?;
-        let login = self
-            .gate
-            .pass(credentials, client, Terms::OF_COOKIE)
+        User::logged_in(&self.gate, credentials_in(headers), client).await
+    }
+}
+
+impl User {
+    /// Returns None unless the credentials of a cookie are valid.
+    pub(in crate::web) async fn logged_in(
+        gate: &PageGate,
+        credentials: Option<Credentials>,
+        client: IpAddr,
+    ) -> Option<Self> {
+        let login = gate
+            .pass(credentials?, client, Terms::OF_COOKIE)
             .await
             .ok()?;
-        Some(User {
+        Some(Self {
             account: login.granted.who.account()?.clone(),
             proof: login.granted.proof,
             servers: login.servers,

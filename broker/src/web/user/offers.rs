@@ -2,15 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use proto::NodeId;
+
 use super::card::Card;
-use super::own_sessions::{OwnSession, User};
+use super::own_sessions::{OwnSession, User, own_sessions};
 use crate::farm::view::FarmView;
 use crate::live_config::Settings;
 use crate::profiles::{BrowserExclusion, SessionProfile};
 use crate::requests::WantedDesktop;
+use crate::web::common::OtherSession;
 
 /// The profiles that a user may use, unless they are hidden from browsers.
-pub(super) struct Offers<'a> {
+pub(in crate::web) struct Offers<'a> {
     /// None if the broker shows no desktops.
     profiles: Option<Vec<&'a SessionProfile>>,
     view: &'a FarmView,
@@ -36,7 +39,7 @@ pub(super) struct Start {
 }
 
 impl<'a> Offers<'a> {
-    pub(super) fn new(settings: &'a Settings, view: &'a FarmView, user: &User) -> Self {
+    pub(in crate::web) fn new(settings: &'a Settings, view: &'a FarmView, user: &User) -> Self {
         let backend = settings
             .backend("")
             .filter(|_| settings.frontends.novnc.is_some());
@@ -78,6 +81,33 @@ impl<'a> Offers<'a> {
             _ if own.session.id.is_xpra() => Resume::OnlyWith("an xpra client"),
             _ => Resume::OnlyWith("X2Go Client"),
         }
+    }
+
+    pub(in crate::web) fn sessions_on(&self, node: &NodeId, user: &User) -> Vec<OtherSession> {
+        let describe = |own: &OwnSession| {
+            let profile = match self.to_resume(own) {
+                Resume::Here(id) => Some(id),
+                Resume::OnlyWith(_) | Resume::Unmentioned => None,
+            };
+            let started_with = own
+                .session
+                .profile
+                .as_ref()
+                .and_then(|id| self.profile(id.as_str()));
+            OtherSession {
+                name: started_with
+                    .map_or_else(|| Card::of_session(&own.session), Card::of_profile)
+                    .name,
+                session: own.session.id.to_string(),
+                profile,
+            }
+        };
+        let sessions = own_sessions(self.view, user);
+        sessions
+            .iter()
+            .filter(|own| own.node == *node)
+            .map(describe)
+            .collect()
     }
 
     /// Returns the profiles that would start a new session, by their folders.

@@ -25,6 +25,8 @@ pub(crate) enum ScreenError {
     Hangs,
     #[error("x2goagent or KDrive has crashed or was killed")]
     Crashed,
+    #[error("the profile's program is not in the user's search path")]
+    NotInstalled,
     /// With the last words of the program, or of the user's shell.
     #[error("x2gobroker-screen failed: {0}")]
     Program(String),
