@@ -33,7 +33,7 @@
 /**
  * The channel APPLICATIONS, see agent/screen/src/applications.rs.
  * @typedef {{ id: number, title: string, is_active: boolean }} ListedWindow
- * @typedef {{ is: "entry", name: string, comment: string, icon: string | null }} MenuEntry
+ * @typedef {{ is: "entry", name: string, comment: string, aliases?: string[], keywords?: string, icon: string | null }} MenuEntry
  * @typedef {MenuEntry
  *   | { is: "windows", windows: ListedWindow[] }
  *   | { is: "menu", n_entries: number }

@@ -188,6 +188,7 @@ pub struct ScreenRequest {
     pub tab: Option<Tab>,
     pub has_sound: bool,
     pub files: Files,
+    pub locales: Locales,
 }
 
 /// A page that understands frames.
@@ -270,6 +271,10 @@ pub struct Size {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keyboard(String);
 
+/// The locales in which a user wants to read names, such as `pt_BR` or `sr@latin`, the preferred one first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Locales(Vec<String>);
+
 /// The directions in which text may pass through the clipboard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clipboard {
@@ -306,6 +311,7 @@ impl ScreenRequest {
             has_sound: self.has_sound,
             allows_upload: self.files.allows_upload,
             allows_download: self.files.allows_download,
+            locales: self.locales.0,
         };
         let length = u16::try_from(wire.encoded_len()).ok()?;
         Some([&length.to_be_bytes(), wire.encode_to_vec().as_slice()].concat())
@@ -344,6 +350,7 @@ impl ScreenRequest {
                 allows_upload: wire.allows_upload,
                 allows_download: wire.allows_download,
             },
+            locales: Locales::from_names(wire.locales.iter().map(String::as_str)),
         })
     }
 }
@@ -443,6 +450,21 @@ impl Default for Keyboard {
     }
 }
 
+impl Locales {
+    /// Leaves out invalid names, since a session is usable in any language.
+    pub fn from_names<'a>(names: impl Iterator<Item = &'a str>) -> Self {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_@".contains(c);
+        let valid = names.filter(|name| {
+            (1..=MAX_LOCALE_BYTES).contains(&name.len()) && name.chars().all(is_allowed)
+        });
+        Self(valid.take(MAX_LOCALES).map(str::to_owned).collect())
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+}
+
 impl Clipboard {
     /// Parses a mode as session profiles and x2goserver name it.
     pub fn parse(mode: &str) -> Option<Self> {
@@ -493,13 +515,19 @@ const MIN_SIDE: u32 = 200;
 const MAX_SIDE: u32 = 8192;
 /// The longest name in xkeyboard-config has half as many.
 const MAX_KEYBOARD_BYTES: usize = 64;
+/// A page sends up to three for each of the browser's languages.
+const MAX_LOCALES: usize = 16;
+/// Enough for `ca_ES@valencia`.
+const MAX_LOCALE_BYTES: usize = 24;
 
 /// sshd listens on no more addresses.
 const MAX_PORTS: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use super::{Clipboard, Files, Keyboard, Report, ScreenRequest, ScreenSession, Size, Tab};
+    use super::{
+        Clipboard, Files, Keyboard, Locales, Report, ScreenRequest, ScreenSession, Size, Tab,
+    };
     use crate::SessionId;
 
     #[test]
@@ -553,6 +581,7 @@ mod tests {
                 }),
                 has_sound: known.is_none(),
                 files: Files::parse(mode).or(Files::parse("upload")).unwrap(),
+                locales: Locales::from_names(["pt_BR", "sr@latin"].into_iter()),
                 known,
             };
             let frame = request.clone().into_frame().unwrap();
@@ -589,6 +618,7 @@ mod tests {
                 tab: None,
                 has_sound: false,
                 files: Files::default(),
+                locales: Locales::default(),
             };
             let frame = request.clone().into_frame().unwrap();
             let read = ScreenRequest::from_bytes(&frame[2..]).ok();
@@ -596,6 +626,17 @@ mod tests {
             let released = Released::decode(&frame[2..]).unwrap();
             assert_eq!(released == Released::default(), letter != 'D');
         }
+    }
+
+    #[test]
+    fn locales_are_plain_names_and_bounded() {
+        let long = "a".repeat(25);
+        let names = ["", "de]=x", "de-AT", &long, "sr@latin"].into_iter();
+        let locales = Locales::from_names(names.chain(["de"; 99]));
+        assert_eq!(
+            Vec::from_iter(locales.iter()),
+            [&["sr@latin"][..], &["de"; 15]].concat()
+        );
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::thread;
 
 use anyhow::{Context as _, Result};
 use proto::SessionId;
+use proto::screen::Locales;
 use serde::Serialize;
 use tokio::runtime::Handle;
 
@@ -40,10 +41,11 @@ enum ApplicationMessage<'a> {
 
 impl Applications {
     /// Starts a thread that reports the windows on this screen.
-    pub(super) fn start(screen: &Display, output: Output) -> Result<Self> {
+    pub(super) fn start(screen: &Display, session: &Display, output: Output) -> Result<Self> {
         let watched = Openbox::connect(screen)?;
+        let session = session.clone();
         thread::spawn(move || {
-            window_list::watch(&watched, |windows| {
+            window_list::watch(&watched, &session.connect()?, |windows| {
                 send(&output, &ApplicationMessage::Windows { windows })
             })
         });
@@ -54,12 +56,18 @@ impl Applications {
     }
 
     /// Starts a thread that sends the menu, and then launches its entries.
-    pub(super) fn offer_menu(&mut self, session: SessionId, display: u32, output: Output) {
+    pub(super) fn offer_menu(
+        &mut self,
+        session: SessionId,
+        display: u32,
+        locales: Locales,
+        output: Output,
+    ) {
         let (launches, wanted) = sync_channel(MAX_LAUNCHES);
         self.launches = Some(launches);
         let runtime = Handle::current();
         thread::spawn(move || {
-            serve_menu(&runtime, &session, display, &wanted, &output)
+            serve_menu(&runtime, &session, display, &locales, &wanted, &output)
                 .or_else(|error| send(&output, &failure(&error)))
         });
     }
@@ -80,11 +88,12 @@ fn serve_menu(
     runtime: &Handle,
     session: &SessionId,
     display: u32,
+    locales: &Locales,
     wanted: &Receiver<usize>,
     output: &Output,
 ) -> Result<()> {
     let runtime_dir = RuntimeDir::open()?;
-    let menu = runtime.block_on(published::list(runtime_dir.new_folder()?.path()));
+    let menu = runtime.block_on(published::list(locales, runtime_dir.new_folder()?.path()));
     let menu = menu.context("The applications can't be listed")?;
     send(
         output,
@@ -132,6 +141,8 @@ mod tests {
         let application = Application {
             name: "Editor".to_owned(),
             comment: "Edits text".to_owned(),
+            aliases: vec!["mousepad".to_owned()],
+            keywords: "notepad".to_owned(),
             icon: None,
             command: "mousepad".to_owned(),
         };

@@ -144,7 +144,7 @@ fn main() -> ExitCode {
         Options {
             serve_sound: Some(session),
             ..
-        } => runtime::process::block_on(sound::serve(&session)),
+        } => runtime::process::block_on(sound::serve(&session, session::agent_of(&session))),
         Options {
             pipewire_remote: Some(session),
             ..

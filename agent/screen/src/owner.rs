@@ -16,7 +16,7 @@ use super::link::{Endpoints, OwnerCommand, OwnerLink, OwnerStatus};
 use super::presentation::Presentation;
 use super::runtime_dir::{OwnerListener, RuntimeDir};
 use super::session::{ClientState, Hangs, NotInstalled, Session, allowed_clipboard};
-use super::sound::{self, Sound};
+use super::sound::Sound;
 use super::viewer::{Handover, Viewer};
 use crate::workarounds::drawing;
 use crate::workarounds::selections::hold_orphans;
@@ -245,9 +245,8 @@ async fn start(
         .0
     })
     .await?;
-    let environment = sound::environment(&session.id, presentation.kind);
     session
-        .run_program(presentation.kind, program, &environment, &folder)
+        .run_program(presentation.kind, program, &folder)
         .await?;
     Ok((session, proxy))
 }

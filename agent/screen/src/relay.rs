@@ -168,12 +168,19 @@ impl Extras {
         });
         let mut applications = None;
         if request.session.kind().is_rootless() {
+            let display = endpoints.display()?;
             let started = applications.insert(Applications::start(
                 &endpoints.screen.display,
+                &display,
                 output.clone(),
             )?);
             if request.session.is_published() {
-                started.offer_menu(session.clone(), endpoints.display()?.number, output.clone());
+                started.offer_menu(
+                    session.clone(),
+                    display.number,
+                    request.locales.clone(),
+                    output.clone(),
+                );
             }
         }
         Ok(Self {

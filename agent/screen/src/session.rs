@@ -17,9 +17,10 @@ use super::commands::{SYSTEM_PATH, command, internal_command, run};
 use super::login::{self, quote};
 use super::processes::{Process, is_running, own_processes};
 use super::session_id::folder_of;
+use super::sound;
 use super::x11::Display;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
-use crate::workarounds::{QUIET_PERL, WITH_SHORTCUTS, kdrive, spool};
+use crate::workarounds::{JAVA_WITHOUT_FRAMES, QUIET_PERL, WITH_SHORTCUTS, kdrive, spool};
 
 /// A session of the user on this server.
 pub(super) struct Session {
@@ -133,12 +134,11 @@ impl Session {
         let _or_no_link = fs::remove_file(link);
     }
 
-    /// Starts the programs of a new session, which need a connected x2goagent. `environment` has assignments in bash.
+    /// Starts the programs of a new session, which need a connected x2goagent.
     pub(super) async fn run_program(
         &self,
         kind: SessionKind,
         program: &str,
-        environment: &str,
         folder: &Path,
     ) -> Result<()> {
         let Self {
@@ -148,6 +148,7 @@ impl Session {
         } = self;
         let display = self.display.number;
         let id = quote(&[self.id.as_str()]);
+        let environment = program_environment(&self.id, kind);
         // x2goruncommand does not care which X server runs.
         let kind = match kind {
             SessionKind::KDrive => SessionKind::Desktop,
@@ -278,6 +279,16 @@ impl ClientState {
     }
 }
 
+/// Returns the assignments in bash that the programs of a session need.
+pub(super) fn program_environment(session: &SessionId, kind: SessionKind) -> String {
+    let for_java = if kind.is_rootless() {
+        JAVA_WITHOUT_FRAMES
+    } else {
+        ""
+    };
+    format!("{} {for_java}", sound::environment(session, kind))
+}
+
 /// Returns a line of bash that looks for the program of a command. Only a login shell knows the user's search path.
 fn print_if_missing(command: &str) -> String {
     let program = command.split_whitespace().next().unwrap_or_default();
@@ -353,8 +364,6 @@ fn link_of(kind: SessionKind) -> &'static str {
     }
 }
 
-/// In the session's folder. Programs read it whenever they connect to a sound server.
-pub(super) const SOUND_SETTINGS: &str = ".pulse-client.conf";
 const MISSING: &str = "missing";
 /// Layout, type, and whether x2goagent sets them. This program does that itself.
 const KEYBOARD: &str = "us auto 0";

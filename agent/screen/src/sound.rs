@@ -18,9 +18,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::commands::command;
 use crate::login::quote;
-use crate::processes::folder_of_process;
+use crate::processes::{Process, folder_of_process};
 use crate::runtime_dir::RuntimeDir;
-use crate::session::{SOUND_SETTINGS, agent_of};
 use crate::session_id::folder_of;
 pub(crate) use monitor::Monitor;
 use server::{PIPEWIRE_SOCKET, PULSE_SOCKET, START_PAUSE, SoundServer, listens};
@@ -73,8 +72,11 @@ impl Sound {
     }
 }
 
-/// Runs a session's server in the current folder, unless another process does so.
-pub(super) async fn serve(session: &SessionId) -> Result<()> {
+/// In the session's folder. Programs read it whenever they connect to a sound server.
+const SOUND_SETTINGS: &str = ".pulse-client.conf";
+
+/// Runs a session's server in the current folder, unless another process does so. It ends with the session's `agent`.
+pub(super) async fn serve(session: &SessionId, agent: Option<Process>) -> Result<()> {
     let folder = std::env::current_dir()?;
     // It is removed at the end.
     ensure!(
@@ -84,7 +86,7 @@ pub(super) async fn serve(session: &SessionId) -> Result<()> {
     let lock = File::open(&folder)?;
     lock.try_lock()?;
     let serving = async {
-        let agent = folder_of_process(agent_of(session).context("the session has ended")?.pid);
+        let agent = folder_of_process(agent.context("the session has ended")?.pid);
         let mut server = SoundServer::start(&folder).await?;
         while server.runs() && agent.exists() && is_named(&folder, session) {
             sleep(WATCH_PAUSE).await;

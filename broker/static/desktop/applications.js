@@ -1,10 +1,19 @@
 // The controls of a session without a desktop: its windows in the toolbar, and the menu of published applications.
 
 import { create } from "../prompts.js";
-import { Catalog, matches, readWindows, shortText } from "./catalog.js";
+import { Catalog, rank, readWindows, shortText } from "./catalog.js";
 import { CONTROL, toJson } from "./frames.js";
 import { element, notify } from "./page.js";
 import { focusKeys } from "./typing.js";
+
+/** Puts children in this order. Moves none needlessly, since it would lose the focus. @param {Element} parent @param {Element[]} children */
+function arrange(parent, children) {
+  let next = parent.firstElementChild;
+  for (const child of children) {
+    if (child === next) next = child.nextElementSibling;
+    else parent.insertBefore(child, next);
+  }
+}
 
 export class WindowList {
   #send;
@@ -25,9 +34,10 @@ export class WindowList {
       button.remove();
       this.#buttons.delete(id);
     }
-    for (const { id, title, isActive } of windows) {
-      Object.assign(this.#buttons.get(id) ?? this.#add(id), { textContent: title, title, ariaCurrent: `${isActive}` });
-    }
+    const buttons = windows.map(({ id, title, isActive }) =>
+      Object.assign(this.#buttons.get(id) ?? this.#add(id), { textContent: title, title, ariaCurrent: `${isActive}` }),
+    );
+    arrange(this.#bar, buttons);
   }
 
   /** @param {number} id */
@@ -51,7 +61,7 @@ export class ApplicationMenu {
   #list = element("programs", HTMLElement);
   #hint = element("menu-hint", HTMLElement);
   #catalog = new Catalog();
-  /** @type {{ entry: import("./catalog.js").Entry, button: HTMLButtonElement, item: HTMLElement }[]} */
+  /** The best match comes first. @type {{ entry: import("./catalog.js").Entry, rank: number | null, button: HTMLButtonElement, item: HTMLElement }[]} */
   #rows = [];
   /** Null while the server has not told. @type {number | null} */
   #nWindows = null;
@@ -107,7 +117,7 @@ export class ApplicationMenu {
   #add(sent) {
     const entry = this.#catalog.add(sent);
     if (!entry) return;
-    const item = this.#list.appendChild(create("li", { hidden: !matches(entry, this.#search.value) }));
+    const item = this.#list.appendChild(create("li"));
     const button = item.appendChild(create("button"));
     const initial = create("span", { className: "initial", ariaHidden: "true" });
     initial.dataset.letter = [...entry.name][0] ?? "";
@@ -119,12 +129,19 @@ export class ApplicationMenu {
       notify(`Starting ${entry.name}…`);
       if (this.#nWindows) this.#show(false);
     };
-    this.#rows.push({ entry, button, item });
-    if (!item.hidden) this.#hint.textContent = "";
+    this.#rows.push({ entry, rank: rank(entry, this.#search.value), button, item });
+    this.#showMatches();
   }
 
   #filter() {
-    for (const { entry, item } of this.#rows) item.hidden = !matches(entry, this.#search.value);
+    for (const row of this.#rows) row.rank = rank(row.entry, this.#search.value);
+    this.#showMatches();
+  }
+
+  #showMatches() {
+    this.#rows.sort((a, b) => (a.rank ?? 0) - (b.rank ?? 0) || a.entry.position - b.entry.position);
+    for (const row of this.#rows) row.item.toggleAttribute("hidden", row.rank === null);
+    arrange(this.#list, this.#rows.map(({ item }) => item));
     if (this.#rows.length) this.#hint.textContent = this.#rows.every(({ item }) => item.hidden) ? "No application matches." : "";
   }
 

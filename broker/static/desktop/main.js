@@ -2,6 +2,7 @@
 
 import { create, Prompts } from "../prompts.js";
 import { ApplicationMenu, WindowList } from "./applications.js";
+import { localesOf } from "./catalog.js";
 import { Clipboard } from "./clipboard.js";
 import { Connection } from "./connection.js";
 import { FilePanel } from "./files.js";
@@ -48,7 +49,8 @@ const connection = new Connection(new URLSearchParams(location.search), {
   clock,
   openSocket(query) {
     const { width, height } = picture.takeSize();
-    for (const [name, value] of Object.entries({ width, height, keyboard: layout.value })) query.set(name, `${value}`);
+    const locales = localesOf(navigator.languages);
+    for (const [name, value] of Object.entries({ width, height, keyboard: layout.value, locales })) query.set(name, `${value}`);
     const url = new URL(`socket?${query}`, location.href);
     url.protocol = url.protocol.replace("http", "ws");
     return new WebSocket(url);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker::auth::Credentials;
 use broker::requests::WantedDesktop;
 use broker::web::desktop::DesktopRequest;
-use proto::screen::{Keyboard, Size, Tab};
+use proto::screen::{Keyboard, Locales, Size, Tab};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{sleep, timeout};
@@ -24,6 +24,7 @@ pub(super) async fn open(services: &Services<'_>, id: u64, closed: CancellationT
         wanted: WantedDesktop::Any,
         size: Size::nearest(800, 600),
         keyboard: Keyboard::default(),
+        locales: Locales::default(),
         tab: (scene.script.peers == Peers::Current).then_some(Tab {
             id,
             reconnects: false,

@@ -4,7 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use proto::screen::{ByKeyType, Keyboard, Size, Tab};
+use proto::screen::{ByKeyType, Keyboard, Locales, Size, Tab};
 use proto::{NodeId, PublicKey, Username};
 use runtime::Clock;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -47,6 +47,7 @@ pub struct DesktopRequest {
     pub wanted: WantedDesktop,
     pub size: Size,
     pub keyboard: Keyboard,
+    pub locales: Locales,
     pub tab: Option<Tab>,
 }
 

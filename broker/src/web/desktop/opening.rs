@@ -367,6 +367,7 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
             tab: self.request.tab,
             has_sound: options.has_sound,
             files: options.files,
+            locales: self.request.locales.clone(),
         }
     }
 

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use hyper_util::rt::TokioIo;
 use proto::SessionId;
-use proto::screen::{Keyboard, Size, Tab};
+use proto::screen::{Keyboard, Locales, Size, Tab};
 
 use super::login::credentials_in;
 use super::state::PageState;
@@ -61,6 +61,7 @@ fn parse(request: &Request, client: IpAddr) -> Option<DesktopRequest> {
         },
         size: Size::nearest(field("width").parse().ok()?, field("height").parse().ok()?),
         keyboard: Keyboard::parse(&field("keyboard"))?,
+        locales: Locales::from_names(field("locales").split(',')),
         tab: field("tab").parse().ok().map(|id| Tab {
             id,
             reconnects: !field("reconnects").is_empty(),
