@@ -325,6 +325,9 @@ codes! {
     /// A profile starts a desktop that does not run properly on x2goagent, such as GNOME.
     ProgramNeedsKDrive = "program-needs-kdrive", Warning, stops_logins: false,
         Always("set kdrive=true in the profile, and install x2goserver-x2gokdrive on its servers; or use MATE or XFCE");
+    /// A server has a desktop, but not under the name that X2Go Client asks for. `doctor` shows it as a note, and the metrics omit it.
+    ProgramOnlyInBrowsers = "program-only-in-browsers", Warning, stops_logins: false,
+        Always("for X2Go Client, add a link with the missing name in /usr/local/bin");
     /// Within the last minute, an agent has refused the proof that a user has logged in.
     ProofRefused = "proof-refused", Warning, stops_logins: false,
         Always("for the cause, see on that server: journalctl -u x2gobroker-agentd -g 'refused to act'");

@@ -6,8 +6,10 @@ pub struct DesktopEnvironment {
     pub name: &'static str,
     /// What X2Go Client passes to x2goruncommand in its place.
     pub command: &'static str,
-    /// x2goserver starts one of these.
-    pub programs: &'static [&'static str],
+    /// What x2goruncommand starts for that command.
+    pub program: &'static str,
+    /// What a browser starts if that program is missing: the first of these that is installed.
+    pub substitutes: &'static [&'static str],
     /// What happens on x2goagent, if the desktop needs KDrive.
     pub without_kdrive: Option<&'static str>,
 }
@@ -15,23 +17,30 @@ pub struct DesktopEnvironment {
 impl DesktopEnvironment {
     /// The commands are those of X2Go Client 4.1.2.3.
     pub const ALL: [Self; 11] = [
-        Self::new("CINNAMON", "cinnamon-session", &CINNAMON)
+        Self::new("CINNAMON", "cinnamon-session")
+            .or(&[
+                "/usr/bin/cinnamon-session-cinnamon2d",
+                "/usr/bin/gnome-session-cinnamon2d",
+                "/usr/bin/gnome-session-cinnamon",
+            ])
             .needs_kdrive("starts only its fallback mode"),
-        Self::new("GNOME", "gnome-session", &["/usr/bin/gnome-session"])
-            .needs_kdrive("ends after seconds"),
-        Self::new("ICEWM", "icewm-session", &["/usr/bin/icewm-session"]),
-        Self::new(
-            "KDE",
-            "startkde",
-            &["/usr/bin/startplasma-x11", "/usr/bin/startkde"],
-        ),
-        Self::new("LXDE", "startlxde", &["/usr/bin/startlxde"]),
-        Self::new("LXQt", "startlxqt", &["/usr/bin/startlxqt"]),
-        Self::new("MATE", "mate-session", &["/usr/bin/mate-session"]),
-        Self::new("OPENBOX", "openbox-session", &["/usr/bin/openbox-session"]),
-        Self::new("TRINITY", "starttrinity", &TRINITY),
-        Self::new("UNITY", "unity", &["/usr/bin/gnome-session"]),
-        Self::new("XFCE", "xfce4-session", &["/usr/bin/xfce4-session"]),
+        Self::new("GNOME", "gnome-session").needs_kdrive("ends after seconds"),
+        Self::new("ICEWM", "icewm-session"),
+        Self::new("KDE", "startkde").or(&["/usr/bin/startplasma-x11"]),
+        Self::new("LXDE", "startlxde"),
+        Self::new("LXQt", "startlxqt"),
+        Self::new("MATE", "mate-session"),
+        Self::new("OPENBOX", "openbox-session"),
+        Self::new("TRINITY", "starttrinity").or(&[
+            "/usr/bin/start-q4os-x2go",
+            "/opt/trinity/bin/starttde",
+            "/opt/trinity/bin/starttrinity",
+        ]),
+        Self {
+            program: "gnome-session",
+            ..Self::new("UNITY", "unity")
+        },
+        Self::new("XFCE", "xfce4-session"),
     ];
 
     pub fn named(name: &str) -> Option<&'static Self> {
@@ -39,7 +48,7 @@ impl DesktopEnvironment {
     }
 
     /// Returns what X2Go Client runs for the command of a session profile.
-    pub fn translate(command: &str) -> &str {
+    fn translate(command: &str) -> &str {
         Self::named(command).map_or(command, |desktop| desktop.command)
     }
 
@@ -55,16 +64,20 @@ impl DesktopEnvironment {
         ))
     }
 
-    const fn new(
-        name: &'static str,
-        command: &'static str,
-        programs: &'static [&'static str],
-    ) -> Self {
+    const fn new(name: &'static str, command: &'static str) -> Self {
         Self {
             name,
             command,
-            programs,
+            program: command,
+            substitutes: &[],
             without_kdrive: None,
+        }
+    }
+
+    const fn or(self, substitutes: &'static [&'static str]) -> Self {
+        Self {
+            substitutes,
+            ..self
         }
     }
 
@@ -75,20 +88,6 @@ impl DesktopEnvironment {
         }
     }
 }
-
-const CINNAMON: [&str; 5] = [
-    "/usr/bin/cinnamon-session",
-    "/usr/bin/cinnamon-session-cinnamon2d",
-    "/usr/bin/gnome-session-cinnamon2d",
-    "/usr/bin/gnome-session-cinnamon",
-    "/usr/bin/gnome-session",
-];
-const TRINITY: [&str; 4] = [
-    "/opt/trinity/bin/starttrinity",
-    "/opt/trinity/bin/starttde",
-    "/usr/bin/starttrinity",
-    "/usr/bin/start-q4os-x2go",
-];
 
 #[cfg(test)]
 mod tests {
@@ -120,10 +119,15 @@ mod tests {
             let symptom = desktop
                 .without_kdrive
                 .map(|symptom| format!(" **yes**, or it {symptom}"));
+            let substitutes = desktop
+                .substitutes
+                .iter()
+                .map(|program| format!(" `{program}`"));
             let row = format!(
-                "| `{}` | `{}` |{} |",
+                "| `{}` | `{}` |{} |{} |",
                 desktop.name,
                 desktop.command,
+                Vec::from_iter(substitutes).join(","),
                 symptom.unwrap_or_default()
             );
             assert!(

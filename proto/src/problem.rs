@@ -147,7 +147,11 @@ impl Problem {
 
     /// Returns whether this is only a note, which needs no action.
     pub fn is_note(&self) -> bool {
-        !self.is_error() && matches!(self.code, Code::SettingIgnored | Code::SettingRisky)
+        !self.is_error()
+            && matches!(
+                self.code,
+                Code::SettingIgnored | Code::SettingRisky | Code::ProgramOnlyInBrowsers
+            )
     }
 
     /// Returns whether this can be the reason why brokers avoid a server.

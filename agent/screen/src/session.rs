@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use proto::screen::{Clipboard, PROGRAM, ScreenRequest};
-use proto::{DesktopEnvironment, SessionId, SessionKind, SessionRecord, program_name};
+use proto::{SessionId, SessionKind, SessionRecord, program_name};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::commands::{SYSTEM_PATH, command, internal_command, run};
@@ -163,10 +163,7 @@ impl Session {
                 format!("{PROGRAM} --supervise {command}"),
                 print_if_missing(&command),
             ),
-            _ => (
-                DesktopEnvironment::translate(program).to_owned(),
-                String::new(),
-            ),
+            _ => (programs::desktop_command(program).to_owned(), String::new()),
         };
         let command = quote(&[&command.replace(' ', programs::SPACE)]);
         let line = format!(

@@ -1,11 +1,53 @@
 //! The programs that the commands of session profiles start on this server, and whether it has them.
 
+use std::fs;
 use std::path::Path;
 
 use proto::{DesktopEnvironment, SessionKind};
 
 /// x2goruncommand replaces this with a space.
 pub const SPACE: &str = "X2GO_SPACE_CHAR";
+
+/// Returns what x2goruncommand gets for a browser: X2Go Client's command, unless only a substitute is installed.
+pub fn desktop_command(command: &str) -> &str {
+    DesktopEnvironment::named(command).map_or(command, |desktop| {
+        installed_command(desktop, Path::exists).unwrap_or(desktop.command)
+    })
+}
+
+/// Returns why X2Go Client can't start the command of a session profile here, if a browser can.
+pub(crate) fn fails_only_in_client(command: &str) -> Option<String> {
+    let desktop = DesktopEnvironment::named(command)?;
+    let substitute =
+        installed_command(desktop, Path::exists).filter(|found| *found != desktop.command)?;
+    // Debian's x2goruncommand has a rule for startkde, which X2Go's own lacks.
+    let script = fs::read_to_string("/usr/bin/x2goruncommand").unwrap_or_default();
+    let is_rewritten = desktop.name == "KDE" && script.contains(r#""startkde""#);
+    (!is_rewritten).then(|| {
+        format!(
+            "{} asks for {}, but only {substitute} is installed",
+            desktop.name, desktop.command
+        )
+    })
+}
+
+/// The one rule for checks and starts. Returns None if the desktop is missing.
+fn installed_command(
+    desktop: &DesktopEnvironment,
+    exists: impl Fn(&Path) -> bool,
+) -> Option<&'static str> {
+    if FOLDERS
+        .iter()
+        .any(|folder| exists(&Path::new(folder).join(desktop.program)))
+    {
+        return Some(desktop.command);
+    }
+    desktop
+        .substitutes
+        .iter()
+        .copied()
+        .find(|program| exists(Path::new(program)))
+}
 
 /// Returns a command with the program that x2goserver would start for a word such as `TERMINAL`. None if it is no single
 /// application.
@@ -27,9 +69,11 @@ pub fn application_command(command: &str) -> Option<String> {
 /// Returns whether x2goserver can't start the command of a session profile here. If the program may be in a
 /// folder that only logins know, the answer is no.
 pub(crate) fn is_missing(command: &str) -> bool {
-    let of_desktop = DesktopEnvironment::named(command).map(|desktop| desktop.programs);
-    if let Some(programs) = of_desktop.or((command == "TERMINAL").then_some(&TERMINALS)) {
-        return !programs.iter().any(|program| Path::new(program).exists());
+    if let Some(desktop) = DesktopEnvironment::named(command) {
+        return installed_command(desktop, Path::exists).is_none();
+    }
+    if command == "TERMINAL" {
+        return !TERMINALS.iter().any(|program| Path::new(program).exists());
     }
     let Some(program) = command.split_whitespace().next() else {
         return false;
@@ -107,7 +151,60 @@ const FOLDERS: [&str; 7] = [
 
 #[cfg(test)]
 mod tests {
-    use super::is_missing;
+    use std::path::Path;
+
+    use super::{DesktopEnvironment, application_command, installed_command, is_missing};
+
+    #[test]
+    fn desktop_starts_with_the_command_of_x2go_client_or_else_with_a_substitute() {
+        for (name, installed, expected) in [
+            (
+                "KDE",
+                "/usr/bin/startplasma-x11",
+                Some("/usr/bin/startplasma-x11"),
+            ),
+            (
+                "KDE",
+                "/usr/bin/startplasma-x11 /usr/local/bin/startkde",
+                Some("startkde"),
+            ),
+            (
+                "TRINITY",
+                "/opt/trinity/bin/starttde",
+                Some("/opt/trinity/bin/starttde"),
+            ),
+            ("TRINITY", "/usr/bin/starttrinity", Some("starttrinity")),
+            ("CINNAMON", "/usr/bin/gnome-session", None),
+            (
+                "CINNAMON",
+                "/usr/bin/cinnamon-session-cinnamon2d /usr/bin/cinnamon-session",
+                Some("cinnamon-session"),
+            ),
+            ("UNITY", "/usr/bin/gnome-session", Some("unity")),
+            ("MATE", "", None),
+        ] {
+            let exists = |path: &Path| installed.split(' ').any(|file| path == Path::new(file));
+            let found = installed_command(DesktopEnvironment::named(name).unwrap(), exists);
+            assert_eq!(found, expected, "{name} with {installed}");
+        }
+    }
+
+    #[test]
+    fn desktops_and_the_menu_are_no_single_applications() {
+        for (command, expected) in [
+            ("matlabX2GO_SPACE_CHAR-desktop", Some("matlab -desktop")),
+            ("PUBLISHED", None),
+            ("KDE", None),
+            ("startkde", None),
+            ("", None),
+        ] {
+            assert_eq!(
+                application_command(command).as_deref(),
+                expected,
+                "{command}"
+            );
+        }
+    }
 
     #[test]
     fn path_is_checked_only_where_the_agent_sees_what_users_see() {

@@ -54,7 +54,7 @@ pub(crate) fn port_of(number: u32) -> Option<u16> {
 
 impl Target {
     /// Blocks.
-    pub(super) fn steps(self) -> [StepResult; 2] {
+    pub(super) fn steps(self) -> Vec<StepResult> {
         let needs = Needs {
             ports: self.port.into_iter().collect(),
             commands: [self.command].into(),
@@ -67,7 +67,7 @@ impl Target {
 impl Needs {
     /// Each step fails if no profile works, and warns if only some do. If no port is known, one of `ports_of_sshd` is
     /// enough. Blocks.
-    pub(super) fn steps(&self, ports_of_sshd: &BTreeSet<u16>) -> [StepResult; 2] {
+    pub(super) fn steps(&self, ports_of_sshd: &BTreeSet<u16>) -> Vec<StepResult> {
         let port = match sockets::tcp_ports() {
             Ok(open) if self.ports.is_empty() && !open.is_disjoint(ports_of_sshd) => {
                 Step::Port.passed("sshd listens")
@@ -78,7 +78,22 @@ impl Needs {
                 Step::Port.unknown(format!("the kernel does not list its sockets: {error}"))
             }
         };
-        [port, self.of_programs(programs::is_missing)]
+        let mut results = vec![port, self.of_programs(programs::is_missing)];
+        results.extend(self.check_desktops_of_client());
+        results
+    }
+
+    fn check_desktops_of_client(&self) -> Option<StepResult> {
+        let reasons = Vec::from_iter(
+            self.commands
+                .iter()
+                .filter_map(|command| programs::fails_only_in_client(command)),
+        );
+        let text = format!(
+            "X2Go Client will fail here, although browsers work: {}",
+            reasons.join("; ")
+        );
+        (!reasons.is_empty()).then(|| Step::Desktop.warning(Code::ProgramOnlyInBrowsers, text))
     }
 
     fn of_programs(&self, is_missing: impl Fn(&str) -> bool) -> StepResult {

@@ -270,9 +270,16 @@ async fn farm_problems(options: &MemberOptions) -> Result<(Findings, Vec<Replica
     if !status.knows_problems {
         problems.extend(status.servers.iter().filter_map(server_problem));
     }
-    problems.extend(status.problems);
+    let (of_servers, found): (Vec<_>, Vec<_>) =
+        status.problems.into_iter().partition(Problem::is_note);
+    problems.extend(found);
     let lacks_spare = status.replicas.len() > 1 && status.n_without_spare == status.replicas.len();
     let mut notes = Vec::from_iter(lacks_spare.then(|| NO_SPARE.to_owned()));
+    notes.extend(
+        summary(&of_servers)
+            .into_iter()
+            .map(|(hosts, note)| format!("note: {hosts}: {note}")),
+    );
     if status.replicas.len() > 1 {
         let comparing = replicas
             .ask(async |mut replica: Client| replica.compare_files(CompareFilesRequest {}).await);

@@ -30,10 +30,12 @@ impl StatusSources {
     /// Returns all metrics in the text format of OpenMetrics.
     pub fn metrics(&self) -> String {
         let farm = &self.farm;
+        let mut problems = farm.problems();
+        problems.retain(|problem| !problem.is_note());
         text(
             &farm.all_servers(),
             &farm.replicas(),
-            &farm.problems(),
+            &problems,
             &self.sessions_by_profile(),
             &self.requests,
             OwnState {
