@@ -158,7 +158,7 @@ pub(crate) fn has_xpra_6() -> Result<bool> {
 /// The system in which the tests run.
 const DEBIAN_12: &str = "debian-12";
 /// The recipes in `tests/farm/systems`, each with the lowest tier that needs it.
-const SYSTEMS: [(&str, Tier); 13] = [
+const SYSTEMS: [(&str, Tier); 14] = [
     (DEBIAN_12, Tier::Ci),
     ("debian-13", Tier::Ci),
     ("desktops-13", Tier::Ci),
@@ -170,6 +170,7 @@ const SYSTEMS: [(&str, Tier); 13] = [
     ("directory-12", Tier::All),
     ("gnome-13", Tier::All),
     ("legacy-12", Tier::All),
+    ("programs-13", Tier::All),
     ("ready-12", Tier::All),
     ("enterprise-linux", Tier::Release),
 ];
@@ -200,7 +201,7 @@ mod tests {
             ("systems/packages.txt", &["debian-12", "debian-13"]),
             (
                 "systems/desktops.txt",
-                &["desktops-13", "desktops-12", "gnome-13"],
+                &["desktops-13", "desktops-12", "gnome-13", "programs-13"],
             ),
         ] {
             let before = names.map(current);

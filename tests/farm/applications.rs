@@ -337,13 +337,15 @@ pub(crate) fn display_of(session: &str) -> String {
 pub(crate) const PAGE: &str = "https://broker1:8443/sessions/";
 pub(crate) const LARGE_SCREEN: [&str; 2] = ["env", "SCREEN_SIZE=2700x1700"];
 
-/// The packaged `[DEFAULT]` allows all kinds. Browsers need HTTPS for the clipboard.
+/// The packaged `[DEFAULT]` allows all kinds. Browsers need HTTPS for the clipboard. Mousepad's launcher exits at once,
+/// so only the window keeps that session open.
 const SET_UP: &str = r#"
     echo LANG=C.UTF-8 >/etc/default/locale
     echo 'umask 027' >>/home/alice/.profile
     runuser -l alice -c 'mkdir -p .config/featherpad; printf "[text]\nappendEmptyLine=false\n" >.config/featherpad/fp.conf'
     printf '%s\n' '#!/bin/sh' "exec xterm -T greeter -geometry 40x10+0+0 -xrm '*selectToClipboard: true' -e sh -c 'cat >~/typed'" |
         install /dev/stdin /usr/local/bin/greeter
+    printf '%s\n' '#!/bin/sh' 'mousepad &' | install /dev/stdin /usr/local/bin/launch-mousepad
     cd /usr/share/applications
     printf '[Desktop Entry]\nType=Application\nName=Greeter\nComment=<img src=x>\nExec=greeter %%U\n' >greeter.desktop
     printf '[Desktop Entry]\nType=Application\nName=Missing\nExec=no-such-program\n' >missing.desktop
@@ -354,7 +356,7 @@ const SET_UP: &str = r#"
     while read -r name keys; do
         printf '%s\n' "[$name]" name=$name $keys host=@all print=false fstunnel=false
     done >>x2gobroker-sessionprofiles.conf <<END
-Mousepad command=mousepad
+Mousepad command=/usr/local/bin/launch-mousepad
 FeatherPad command=featherpad
 OpenGL command=/usr/local/bin/greeter rootless=false kdrive=true
 Inwards command=/usr/local/bin/greeter rootless=false kdrive=true clipboard=client

@@ -19,6 +19,7 @@ mod logins;
 mod man_examples;
 mod migration;
 mod packages;
+mod programs;
 mod repositories;
 mod retirement;
 mod rolling_update;

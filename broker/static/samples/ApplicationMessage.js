@@ -4,6 +4,6 @@
 export const samples = [
   {"is":"windows","windows":[{"id":7,"title":"notes.txt","is_active":true}]},
   {"is":"menu","n_entries":1},
-  {"is":"entry","name":"Editor","comment":"Edits text","icon":null},
+  {"is":"entry","name":"Editor","comment":"Edits text","aliases":["mousepad"],"keywords":"notepad","icon":null},
   {"is":"failed","text":"Editor can't be started."},
 ];
