@@ -48,7 +48,7 @@ impl DesktopEnvironment {
     }
 
     /// Returns what X2Go Client runs for the command of a session profile.
-    fn translate(command: &str) -> &str {
+    pub fn translate(command: &str) -> &str {
         Self::named(command).map_or(command, |desktop| desktop.command)
     }
 

@@ -165,6 +165,7 @@ impl Replica {
         let applicant = Applicant {
             user,
             profile: backend.profiles.get(profile.id()).unwrap(),
+            profiles: &backend.profiles,
             proof: None,
             has_account: true,
             address: [192, 0, 2, 1].into(),

@@ -84,6 +84,22 @@ impl SessionProfile {
         }
     }
 
+    /// Returns whether both start the same program with the same arguments, in any spelling of a desktop's name.
+    pub(crate) fn has_same_command(&self, other: &Self) -> bool {
+        self.command_words().eq(other.command_words())
+    }
+
+    fn command_words(&self) -> impl Iterator<Item = &str> {
+        let command = DesktopEnvironment::translate(self.needed_command());
+        let mut words = command.split_whitespace();
+        let program = words.next().map(|program| {
+            let mut folders = SEARCH_PATH.into_iter();
+            let name = folders.find_map(|folder| program.strip_prefix(folder));
+            name.unwrap_or(program)
+        });
+        program.into_iter().chain(words)
+    }
+
     /// Returns why its desktop is likely to fail, if it needs KDrive and does not ask for that.
     pub(crate) fn kdrive_warning(&self) -> Option<String> {
         kdrive_warning(&self.options)
@@ -346,3 +362,6 @@ fn read_hosts(reader: &mut SectionReader<'_>, entry: &Entry) -> Hosts {
     }
     Hosts::new(hosts, labels)
 }
+
+/// The folders in which a command needs no path.
+const SEARCH_PATH: [&str; 3] = ["/usr/local/bin/", "/usr/bin/", "/bin/"];

@@ -85,6 +85,7 @@ pub(super) async fn select_session(
             let applicant = Applicant {
                 user,
                 profile,
+                profiles: &backend.profiles,
                 proof: login.granted.proof.as_ref(),
                 has_account: login.has_account,
                 address: who.client(),

@@ -12,7 +12,7 @@ use crate::farm::names::{ServerAddress, address_for_client};
 use crate::farm::view::{FarmView, NodeView, ProfileServers};
 use crate::legacy_agents::LegacyServer;
 use crate::placement::{PlacementKey, Preferred};
-use crate::profiles::{ProfileHost, SessionProfile};
+use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 use crate::requests::selected::Selected;
 use crate::requests::wanted_desktop::WantedDesktop;
 
@@ -21,6 +21,8 @@ use crate::requests::wanted_desktop::WantedDesktop;
 pub struct Applicant<'a> {
     pub user: &'a Username,
     pub profile: &'a SessionProfile,
+    /// All profiles of its backend, with which the user may have started other sessions.
+    pub profiles: &'a SessionProfiles,
     /// Shows agents that the user has logged in.
     pub proof: Option<&'a LoginProof>,
     /// Whether this host has the account. If only the X2Go servers have it, they may spell its name in another case.

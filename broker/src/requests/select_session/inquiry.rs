@@ -178,7 +178,7 @@ impl<'a> Inquiry<'a> {
             return Continue(Ok(admission));
         };
         records.retain(|record| suits_client(facts, server.view, record));
-        let is_unrelated = |record: &SessionRecord| is_of_other_kind(facts, server.view, record);
+        let is_unrelated = |record: &SessionRecord| is_other_program(facts, server.view, record);
         records.sort_by_key(is_unrelated);
         if records.is_empty() && self.question == Question::Session {
             admission.verdict = Verdict::Refused(Refusal::NoSession);
@@ -355,14 +355,27 @@ fn suits_client(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) ->
         )
 }
 
-/// Returns whether a session is known to be of another profile and another kind. Who opens an application keeps their desktop.
-fn is_of_other_kind(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) -> bool {
-    let Applicant { user, profile, .. } = facts.applicant;
-    server.occupancy.get(user).sessions.iter().any(|session| {
-        session.id == record.id
-            && session.profile.as_ref().is_some_and(|id| *id != profile.id)
-            && session.is_rootless() != profile.kind().is_rootless()
-    })
+/// Returns whether a session is known to be of another profile, and of another kind or command. A user who opens an
+/// application or another desktop keeps working in the first one.
+fn is_other_program(facts: &Facts<'_>, server: &NodeView, record: &SessionRecord) -> bool {
+    let Applicant {
+        user,
+        profile,
+        profiles,
+        ..
+    } = facts.applicant;
+    let mut sessions = server.occupancy.get(user).sessions.iter();
+    let Some(session) = sessions.find(|session| session.id == record.id) else {
+        return false;
+    };
+    let Some(other) = session.profile.as_ref().filter(|id| **id != profile.id) else {
+        return false;
+    };
+    // The session's ID lacks the arguments of its command.
+    session.is_rootless() != profile.kind().is_rootless()
+        || profiles
+            .get(other.as_str())
+            .is_some_and(|other| !other.has_same_command(profile))
 }
 
 /// Suspends the best of these sessions if it runs, and replaces them with those that exist afterwards.

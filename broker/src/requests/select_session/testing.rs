@@ -19,9 +19,10 @@ use crate::farm::agents::{Admission, AskError, LONGEST_TIMEOUT, Refusal, Verdict
 use crate::farm::peers::claims::{Competitors, SlotRequest};
 use crate::farm::view::State;
 use crate::farm::view::testing::{TestServer, node, snapshot, state, user, view_with};
-use crate::legacy_agents::testing::{agent, profile};
+use crate::legacy_agents::testing::agent;
 use crate::legacy_agents::{CallError, LegacyServer};
 use crate::placement::PlacementKey;
+use crate::profiles::SessionProfiles;
 use crate::requests::selected::NewSession;
 use crate::requests::wanted_desktop::WantedDesktop;
 
@@ -217,7 +218,8 @@ fn answer_with<'a>(call: Call<'a>, word: &str, legacy: &'a [LegacyServer<'a>]) -
     }
 }
 
-/// Builds the facts of a login of alice from 10.1.0.7. The profile has the servers up to s7.
+/// Builds the facts of a login of alice from 10.1.0.7. The profile has the servers up to s7. The settings `command=` and
+/// `other=` give the commands of this profile and of the other one, with `+` for a blank.
 pub(super) fn with_facts<T>(
     settings: &str,
     farm: &str,
@@ -247,9 +249,19 @@ pub(super) fn with_facts<T>(
     );
     let prefer = settings.split_once("prefer=").map_or("", |(_, list)| list);
     let hosts = hosts.join(",");
-    let profile = profile(&format!(
-        "host={hosts}\n{kind}\n{limit}\nbroker-prefer={prefer}"
-    ));
+    let command = |key: &str| {
+        let mut words = settings.split(' ');
+        let command = words.find_map(|word| word.strip_prefix(key))?;
+        Some(format!("command={}", command.replace('+', " ")))
+    };
+    let own = command("command=").unwrap_or_default();
+    let other =
+        command("other=").map_or_else(String::new, |line| format!("[other]\nhost=s1\n{line}"));
+    let text = format!(
+        "[p]\nname=P\nhost={hosts}\n{kind}\n{limit}\n{own}\nbroker-prefer={prefer}\n{other}"
+    );
+    let (profiles, _) = SessionProfiles::parse("file", &text).unwrap();
+    let profile = profiles.get("p").unwrap();
     let (legacy, mesh): (Vec<_>, Vec<_>) = servers
         .iter()
         .partition(|words| words.iter().any(|word| word.starts_with("legacy")));
@@ -278,7 +290,8 @@ pub(super) fn with_facts<T>(
     ];
     let applicant = Applicant {
         user: &user("alice"),
-        profile: &profile,
+        profile,
+        profiles: &profiles,
         proof: None,
         has_account: !has("no-account"),
         address: [10, 1, 0, 7].into(),

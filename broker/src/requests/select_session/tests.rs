@@ -444,3 +444,25 @@ fn application_does_not_suspend_the_desktop_of_another_profile() {
         );
     }
 }
+
+#[test]
+fn desktop_of_another_profile_is_taken_over_unless_its_command_differs() {
+    let asked = "admit s1 existing patiently: running";
+    let taken = format!("{asked}, suspend s1: ok, {asked} => resume on s1");
+    let spared = format!("{asked} => resume on s1");
+    for (commands, expected) in [
+        ("command=XFCE other=MATE", &spared),
+        ("command=desk+xfce other=desk+mate", &spared),
+        ("command=/opt/a/desk other=/opt/b/desk", &spared),
+        ("command=MATE other=MATE", &taken),
+        ("command=mate other=mate-session", &taken),
+        ("command=/usr/bin/mate-session other=MATE", &taken),
+        // The other profile has been deleted.
+        ("command=XFCE", &taken),
+    ] {
+        check(
+            commands,
+            &[("s1 other-running", expected), ("s1 running", &taken)],
+        );
+    }
+}
