@@ -15,9 +15,9 @@ use gossip::{Mesh, MeshSetup, MtlsTransport};
 use logins::ended_logins::EndedLogins;
 use pki::{ChannelLimits, MeshStream, Role, mesh_server};
 use proto::{Advert, Generation, Problem};
-use runtime::process::{Parts, notify_ready};
+use runtime::process::{Parts, feed_watchdog, notify_ready};
 use runtime::socket::LocalSocket;
-use runtime::{Board, Clock};
+use runtime::{Board, Clock, locked};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
@@ -232,6 +232,7 @@ impl App {
         );
         let tunnels = Tunnels::new(Arc::clone(&proofs), xpra.clone(), serving.stop_token());
         let queue = add_queue(&mut serving, &config, &inventory);
+        add_watchdog(&mut serving, &inventory, &queue);
         let service = AgentService {
             node: node.clone(),
             inventory: inventory.clone(),
@@ -360,6 +361,20 @@ fn add_queue(parts: &mut Parts, config: &Config, inventory: &Inventory) -> Arc<M
         }
     }
     queue
+}
+
+/// Has systemd restart the agent if its worker threads, or a lock that logins need, are stuck. The name service and the
+/// session database have other threads, and a restart would not cure them.
+fn add_watchdog(parts: &mut Parts, inventory: &Inventory, queue: &Arc<Mutex<Queue>>) {
+    let (inventory, queue) = (inventory.clone(), Arc::clone(queue));
+    let feeding = feed_watchdog(move || {
+        inventory.wait_for_lock();
+        drop(locked(&queue));
+    });
+    let stop = parts.stop_token();
+    parts.add("watchdog", async move {
+        stop.run_until_cancelled(feeding).await;
+    });
 }
 
 /// Adds the tasks that tell users of drains and crashes, and deliver and store all notices.

@@ -3,6 +3,7 @@
 //! The submodules read its [`load`], listening `sockets` and installed `programs`, and answer its
 //! programs on a [`local_socket`].
 
+pub(crate) mod activity;
 pub mod browser_programs;
 pub mod cleaner;
 pub mod display;

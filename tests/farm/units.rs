@@ -14,7 +14,7 @@ const SERVER: HostName = HostName::server(1);
 const LEGACY: HostName = HostName::server(2);
 pub(crate) const DAEMON: &str = "x2gobroker-daemon.service";
 const AUTHSERVICE: &str = "x2gobroker-authservice.service";
-const AGENT: &str = "x2gobroker-agentd.service";
+pub(crate) const AGENT: &str = "x2gobroker-agentd.service";
 const TASKS: &str = "x2gobroker-task.socket";
 const GATEWAY: &str = "x2gobroker-gateway.service";
 const UNITS: [&str; 13] = [
@@ -411,7 +411,7 @@ fn ask(broker: &Booted<'_>, form: &str) -> anyhow::Result<String> {
     broker.exec(&["curl", "-sS", "-d", form, "http://127.0.0.1:443/plain/"])
 }
 
-fn unit_property(booted: &Booted<'_>, unit: &str, property: &str) -> String {
+pub(crate) fn unit_property(booted: &Booted<'_>, unit: &str, property: &str) -> String {
     let shown = booted.exec(&["systemctl", "show", "-P", property, unit]);
     shown.unwrap().trim().to_owned()
 }

@@ -9,9 +9,7 @@ use tests::process::Process;
 use tests::wait::{Progress, now, wait_until};
 
 use crate::browser_desktop::tab::Tab;
-use crate::browser_desktop::{
-    PROFILES, SERVER, in_session, only_session, replace_desk, up_on_debian_12, up_with,
-};
+use crate::browser_desktop::{PROFILES, SERVER, in_session, only_session, replace_desk, up_with};
 use crate::mesh::operate;
 use crate::requests::give_passwords;
 use crate::site::{BROKER, LabSite};
@@ -97,38 +95,6 @@ fn shortcuts_apply_only_to_known_scripts_in_either_folder() {
     // As after a return to an older package.
     site.script(SERVER, "rm /usr/lib/x2gobroker/tuning");
     assert!(in_session(&site, START).contains("alice-50-"));
-}
-
-#[test]
-#[ignore = "needs root and X2Go software"]
-fn starts_take_turns_and_one_that_hangs_holds_up_nobody() {
-    let mut site = up_on_debian_12(1, PROFILES, |_| {});
-    // The number of turns depends on the cores of this machine, but each user has only one.
-    site.script(SERVER, HOLD_THE_FIRST_START);
-    let _hanging = site
-        .lab
-        .start(SERVER, "alice", "start", &["sh", "-c", START])
-        .unwrap();
-    wait_for(&site, "test -e /tmp/first");
-    let assert_starts = |site: &LabSite, user| {
-        let started = site.lab.exec(SERVER, user, &["sh", "-c", START]).unwrap();
-        assert!(started.contains("_stDdesk"), "{started}");
-    };
-    assert_starts(&site, "alice");
-    let waited = site.script(
-        SERVER,
-        "printf $(($(stat -c %Y /tmp/further) - $(stat -c %Y /tmp/first)))",
-    );
-    assert!(waited.parse::<u32>().unwrap() >= 5, "{waited}");
-    assert_starts(&site, "bob");
-    site.kill_agent(SERVER);
-    assert_starts(&site, "carol");
-}
-
-#[test]
-#[ignore = "needs root and X2Go software; all"]
-fn class_of_x2go_clients_loses_no_desktop() {
-    start_and_resume_at_once(&up_on_debian_12(1, PROFILES, |_| {}), 16);
 }
 
 /// Lets all users start a session at the same moment, lose their connections, and resume. Returns the time of the starts.
@@ -375,7 +341,7 @@ fn connect(site: &LabSite) -> Desktop<'_> {
 }
 
 #[track_caller]
-fn wait_for(site: &LabSite, script: &str) -> String {
+pub(crate) fn wait_for(site: &LabSite, script: &str) -> String {
     wait_until(|| Progress::retry(site.lab.exec(SERVER, "root", &["sh", "-ec", script])))
 }
 
@@ -388,7 +354,7 @@ fn without_numbers(line: &str) -> String {
 }
 
 /// Without login files, as PyHoca runs it.
-const START: &str =
+pub(crate) const START: &str =
     "X2GO_CLIENT=client x2gostartagent 800x600 lan nopack unix-kde-depth_24 us auto 0 D desk both";
 
 const RECORD: &str = "
@@ -408,8 +374,6 @@ const AS_ON_ENTERPRISE_LINUX: &str = "
     cp -a /usr/lib/x2go /usr/lib64/
     sed -i s,lib/x2go,lib64/x2go, /usr/bin/x2gopath
     sed -i 1s,/bin,/usr/bin, /usr/bin/x2gostartagent";
-
-const HOLD_THE_FIRST_START: &str = "echo 'if mkdir /tmp/first 2>&-; then sleep infinity; else mkdir -p /tmp/further; fi' >>/etc/x2go/x2goagent.options";
 
 /// Like outgoing connections, these sockets do not listen. Children hold them, because of the limit of open files.
 const TAKE_EPHEMERAL_PORTS: &str = "

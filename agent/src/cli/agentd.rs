@@ -349,5 +349,5 @@ fn run_task(program: &Path) -> anyhow::Result<()> {
 /// Few, since the processors are for the users of the server.
 const WORKERS: usize = 2;
 /// One thread polls the session database; the others read load, certificates and files, and ask the name
-/// service. Seven can wait for a name service that hangs, and two for a disk.
-const BLOCKING: usize = 13;
+/// service. Seven can wait for a name service that hangs, two for a disk, and one for a process in `/proc`.
+const BLOCKING: usize = 14;

@@ -98,6 +98,11 @@ impl Inventory {
         }
     }
 
+    /// Blocks if the inventory is deadlocked.
+    pub(crate) fn wait_for_lock(&self) {
+        drop(self.lock());
+    }
+
     /// Tries again to save the current drain. Blocks.
     fn save_drain(&self) {
         let mut file = locked(&self.0.drain_file);

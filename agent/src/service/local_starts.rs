@@ -1,6 +1,7 @@
 //! The socket at which x2gostartagent waits for its turn in the [`Queue`], if another client than a browser has run it.
 //!
 //! A connection is a ticket. The agent writes a line when it has its turn, and the caller closes it after the start.
+//! The agent closes a connection as soon as its caller has closed its side, which callers also use as a ping.
 
 use std::collections::HashMap;
 use std::io;
@@ -12,13 +13,14 @@ use runtime::socket::LocalSocket;
 use runtime::{LogLimit, locked};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
+use tokio::net::unix::WriteHalf;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::turn::update_script_count;
+use super::turn::sample_starts;
 use crate::host::{self, local_socket};
 use crate::inventory::Inventory;
-use crate::queue::{Needs, Priority, Queue, QueueFull};
+use crate::queue::{Needs, Priority, Queue, QueueFull, SAMPLE_PERIOD};
 
 #[derive(Clone, Debug)]
 pub(crate) struct LocalStarts {
@@ -35,6 +37,7 @@ struct Budgets(HashMap<Username, Instant>);
 struct Ticket<'a> {
     queue: &'a Mutex<Queue>,
     user: Username,
+    uid: u32,
     number: u64,
 }
 
@@ -54,6 +57,15 @@ impl LocalStarts {
     }
 
     async fn answer(self, mut stream: UnixStream, uid: u32) -> io::Result<()> {
+        let (mut reader, writer) = stream.split();
+        tokio::select! {
+            biased;
+            _closed = reader.read_u8() => Ok(()),
+            result = self.serve_start(writer, uid) => result,
+        }
+    }
+
+    async fn serve_start(&self, mut caller: WriteHalf<'_>, uid: u32) -> io::Result<()> {
         static WARNINGS: LogLimit<()> = LogLimit::new(Duration::from_secs(60));
         let Ok(Some(user)) = timeout(host::LOOK_UP_TIMEOUT, host::name_of(uid)).await else {
             return Ok(());
@@ -61,38 +73,51 @@ impl LocalStarts {
         let ticket = Ticket {
             queue: &self.queue,
             user,
+            uid,
             number: fastrand::u64(..),
         };
-        let waited = tokio::select! {
-            waited = timeout(WAIT_TIMEOUT, self.wait_for_turn(&ticket)) => waited,
-            _closed = stream.read_u8() => return Ok(()),
+        let waited = timeout(WAIT_TIMEOUT, self.wait_for_turn(&ticket)).await;
+        let Ok(Ok(priority)) = waited else {
+            if WARNINGS.record(()).is_some() {
+                tracing::warn!(user = %ticket.user, "too many starts are waiting, so this session starts out of turn");
+            }
+            return caller.write_all(b"\n").await;
         };
-        if waited != Ok(Ok(())) && WARNINGS.record(()).is_some() {
-            tracing::warn!(user = %ticket.user, "too many starts are waiting, so this session starts out of turn");
-        }
-        stream.write_all(b"\n").await?;
-        let begun = Instant::now();
-        let _closed_or_slow = timeout(TURN_TIMEOUT, stream.read_u8()).await;
-        locked(&self.budgets).charge(&ticket.user, begun.elapsed());
+        caller.write_all(b"\n").await?;
+        let _too_slow = timeout(TURN_TIMEOUT, self.hold_turn(&ticket, priority)).await;
         Ok(())
     }
 
-    async fn wait_for_turn(&self, ticket: &Ticket<'_>) -> Result<(), QueueFull> {
+    /// Returns the priority with which the ticket has got its turn.
+    async fn wait_for_turn(&self, ticket: &Ticket<'_>) -> Result<Priority, QueueFull> {
         loop {
             let priority = locked(&self.budgets).priority_of(&ticket.user);
             let pause = match ticket.call(Needs::of_script(priority))? {
-                0 => return Ok(()),
+                0 => return Ok(priority),
                 1..=N_NEXT => SHORT_PAUSE,
                 _ => LONG_PAUSE,
             };
             let begun = Instant::now();
             sleep(pause).await;
-            update_script_count(&self.queue).await;
+            sample_starts(&self.queue).await;
             // Otherwise, users could keep a reservation for ever by waiting for themselves.
             if priority == Priority::Normal {
                 self.inventory
                     .postpone_reservation(&ticket.user, begun.elapsed());
             }
+        }
+    }
+
+    /// Renews the ticket, and charges the time for which it takes up a place. Returns if the ticket has expired.
+    async fn hold_turn(&self, ticket: &Ticket<'_>, priority: Priority) {
+        let mut charged = Duration::ZERO;
+        while ticket.call(Needs::of_script(priority)) == Ok(0) {
+            // In advance, since the caller can close the connection at any time.
+            let due = ticket.busy_time_at(Instant::now() + SAMPLE_PERIOD);
+            locked(&self.budgets).charge(&ticket.user, due.saturating_sub(charged));
+            charged = charged.max(due);
+            sleep(SAMPLE_PERIOD).await;
+            sample_starts(&self.queue).await;
         }
     }
 }
@@ -115,7 +140,14 @@ impl Budgets {
 
 impl Ticket<'_> {
     fn call(&self, needs: Needs) -> Result<usize, QueueFull> {
-        locked(self.queue).call(&self.user, self.number, needs, Instant::now().into_std())
+        let mut queue = locked(self.queue);
+        let position = queue.call(&self.user, self.number, needs, Instant::now().into_std())?;
+        queue.set_uid(&self.user, self.number, self.uid);
+        Ok(position)
+    }
+
+    fn busy_time_at(&self, time: Instant) -> Duration {
+        locked(self.queue).busy_time(&self.user, self.number, time.into_std())
     }
 }
 
@@ -132,11 +164,11 @@ pub const CONNECTION_TIMEOUT: Duration = WAIT_TIMEOUT.saturating_add(TURN_TIMEOU
 
 /// Two cores start about a hundred sessions in this time.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
-/// The time that x2gocleansessions allows for a start.
-const TURN_TIMEOUT: Duration = Duration::from_secs(10);
-/// A user who has had turns for this long gets a low priority. It is enough for a desktop and some applications.
+/// The time that a tuned x2gocleansessions allows for a start. The queue limits how much of it takes up a place.
+const TURN_TIMEOUT: Duration = Duration::from_secs(60);
+/// A user whose starts have taken up a place for this long gets a low priority. It is enough for a desktop and some applications.
 const BUDGET: Duration = Duration::from_secs(5);
-/// Each second of a turn counts for a minute.
+/// Each of these seconds counts for a minute.
 const REFILL_FACTOR: u32 = 60;
 /// Half of the queue is left to browsers. A class can share an account.
 const LIMITS: local_socket::Limits = local_socket::Limits {

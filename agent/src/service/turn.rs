@@ -1,12 +1,9 @@
 //! Handler of the RPC with which the logins of browsers take turns.
 
-use std::collections::BTreeSet;
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use proto::v1;
+use proto::{Username, v1};
 use runtime::locked;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
@@ -14,7 +11,7 @@ use tonic::Request;
 use super::AgentService;
 use super::status::ServiceError;
 use crate::access::authorise::{Rpc, authorise};
-use crate::host;
+use crate::host::{self, activity};
 use crate::queue::{Needs, Queue};
 
 impl AgentService {
@@ -45,11 +42,19 @@ impl AgentService {
             // A new session takes its profile from the reservation, before the user's next turn changes that.
             self.inventory.refresh_user(&user).await;
         }
-        update_script_count(&self.queue).await;
+        let uid = if is_new && needs.x2goserver {
+            look_up_uid(user.clone()).await
+        } else {
+            None
+        };
+        sample_starts(&self.queue).await;
         let now = Instant::now().into_std();
         let mut queue = locked(&self.queue);
         queue.set_max_startups(self.steps.max_startups());
         let position = queue.call(&user, request.ticket, needs, now)?;
+        if let Some(uid) = uid {
+            queue.set_uid(&user, request.ticket, uid);
+        }
         self.inventory
             .extend_reservation(&user, queue.stage_of(&user));
         Ok(v1::TakeTurnResponse {
@@ -59,23 +64,23 @@ impl AgentService {
     }
 }
 
-pub(super) async fn update_script_count(queue: &Mutex<Queue>) {
-    if locked(queue).begin_count(Instant::now().into_std())
-        && let Ok(Some(n_scripts)) = timeout(COUNT_TIMEOUT, host::look(count_scripts)).await
+/// Tells the queue which starts need a processor, if a sample is due.
+pub(super) async fn sample_starts(queue: &Mutex<Queue>) {
+    let starts = locked(queue).begin_sample(Instant::now().into_std());
+    if !starts.is_empty()
+        && let Ok(Some(samples)) = timeout(STEP_TIMEOUT, activity::sample(starts.clone())).await
     {
-        locked(queue).set_scripts(n_scripts);
+        let (mut queue, now) = (locked(queue), Instant::now().into_std());
+        for (start, sample) in starts.into_iter().zip(samples) {
+            queue.record_sample(start, sample, now);
+        }
     }
 }
 
-/// Counts the users for whom x2goserver starts or resumes a session. Blocks.
-fn count_scripts() -> usize {
-    // The kernel keeps 15 bytes of a name.
-    let is_script = |name: Vec<u8>| name == b"x2gostartagent\n" || name == b"x2goresume-sess\n";
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let scripts =
-        processes.filter(|process| fs::read(process.path().join("comm")).is_ok_and(is_script));
-    BTreeSet::from_iter(scripts.filter_map(|process| Some(process.metadata().ok()?.uid()))).len()
+async fn look_up_uid(user: Username) -> Option<u32> {
+    let uid = host::ask(move || host::uid_of(&user));
+    timeout(STEP_TIMEOUT, uid).await.ok()??
 }
 
-/// Brokers wait five seconds for the answer.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+/// For the lookup, and for a sample. Brokers wait five seconds for the answer.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -124,11 +124,27 @@ pub fn notify_reloading() {
     }
 }
 
+/// Sends keep-alive pings to systemd, if the unit has `WatchdogSec`. Never returns.
+///
+/// Run it as a task on the threads that serve requests. `probe` comes before each ping, and blocks if the service hangs.
+pub async fn feed_watchdog(probe: impl Fn()) {
+    let Some(timeout) = sd_notify::watchdog_enabled() else {
+        return std::future::pending().await;
+    };
+    loop {
+        probe();
+        notify(&[NotifyState::Watchdog]);
+        tokio::time::sleep(timeout / PINGS_PER_TIMEOUT).await;
+    }
+}
+
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::warn!(%error, "systemd can't be notified");
     }
 }
 
+/// With the usual two, a pause of half the timeout could already end the service.
+const PINGS_PER_TIMEOUT: u32 = 10;
 /// How long the end of a program waits for calls that block. One to the name service can do so forever.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,5 +1,6 @@
 //! The workarounds for starts that x2gocleansessions gives up.
 
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
@@ -7,8 +8,10 @@ use std::time::Duration;
 use agent::config::SESSIONS_SOCKET;
 use agent::service::local_starts::{CONNECTION_TIMEOUT, SOCKET_NAME};
 use anyhow::{Result, bail};
+use nix::unistd::dup2_stdin;
 use proto::screen::ScreenRequest;
-use tokio::io::AsyncReadExt as _;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,25 +19,72 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::processes::is_running;
 use crate::session::Session;
 
-/// Prints a line when the process `script` may start a session, and keeps its turn until it ends. Without an agent, it
-/// fails at once, and the script goes on.
+/// Prints an empty line when the process `script` may start a session, and keeps its turn until it ends. Without an agent
+/// that answers, the script needs no turn.
+///
+/// Standard input is a copy of the script's output. If nobody reads that any more, the line is [`CLIENT_LEFT`].
 pub(crate) async fn hold_turn(script: u32) -> Result<()> {
-    let turn = async {
-        let socket = Path::new(SESSIONS_SOCKET).with_file_name(SOCKET_NAME);
-        let mut agent = UnixStream::connect(socket).await?;
-        agent.read_u8().await?;
-        writeln!(io::stdout())?;
-        let _closed = agent.read_u8().await;
-        Ok(())
-    };
-    let end_of_script = async {
-        while is_running(script) {
-            sleep(PAUSE).await;
-        }
-    };
     tokio::select! {
-        result = timeout(CONNECTION_TIMEOUT, turn) => result?,
-        () = end_of_script => Ok(()),
+        result = timeout(CONNECTION_TIMEOUT, take_turn()) => result?,
+        () = wait_until(|| !is_running(script)) => Ok(()),
+    }
+}
+
+async fn take_turn() -> Result<()> {
+    let socket = Path::new(SESSIONS_SOCKET).with_file_name(SOCKET_NAME);
+    let turn = tokio::select! {
+        biased;
+        () = wait_until(has_client_left) => None,
+        turn = wait_for_turn(&socket) => turn.ok(),
+        () = wait_until_silent(&socket) => None,
+    };
+    if has_client_left() {
+        return Ok(writeln!(io::stdout(), "{CLIENT_LEFT}")?);
+    }
+    // The client waits for the end of the script's output.
+    dup2_stdin(File::open("/dev/null")?)?;
+    writeln!(io::stdout())?;
+    if let Some(mut agent) = turn {
+        let _closed = agent.read_u8().await;
+    }
+    Ok(())
+}
+
+async fn wait_for_turn(socket: &Path) -> io::Result<UnixStream> {
+    let mut agent = UnixStream::connect(socket).await?;
+    agent.read_u8().await?;
+    Ok(agent)
+}
+
+/// Returns when the agent misses a ping. The kernel accepts connections even for an agent that hangs.
+///
+/// Agents of all versions answer these pings. Bytes on the ticket's connection would end its wait with version 0.5.0.
+async fn wait_until_silent(socket: &Path) {
+    let ping = async || {
+        let mut agent = UnixStream::connect(socket).await?;
+        agent.shutdown().await?;
+        agent.read(&mut [0]).await
+    };
+    loop {
+        sleep(PING_PAUSE).await;
+        if !matches!(timeout(PING_TIMEOUT, ping()).await, Ok(Ok(_))) {
+            return;
+        }
+    }
+}
+
+/// sshd sends no signal to a command without a terminal. It only closes its end of the pipe or socket.
+fn has_client_left() -> bool {
+    let output = io::stdin();
+    let mut polled = [PollFd::new(&output, PollFlags::empty())];
+    let is_polled = poll(&mut polled, Some(&Timespec::default())).is_ok();
+    let [polled] = polled;
+    is_polled && polled.revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
+
+async fn wait_until(condition: impl Fn() -> bool) {
+    while !condition() {
+        sleep(PAUSE).await;
     }
 }
 
@@ -66,4 +116,10 @@ pub(crate) async fn start_until_listed(
 /// x2gocleansessions allows ten seconds, and counts whole ones.
 const SAFE_START: Duration = Duration::from_secs(8);
 const MAX_STARTS: usize = 3;
+/// `deploy/x2goserver/tuning` ends the script after this line.
+const CLIENT_LEFT: &str = "client-left";
+/// Most starts have their turn before the first ping.
+const PING_PAUSE: Duration = Duration::from_secs(2);
+/// A false alarm lets a whole class start at once. An agent of version 0.5.0 can wait three seconds for the name service.
+const PING_TIMEOUT: Duration = Duration::from_secs(7);
 const PAUSE: Duration = Duration::from_millis(100);
