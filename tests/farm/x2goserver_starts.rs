@@ -321,7 +321,10 @@ impl Observer {
             SERVER,
             "sqlite3 -cmd '.timeout 9000' /var/lib/x2go/x2go_sessions 'DELETE FROM sessions'",
         );
-        seen.extend(syslog.log_lines(&["x2go"]).split_off(n_before));
+        let logged = syslog.log_lines(&["x2go"]).split_off(n_before);
+        // Each line has its date before the time, and midnight can lie between two observations.
+        let after_date = |line: &String| Some(line.split_once(':')?.1.to_owned());
+        seen.extend(logged.iter().filter_map(after_date));
         // X2Go Client runs this program after a session, unless it is killed first.
         seen.retain(|line| !line.contains("x2gocmdexitmessage"));
         Observation {
