@@ -56,6 +56,19 @@ pub(crate) fn time(display: String) -> Result<String> {
     Ok(format!("{milliseconds}\n"))
 }
 
+/// Returns a line with the offsets for `-geometry`: the top or the bottom of the screen, whichever is farther away.
+///
+/// A rootless x2goagent counts it as input if a window opens or closes below the pointer.
+pub(crate) fn position_away_from_pointer(display: String) -> Result<String> {
+    with_display(display, TIMEOUT, |connection| {
+        let root = root_of(connection)?;
+        let height = connection.get_geometry(root)?.reply()?.height;
+        let pointer = connection.query_pointer(root)?.reply()?;
+        let is_in_upper_half = i32::from(pointer.root_y) < i32::from(height / 2);
+        Ok(if is_in_upper_half { "+0-0\n" } else { "+0+0\n" }.to_owned())
+    })
+}
+
 fn ask(connection: &RustConnection) -> Result<u32> {
     let root = root_of(connection)?;
     let since_input = query_info(connection, root)?.reply()?.ms_since_user_input;

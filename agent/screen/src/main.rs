@@ -99,7 +99,10 @@ struct Options {
     /// Print the milliseconds since the last input or file transfer at a display. The agent uses this option for its idle limit.
     #[arg(long, value_name = "DISPLAY")]
     idle_time: Option<String>,
-    /// Print "crashed" if a session's X server has crashed, and free its display. The agent uses this option.
+    /// Print a position for a window at this display that is away from the pointer. The script show-message uses this option.
+    #[arg(long, value_name = "DISPLAY")]
+    avoid_pointer: Option<String>,
+    /// Print "crashed" if a session's X server has crashed, end what is left of it, and free its display. The agent uses this option.
     #[arg(long, value_name = "SESSION", value_parser = SessionId::parse)]
     check_crash: Option<SessionId>,
     /// Check that a sound server for browsers starts on this host, and print its log if it does not.
@@ -160,6 +163,10 @@ fn main() -> ExitCode {
             idle_time: Some(display),
             ..
         } => return runtime::process::finish(NAME, idle::time(display)),
+        Options {
+            avoid_pointer: Some(display),
+            ..
+        } => return runtime::process::finish(NAME, idle::position_away_from_pointer(display)),
         Options {
             check_crash: Some(session),
             ..

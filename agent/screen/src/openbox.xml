@@ -31,5 +31,8 @@
   </mouse>
   <applications>
     <application type="normal"><maximized>yes</maximized></application>
+    <!-- Our messages must neither come below the pointer, which would count as input, nor take the user's keys. -->
+    <application class="X2GoMessage"><maximized>no</maximized><focus>no</focus><layer>above</layer></application>
+    <application class="Xmessage" name="x2go-message-*"><maximized>no</maximized><focus>no</focus><layer>above</layer></application>
   </applications>
 </openbox_config>
