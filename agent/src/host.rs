@@ -7,6 +7,7 @@ pub(crate) mod activity;
 pub mod browser_programs;
 pub mod cleaner;
 pub mod display;
+pub mod faults;
 pub mod load;
 pub mod local_socket;
 pub mod programs;

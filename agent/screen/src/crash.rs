@@ -5,6 +5,8 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use agent::host::display::socket_of;
+use agent::host::faults::is_handling_fault;
+use nix::sys::signal::{Signal, kill};
 use nix::unistd::getuid;
 use proto::SessionId;
 
@@ -23,6 +25,7 @@ pub(crate) fn has_crashed(session: &SessionId) -> bool {
 
 /// Returns the answer for the agent. Also frees the display, since another user's X server could not remove its files.
 pub(crate) fn clean_up(session: &SessionId) -> String {
+    kill_if_stuck(session);
     let answer = if has_crashed(session) {
         "crashed\n"
     } else {
@@ -40,6 +43,19 @@ pub(crate) fn clean_up(session: &SessionId) -> String {
         let _or_gone = fs::remove_file(lock_file(display));
     }
     answer.to_owned()
+}
+
+/// Ends an X server that hangs after a fault. Its programs are lost already.
+fn kill_if_stuck(session: &SessionId) {
+    if let Some(server) = agent_of(session)
+        && let Ok(pid) = u32::try_from(server.pid.as_raw())
+        && is_handling_fault(pid)
+        && kill(server.pid, Signal::SIGKILL).is_ok()
+    {
+        for _ in (0..MAX_PAUSES).take_while(|_| is_running(pid)) {
+            thread::sleep(PAUSE);
+        }
+    }
 }
 
 fn is_crash(last_state: &str, has_left_lock: bool) -> bool {
