@@ -324,7 +324,7 @@ codes! {
         Always("install them, or correct command or host of these profiles");
     /// A profile starts a desktop that does not run properly on x2goagent, such as GNOME.
     ProgramNeedsKDrive = "program-needs-kdrive", Warning, stops_logins: false,
-        Always("set kdrive=true in the profile, and install x2goserver-x2gokdrive on its servers; or use MATE or XFCE");
+        Always("use MATE or XFCE; or set kdrive=true in the profile, and install x2goserver-x2gokdrive on its servers, but a resize or a resume in X2Go Client can crash KDrive");
     /// A server has a desktop, but not under the name that X2Go Client asks for. `doctor` shows it as a note, and the metrics omit it.
     ProgramOnlyInBrowsers = "program-only-in-browsers", Warning, stops_logins: false,
         Always("for X2Go Client, add a link with the missing name in /usr/local/bin");

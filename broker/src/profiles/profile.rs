@@ -187,6 +187,7 @@ impl SessionProfile {
         let sshport = read_sshport(reader, &options);
         note_lan_speed(reader, &options);
         note_missing_kdrive(reader, &options);
+        note_kdrive_crashes(reader, &options);
         note_unusable_icon(reader, &options);
         let max_sessions = broker_keys::max_sessions(reader);
         let id = match id {
@@ -248,13 +249,28 @@ fn note_missing_kdrive(reader: &mut SectionReader<'_>, options: &[Arc<ClientOpti
     {
         reader.parse_once(entry, "note", |reader| {
             let text = format!(
-                "{warning}; set kdrive=true, and install x2goserver-x2gokdrive on the servers"
+                "{warning}; set kdrive=true, and install x2goserver-x2gokdrive on the servers. But {KDRIVE_CRASHES}"
             );
             let note = reader.problem(entry, text).with_code(Code::SettingRisky);
             reader.problems.push(note);
         });
     }
 }
+
+fn note_kdrive_crashes(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>]) {
+    if options::flag_of(options, "kdrive")
+        && let Some(entry) = reader.entry("kdrive")
+    {
+        reader.parse_once(entry, "note", |reader| {
+            let text =
+                format!("{KDRIVE_CRASHES}; advise its users to open this profile in a browser");
+            let note = reader.problem(entry, text).with_code(Code::SettingRisky);
+            reader.problems.push(note);
+        });
+    }
+}
+
+const KDRIVE_CRASHES: &str = "in X2Go Client, a resize or a resume can crash KDrive 0.0.0.3 while pictures move, and unsaved work is then lost";
 
 fn note_unusable_icon(reader: &mut SectionReader<'_>, options: &[Arc<ClientOption>]) {
     let icon = options::text_of(options, "icon").filter(|icon| !icon.is_empty());

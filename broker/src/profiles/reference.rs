@@ -73,7 +73,7 @@ pub const CLIENT_KEYS: &[KeyDoc] = &[
     key("useiconv", "yes or no", "0", "Convert the encoding of file names in shared folders."),
     key("iconvfrom", "encoding", "UTF-8", "File name encoding on the client."),
     key("iconvto", "encoding", "UTF-8", "File name encoding on the server."),
-    key("kdrive", "yes or no", "0", "Use X2Go KDrive for the session."),
+    key("kdrive", "yes or no", "0", "Use X2Go KDrive for the session. In X2Go Client, a resize or a resume can crash KDrive 0.0.0.3 while pictures move, and unsaved work is then lost. Browsers avoid that."),
     key("directrdp", "yes or no", "0", "Connect directly to an RDP server."),
     key("directxdmcp", "yes or no", "", "Connect directly to an XDMCP server."),
 ];

@@ -434,7 +434,8 @@ fn lan_speed_gets_one_note_for_each_line_that_reaches_x2goagent() {
         ("[a]\nspeed=4", 1),
         ("speed=4\n[a]\n[b]", 1),
         ("speed=4\n[a]\nspeed=3", 0),
-        ("[a]\nspeed=4\nkdrive=true", 0),
+        // The note is about KDrive.
+        ("[a]\nspeed=4\nkdrive=true", 1),
         ("[a]", 0),
     ] {
         let (_, problems) =
@@ -445,12 +446,14 @@ fn lan_speed_gets_one_note_for_each_line_that_reaches_x2goagent() {
 }
 
 #[test]
-fn desktop_that_needs_kdrive_gets_a_note_and_stays_usable() {
+fn choice_of_kdrive_and_advice_for_it_get_a_note_about_its_crashes() {
     for (text, n_notes) in [
         ("[a]\ncommand=gnome", 1),
         ("command=CINNAMON\n[a]\n[b]", 1),
-        ("command=GNOME\n[b]\nkdrive=true\n[a]", 1),
-        ("[a]\ncommand=GNOME\nkdrive=true", 0),
+        ("command=GNOME\n[b]\nkdrive=true\n[a]", 2),
+        ("[a]\ncommand=GNOME\nkdrive=true", 1),
+        ("kdrive=true\n[a]\n[b]", 1),
+        ("kdrive=true\n[a]\nkdrive=false", 0),
         ("[a]\ncommand=GNOME\npublished=true", 0),
         ("[a]\ncommand=KDE", 0),
     ] {
@@ -458,6 +461,8 @@ fn desktop_that_needs_kdrive_gets_a_note_and_stays_usable() {
             SessionProfiles::parse("p", &format!("[DEFAULT]\nhost=s1\n{text}")).unwrap();
         assert_eq!(problems.len(), n_notes, "{text}: {problems:?}");
         assert!(problems.iter().all(Problem::is_note), "{problems:?}");
+        let warns = |note: &Problem| note.to_string().contains("can crash KDrive");
+        assert!(problems.iter().all(warns), "{problems:?}");
         assert!(profiles.get("a").is_some());
     }
 }
