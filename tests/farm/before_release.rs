@@ -15,6 +15,7 @@ mod gnome;
 mod growing_farm;
 mod healthy_farm;
 mod ipv6;
+mod kdrive;
 mod logins;
 mod man_examples;
 mod migration;

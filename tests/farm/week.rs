@@ -31,6 +31,7 @@ fn locked_desktop_survives_resumes_and_crashes_are_reported() {
         Step::RestartAgent,
         Step::Resume(ClientKind::Browser([1100, 700])),
         Step::ResizeDuringGrab([1000, 650]),
+        Step::Resize([1200, 760]),
         Step::Resume(ClientKind::X2goLan),
         Step::Work,
         Step::Resume(ClientKind::Browser([900, 640])),

@@ -4,12 +4,13 @@
 //! |---|---|---|---|
 //! | desktop | nxproxy | [`window`] | x2goagent, with its window |
 //! | rootless, published | nxproxy | Openbox | [`randr`] |
-//! | KDrive | x2gokdriveclient | [`window`] | that client, with its window |
-//! | KDrive, rootless | x2gokdriveclient | Openbox | that client, with the screen |
+//! | KDrive | x2gokdriveclient | [`window`] | that client, with its window, through the [`resize_relay`] |
+//! | KDrive, rootless | x2gokdriveclient | Openbox | that client, with the screen, through the [`resize_relay`] |
 //!
 //! Where that fails, the size is [`Fit::WrongSize`], and the owner resumes the session.
 //!
 //! [`randr`]: crate::workarounds::randr
+//! [`resize_relay`]: crate::workarounds::resize_relay
 
 use std::time::Duration;
 

@@ -14,16 +14,23 @@ use super::commands::last_log_line;
 use super::session::Session;
 use super::vnc_server::VncServer;
 use super::window::size_of;
+use crate::workarounds::drawing::KDrive;
+use crate::workarounds::resize_relay;
 
 pub(super) fn start(kind: SessionKind, session: &Session, vnc: &VncServer) -> Result<Child> {
     let display = session.display.number;
-    let port = session.graphics_port;
+    let address = if kind.is_kdrive() {
+        let kdrive = KDrive::find(&session.id, session.display.clone())?;
+        let port = resize_relay::start(kdrive, vnc.folder().join(RELAY_LOG))?;
+        // With "localhost", the client could give the cookie to another user who listens on ::1.
+        format!("connect=127.0.0.1,port={port}")
+    } else {
+        format!("connect=localhost,port={}", session.graphics_port)
+    };
     let folder = vnc.folder().display();
     let cookie = runtime::hex(&session.display.cookie);
     // In a file, because all users can read arguments. Both programs understand it.
-    let options = format!(
-        "nx/nx,root={folder},connect=localhost,port={port},cookie={cookie},retry=30:{display}"
-    );
+    let options = format!("nx/nx,root={folder},{address},cookie={cookie},retry=30:{display}");
     fs::write(vnc.folder().join("options"), options)?;
     let mut proxy = if kind.is_kdrive() {
         kdrive_client(kind, vnc)?
@@ -39,7 +46,8 @@ pub(super) fn start(kind: SessionKind, session: &Session, vnc: &VncServer) -> Re
 
 /// Returns why the program has ended.
 pub(super) fn error(kind: SessionKind, vnc: &VncServer) -> anyhow::Error {
-    let why = last_log_line(&vnc.folder().join(LOG));
+    let why = fs::read_to_string(vnc.folder().join(RELAY_LOG))
+        .unwrap_or_else(|_| last_log_line(&vnc.folder().join(LOG)));
     anyhow!("{} can't show the session: {why}", name_of(kind))
 }
 
@@ -74,7 +82,7 @@ fn kdrive_client(kind: SessionKind, vnc: &VncServer) -> Result<Command> {
     Ok(client)
 }
 
-/// The client of KDrive connects only once. If the kernel does not list its sockets, it has to try its luck.
+/// The relay connects to KDrive only once. If the kernel does not list its sockets, it has to try its luck.
 pub(super) async fn wait_until_listening(session: &Session) {
     let port = session.graphics_port;
     while tcp_ports().is_ok_and(|open| !open.iter().any(|open| u32::from(*open) == port)) {
@@ -86,4 +94,5 @@ pub(super) async fn wait_until_listening(session: &Session) {
 const WITHOUT_TOOLBAR: &str =
     "#FSMenuBar { qproperty-minimumSize: 0px 0px; qproperty-maximumSize: 0px 0px; }";
 const LOG: &str = "proxy.log";
+const RELAY_LOG: &str = "relay.log";
 const PAUSE: Duration = Duration::from_millis(50);

@@ -13,6 +13,7 @@ pub(crate) mod long_copy;
 mod nx_options;
 pub(crate) mod randr;
 pub(crate) mod resize;
+pub(crate) mod resize_relay;
 pub(crate) mod resume;
 pub(crate) mod screen_saver;
 pub(crate) mod selections;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use netlink_packet_core::{
@@ -70,6 +71,19 @@ pub fn has_unsent_data(port: u16) -> io::Result<bool> {
         has_data |= socket.socket_id.source_port == port && socket.send_queue > 0;
     })?;
     Ok(has_data)
+}
+
+/// Returns the user ID of the client that has connected from `address` to a local port. None if it has left.
+pub fn tcp_client_user(address: SocketAddr, port: u16) -> io::Result<Option<u32>> {
+    let mut user = None;
+    for_each_tcp_socket(&inet::StateFlags::ESTABLISHED, |socket| {
+        let id = &socket.socket_id;
+        let source = SocketAddr::new(id.source_address.to_canonical(), id.source_port);
+        if source == address && id.destination_port == port {
+            user = Some(socket.uid);
+        }
+    })?;
+    Ok(user)
 }
 
 fn local_tcp_ports(states: &inet::StateFlags) -> io::Result<BTreeSet<u16>> {
@@ -181,6 +195,21 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         assert!(super::tcp_ports().unwrap().contains(&port));
+    }
+
+    #[test]
+    fn client_is_found_with_its_user() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = listener.local_addr().unwrap();
+        let client = std::net::TcpStream::connect(server).unwrap();
+        let mut address = client.local_addr().unwrap();
+        let user = super::tcp_client_user(address, server.port()).unwrap();
+        assert_eq!(user, Some(geteuid().as_raw()));
+        address.set_ip([127, 0, 0, 2].into());
+        assert_eq!(
+            super::tcp_client_user(address, server.port()).unwrap(),
+            None
+        );
     }
 
     #[test]

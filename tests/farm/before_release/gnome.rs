@@ -58,8 +58,27 @@ fn gnome_runs_opengl_and_is_resumed_in_a_browser() {
     user.does("wait_for_clipboard('copied')");
     user.picture("gnome");
 
-    // The gears turn at each suspension, which follows an order or a logout.
+    host.start_busy_loops();
     let mut typed = "ä€мир".to_owned();
+    let mut assert_answers = |size: &str| {
+        wait_for(
+            &host,
+            &in_session("timeout 10 xwininfo -root | grep geometry"),
+            |found| found.contains(size),
+        );
+        user.does("type_in('again')");
+        typed += "\nagain";
+        wait_until_typed(&typed);
+    };
+    for (n, size) in (0..soak::size(6, 30)).zip(["900, 600", "1280, 800"].iter().cycle()) {
+        println!("Resize {n}");
+        // GNOME moves the gears onto the smaller screen.
+        let gears = "xdotool search --name glxgears windowmove 950 430";
+        host.shell(&in_session(gears));
+        assert_answers(&user.does(&format!("resize({size}), desktop()")));
+    }
+
+    // The gears turn at each suspension, which follows an order or a logout.
     for (n, width) in (0..soak::size(6, 30)).zip([1100, 1200].iter().cycle()) {
         println!("Resume {n}");
         if n % 3 == 2 {
@@ -72,14 +91,7 @@ fn gnome_runs_opengl_and_is_resumed_in_a_browser() {
         let size = user.does(&format!(
             "devices.see_in_list('Suspended'), resize({width}, 700), click('Resume'), desktop()"
         ));
-        wait_for(
-            &host,
-            &in_session("xwininfo -root | grep geometry"),
-            |found| found.contains(&size),
-        );
-        user.does("type_in('resumed')");
-        typed += "\nresumed";
-        wait_until_typed(&typed);
+        assert_answers(&size);
     }
     assert_eq!(
         as_alice(

@@ -3,7 +3,9 @@
 Arguments: the broker, the user, the query of the desktop or "logout", and optionally a socket for input.
 Prints each text message of the broker, "picture"
 with the size when the screen shows something, and "closed" at the end. The tabs of a user share one login. The
-field "answer" of the query answers the prompts of sshd. A last field "paste" is pasted into the desktop."""
+field "answer" of the query answers the prompts of sshd. A last field "paste" is pasted into the desktop.
+With the field "tab", it uses frames, and prints the answers about files. It also prints each copied text, and with the
+field "colours", each new colour of the point (50, 50)."""
 
 import http.client
 import json
@@ -15,6 +17,7 @@ import sys
 import threading
 
 SILENCE_TIMEOUT = 60
+VNC_CHANNEL, FILE_CHANNEL = 0, 5
 broker, user, query, *input_paths = sys.argv[1:]
 cookie_file = f"/tmp/cookie-of-{user}"
 
@@ -49,9 +52,13 @@ class Tab:
         while self.stream.readline().strip():
             pass
         self.vnc = b""
+        self.frames = b""
+        self.colour = None
         self.is_connected = False
 
-    def send(self, data):
+    def send(self, data, channel=VNC_CHANNEL):
+        if "&tab=" in query:
+            data = struct.pack(">BI", channel, len(data)) + data
         self.socket.sendall(bytes([0x82, 0x80 | len(data), 0, 0, 0, 0]) + data)
 
     def receive(self, n_bytes):
@@ -64,10 +71,30 @@ class Tab:
             data = self.stream.read(length)
             if head[0] & 0xF == 1:
                 self.read_news(data.decode())
+            elif "&tab=" in query:
+                self.read_frames(data)
             else:
                 self.vnc += data
         data, self.vnc = self.vnc[:n_bytes], self.vnc[n_bytes:]
         return data
+
+    def read_frames(self, data):
+        self.frames += data
+        while len(self.frames) >= (end := 5 + int.from_bytes(self.frames[1:5], "big")):
+            channel, content, self.frames = self.frames[0], self.frames[5:end], self.frames[end:]
+            if channel == VNC_CHANNEL:
+                self.vnc += content
+            elif channel == FILE_CHANNEL:
+                print(f"files: {content.decode()}", flush=True)
+
+    def read_pixels(self, left, top, width, height):
+        pixels = self.receive(width * height * 4)
+        if "&colours" in query and left <= 50 < left + width and top <= 50 < top + height:
+            start = 4 * ((50 - top) * width + 50 - left)
+            if self.colour != (colour := pixels[start:start + 3][::-1].hex()):
+                self.colour = colour
+                print(f"colour {colour}", flush=True)
+        return pixels
 
     def read_news(self, text):
         kind = json.loads(text)["is"]
@@ -84,11 +111,12 @@ class Tab:
         self.send(struct.pack(">BBHHHH", 3, incremental, 0, 0, side, side))
 
     def forward_input(self, path):
-        """Passes on each datagram as a message of VNC."""
+        """Passes on each datagram as a message of VNC, or as an order about files if it is JSON."""
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as source:
             source.bind(path)
             while True:
-                self.send(source.recv(125))
+                message = source.recv(120)
+                self.send(message, FILE_CHANNEL if message.startswith(b"{") else VNC_CHANNEL)
 
     def watch(self):
         """Speaks RFC 6143, and looks at a corner of the screen."""
@@ -111,17 +139,18 @@ class Tab:
         while True:
             kind = self.receive(2)[0]
             if kind == 3:
-                self.receive(*struct.unpack(">2xI", self.receive(6)))
+                text = self.receive(*struct.unpack(">2xI", self.receive(6)))
+                print(f"copied {text[:100]!r}", flush=True)
                 continue
             assert kind == 0, "only updates and copied text are expected"
             for _ in range(int.from_bytes(self.receive(2), "big")):
-                width, height, encoding = struct.unpack(">4xHHi", self.receive(12))
+                left, top, width, height, encoding = struct.unpack(">HHHHi", self.receive(12))
                 if encoding == new_size:
                     self.receive(16 * self.receive(4)[0])
                     size = [width, height]
                 elif encoding == cursor:
                     self.receive(width * height * 4 + (width + 7) // 8 * height)
-                elif any(self.receive(width * height * 4)[1::4]) and reported != size:
+                elif any(self.read_pixels(left, top, width, height)[1::4]) and reported != size:
                     reported = size
                     print(f"picture {size[0]}x{size[1]}", flush=True)
             self.ask_for(60, incremental=1)

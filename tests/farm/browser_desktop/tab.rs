@@ -76,6 +76,23 @@ impl Tab {
         self.send(&[&[SET_DESKTOP_SIZE, 0], size.as_slice(), &[1, 0], &monitor].concat());
     }
 
+    pub(crate) fn paste(&self, text: &str) {
+        let length = u32::try_from(text.len()).unwrap().to_be_bytes();
+        self.send(&[&[CUT_TEXT, 0, 0, 0], &length, text.as_bytes()].concat());
+    }
+
+    /// Sends JSON, and returns the answer. The query must have the field `tab`.
+    pub(crate) fn ask_about_files(&self, order: &str) -> String {
+        let answers = || self.0.log_lines(&["files: "]);
+        let n_earlier = answers().len();
+        self.send(order.as_bytes());
+        wait_until(|| match answers().into_iter().nth(n_earlier) {
+            Some(answer) => Progress::Ready(answer),
+            None if self.is_closed() => Progress::Failed(self.diagnostics()),
+            None => Progress::NotYet(self.diagnostics()),
+        })
+    }
+
     /// Waits for the end of VNC's handshake first.
     fn send(&self, message: &[u8]) {
         let input = self
@@ -96,7 +113,11 @@ impl Tab {
     }
 
     pub(crate) fn has_seen(&self, text: &str) -> bool {
-        !self.0.log_lines(&[text]).is_empty()
+        !self.lines_with(text).is_empty()
+    }
+
+    pub(crate) fn lines_with(&self, text: &str) -> Vec<String> {
+        self.0.log_lines(&[text])
     }
 
     /// Returns the line with this text. Panics if the connection ends without it.
@@ -121,5 +142,6 @@ impl Tab {
 
 const KEY_EVENT: u8 = 4;
 const POINTER_EVENT: u8 = 5;
+const CUT_TEXT: u8 = 6;
 const SET_DESKTOP_SIZE: u8 = 251;
 const CLOSED: &str = "closed: ";

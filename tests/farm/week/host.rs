@@ -49,10 +49,15 @@ impl<'a> Host<'a> {
         wait_until_ready(&self.system, "broker1");
     }
 
-    /// KDrive reads the options of x2goagent, too. With `MALLOC_PERTURB_`, its rare crash at a resize, which
+    /// KDrive reads the options of x2goagent, too. With `MALLOC_PERTURB_`, its crash in X2Go Client, which
     /// docs/browser.md lists, would be the usual case.
     pub(crate) fn prepare_for_kdrive(&self) {
         self.shell("sed -i /MALLOC_PERTURB_/d /etc/x2go/x2goagent.options");
+    }
+
+    /// They end with the host.
+    pub(crate) fn start_busy_loops(&self) {
+        self.shell("for _ in 1 2; do systemd-run sh -c 'while :; do :; done'; done");
     }
 
     pub(super) fn prepare(&self, user: &str, environment: Environment) {

@@ -127,7 +127,7 @@ pub(crate) fn random_steps(rng: &mut Rng, n_days: u64) -> Vec<Step> {
         let client = random_client(rng);
         steps.push(Step::Resume(client));
         if matches!(client, ClientKind::Browser(_)) && rng.bool() {
-            steps.push(Step::Resize(random_size(rng)));
+            steps.extend([SMALLEST, random_size(rng)].map(Step::Resize));
         }
         if day == n_days || rng.u8(..4) > 0 {
             steps.push(Step::Work);
@@ -139,3 +139,6 @@ pub(crate) fn random_steps(rng: &mut Rng, n_days: u64) -> Vec<Step> {
 fn random_size(rng: &mut Rng) -> [u16; 2] {
     [rng.u16(800..1600), rng.u16(600..1000)]
 }
+
+/// Each random size is larger.
+const SMALLEST: [u16; 2] = [760, 560];

@@ -11,7 +11,6 @@ use std::{fs, thread};
 
 use agent::host::sockets::has_unsent_data;
 use anyhow::{Context as _, Result};
-use nix::unistd::Pid;
 use proto::SessionId;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,30 +18,62 @@ use x11rb::protocol::xproto::ConnectionExt as _;
 use x11rb::rust_connection::RustConnection;
 
 use super::nx_options::NxOptions;
-use crate::processes::folder_of_process;
 use crate::session::{ClientState, agent_of};
 use crate::session_id::is_kdrive;
 use crate::x11::Display;
 
+/// The X server of a session.
+pub(crate) struct KDrive {
+    pub(super) display: Display,
+    pub(super) pid: i32,
+    /// For its client.
+    pub(super) port: u16,
+}
+
+/// Yields a connection that has grabbed the X server. No other program can draw until that is dropped.
+pub(super) type PendingGrab = oneshot::Receiver<Result<RustConnection>>;
+
+impl KDrive {
+    pub(crate) fn find(session: &SessionId, display: Display) -> Result<Self> {
+        let port = NxOptions::read_any(session).and_then(|options| options.port());
+        let (port, server) = port
+            .zip(agent_of(session))
+            .context("the session has ended")?;
+        let pid = server.pid.as_raw();
+        Ok(Self { display, pid, port })
+    }
+
+    /// Another program's grab can delay this one for good.
+    pub(super) fn request_grab(&self) -> PendingGrab {
+        let display = self.display.clone();
+        let grab = move || {
+            let x = display.connect()?;
+            x.grab_server()?.check()?;
+            Ok(x)
+        };
+        let (sender, grabbed) = oneshot::channel();
+        thread::spawn(move || drop(sender.send(grab())));
+        grabbed
+    }
+
+    /// Returns whether a thread is at work, or the client has yet to take some data.
+    pub(super) fn is_busy(&self) -> bool {
+        let is_busy = |thread: fs::DirEntry| {
+            fs::read_to_string(thread.path().join("status"))
+                .is_ok_and(|status| !status.contains("\nState:\tS"))
+        };
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid));
+        threads.into_iter().flatten().flatten().any(is_busy)
+            || has_unsent_data(self.port).unwrap_or(false)
+    }
+}
+
 /// Grabs the X server until the result is dropped, and returns when KDrive has sent its last picture.
 pub(crate) async fn stop(session: &SessionId, display: Display) -> Result<RustConnection> {
-    let port = NxOptions::read_any(session).and_then(|options| options.port());
-    let (port, server) = port
-        .zip(agent_of(session))
-        .context("the session has ended")?;
-    let grab = move || {
-        let x = display.connect()?;
-        x.grab_server()?.check()?;
-        anyhow::Ok(x)
-    };
-    // Another grab can block this thread for good.
-    let (sender, grabbed) = oneshot::channel();
-    thread::spawn(move || drop(sender.send(grab())));
-    let x = timeout(QUIET_TIMEOUT, grabbed).await???;
+    let kdrive = KDrive::find(session, display)?;
+    let x = timeout(QUIET_TIMEOUT, kdrive.request_grab()).await???;
     let until = Instant::now() + QUIET_TIMEOUT;
-    while (has_busy_thread(server.pid) || has_unsent_data(port).unwrap_or(false))
-        && Instant::now() < until
-    {
+    while kdrive.is_busy() && Instant::now() < until {
         sleep(PAUSE).await;
     }
     Ok(x)
@@ -62,15 +93,6 @@ pub(crate) async fn stop_until_suspended(session: &SessionId) -> Result<()> {
         sleep(PAUSE).await;
     }
     Ok(())
-}
-
-fn has_busy_thread(process: Pid) -> bool {
-    let is_busy = |thread: fs::DirEntry| {
-        fs::read_to_string(thread.path().join("status"))
-            .is_ok_and(|status| !status.contains("\nState:\tS"))
-    };
-    let threads = fs::read_dir(folder_of_process(process).join("task"));
-    threads.into_iter().flatten().flatten().any(is_busy)
 }
 
 /// A client on this host takes the remaining pictures within milliseconds, and a lost one never.

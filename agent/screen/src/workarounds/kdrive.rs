@@ -9,7 +9,7 @@ use crate::x11::Display;
 /// Variables with which glibc keeps KDrive's frame buffers on the heap.
 ///
 /// During a resize, another thread can write to a table that has just been freed. Returning the buffers to the kernel
-/// lengthens that moment from 20 to 700 microseconds. Each connection begins with three resizes.
+/// lengthens that moment from 20 to 700 microseconds. Even when nothing is drawn, that thread looks ten times a second.
 ///
 /// Symptom: now and then, a start or a resume crashes KDrive in `remote_screen_init`. Affects x2gokdrive 0.0.0.3.
 pub(crate) const QUICK_RESIZES: &str =
