@@ -83,6 +83,7 @@ mod second_broker;
 mod second_factor;
 mod separate_accounts;
 mod server_lost;
+mod session_kinds;
 mod shadow;
 mod shared_database;
 mod sign_on;
