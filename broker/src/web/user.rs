@@ -7,6 +7,7 @@
 
 mod card;
 mod commands;
+mod desktop_gate;
 mod login;
 mod logo;
 mod offers;
@@ -33,8 +34,6 @@ use crate::config::FrontendConfig;
 use crate::frontend::https::{ClientAddress, failure};
 use crate::web::common::{STYLE, login_scripts, protect};
 pub use login::credentials_in;
-pub(super) use offers::Offers;
-pub(super) use own_sessions::User;
 use state::PageState;
 pub use state::UserPage;
 

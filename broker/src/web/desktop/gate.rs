@@ -8,19 +8,15 @@ use proto::screen::{ByKeyType, Keyboard, Locales, Size, Tab};
 use proto::{NodeId, PublicKey, Username};
 use runtime::Clock;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_util::task::TaskTracker;
 
-use super::ssh::connect;
-use crate::auth::{Credentials, WhyDenied};
+use crate::auth::Credentials;
 use crate::farm::routes::Routes;
 use crate::farm::view::FarmView;
 use crate::farm::view::feed::FeedHandle;
 use crate::keyed_limiter::KeyedLimiter;
-use crate::requests::{Desktop, NoDesktop, PageGate, WantedDesktop};
-use crate::telemetry::audit::Field;
+use crate::requests::{Desktop, NoDesktop, WantedDesktop};
 use crate::web::common::OtherSession;
-use crate::web::user::{Offers, User};
 
 /// The services that all desktops of a broker share.
 #[derive(Debug)]
@@ -99,77 +95,6 @@ impl DesktopLimits {
             max_connections / 2,
             MAX_DESKTOPS_OF_USER,
         )))
-    }
-}
-
-impl DesktopGate for PageGate {
-    type Stream = TcpStream;
-
-    async fn select(
-        &self,
-        request: &DesktopRequest,
-        keys: ByKeyType<PublicKey>,
-    ) -> Result<Desktop, NoDesktop> {
-        let credentials = request.credentials.clone().ok_or(NoDesktop::LoggedOut)?;
-        self.select_desktop(
-            credentials,
-            request.client,
-            (&request.profile, &request.wanted),
-            keys,
-        )
-        .await
-    }
-
-    async fn sessions_on(
-        &self,
-        node: &NodeId,
-        request: &DesktopRequest,
-        view: &FarmView,
-    ) -> Vec<OtherSession> {
-        let Some(user) = User::logged_in(self, request.credentials.clone(), request.client).await
-        else {
-            return Vec::new();
-        };
-        Offers::new(&self.settings(), view, &user).sessions_on(node, &user)
-    }
-
-    async fn logged_out(&self, request: &DesktopRequest) {
-        if let Some(credentials) = &request.credentials {
-            self.withdrawn(&credentials.authid, request.client).await;
-        }
-    }
-
-    async fn connect(&self, routes: &Routes) -> io::Result<TcpStream> {
-        connect(routes).await
-    }
-
-    fn begin_prompts(
-        &self,
-        desktop: &Desktop,
-        client: IpAddr,
-    ) -> Option<impl FnOnce(PromptOutcome)> {
-        let Desktop { account, node, .. } = desktop;
-        let record = self
-            .record(client)
-            .with(Field::Task, "sshd login")
-            .with(Field::Account, account.as_str())
-            .with(Field::Server, node.as_str());
-        let guesses = match self.begin_server_guesses(account, node, client) {
-            Ok(guesses) => guesses,
-            Err(why) => {
-                self.audit(record.denied(why));
-                return None;
-            }
-        };
-        Some(move |outcome| match outcome {
-            PromptOutcome::Granted => {
-                guesses.succeed();
-                self.audit(record.with(Field::Answer, "granted"));
-            }
-            PromptOutcome::WrongAnswer => self.audit(record.denied(WhyDenied::Password)),
-            PromptOutcome::Unanswered => self.audit(record.denied(WhyDenied::Unanswered)),
-            PromptOutcome::NotReached => guesses.forget(),
-        })
     }
 }
 

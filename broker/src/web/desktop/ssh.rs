@@ -262,7 +262,7 @@ impl Output {
 }
 
 /// Connects to sshd over the first route that works.
-pub(super) async fn connect(routes: &Routes) -> std::io::Result<TcpStream> {
+pub(in crate::web) async fn connect(routes: &Routes) -> std::io::Result<TcpStream> {
     let mut routes = routes.iter().peekable();
     let stream = loop {
         let route = routes.next().ok_or(std::io::ErrorKind::NotFound)?;

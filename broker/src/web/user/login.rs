@@ -100,7 +100,7 @@ impl UserPage {
 
 impl User {
     /// Returns None unless the credentials of a cookie are valid.
-    pub(in crate::web) async fn logged_in(
+    pub(super) async fn logged_in(
         gate: &PageGate,
         credentials: Option<Credentials>,
         client: IpAddr,

@@ -13,7 +13,7 @@ use crate::requests::WantedDesktop;
 use crate::web::common::OtherSession;
 
 /// The profiles that a user may use, unless they are hidden from browsers.
-pub(in crate::web) struct Offers<'a> {
+pub(super) struct Offers<'a> {
     /// None if the broker shows no desktops.
     profiles: Option<Vec<&'a SessionProfile>>,
     view: &'a FarmView,
@@ -39,7 +39,7 @@ pub(super) struct Start {
 }
 
 impl<'a> Offers<'a> {
-    pub(in crate::web) fn new(settings: &'a Settings, view: &'a FarmView, user: &User) -> Self {
+    pub(super) fn new(settings: &'a Settings, view: &'a FarmView, user: &User) -> Self {
         let backend = settings
             .backend("")
             .filter(|_| settings.frontends.novnc.is_some());
@@ -83,7 +83,7 @@ impl<'a> Offers<'a> {
         }
     }
 
-    pub(in crate::web) fn sessions_on(&self, node: &NodeId, user: &User) -> Vec<OtherSession> {
+    pub(super) fn sessions_on(&self, node: &NodeId, user: &User) -> Vec<OtherSession> {
         let describe = |own: &OwnSession| {
             let profile = match self.to_resume(own) {
                 Resume::Here(id) => Some(id),

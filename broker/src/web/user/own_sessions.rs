@@ -9,7 +9,7 @@ use crate::farm::view::FarmView;
 use crate::requests::OpenServers;
 
 /// A user who has logged in.
-pub(in crate::web) struct User {
+pub(super) struct User {
     /// The account on the X2Go servers.
     pub(super) account: Username,
     /// Proves the login to agents; none if the authservice did not issue one.
