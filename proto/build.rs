@@ -60,6 +60,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".x2go.operator.v1.CheckLoginRequest.proof",
             "#[serde(skip)]",
         )
+        .field_attribute(".x2go.operator.v1.Event.is_resume", "#[serde(skip)]")
         .type_attribute(".x2go.broker.v1.Problem", JSON)
         // For `x2gobroker-setup --export`.
         .type_attribute(".x2go.broker.v1.PamPolicy", JSON)

@@ -39,6 +39,7 @@ use folders::Folders;
 use limit::STEP_TIMEOUT;
 use needs::Reports;
 pub(crate) use needs::{Needs, Target, port_of};
+pub(crate) use sshd::Methods;
 use sshd::Sshd;
 use users::StoppedUsers;
 
@@ -102,6 +103,8 @@ impl Steps {
         }
         self.0.logins.send_replace(());
         let deadline = Instant::now() + ADMISSION_TIMEOUT;
+        let methods = target.methods.as_ref();
+        let without_method = methods.and_then(|methods| self.0.sshd.without_method(methods));
         let (of_user, of_target) = tokio::join!(
             timeout_at(deadline, self.quickly_of_user(user)),
             timeout_at(deadline, host::look(move || target.steps())),
@@ -110,7 +113,9 @@ impl Steps {
             .ok()
             .and_then(|(_, results)| self.first_failure(results));
         let of_user = locked(&self.0.stopped).attempt(user, of_user);
-        of_user.or_else(|| self.first_failure(of_target.ok()??))
+        of_user
+            .or_else(|| self.first_failure(of_target.ok()??))
+            .or_else(|| self.first_failure(without_method))
     }
 
     /// Returns the step because of which sshd certainly refuses a user.
@@ -166,13 +171,14 @@ impl Steps {
             name_service,
             ..
         } = &*self.0;
+        let (methods, is_for_browser) = (target.methods.clone(), target.is_for_browser);
         let (mut results, of_target, keys, cleaner) = tokio::join!(
             self.of_user(user),
             self.of_target(target),
             sshd.keys_of(user),
             cleaner.step(),
         );
-        locked(&self.0.stopped).examined_home(user, &self.unless_skipped(results.clone()));
+        locked(&self.0.stopped).examined_on_request(user, &self.unless_skipped(results.clone()));
         // It explains a missing account.
         if let Some(outage) = name_service.outage().await {
             results.insert(0, account::of_outage(&outage));
@@ -182,10 +188,41 @@ impl Steps {
         if !results.iter().any(|result| result.is_of(Step::Keys)) {
             results.push(keys);
         }
+        let lacks_tunnel = |result: &&mut StepResult| {
+            is_for_browser && result.has_code(&Code::SshdForbidsSessions)
+        };
+        if let Some(result) = results.iter_mut().find(lacks_tunnel) {
+            *result = sshd.of_browser_user(user).await;
+        }
+        if let Some(methods) = methods {
+            self.apply_methods(user, methods, &mut results).await;
+        }
         results.extend([folders.last_room(), cleaner]);
         results.extend(sshd.factors(&locked(reports).needs()));
         results.sort_by_key(|result| ON_SERVER.iter().position(|step| result.is_of(*step)));
         self.unless_skipped(results)
+    }
+
+    /// Corrects the results of [`Step::Sshd`] and [`Step::Keys`] for a client with these methods.
+    async fn apply_methods(
+        &self,
+        user: &Username,
+        mut methods: Methods,
+        results: &mut Vec<StepResult>,
+    ) {
+        if !methods.has_temporary_key() {
+            results.retain(|result| !result.is_of(Step::Keys));
+            results.push(Step::Keys.passed("this client gets no temporary key"));
+        } else if results
+            .iter()
+            .any(|result| result.has_code(&Code::KeysInHome))
+        {
+            methods.lose_key_in_home();
+        }
+        if let Some(failure) = self.0.sshd.without_method_for(user, &methods).await {
+            results.retain(|result| !result.is_of(Step::Sshd) || result.has_failed());
+            results.push(failure);
+        }
     }
 
     /// Runs the steps of a profile, which say nothing about any user.
@@ -226,13 +263,14 @@ impl Steps {
             reports.forget_old(Instant::now());
             (reports.name(), reports.needs())
         };
-        let mut of_factors = sshd.factors(&needs);
-        of_factors.extend(sshd.exposed_password(&needs));
+        let mut of_logins = sshd.factors(&needs);
+        of_logins.extend(sshd.exposed_password(&needs));
+        of_logins.extend(sshd.methods_of_profiles(&needs));
         let of_sshd = sshd.ports();
         let of_needs = host::look(move || needs.steps(&of_sshd));
         let of_needs = timeout(STEP_TIMEOUT, of_needs).await;
         let mut results = vec![name];
-        results.extend(of_factors);
+        results.extend(of_logins);
         results.extend(of_needs.ok().flatten().into_iter().flatten());
         results.extend(name_service.outage().await.as_ref().map(account::of_outage));
         results.extend([

@@ -4,6 +4,7 @@
 //! client has the private key. The key pair is its own, or one that the broker creates for this
 //! login: ECDSA, which costs almost nothing, or RSA from a pool, for clients that need it.
 
+pub(crate) mod methods;
 mod missing;
 mod pair;
 mod plan;

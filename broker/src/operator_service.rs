@@ -8,6 +8,7 @@ pub(crate) mod comparison;
 pub mod events;
 pub(crate) mod failed_starts;
 pub(crate) mod health;
+mod last_attempt;
 mod overview;
 mod problems;
 mod report;
@@ -45,8 +46,11 @@ use crate::placement::PlacementKey;
 use crate::process::Phase;
 use crate::telemetry::audit::{Field, Record};
 pub(crate) use attempts::keep_resolving_names;
+pub(crate) use check_login::Reader;
 pub use check_login::{CheckError, LoginChecker, stopping_broker};
 use health::OwnHealth;
+pub use last_attempt::LastAttempt;
+pub(crate) use last_attempt::ServerLogin;
 pub use overview::Overview;
 pub use problems::problems_in;
 use report::UnknownServer;
@@ -210,11 +214,18 @@ impl Operator for OperatorService {
     ) -> Result<Response<CheckLoginResponse>, Status> {
         let checked = if request.get_ref().only_here {
             self.check(&request, &[Role::Operator, Role::Broker])?;
-            self.logins.check_login(request.get_ref()).await
+            self.logins
+                .check_login(request.get_ref(), &LastAttempt::Unknown)
+                .await
         } else {
             self.check(&request, &[Role::Operator])?;
+            let reader = if request.get_ref().uses_last_attempt {
+                Reader::Person
+            } else {
+                Reader::Script
+            };
             self.farm
-                .check_login(&*self.logins, request.get_ref())
+                .check_login(&*self.logins, request.get_ref(), reader)
                 .await
         };
         checked

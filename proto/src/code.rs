@@ -425,6 +425,9 @@ codes! {
     /// A setting of sshd prevents X2Go sessions.
     SshdForbidsSessions = "sshd-forbids-sessions", Error, stops_logins: true,
         Always("change this in /etc/ssh/sshd_config or sshd_config.d, and reload sshd");
+    /// sshd accepts none of the authentication methods that a session profile uses.
+    SshdLacksMethod = "sshd-lacks-method", Error, stops_logins: false,
+        Always("set broker-session-autologin = true in the profile, and run on the server: x2gobroker-agentd --set-up-sshd; or allow passwords in sshd; if users have keys of their own, set autologin = true");
     /// The settings of sshd exclude a user.
     SshdRefuses = "sshd-refuses", Warning, stops_logins: false,
         Always("change this in the settings of sshd, or let other users only see these profiles");

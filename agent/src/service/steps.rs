@@ -8,7 +8,7 @@ use super::AgentService;
 use super::status::ServiceError;
 use crate::access::authorise::{Rpc, authorise};
 use crate::host::programs;
-use crate::steps::{Needs, port_of};
+use crate::steps::{Methods, Needs, port_of};
 
 impl AgentService {
     pub(super) async fn try_missing_programs(
@@ -24,6 +24,7 @@ impl AgentService {
             factors,
             browsers_have_only_keys,
             exposed_ports,
+            methods,
         } = request.into_inner();
         commands.truncate(MAX_COMMANDS);
         let parse_ports = |ports: Vec<u32>| {
@@ -40,6 +41,11 @@ impl AgentService {
             name: name_resolves.map(|resolves| (proto::reason_line(&name), resolves)),
             factors: factors.map(|factors| factors.modules.into_iter().take(MAX_MODULES).collect()),
             browsers_have_only_keys,
+            methods: methods
+                .iter()
+                .take(MAX_METHODS)
+                .filter_map(Methods::from_wire)
+                .collect(),
         };
         self.steps.set_needs(caller.node, needs);
         // Looks for files, on disks that may hang. Then further requests wait here, and block no thread.
@@ -97,4 +103,5 @@ static LOOKING: Semaphore = Semaphore::const_new(1);
 /// More than the profiles of a broker have for one server.
 const MAX_COMMANDS: usize = 1000;
 const MAX_PORTS: usize = 100;
+const MAX_METHODS: usize = 100;
 const MAX_MODULES: usize = 100;

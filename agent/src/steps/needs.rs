@@ -8,6 +8,7 @@ use proto::v1::LoginTarget;
 use proto::{Code, NodeId, Step, StepResult};
 use tokio::time::Instant;
 
+use super::sshd::Methods;
 use crate::host::{programs, sockets};
 
 /// What one profile needs.
@@ -17,6 +18,9 @@ pub(crate) struct Target {
     pub(crate) port: Option<u16>,
     /// Empty if it starts no program of its own.
     pub(crate) command: String,
+    /// None if the broker does not tell them.
+    pub(crate) methods: Option<Methods>,
+    pub(crate) is_for_browser: bool,
 }
 
 /// What all profiles with this server need.
@@ -31,6 +35,8 @@ pub(crate) struct Needs {
     pub(crate) browsers_have_only_keys: bool,
     /// The ports that clients use from outside, if a broker asks for a second factor.
     pub(crate) exposed_ports: BTreeSet<u16>,
+    /// How X2Go Client can authenticate with each profile.
+    pub(crate) methods: Vec<Methods>,
 }
 
 /// The last report of each replica.
@@ -44,6 +50,8 @@ impl From<Option<LoginTarget>> for Target {
         Self {
             port: port_of(wire.port),
             command: wire.command,
+            methods: wire.methods.as_ref().and_then(Methods::from_wire),
+            is_for_browser: wire.is_for_browser,
         }
     }
 }
@@ -146,6 +154,7 @@ impl Reports {
             all.ports.extend(&needs.ports);
             all.exposed_ports.extend(&needs.exposed_ports);
             all.commands.extend(needs.commands.iter().cloned());
+            all.methods.extend(needs.methods.iter().cloned());
             all.browsers_have_only_keys |= needs.browsers_have_only_keys;
             // The weakest broker counts.
             all.factors = match (all.factors.take(), &needs.factors) {

@@ -1,6 +1,7 @@
 //! The steps [`Step::Sshd`] and [`Step::Keys`], from the settings that `sshd -T` prints.
 
 mod algorithms;
+mod methods;
 mod rules;
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use crate::host;
 use crate::keys::requested::requested_files;
 use crate::keys::sshd_settings::{Demands, Revision, Scope};
 use crate::keys::{KeysMode, sshd_settings};
+pub(crate) use methods::Methods;
 use rules::Conditions;
 
 /// Asks sshd, and remembers its general settings while its files stay the same.
@@ -44,6 +46,8 @@ struct Known {
     written: Revision,
     read_at: Instant,
     conditions: Conditions,
+    /// What the methods of authentication depend on.
+    conditions_of_methods: Conditions,
     /// None if sshd does not tell them, for example because only root can read a file.
     general: Option<SshdSettings>,
     demands: Demands,
@@ -93,6 +97,7 @@ impl Sshd {
         let known = Known {
             password_ports,
             conditions: Conditions::of(&written.text),
+            conditions_of_methods: methods::conditions(&written.text),
             demands: written.demands(&general.clone().unwrap_or_default()),
             general,
             read_at: Instant::now(),
@@ -165,7 +170,10 @@ impl Sshd {
     }
 
     pub(super) async fn of_user(&self, account: &User) -> StepResult {
-        let Some(settings) = self.settings_of(&account.name).await else {
+        let Some(settings) = self
+            .settings_of(&account.name, |known| known.conditions)
+            .await
+        else {
             return Step::Sshd.unknown(UNKNOWN);
         };
         let mut groups = Vec::new();
@@ -184,6 +192,59 @@ impl Sshd {
             None => without_tunnel(&settings)
                 .unwrap_or_else(|| Step::Sshd.passed("sshd admits the user, with a tunnel")),
         }
+    }
+
+    /// Returns the result for a user whom sshd admits, and who needs no tunnel.
+    pub(super) async fn of_browser_user(&self, user: &Username) -> StepResult {
+        let Some(settings) = self
+            .settings_of(user.as_str(), |known| known.conditions)
+            .await
+        else {
+            return Step::Sshd.unknown(UNKNOWN);
+        };
+        match rules::against_commands(&settings) {
+            Some(line) => forbidden_by(&line),
+            None => Step::Sshd.passed("sshd admits the user, and browsers need no tunnel"),
+        }
+    }
+
+    /// Returns a failure if sshd accepts none of these methods from any user.
+    pub(super) fn without_method(&self, methods: &Methods) -> Option<StepResult> {
+        self.refusal_of_all_users(methods)
+            .as_deref()
+            .map(lack_of_method)
+    }
+
+    /// Like [`Self::without_method`], for one user.
+    pub(super) async fn without_method_for(
+        &self,
+        user: &Username,
+        methods: &Methods,
+    ) -> Option<StepResult> {
+        let settings = self
+            .settings_of(user.as_str(), |known| known.conditions_of_methods)
+            .await?;
+        methods
+            .refusal(&settings, self.keys)
+            .as_deref()
+            .map(lack_of_method)
+    }
+
+    /// Only a warning, since other profiles and browsers may still work.
+    pub(super) fn methods_of_profiles(&self, needs: &Needs) -> Option<StepResult> {
+        let why = needs
+            .methods
+            .iter()
+            .find_map(|methods| self.refusal_of_all_users(methods))?;
+        let text = format!("X2Go Client can't log in with some session profile: {why}");
+        Some(Step::Sshd.warning(Code::SshdLacksMethod, text))
+    }
+
+    fn refusal_of_all_users(&self, methods: &Methods) -> Option<String> {
+        let known = self
+            .known()
+            .filter(|known| known.conditions_of_methods == Conditions::None)?;
+        methods.refusal(known.general.as_ref()?, self.keys)
     }
 
     /// Users can still type their passwords, so this step never fails. Another check reports where sshd looks for keys.
@@ -210,7 +271,10 @@ impl Sshd {
         if requested.is_empty() {
             return Step::Keys.unknown("no temporary key was installed since the agent started");
         }
-        let Some(settings) = self.settings_of(user.as_str()).await else {
+        let Some(settings) = self
+            .settings_of(user.as_str(), |known| known.conditions)
+            .await
+        else {
             return Step::Keys.unknown(UNKNOWN);
         };
         without_keys(&settings).unwrap_or_else(|| {
@@ -247,9 +311,13 @@ impl Sshd {
         known.general.clone()
     }
 
-    async fn settings_of(&self, user: &str) -> Option<SshdSettings> {
+    async fn settings_of(
+        &self,
+        user: &str,
+        conditions: fn(&Known) -> Conditions,
+    ) -> Option<SshdSettings> {
         let known = self.known().filter(|known| known.general.is_some())?;
-        match known.conditions {
+        match conditions(&known) {
             Conditions::None => known.general.clone(),
             // A comma would begin another condition.
             Conditions::OfUser if !user.contains(',') => {
@@ -271,11 +339,21 @@ impl Sshd {
 }
 
 fn without_tunnel(settings: &SshdSettings) -> Option<StepResult> {
-    let text = format!(
-        "sshd has \"{}\", which X2Go does not work with",
-        rules::against_sessions(settings)?
-    );
-    Some(Step::Sshd.failed(Code::SshdForbidsSessions, text))
+    rules::against_sessions(settings)
+        .as_deref()
+        .map(forbidden_by)
+}
+
+fn forbidden_by(line: &str) -> StepResult {
+    let text = format!("sshd has \"{line}\", which X2Go does not work with");
+    Step::Sshd.failed(Code::SshdForbidsSessions, text)
+}
+
+fn lack_of_method(why: &str) -> StepResult {
+    Step::Sshd.failed(
+        Code::SshdLacksMethod,
+        format!("no way to log in is left: {why}"),
+    )
 }
 
 fn without_keys(settings: &SshdSettings) -> Option<StepResult> {

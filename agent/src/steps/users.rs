@@ -34,30 +34,26 @@ impl StoppedUsers {
         self.update(user, found.or(before.filter(is_open)).cloned());
     }
 
-    /// Like [`Self::examined`], for a user who may never have tried to log in. Only the home counts.
-    pub(super) fn examined_home(&mut self, user: &Username, results: &[StepResult]) {
-        let is_about_home = |result: &StepResult| result.has_code(&Code::HomeUnusable);
-        let was_unusable = self
-            .0
-            .get(user)
-            .is_some_and(|(before, _)| is_about_home(before));
-        if was_unusable || results.iter().any(is_about_home) {
+    /// Like [`Self::examined`], for a user who may never have tried to log in, or have no business here. Only the faults
+    /// of an existing account count.
+    pub(super) fn examined_on_request(&mut self, user: &Username, results: &[StepResult]) {
+        let first_failure = results.iter().find(|result| result.has_failed());
+        if self.0.contains_key(user) || first_failure.is_some_and(is_slow) {
             self.examined(user, results);
         }
     }
 
     /// See [`proto::StartReport::obstacles`].
     pub(super) fn obstacles(&self) -> BTreeMap<Username, Code> {
-        let slow = self.0.iter().filter(|(_, (failure, _))| is_slow(failure));
-        slow.filter_map(|(user, (failure, _))| {
+        let with_code = |(user, (failure, _)): (&Username, &(StepResult, Instant))| {
             Some((user.clone(), failure.outcome.code()?.clone()))
-        })
-        .collect()
+        };
+        self.0.iter().filter_map(with_code).collect()
     }
 
     fn update(&mut self, user: &Username, failure: Option<StepResult>) {
         let at = self.0.remove(user).map_or_else(Instant::now, |(_, at)| at);
-        // Users see such a failure in their list of profiles, so it takes the place of another one.
+        // The next attempt would find a quick failure again, so a slow one takes its place.
         if self.0.len() >= MAX_USERS
             && failure.as_ref().is_some_and(is_slow)
             && let Some((other, _)) = self.0.iter().find(|(_, (failure, _))| !is_slow(failure))
@@ -169,6 +165,26 @@ mod tests {
         tokio::time::advance(REMEMBERED).await;
         assert_eq!(users.recent(), []);
         assert_eq!(users.problems(&[]), []);
+    }
+
+    #[test]
+    fn brokers_learn_of_each_fault_that_a_login_or_a_check_has_met() {
+        let ann = Username::parse("ann").unwrap();
+        for (failure, after_check) in [
+            (Step::Home.failed(Code::UserFileWrong, ""), 1),
+            (Step::Account.failed(Code::AccountExpired, ""), 1),
+            (Step::Account.failed(Code::AccountMissing, ""), 0),
+            (Step::Sshd.failed(Code::SshdRefuses, ""), 0),
+        ] {
+            let mut users = StoppedUsers::default();
+            users.examined_on_request(&ann, std::slice::from_ref(&failure));
+            assert_eq!(users.obstacles().len(), after_check, "{failure:?}");
+            users.attempt(&ann, Some(failure.clone()));
+            assert_eq!(users.obstacles().get(&ann), failure.outcome.code());
+            let repaired = [Step::Account, Step::Sshd, Step::Home].map(|step| step.passed(""));
+            users.examined_on_request(&ann, &repaired);
+            assert_eq!(users.obstacles(), [].into());
+        }
     }
 
     #[test]

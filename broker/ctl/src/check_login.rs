@@ -72,6 +72,7 @@ fn text(report: LoginReport, options: &Options) -> String {
     let LoginReport {
         headline,
         assumption,
+        unchecked,
         broker_steps: mut steps,
         profiles,
     } = report;
@@ -91,7 +92,7 @@ fn text(report: LoginReport, options: &Options) -> String {
         ]
     });
     let steps = table(["WHERE", "STEP", "RESULT", "DETAILS"], steps);
-    format!("{headline}\n{assumption}\n\n{verdicts}\n{steps}")
+    format!("{headline}\n{assumption}\n{unchecked}\n\n{verdicts}\n{steps}")
 }
 
 /// A replica waits for the last attempt, for PAM and for the agents.

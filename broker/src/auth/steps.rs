@@ -81,8 +81,6 @@ impl Authenticator {
     }
 }
 
-/// X2Go Client sends a password to the broker in UTF-8, but to sshd in Latin-1.
-const NOT_CHECKED: &str = "not checked; x2gobroker-testauth does that. With non-ASCII characters, X2Go Client fails at sshd; \
-    change the password, or use broker-session-autologin";
+const NOT_CHECKED: &str = "not checked; x2gobroker-testauth does that";
 /// SSSD can need seconds to fetch the groups of a user and the group policies.
 const DEADLINE: Duration = Duration::from_secs(13);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use logins::pam_stack::{SERVICES, factors};
-use proto::v1::{BrokerFactors, MissingProgramsRequest, MissingProgramsResponse};
+use proto::v1::{BrokerFactors, MissingProgramsRequest, MissingProgramsResponse, SshMethods};
 use proto::{Code, NodeId, PamPolicy, Problem};
 use runtime::nearest;
 use tokio::runtime::Handle;
@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 
 use super::{names, pam};
 use crate::auth::pam::Pam;
+use crate::autologin::methods;
 use crate::config::Mechanism;
 use crate::farm::agents::AgentLink;
 use crate::farm::names::first_names;
@@ -51,6 +52,8 @@ struct Server {
     /// The names of the server itself that clients get.
     names: BTreeSet<String>,
     keys: KeyUse,
+    /// How X2Go Client can authenticate with each profile.
+    methods: Vec<SshMethods>,
     /// The ports that lead to its sshd from outside, in profiles for which PAM checks the login.
     exposed_ports: BTreeSet<u16>,
 }
@@ -215,6 +218,7 @@ impl Server {
             ports: BTreeSet::new(),
             names: BTreeSet::new(),
             keys: KeyUse::default(),
+            methods: Vec::new(),
             exposed_ports: BTreeSet::new(),
         }
     }
@@ -244,6 +248,7 @@ impl Server {
                     .collect(),
             }),
             browsers_have_only_keys: self.keys.browsers_have_only_keys,
+            methods: self.methods.clone(),
             exposed_ports: self
                 .exposed_ports
                 .iter()
@@ -263,16 +268,14 @@ fn servers_of(
     let mut servers = BTreeMap::new();
     let profiles = all.iter().flat_map(|settings| {
         let profiles = settings.profiles().into_iter().flat_map(|it| it.iter());
-        profiles.map(|profile| {
-            (
-                profile,
-                KeyUse::of(profile, settings, provider_has_factor),
-                Check::of(settings),
-            )
-        })
+        profiles.map(move |profile| (profile, settings))
     });
-    for (profile, keys, check) in profiles {
-        if check == Check::Pam {
+    for (profile, settings) in profiles {
+        let keys = KeyUse::of(profile, settings, provider_has_factor);
+        let backend = settings.backend("inifile");
+        let methods =
+            backend.and_then(|backend| methods::of_x2go_client(profile, &backend.autologin));
+        if Check::of(settings) == Check::Pam {
             for (host, port) in exposed_hosts(profile, view) {
                 if let Some((node, link)) = view.agent_of(host) {
                     let server = servers
@@ -288,6 +291,10 @@ fn servers_of(
                     .entry(node.clone())
                     .or_insert_with(|| Server::new(link));
                 server.keys.add(keys);
+                if let Some(methods) = methods.as_ref().filter(|new| !server.methods.contains(new))
+                {
+                    server.methods.push(methods.clone());
+                }
                 let target = view.target_of(profile, host);
                 server.commands.insert(target.command);
                 if target.port != 0 {

@@ -34,6 +34,8 @@ enum EntryKind {
     Local,
     /// A local one with the reasons for a server.
     Placement,
+    /// The same, for a server with a session to resume.
+    Resume,
     /// A local one about a user who got no server or no desktop.
     Refusal,
     /// A local one that a late session can prove wrong.
@@ -82,6 +84,11 @@ impl History {
     /// Adds why a user was sent to this server.
     pub(crate) fn placed(&self, user: &Username, server: &str, why: String) {
         self.add(user.as_str(), server, why, EntryKind::Placement);
+    }
+
+    /// Like [`Self::placed`], for a server with a session to resume.
+    pub(crate) fn offered_resume(&self, user: &Username, server: &str, why: String) {
+        self.add(user.as_str(), server, why, EntryKind::Resume);
     }
 
     /// Adds why a user got no desktop. `server` is empty if the user got no server.
@@ -191,7 +198,8 @@ impl History {
             // Different for each event, because operators ask for the events after the last one they saw.
             time: now.max(last_time.saturating_add(1)),
             is_refusal: matches!(kind, EntryKind::Refusal | EntryKind::MissedStart),
-            is_placement: kind == EntryKind::Placement,
+            is_placement: matches!(kind, EntryKind::Placement | EntryKind::Resume),
+            is_resume: kind == EntryKind::Resume,
             ..Event::default()
         };
         entries.push_back(Entry { event, kind });

@@ -274,6 +274,7 @@ impl FarmView {
                 0
             },
             command: profile.needed_command().to_owned(),
+            ..LoginTarget::default()
         }
     }
 

@@ -16,6 +16,7 @@ use proto::{LoginClient, Step, StepResult, UsernameError, v1};
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::last_attempt::LastAttempt;
 use super::overview::Overview;
 use crate::profiles::SessionProfiles;
 
@@ -25,6 +26,7 @@ pub trait LoginChecker: Debug + Send + Sync {
     async fn check_login(
         &self,
         request: &CheckLoginRequest,
+        last_attempt: &LastAttempt,
     ) -> Result<CheckLoginResponse, CheckError>;
 
     /// Returns the session profiles that logins get.
@@ -32,6 +34,13 @@ pub trait LoginChecker: Debug + Send + Sync {
 
     /// Returns whether browsers get desktops.
     fn shows_desktops(&self) -> bool;
+}
+
+/// Who reads the result. Anybody can make an attempt in the user's name, which must not change what scripts see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reader {
+    Person,
+    Script,
 }
 
 /// Why no step was run.
@@ -55,6 +64,7 @@ impl Overview {
         &self,
         here: &dyn LoginChecker,
         request: &CheckLoginRequest,
+        reader: Reader,
     ) -> Result<CheckLoginResponse, CheckError> {
         let mut request = request.clone();
         let profiles = here.profiles();
@@ -68,7 +78,15 @@ impl Overview {
         {
             request.profile = only.id.to_string();
         }
-        let last_attempt = self.last_attempt(&request).await;
+        let timeline = match reader {
+            Reader::Person => self.timeline_of(&request.user).await,
+            Reader::Script => Vec::new(),
+        };
+        let outcome = LastAttempt::from_timeline(&timeline);
+        // Logins to the operator page do not count.
+        let last_attempt = timeline
+            .into_iter()
+            .rfind(|attempt| request.uses_last_attempt && !attempt.client_kind.is_empty());
         if let Some(attempt) = &last_attempt {
             if request.client.is_empty() {
                 request.client.clone_from(&attempt.client);
@@ -85,10 +103,11 @@ impl Overview {
             ..SessionsRequest::default()
         };
         let (check, sessions) = tokio::join!(
-            self.check_on_all_brokers(here, &request),
+            self.check_on_all_brokers(here, &request, &outcome),
             self.find_sessions(own_sessions)
         );
-        let check = check?;
+        let mut check = check?;
+        check.steps.extend(outcome.step_of_broker().map(Into::into));
         Ok(CheckLoginResponse {
             broker: self.replica.to_string(),
             last_attempt,
@@ -101,31 +120,22 @@ impl Overview {
         })
     }
 
-    /// Logins to the operator page do not count.
-    async fn last_attempt(&self, request: &CheckLoginRequest) -> Option<Event> {
-        if !request.uses_last_attempt {
-            return None;
-        }
+    async fn timeline_of(&self, user: &str) -> Vec<Event> {
         let wanted = EventsRequest {
-            user: request.user.clone(),
-            limit: 1,
+            user: user.to_owned(),
+            limit: MAX_EVENTS,
+            only_logins: true,
             ..EventsRequest::default()
         };
-        let attempts = self
-            .events(&wanted)
-            .await
-            .attempts
-            .into_iter()
-            .map(|attempt| attempt.event);
-        attempts
-            .filter(|attempt| !attempt.client_kind.is_empty())
-            .max_by_key(|attempt| attempt.time)
+        let timeline = self.events(&wanted).await.timeline();
+        timeline.into_iter().map(|entry| entry.event).collect()
     }
 
     async fn check_on_all_brokers(
         &self,
         here: &dyn LoginChecker,
         request: &CheckLoginRequest,
+        outcome: &LastAttempt,
     ) -> Result<CheckLoginResponse, CheckError> {
         let members = self.members();
         let others = members
@@ -145,7 +155,7 @@ impl Overview {
                 )
             }
         }));
-        let (check, answers) = tokio::join!(here.check_login(request), join_all(asked));
+        let (check, answers) = tokio::join!(here.check_login(request, outcome), join_all(asked));
         let is_offered = answers.iter().any(|(_, answer)| matches!(answer, Ok(Ok(theirs)) if !open_profiles(theirs.get_ref()).is_empty()));
         let mut check = match check {
             Err(CheckError::NoProfile(_)) if is_offered => {
@@ -157,7 +167,7 @@ impl Overview {
                 CheckLoginResponse {
                     profiles: Vec::new(),
                     would_work: false,
-                    ..here.check_login(&request).await?
+                    ..here.check_login(&request, outcome).await?
                 }
             }
             check => check?,
@@ -294,6 +304,8 @@ pub fn stopping_broker(check: &CheckLoginResponse) -> Option<(&str, String)> {
     })
 }
 
+/// Far more than one attempt causes.
+const MAX_EVENTS: u32 = 50;
 /// A broker waits for PAM.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(15);
 

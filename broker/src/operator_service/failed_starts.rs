@@ -7,6 +7,7 @@ use proto::{
     Code, Elsewhere, FailedStart, NodeId, Problem, SessionProfileId, Step, StepResult, Username,
 };
 
+use super::last_attempt::ServerLogin;
 use crate::farm::failed_starts;
 use crate::farm::names::first_names;
 use crate::farm::view::{FarmView, NodeView};
@@ -28,7 +29,12 @@ pub(super) fn of_profiles(view: &FarmView) -> Vec<Problem> {
 }
 
 /// Returns the result of [`Step::Start`] if the last start of a user on a server has failed.
-pub(crate) fn of_user(view: &FarmView, server: &NodeView, user: &Username) -> Option<StepResult> {
+pub(crate) fn of_user(
+    view: &FarmView,
+    server: &NodeView,
+    user: &Username,
+    login: ServerLogin,
+) -> Option<StepResult> {
     let start = server
         .starts
         .failed
@@ -50,17 +56,25 @@ pub(crate) fn of_user(view: &FarmView, server: &NodeView, user: &Username) -> Op
             ", and other servers failed, too".to_owned(),
             "check the user's startup files, such as ~/.bashrc and ~/.profile, and ~/.xsession-x2go-*-errors",
         ),
-        (None, Elsewhere::Works | Elsewhere::Both) => (
-            ", but another server worked".to_owned(),
-            "unless the user cancelled or logged out, see the journal of this server",
-        ),
-        (None, Elsewhere::Unknown) => (
-            String::new(),
-            "let the user try again; another server is preferred",
+        (None, Elsewhere::Works | Elsewhere::Both) => {
+            (", but another server worked".to_owned(), "")
+        }
+        (None, Elsewhere::Unknown) => (String::new(), ""),
+    };
+    let advice = match start.lasted {
+        None => login.advice(&server.node),
+        Some(_) => format!(
+            "the user may have logged out; not checked from here: the program, login files, and x2goserver's installation; on {}, \
+             see the user's ~/.xsession-x2go-*-errors",
+            server.node
         ),
     };
     Some(StepResult {
-        remedy: remedy.to_owned(),
+        remedy: if remedy.is_empty() {
+            advice
+        } else {
+            format!("{remedy}; {advice}")
+        },
         ..Step::Start.warning(Code::StartFailed, what + &cause)
     })
 }
@@ -105,7 +119,7 @@ mod tests {
     use proto::{Elsewhere, FailedStart, SessionProfileId};
     use tokio::time::Instant;
 
-    use super::{of_profiles, of_user};
+    use super::{ServerLogin, of_profiles, of_user};
     use crate::farm::view::testing::{failed_start, node, server_with_starts, user, view_with};
 
     #[test]
@@ -137,14 +151,16 @@ mod tests {
                 "{users:?} {worked_at:?}"
             );
             let s1 = view.node(&node("s1")).unwrap();
-            let remedy = of_user(&view, s1, &user("alice")).unwrap().remedy;
+            let remedy = of_user(&view, s1, &user("alice"), ServerLogin::Key)
+                .unwrap()
+                .remedy;
             let expected = if is_of_profile {
                 "the command"
             } else {
                 "startup files"
             };
             assert!(remedy.contains(expected), "{remedy}");
-            assert_eq!(of_user(&view, s1, &user("carol")), None);
+            assert_eq!(of_user(&view, s1, &user("carol"), ServerLogin::Key), None);
         }
     }
 }

@@ -13,6 +13,8 @@ pub struct LoginReport {
     pub headline: String,
     /// For which client the report holds.
     pub assumption: String,
+    /// What no member of the farm can see.
+    pub unchecked: &'static str,
     /// The steps that are the same for all profiles.
     pub broker_steps: Vec<StepRow>,
     /// The worst ones first.
@@ -37,7 +39,7 @@ pub enum Verdict {
     Varies,
     /// The user does not see the profile.
     Missing,
-    /// It depends on something that was not checked.
+    /// It depends on something that was not checked, or the last attempt has failed without a known cause.
     Unknown,
     Works,
 }
@@ -109,6 +111,7 @@ impl LoginReport {
         Self {
             headline: headline(check, &profiles),
             assumption: assumption(check),
+            unchecked: UNCHECKED,
             broker_steps: broker_steps(check),
             profiles,
         }
@@ -170,10 +173,7 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
             &format!("the session {} on {} hangs", session.id, session.node),
         );
     }
-    let failure = profile.servers.iter().find_map(|server| {
-        let failed = server.steps.iter().find(|step| has_failed(step))?;
-        Some(format!("{}: {}", server.server, failed.text))
-    });
+    let failure = most_relevant_failure(profile);
     let n_servers = profile.servers.len();
     let n_working = profile
         .servers
@@ -186,6 +186,9 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
         let mut steps = of_servers.cloned().map(StepResult::from);
         steps.find(|step| step.has_code(&Code::ProgramNeedsKDrive))
     });
+    let doubt = doubt
+        .map(|step| step.text)
+        .or_else(|| unexplained_attempt(check, profile));
     match (doubt, failure) {
         _ if n_working == 0 && profile.unchecked_servers > 0 => with(
             Verdict::Unknown,
@@ -195,7 +198,7 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
             Verdict::Fails,
             failure.as_deref().unwrap_or("it has no server"),
         ),
-        (Some(doubt), _) => with(Verdict::Unknown, &doubt.text),
+        (Some(doubt), _) => with(Verdict::Unknown, &doubt),
         (None, Some(failure)) => with(
             Verdict::Works,
             &format!("on {n_working} of {n_servers} servers; not on {failure}"),
@@ -205,6 +208,42 @@ fn judge(check: &CheckLoginResponse, profile: &ProfileCheck) -> ProfileVerdict {
             with(Verdict::Works, &format!("on {names}"))
         }
     }
+}
+
+/// Returns the first failure of a server. The user's own faults come first, and a server that is drained or down last.
+fn most_relevant_failure(profile: &ProfileCheck) -> Option<String> {
+    let failures = profile.servers.iter().flat_map(|server| {
+        let steps = server.steps.iter().cloned().map(StepResult::from);
+        steps
+            .filter(StepResult::has_failed)
+            .map(|step| (&server.server, step))
+    });
+    let (server, failure) = failures.min_by_key(|(_, step)| {
+        let is_own = step.is_of(Step::Account)
+            || step.is_of(Step::Home)
+            || step.has_code(&Code::SshdRefuses);
+        (!is_own, step.is_of(Step::Server))
+    })?;
+    Some(format!("{server}: {}", failure.text))
+}
+
+/// Describes the user's last attempt, if it gave no desktop although all checks pass.
+fn unexplained_attempt(check: &CheckLoginResponse, profile: &ProfileCheck) -> Option<String> {
+    let failed_attempt = |steps: &[v1::StepResult]| {
+        let mut steps = steps.iter().cloned().map(StepResult::from);
+        steps.find(|step| step.has_code(&Code::StartFailed))
+    };
+    let on_broker = failed_attempt(&check.steps).map(|step| step.to_string());
+    on_broker.or_else(|| {
+        let mut working = profile.servers.iter().filter(|server| server.would_work);
+        working.find_map(|server| {
+            Some(format!(
+                "{}: {}",
+                server.server,
+                failed_attempt(&server.steps)?
+            ))
+        })
+    })
 }
 
 /// Describes how another broker decides differently.
@@ -340,6 +379,7 @@ fn broker_steps(check: &CheckLoginResponse) -> Vec<StepRow> {
     rows
 }
 
+const UNCHECKED: &str = "Not checked: passwords, and whether the client reaches the broker and trusts its certificate or host key.";
 const PUSH: &str = "on the broker with the right profiles, run: x2gobroker-setup --push";
 
 #[cfg(test)]
@@ -364,6 +404,51 @@ mod tests {
             acl: Some(Step::Acl.passed("").into()),
             servers: servers.iter().zip(1..).map(server).collect(),
             ..ProfileCheck::default()
+        }
+    }
+
+    #[test]
+    fn what_happened_and_own_faults_decide_the_verdict() {
+        let drained = || Step::Server.failed(Code::ServerNotReady, "it is draining");
+        let home = || Step::Home.failed(Code::UserFileWrong, "foreign home");
+        let port = || Step::Port.failed(Code::SshPortClosed, "no sshd");
+        let missed = || Step::Start.warning(Code::StartFailed, "no session");
+        for (servers, expected) in [
+            (
+                vec![vec![drained()], vec![home()]],
+                "fails s2: foreign home",
+            ),
+            (
+                vec![vec![drained()], vec![port()], vec![drained(), home()]],
+                "fails s3: foreign home",
+            ),
+            (vec![vec![drained()], vec![port()]], "fails s2: no sshd"),
+            (vec![vec![], vec![missed()]], "unknown s2: no session"),
+            (
+                vec![vec![drained()], vec![missed()]],
+                "unknown s2: no session",
+            ),
+            (
+                vec![vec![], vec![home(), missed()]],
+                "works on 1 of 2 servers; not on s2: foreign home",
+            ),
+            (vec![vec![Step::Start.unknown("earlier")]], "works on s1"),
+        ] {
+            let server = |(steps, number): (Vec<super::StepResult>, u8)| ServerCheck {
+                server: format!("s{number}"),
+                would_work: !steps.iter().any(super::StepResult::has_failed),
+                steps: steps.into_iter().map(Into::into).collect(),
+            };
+            let check = CheckLoginResponse {
+                profiles: vec![ProfileCheck {
+                    servers: servers.into_iter().zip(1..).map(server).collect(),
+                    ..profile("Office", &[])
+                }],
+                ..CheckLoginResponse::default()
+            };
+            let found = &LoginReport::new(&check).profiles[0];
+            let line = format!("{} {}", found.verdict.name(), found.reason);
+            assert!(line.starts_with(expected), "{line}");
         }
     }
 

@@ -75,6 +75,22 @@ impl SessionProfile {
         options::flag_of(&self.options, "usebrokerpass")
     }
 
+    /// Returns whether X2Go Client offers sshd a key of the user.
+    pub(crate) fn uses_own_key(&self) -> bool {
+        let file = options::text_of(&self.options, "key");
+        options::flag_of(&self.options, "autologin") || file.is_some_and(|file| !file.is_empty())
+    }
+
+    pub(crate) fn uses_kerberos(&self) -> bool {
+        options::flag_of(&self.options, "krblogin")
+    }
+
+    /// Returns false if the client connects to an RDP or XDMCP server by itself.
+    pub(crate) fn uses_ssh(&self) -> bool {
+        !options::flag_of(&self.options, "directrdp")
+            && !options::flag_of(&self.options, "directxdmcp")
+    }
+
     /// Returns the command that its servers must have; empty if there is none.
     pub(crate) fn needed_command(&self) -> &str {
         if self.is_published() {

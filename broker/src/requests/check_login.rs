@@ -17,9 +17,10 @@ use tokio::time::{Instant, timeout_at};
 use super::Broker;
 use super::access::Access;
 use crate::access::GroupName;
+use crate::autologin::methods;
 use crate::farm::view::FarmView;
 use crate::live_config::Backend;
-use crate::operator_service::{CheckError, LoginChecker, failed_starts};
+use crate::operator_service::{CheckError, LastAttempt, LoginChecker, ServerLogin};
 use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 
 /// A profile before the agents have answered.
@@ -28,7 +29,7 @@ struct Plan<'a> {
     acl: StepResult,
     /// Why this kind of client does not get the profile.
     exclusion: Option<StepResult>,
-    is_for_browser: bool,
+    login: ServerLogin,
     /// A server without a live agent has no question.
     servers: Vec<(&'a ProfileHost, Option<Question>)>,
     n_unchecked: usize,
@@ -50,6 +51,7 @@ impl LoginChecker for Broker {
     async fn check_login(
         &self,
         request: &CheckLoginRequest,
+        last_attempt: &LastAttempt,
     ) -> Result<CheckLoginResponse, CheckError> {
         let user = BrokerUser::parse(&request.user)?;
         let client = match request.client.as_str() {
@@ -78,7 +80,10 @@ impl LoginChecker for Broker {
         let of_profiles = async {
             match &account {
                 Some(account) => {
-                    self.check_profiles(backend, &profiles, (&user, account), client, request)
+                    let plans = self
+                        .plan(backend, &profiles, (&user, account), client, request)
+                        .await;
+                    self.check_servers(plans, request.proof.as_ref(), last_attempt)
                         .await
                 }
                 None => Vec::new(),
@@ -210,15 +215,14 @@ impl Broker {
         ))
     }
 
-    async fn check_profiles(
+    async fn plan<'a>(
         &self,
         backend: &Backend,
-        profiles: &[&SessionProfile],
+        profiles: &[&'a SessionProfile],
         (user, account): (&BrokerUser, &Username),
         client: Option<IpAddr>,
         request: &CheckLoginRequest,
-    ) -> Vec<ProfileCheck> {
-        let proof = request.proof.as_ref();
+    ) -> Vec<Plan<'a>> {
         let address = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         let access = Access::load_all(&self.directory, user, address, backend).await;
         let view = self.services.feed.view();
@@ -249,9 +253,28 @@ impl Broker {
                 .shared_account()
                 .and_then(|it| Username::parse(it).ok());
             let account = shared.as_ref().unwrap_or(account);
+            let methods = if is_for_browser {
+                methods::of_browser(profile, &backend.autologin)
+            } else {
+                methods::of_x2go_client(profile, &backend.autologin)
+            };
+            let has_key = methods.as_ref().is_some_and(|methods| {
+                methods.key_file.is_some() || methods.has_own_key || methods.has_kerberos
+            });
+            let login = match (is_for_browser, has_key, profile.uses_broker_password()) {
+                (true, ..) => ServerLogin::Browser,
+                (_, true, _) => ServerLogin::Key,
+                (.., true) => ServerLogin::BrokerPassword,
+                _ => ServerLogin::OwnPassword,
+            };
             let question = |host| {
                 let (node, _) = view.agent_of(host)?;
-                Some((node.clone(), account.clone(), view.target_of(profile, host)))
+                let target = LoginTarget {
+                    methods: methods.clone(),
+                    is_for_browser,
+                    ..view.target_of(profile, host)
+                };
+                Some((node.clone(), account.clone(), target))
             };
             let servers: Vec<_> = hosts
                 .iter()
@@ -263,33 +286,50 @@ impl Broker {
                 profile,
                 acl,
                 exclusion,
-                is_for_browser,
+                login,
                 n_unchecked: hosts.len() - servers.len(),
                 servers,
             });
         }
+        planned
+    }
+
+    async fn check_servers(
+        &self,
+        planned: Vec<Plan<'_>>,
+        proof: Option<&LoginProof>,
+        last_attempt: &LastAttempt,
+    ) -> Vec<ProfileCheck> {
+        let view = self.services.feed.view();
         let servers = planned.iter().flat_map(|plan| &plan.servers);
         let questions = servers.filter_map(|(_, question)| question.as_ref());
         let answers = ask_agents(&view, questions, proof).await;
-        let checks = planned.into_iter().map(|plan| plan.finish(&view, &answers));
+        let checks = planned
+            .into_iter()
+            .map(|plan| plan.finish(&view, &answers, last_attempt));
         checks.collect()
     }
 }
 
 impl Plan<'_> {
-    fn finish(self, view: &FarmView, answers: &HashMap<Question, Vec<StepResult>>) -> ProfileCheck {
+    fn finish(
+        self,
+        view: &FarmView,
+        answers: &HashMap<Question, Vec<StepResult>>,
+        last_attempt: &LastAttempt,
+    ) -> ProfileCheck {
         let mut servers = Vec::new();
         for (host, question) in self.servers {
             let answer = question.as_ref().and_then(|question| answers.get(question));
             let mut steps = vec![of_state(view, host)];
-            if self.is_for_browser {
+            if self.login == ServerLogin::Browser {
                 steps.extend(of_browsers(view, self.profile, host));
             }
             steps.extend(answer.into_iter().flatten().cloned());
             let warning = self.profile.kdrive_warning();
             steps.extend(warning.map(|text| Step::Desktop.warning(Code::ProgramNeedsKDrive, text)));
             steps.extend(question.and_then(|(node, account, _)| {
-                failed_starts::of_user(view, view.node(&node)?, &account)
+                last_attempt.step_of_server(view, view.node(&node)?, &account, self.login)
             }));
             servers.push(ServerCheck {
                 server: host.name.clone(),

@@ -57,24 +57,53 @@ pub(super) fn add_obstacles(profiles: &mut [Listed<'_>], view: &FarmView, user: 
     let found: Vec<_> = view
         .nodes()
         .filter(|server| server.reachability.is_streaming())
-        .filter_map(|server| Some((&server.node, obstacle(server.starts.obstacles.get(user)?)?)))
+        .filter_map(|server| {
+            Some((
+                &server.node,
+                Hint::for_cause(server.starts.obstacles.get(user)?)?,
+            ))
+        })
         .collect();
+    if found.is_empty() {
+        return;
+    }
     for listed in profiles.iter_mut().filter(|listed| listed.remark.is_none()) {
-        let first = found.iter().find(|(node, _)| match &listed.session {
+        let servers = view.servers_of(listed.profile);
+        let hints = Vec::from_iter(found.iter().filter(|(node, _)| match &listed.session {
             Some(session) => session.server == **node,
-            None => view.servers_of(listed.profile).position(node).is_some(),
+            None => servers.position(node).is_some(),
+        }));
+        let has_no_other_server = listed.session.is_some()
+            || hints.len() >= listed.profile.hosts.len().min(ENOUGH_SERVERS);
+        listed.remark = hints.iter().find_map(|(_, hint)| match hint {
+            Hint::Anywhere(words) => Some((*words).to_owned()),
+            Hint::OnAllServers(words) => has_no_other_server.then(|| (*words).to_owned()),
         });
-        listed.remark = first.map(|(_, words)| (*words).to_owned());
     }
 }
 
-fn obstacle(cause: &Code) -> Option<&'static str> {
-    match cause {
-        Code::HomeUnusable => Some("home full or unusable"),
-        Code::AccountExpired => Some("account expired"),
-        Code::UserFileWrong => Some("problem with your files"),
-        Code::DatabaseRoleMissing => Some("account not set up"),
-        _ => None,
+/// The words for a fault, and when users read them.
+enum Hint {
+    /// As soon as one server has found it.
+    Anywhere(&'static str),
+    /// Sites keep users from some servers on purpose, and brokers then select another one.
+    OnAllServers(&'static str),
+}
+
+impl Hint {
+    fn for_cause(cause: &Code) -> Option<Self> {
+        Some(match cause {
+            Code::HomeUnusable => Self::Anywhere("home full or unusable"),
+            Code::AccountExpired => Self::Anywhere("account expired"),
+            Code::UserFileWrong => Self::Anywhere("problem with your files"),
+            Code::DatabaseRoleMissing => Self::Anywhere("account not set up"),
+            Code::AccountMissing => Self::OnAllServers("no account on the server"),
+            Code::AccountUnsupported => Self::OnAllServers("account not supported"),
+            Code::SshdRefuses | Code::SshdForbidsSessions => {
+                Self::OnAllServers("login not allowed")
+            }
+            _ => return None,
+        })
     }
 }
 
@@ -92,5 +121,7 @@ fn remark(notice: &Notice, now: u64) -> String {
     }
 }
 
+/// A login tries so many servers before it settles for one on which a check fails.
+const ENOUGH_SERVERS: usize = 8;
 /// X2Go Client asks for the list as soon as it has lost its session.
 const TAKE_OVER_SECONDS: u64 = 30;

@@ -35,6 +35,7 @@ use super::request::Request;
 use super::scripted::Scripted;
 use super::selected::Selected;
 use super::services::FarmServices;
+use crate::autologin::methods;
 use crate::legacy_agents::{legacy_hosts, list_servers};
 use crate::live_config::Backend;
 use crate::profiles::{AgentQueryMode, SessionProfile};
@@ -200,13 +201,23 @@ pub async fn select_server(
 
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut has_waited = false;
+    let methods = if applicant.is_browser() {
+        methods::of_browser(profile, &backend.autologin)
+    } else {
+        methods::of_x2go_client(profile, &backend.autologin)
+    };
     loop {
         let view = services.feed.view();
-        let none =
-            match perform::select(services, Facts::new(applicant, policy, &view, &legacy)).await {
-                Err(none) if Instant::now() < deadline => none,
-                found => return found,
-            };
+        let none = match perform::select(
+            services,
+            Facts::new(applicant, policy, &view, &legacy),
+            methods.clone(),
+        )
+        .await
+        {
+            Err(none) if Instant::now() < deadline => none,
+            found => return found,
+        };
         match &none.cause {
             Cause::WaitingFor(node) => {
                 if !std::mem::replace(&mut has_waited, true) {

@@ -118,6 +118,8 @@ impl<G: DesktopGate> DesktopServices<G> {
         let target = LoginTarget {
             port: 0,
             command: desktop.options.command.clone(),
+            methods: None,
+            is_for_browser: true,
         };
         let check = agent.check_login(
             &desktop.account,

@@ -32,6 +32,7 @@ use crate::frontend::https::sites::{Site, Sites};
 use crate::frontend::https::{ConnectionLimits, HttpServer};
 use crate::net::TrustedProxies;
 use crate::net::socket::Socket;
+use crate::operator_service::Reader;
 use crate::operator_service::{LoginReport, capacity};
 use crate::web::common::{STYLE, login_scripts, protect, render};
 use pages::{AllProblemsPage, CheckPage, DrainPage, FarmPage, ServerPage, SessionPage, UserPage};
@@ -244,7 +245,7 @@ async fn check_login(
     match page
         .sources
         .farm
-        .check_login(&*page.sources.logins, &request)
+        .check_login(&*page.sources.logins, &request, Reader::Person)
         .await
     {
         Ok(check) => render(&CheckPage {

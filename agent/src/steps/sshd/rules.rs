@@ -61,7 +61,16 @@ fn has_keyword(line: &str, keyword: &str) -> bool {
 
 /// Returns a line with which no X2Go session can start. Clients run commands, and get the picture through a tunnel.
 pub(super) fn against_sessions(settings: &SshdSettings) -> Option<String> {
-    AGAINST_SESSIONS
+    first_line(settings, &AGAINST_TUNNELS).or_else(|| against_commands(settings))
+}
+
+/// Returns a line with which not even a browser gets a session.
+pub(super) fn against_commands(settings: &SshdSettings) -> Option<String> {
+    first_line(settings, &AGAINST_COMMANDS)
+}
+
+fn first_line(settings: &SshdSettings, lines: &[(&str, &str)]) -> Option<String> {
+    lines
         .iter()
         .find_map(|(keyword, value)| line_if(settings, keyword, |found| found == *value))
 }
@@ -139,11 +148,13 @@ const OF_CONNECTION: [&str; 6] = [
     "rdomain",
     "version",
 ];
-const AGAINST_SESSIONS: [(&str, &str); 7] = [
+const AGAINST_TUNNELS: [(&str, &str); 4] = [
     ("DisableForwarding", "yes"),
     ("AllowTcpForwarding", "no"),
     ("AllowTcpForwarding", "remote"),
     ("PermitOpen", "none"),
+];
+const AGAINST_COMMANDS: [(&str, &str); 3] = [
     ("MaxSessions", "0"),
     ("RefuseConnection", "yes"),
     ("ForceCommand", "internal-sftp"),

@@ -116,6 +116,11 @@ pub(super) enum Effect<'a> {
         server: String,
         text: String,
     },
+    /// The same, for a server with a session to resume.
+    ExplainResume {
+        server: String,
+        text: String,
+    },
     CountRefusal(&'static str),
     CountSecondDesktop,
     /// A legacy server gets a new session.

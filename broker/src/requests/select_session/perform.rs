@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use proto::SessionRecord;
 use proto::notice::Cause;
+use proto::v1::{LoginTarget, SshMethods};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::info;
@@ -29,6 +30,7 @@ use crate::requests::services::FarmServices;
 pub(super) async fn select(
     services: &FarmServices,
     facts: Facts<'_>,
+    methods: Option<SshMethods>,
 ) -> Result<Selected, NoServer> {
     let now = || Now {
         instant: Instant::now(),
@@ -37,6 +39,7 @@ pub(super) async fn select(
     let mut performer = Performer {
         services,
         applicant: facts.applicant,
+        methods,
         view: facts.view,
         legacy: facts.legacy,
         claim: None,
@@ -60,6 +63,7 @@ pub(super) async fn select(
 struct Performer<'s, 'a> {
     services: &'s FarmServices,
     applicant: Applicant<'a>,
+    methods: Option<SshMethods>,
     view: &'a FarmView,
     legacy: &'a [LegacyServer<'a>],
     /// Other logins count this one for as long as this exists.
@@ -86,6 +90,10 @@ impl<'a> Performer<'_, 'a> {
             }
             Effect::ExplainPlacement { server, text } => {
                 feed.history().placed(self.applicant.user, &server, text);
+            }
+            Effect::ExplainResume { server, text } => {
+                feed.history()
+                    .offered_resume(self.applicant.user, &server, text);
             }
             Effect::CountRefusal(reason) => requests.refused(reason),
             Effect::CountSecondDesktop => requests.second_desktop(),
@@ -186,7 +194,11 @@ impl<'a> Performer<'_, 'a> {
             AdmitTimeout::Longest => LONGEST_TIMEOUT,
             AdmitTimeout::WhileAlive(time) => time,
         };
-        let target = self.view.target_of(profile, server.host);
+        let target = LoginTarget {
+            methods: self.methods.clone(),
+            is_for_browser: self.applicant.is_browser(),
+            ..self.view.target_of(profile, server.host)
+        };
         self.last_call = None;
         let mut call = AdmitCall::new(server.link, user);
         let begun = Instant::now();

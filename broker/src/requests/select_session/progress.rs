@@ -52,18 +52,31 @@ impl<'a> Progress<'a> {
         self.effects.push(Effect::Report(Box::new(event)));
     }
 
-    /// Logs why a server was selected, and adds this to the user's history.
+    /// Logs why a server was selected for a new session, and adds this to the user's history.
     pub(super) fn explain(&mut self, facts: &Facts<'_>, node: &NodeId, why: String) {
         let Applicant { user, profile, .. } = facts.applicant;
         if facts.seeks_alternative() {
             debug!(%user, profile = %profile.id, %node, why, "a new session could start");
             return;
         }
-        info!(%user, profile = %profile.id, %node, why, "session placed");
+        log_placement(facts, node, &why);
         let server = node.to_string();
         self.effects
             .push(Effect::ExplainPlacement { server, text: why });
     }
+
+    /// Like [`Self::explain`], for a server that has offered sessions.
+    pub(super) fn explain_resume(&mut self, facts: &Facts<'_>, node: &NodeId, why: String) {
+        log_placement(facts, node, &why);
+        let server = node.to_string();
+        self.effects
+            .push(Effect::ExplainResume { server, text: why });
+    }
+}
+
+fn log_placement(facts: &Facts<'_>, node: &NodeId, why: &str) {
+    let Applicant { user, profile, .. } = facts.applicant;
+    info!(%user, profile = %profile.id, %node, why, "session placed");
 }
 
 /// Time for asking the servers with a session of the user, again for those with a reservation, and again for the

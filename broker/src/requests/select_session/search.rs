@@ -46,8 +46,13 @@ impl<'a> PriorSearch<'a> {
                 && let Outcome::Accepted(selected) = inquiry.advance(facts, progress)?
             {
                 let node = inquiry.node();
-                if self.question != Question::Session || !selected.resume.is_empty() {
-                    progress.explain(facts, node, format!("on {node}, which {reason}"));
+                let why = format!("on {node}, which {reason}");
+                if !selected.resume.is_empty() {
+                    progress.explain_resume(facts, node, why);
+                    return Continue(Some(selected));
+                }
+                if self.question != Question::Session {
+                    progress.explain(facts, node, why);
                     return Continue(Some(selected));
                 }
                 progress.presence.record(node, Reply::NoSession);

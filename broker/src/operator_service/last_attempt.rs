@@ -1,0 +1,212 @@
+//! What became of a user's last attempt. It outranks the checks, which can't see every fault.
+
+use proto::operator::Event;
+use proto::{Code, LoginClient, NodeId, SessionState, Step, StepResult, Username};
+
+use super::failed_starts;
+use crate::farm::view::{FarmView, NodeView};
+
+/// The outcome of the last attempt, according to the events of all brokers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum LastAttempt {
+    /// No broker remembers one, or the caller is a script.
+    #[default]
+    Unknown,
+    /// A broker has refused the user, or found no server.
+    Refused(String),
+    /// The user was sent to this server, for a new session.
+    Placed(String),
+    /// The user was sent to this server to resume a session, at this time in seconds since 1970.
+    Offered(String, u64),
+    /// The user was sent to this server, and has got no desktop. With the event's text.
+    Failed(String, String),
+}
+
+impl LastAttempt {
+    /// Takes the user's attempts and events, the oldest first.
+    pub(super) fn from_timeline<'a>(timeline: impl IntoIterator<Item = &'a Event>) -> Self {
+        timeline.into_iter().fold(Self::Unknown, Self::after)
+    }
+
+    fn after(self, event: &Event) -> Self {
+        let is_login = !event.client.is_empty();
+        let is_for_desktop = matches!(
+            LoginClient::parse(&event.client_kind),
+            Some(LoginClient::X2GoClient | LoginClient::Browser)
+        );
+        let node = event.node.clone();
+        match self {
+            _ if is_login && !is_for_desktop => self,
+            _ if event.is_refusal && node.is_empty() => Self::Refused(event.text.clone()),
+            Self::Refused(_) if is_login => Self::Unknown,
+            _ if event.is_resume => Self::Offered(node, event.time / 1000),
+            _ if event.is_placement => Self::Placed(node),
+            // A missed start is noticed a minute late, when the user may have a desktop on another server.
+            _ if self.server().is_some_and(|server| server != node) => self,
+            _ if event.is_refusal => Self::Failed(node, event.text.clone()),
+            // The session has started after all.
+            Self::Failed(..) => Self::Placed(node),
+            _ => self,
+        }
+    }
+
+    fn server(&self) -> Option<&str> {
+        match self {
+            Self::Placed(server) | Self::Offered(server, _) | Self::Failed(server, _) => {
+                Some(server)
+            }
+            Self::Unknown | Self::Refused(_) => None,
+        }
+    }
+
+    /// Returns the result of [`Step::Start`] on the broker, if the attempt has ended there.
+    pub(crate) fn step_of_broker(&self) -> Option<StepResult> {
+        let Self::Refused(event) = self else {
+            return None;
+        };
+        Some(StepResult {
+            remedy: "not checked from here: the password, second factors and hook scripts; see: x2gobrokerctl explain USER".to_owned(),
+            ..Step::Start.warning(Code::StartFailed, format!("in the last attempt, the user {event}"))
+        })
+    }
+
+    /// Returns the result of [`Step::Start`] on a server. It is a warning as long as no later attempt has worked.
+    pub(crate) fn step_of_server(
+        &self,
+        view: &FarmView,
+        server: &NodeView,
+        user: &Username,
+        login: ServerLogin,
+    ) -> Option<StepResult> {
+        let reported = failed_starts::of_user(view, server, user, login);
+        if self.server().is_none() {
+            return reported;
+        }
+        match (self.symptom(view, &server.node, user), reported) {
+            (Some(_), Some(reported)) if matches!(self, Self::Failed(..)) => Some(reported),
+            (Some(symptom), _) => Some(StepResult {
+                remedy: login.advice(&server.node),
+                ..Step::Start.warning(Code::StartFailed, symptom)
+            }),
+            (None, Some(earlier)) => Some(Step::Start.unknown(format!(
+                "{}; the user has made another attempt since",
+                earlier.text
+            ))),
+            (None, None) => None,
+        }
+    }
+
+    /// Returns None unless the attempt has led to this server, and has given no desktop so far.
+    fn symptom(&self, view: &FarmView, node: &NodeId, user: &Username) -> Option<String> {
+        self.server().filter(|server| *server == node.as_str())?;
+        let here = view.node(node)?.occupancy.get(user);
+        match self {
+            Self::Failed(_, event) => {
+                Some(format!("the user's last attempt gave no desktop ({event})"))
+            }
+            Self::Placed(_) if here.reservation.is_some() => Some(
+                "the user was sent here within the last minute, and has no session yet".to_owned(),
+            ),
+            Self::Offered(_, time) if !here.sessions.is_empty() => {
+                let mut sessions = view
+                    .servers_with(user)
+                    .flat_map(|(_, there)| there.sessions);
+                // A takeover suspends the session just before the offer.
+                let has_waited = sessions.all(|session| {
+                    session.state == SessionState::Suspended && session.last_used <= time + 1
+                });
+                has_waited.then(|| {
+                    "the user was offered a session here, and has not resumed it".to_owned()
+                })
+            }
+            _ => None,
+        }
+    }
+}
+
+/// How a client logs in to a server, which decides what may have stopped it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServerLogin {
+    /// X2Go Client sends the password that the user has typed for the broker.
+    BrokerPassword,
+    /// X2Go Client asks for a password.
+    OwnPassword,
+    Key,
+    Browser,
+}
+
+impl ServerLogin {
+    /// Lists what no member can check.
+    pub(super) fn advice(self, server: &NodeId) -> String {
+        let credentials = match self {
+            Self::BrokerPassword => {
+                "the password there (usebrokerpass needs the broker's, with ASCII characters only), "
+            }
+            Self::OwnPassword => "the password there (X2Go Client needs ASCII characters), ",
+            Self::Key | Self::Browser => "",
+        };
+        let source = if self == Self::Browser {
+            "broker"
+        } else {
+            "client"
+        };
+        format!(
+            "the user may have cancelled; not checked from here: {credentials}sshd's other settings, PAM's rules, \
+             login files, x2goserver's installation, and the network from the {source}; on {server}, see: journalctl -t sshd -t sshd-session --since -1h"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Event, LastAttempt};
+
+    /// Each word is a kind of event, followed by its server or its kind of client.
+    fn outcome(words: &str) -> LastAttempt {
+        let event = |word: &str| {
+            let (kind, rest) = word.split_once(':').unwrap();
+            let is_login = kind.ends_with("login");
+            let of_login = |text: &str| if is_login { text } else { "" }.to_owned();
+            Event {
+                time: 7000,
+                node: if is_login { "" } else { rest }.to_owned(),
+                client: of_login("192.0.2.1"),
+                client_kind: of_login(rest),
+                is_refusal: kind.starts_with("no"),
+                is_placement: matches!(kind, "placed" | "offered"),
+                is_resume: kind == "offered",
+                ..Event::default()
+            }
+        };
+        LastAttempt::from_timeline(&Vec::from_iter(words.split_whitespace().map(event)))
+    }
+
+    #[test]
+    fn last_attempt_counts_until_a_later_one_has_worked() {
+        let refused = || LastAttempt::Refused(String::new());
+        let placed = |server: &str| LastAttempt::Placed(server.to_owned());
+        let failed = |server: &str| LastAttempt::Failed(server.to_owned(), String::new());
+        for (words, expected) in [
+            ("", LastAttempt::Unknown),
+            ("nologin:x2goclient", refused()),
+            ("nologin:browser login:browser", LastAttempt::Unknown),
+            ("nologin:browser login:", refused()),
+            ("placed:s1 nologin:xpra nologin:", placed("s1")),
+            ("login:x2goclient noserver:", refused()),
+            ("placed:s1 nostart:s1", failed("s1")),
+            // X2Go Client lists the profiles again.
+            ("placed:s1 nostart:s1 login:x2goclient", failed("s1")),
+            ("placed:s1 nostart:s1 late:s1", placed("s1")),
+            ("placed:s1 nostart:s1 placed:s2", placed("s2")),
+            ("placed:s1 placed:s2 nostart:s1", placed("s2")),
+            (
+                "placed:s1 nostart:s1 offered:s2",
+                LastAttempt::Offered("s2".to_owned(), 7),
+            ),
+            ("offered:s1 nodesktop:s1", failed("s1")),
+            ("nostart:s1", failed("s1")),
+        ] {
+            assert_eq!(outcome(words), expected, "{words}");
+        }
+    }
+}
