@@ -61,6 +61,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             "#[serde(skip)]",
         )
         .field_attribute(".x2go.operator.v1.Event.is_resume", "#[serde(skip)]")
+        .field_attribute(".x2go.operator.v1.Event.is_over_ssh", "#[serde(skip)]")
+        .field_attribute(".x2go.operator.v1.CheckLoginResponse.ssh", "#[serde(skip)]")
+        .field_attribute(
+            ".x2go.operator.v1.CheckLoginResponse.admits_ssh_users",
+            "#[serde(skip)]",
+        )
         .type_attribute(".x2go.broker.v1.Problem", JSON)
         // For `x2gobroker-setup --export`.
         .type_attribute(".x2go.broker.v1.PamPolicy", JSON)

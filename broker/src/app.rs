@@ -121,6 +121,7 @@ impl Replica {
         let health = OwnHealth {
             profiles: ProfileFiles(Arc::new(take(&mut brokers.profile_files))),
             origin: origin.clone(),
+            ssh: config.ssh.clone(),
             settings: brokers.settings.clone(),
         };
         let farm = builder.overview(&brokers, authenticator.audit());

@@ -258,7 +258,8 @@ impl Authenticator {
         let report = Report::new(
             &self.parts.audit,
             &self.site,
-            self.client_kind,
+            peer.as_ref()
+                .map_or(self.client_kind, |_| Some(LoginClient::Ssh)),
             config,
             credentials,
             client,

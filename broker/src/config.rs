@@ -57,7 +57,7 @@ pub use own_parts::OwnPart;
 pub use process::ProcessConfig;
 pub(crate) use shared::source_file;
 pub use shared::{BROKER_FOLDER, PAM_FILE, files_below, pam_access_files};
-pub use ssh::SshConfig;
+pub use ssh::{SSHD_RULES_FILE, SshConfig, sshd_rules};
 pub use zeroconf::ZeroconfConfig;
 
 use crate::config_keys::ENV;

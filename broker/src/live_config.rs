@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use crate::access::names::ListedNames;
 use crate::config::{
     AccountsConfig, AuthConfig, AutologinConfig, ClientConfig, Config, FrontendConfig,
-    LegacyAgentsConfig,
+    LegacyAgentsConfig, SshConfig,
 };
 use crate::farm::names::ServerAddress;
 use crate::profiles::{self, AgentQueryMode, DEFAULT_SSH_PORT, NamesOfKey, SessionProfiles};
@@ -32,6 +32,8 @@ use crate::scripts::ScriptsConfig;
 pub struct Settings {
     /// Settings of the front ends, including the default backend.
     pub frontends: FrontendConfig,
+    /// Only for checks: the socket keeps the settings that it had at the start.
+    pub(crate) ssh: SshConfig,
     /// The backend `inifile`, if enabled.
     inifile: Option<Backend>,
     /// The backend `zeroconf`, if enabled.
@@ -100,6 +102,7 @@ impl Settings {
         });
         Self {
             frontends: config.frontends.clone(),
+            ssh: config.ssh.clone(),
             inifile: config.inifile.enabled.then_some(inifile),
             zeroconf,
             names: Arc::clone(&config.names),

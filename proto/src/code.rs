@@ -205,6 +205,9 @@ codes! {
     /// A user's home directory does not exist yet. Only in `check-login`.
     HomeMissing = "home-missing", Warning, stops_logins: false,
         Always("create it, unless PAM does so at the first login");
+    /// The file system with the homes is not mounted on a server, so users would get no home there, or an empty one.
+    HomeNotMounted = "home-not-mounted", Error, stops_logins: true,
+        Always("check the file server, and mount it again, for example with: mount -a; first rescue any files that users have saved in the bare mount point");
     /// Home directories on a server hang, or are full or read-only.
     HomeUnusable = "home-unusable", Error, stops_logins: true,
         Always("check the file server and the mount, or free some space");
@@ -310,6 +313,9 @@ codes! {
     /// An entry of `broker-prefer` matches none of its profile's servers.
     PreferenceUnused = "preference-unused", Warning, stops_logins: false,
         Always("correct the entry, or add its server to host; for the labels, see: x2gobrokerctl status");
+    /// A user runs nearly as many processes as `nproc` in limits.conf or `TasksMax` of the user's slice allows.
+    ProcessLimit = "process-limit", Warning, stops_logins: false,
+        Always("end some of the user's processes or sessions on that server, or raise the limit");
     /// The sessions of a profile end within seconds, for several users and on several servers.
     ProfileFails = "profile-fails", Warning, stops_logins: false,
         Always("check the command of this profile; if it works for you, run x2gobrokerctl check-login with these users");
@@ -419,6 +425,12 @@ codes! {
     /// The CA was rotated after a broker had copied it.
     SpareCaOutdated = "spare-ca-outdated", Warning, stops_logins: false,
         Always("on this broker, run: x2gobroker-setup --from CA-HOST --spare-ca");
+    /// Clients can use some brokers over SSH, but this one refuses them all.
+    SshAccessDiffers = "ssh-access-differs", Warning, stops_logins: false,
+        Always("on that broker, add the users to the group x2gobroker-users, or to the one in [ssh] of x2gobroker.conf, and check AllowUsers and AllowGroups of its sshd");
+    /// A user is not in the group that may use a broker over SSH.
+    SshGroupLacksUser = "ssh-group-lacks-user", Warning, stops_logins: false,
+        Always("on that broker, add the user to the group; brokers do not copy local groups");
     /// Nothing listens on the SSH port of a profile.
     SshPortClosed = "ssh-port-closed", Error, stops_logins: true,
         Always("start sshd, or correct sshport of the session profiles");

@@ -63,6 +63,30 @@ impl SshdSettings {
             .filter_map(|value| value.split(':').next()?.parse().ok())
             .min()
     }
+
+    pub fn names_groups(&self) -> bool {
+        self.value("AllowGroups").is_some() || self.value("DenyGroups").is_some()
+    }
+
+    /// Returns the keyword that excludes a user from every address.
+    pub fn refusal(&self, user: &str, groups: &[String]) -> Option<&'static str> {
+        let has_group = |pattern: &str| groups.iter().any(|group| matches(pattern, group));
+        // The part after the last @ is for the address of the client.
+        let may_be_user =
+            |pattern: &str| matches(pattern.rsplit_once('@').map_or(pattern, |it| it.0), user);
+        let is_user = |pattern: &str| !pattern.contains('@') && matches(pattern, user);
+        let denies = |keyword, is_meant: &dyn Fn(&str) -> bool| {
+            self.values(keyword).any(is_meant).then_some(keyword)
+        };
+        let omits = |keyword, is_meant: &dyn Fn(&str) -> bool| {
+            let mut patterns = self.values(keyword).peekable();
+            (patterns.peek().is_some() && !patterns.any(is_meant)).then_some(keyword)
+        };
+        denies("DenyUsers", &is_user)
+            .or_else(|| omits("AllowUsers", &may_be_user))
+            .or_else(|| denies("DenyGroups", &has_group))
+            .or_else(|| omits("AllowGroups", &has_group))
+    }
 }
 
 /// The format of `sshd -T`.
@@ -78,6 +102,25 @@ impl fmt::Display for SshdSettings {
 pub fn value_of<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
     let (found, value) = split_line(line)?;
     found.eq_ignore_ascii_case(keyword).then_some(value)
+}
+
+/// Matches a pattern with `*` and `?`, byte by byte as sshd does.
+fn matches(pattern: &str, name: &str) -> bool {
+    // For each length: whether the pattern so far matches that many bytes of the name.
+    let mut matched: Vec<bool> = (0..=name.len()).map(|length| length == 0).collect();
+    for wanted in pattern.bytes() {
+        matched = if wanted == b'*' {
+            let first = matched.iter().position(|it| *it);
+            (0..=name.len())
+                .map(|length| first.is_some_and(|first| length >= first))
+                .collect()
+        } else {
+            let longer = matched.iter().zip(name.bytes());
+            let longer = longer.map(|(before, byte)| *before && (wanted == b'?' || wanted == byte));
+            std::iter::once(false).chain(longer).collect()
+        };
+    }
+    matched.last() == Some(&true)
 }
 
 fn split_line(line: &str) -> Option<(&str, &str)> {
@@ -169,6 +212,28 @@ mod tests {
                     "{system}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn user_is_refused_only_if_sshd_would_refuse_every_address() {
+        let groups = ["users".to_owned(), "domain users@corp.example".to_owned()];
+        for (printed, expected) in [
+            ("port 22", None),
+            ("allowgroups admins", Some("AllowGroups")),
+            ("allowgroups admins\nallowgroups domain users@*", None),
+            ("allowgroups Users", Some("AllowGroups")),
+            ("allowgroups users\ndenygroups *@corp.*", Some("DenyGroups")),
+            ("allowusers a?n@10.*", None),
+            ("allowusers an\nallowusers *x", Some("AllowUsers")),
+            ("denyusers ann@10.*", None),
+            ("allowusers ann\ndenyusers *", Some("DenyUsers")),
+        ] {
+            assert_eq!(
+                SshdSettings::parse(printed).refusal("ann", &groups),
+                expected,
+                "{printed}"
+            );
         }
     }
 

@@ -17,13 +17,15 @@ const AUTHSERVICE: &str = "x2gobroker-authservice.service";
 pub(crate) const AGENT: &str = "x2gobroker-agentd.service";
 const TASKS: &str = "x2gobroker-task.socket";
 const GATEWAY: &str = "x2gobroker-gateway.service";
-const UNITS: [&str; 13] = [
+const UNITS: [&str; 15] = [
     DAEMON,
     AUTHSERVICE,
     AGENT,
     GATEWAY,
     "x2gobroker-loadchecker.service",
     "x2gobroker-daemon.socket",
+    "x2gobroker-daemon-sshd.path",
+    "x2gobroker-daemon-sshd.service",
     "x2gobroker-loadchecker.socket",
     "x2gobroker-sshd-settings.path",
     "x2gobroker-sshd-settings.service",

@@ -5,12 +5,11 @@ mod methods;
 mod rules;
 
 use std::collections::BTreeSet;
-use std::ffi::CString;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use nix::unistd::{Group, User, getgrouplist};
+use nix::unistd::User;
 use pki::LEAF_KEY;
 use proto::screen::BrowserAccess;
 use proto::sshd::SshdSettings;
@@ -177,14 +176,17 @@ impl Sshd {
             return Step::Sshd.unknown(UNKNOWN);
         };
         let mut groups = Vec::new();
-        if rules::names_groups(&settings) {
+        if settings.names_groups() {
             let account = account.clone();
-            match host::ask(move || groups_of(&account)).await.flatten() {
+            match host::ask(move || logins::group_names(&account))
+                .await
+                .flatten()
+            {
                 Some(found) => groups = found,
                 None => return Step::Sshd.unknown("the groups of the user can't be looked up"),
             }
         }
-        match rules::refusal(&settings, &account.name, &groups) {
+        match settings.refusal(&account.name, &groups) {
             Some(keyword) => Step::Sshd.failed(
                 Code::SshdRefuses,
                 format!("{keyword} of sshd excludes the user"),
@@ -362,20 +364,6 @@ fn without_keys(settings: &SshdSettings) -> Option<StepResult> {
         rules::against_keys(settings)?
     );
     Some(Step::Keys.warning(Code::KeysRefused, text))
-}
-
-/// Returns the names of the groups that have one, as sshd does. Blocks.
-fn groups_of(account: &User) -> Option<Vec<String>> {
-    let ids = getgrouplist(&CString::new(account.name.as_str()).ok()?, account.gid).ok()?;
-    let groups: nix::Result<Vec<_>> = ids.into_iter().map(Group::from_gid).collect();
-    Some(
-        groups
-            .ok()?
-            .into_iter()
-            .flatten()
-            .map(|group| group.name)
-            .collect(),
-    )
 }
 
 const UNKNOWN: &str = "the settings of sshd depend on the connection, or only root can read them";

@@ -26,8 +26,8 @@ pub(crate) struct Options {
     /// whereas the exit status and --json ignore acl-clients-allow and acl-clients-deny.
     #[arg(long, value_name = "ADDRESS")]
     client: Option<IpAddr>,
-    /// Kind of client to assume [default: as in the user's last attempt, or x2goclient].
-    #[arg(long, value_name = "KIND", value_parser = ["x2goclient", "browser"])]
+    /// Kind of client to assume; ssh is X2Go Client with an ssh:// URL for the broker [default: as in the user's last attempt, or x2goclient].
+    #[arg(long, value_name = "KIND", value_parser = ["x2goclient", "ssh", "browser"])]
     client_kind: Option<String>,
     /// Also list the steps of profiles and servers that passed.
     #[arg(long)]

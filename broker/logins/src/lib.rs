@@ -3,6 +3,7 @@
 
 mod displays;
 pub mod ended_logins;
+mod groups;
 mod lookup_schedule;
 mod name_service;
 pub mod pam_stack;
@@ -10,6 +11,7 @@ mod shell;
 pub mod sign_on;
 
 pub use displays::free_display;
+pub use groups::group_names;
 pub use lookup_schedule::{Lookup, LookupPauses, LookupSchedule};
 pub use name_service::{NameService, Outage};
 pub use shell::runs_commands;

@@ -77,13 +77,23 @@ pub fn admits_unenrolled(factor: &PamFactor) -> bool {
 
 /// Returns whether a service creates a missing home directory when it opens a session.
 pub fn creates_homes(directories: &[PathBuf], service: &str) -> bool {
+    // That of oddjob has the same ending. Both are usually optional.
+    has_session_rule(directories, service, |line| line.contains("_mkhomedir.so"))
+}
+
+/// Returns whether a service applies the usual files of limits.conf(5).
+pub fn sets_limits(directories: &[PathBuf], service: &str) -> bool {
+    has_session_rule(directories, service, |line| {
+        line.contains("pam_limits.so") && !line.contains("conf=")
+    })
+}
+
+fn has_session_rule(directories: &[PathBuf], service: &str, is_wanted: fn(&str) -> bool) -> bool {
     let mut names = vec![service.to_owned()];
     for _ in 0..MAX_FILES {
         let Some(name) = names.pop() else { break };
         for line in lines_of(directories, &name) {
-            // That of oddjob has the same ending. Both are usually optional.
-            if line.trim_start_matches('-').starts_with("session") && line.contains("_mkhomedir.so")
-            {
+            if line.trim_start_matches('-').starts_with("session") && is_wanted(&line) {
                 return true;
             }
             if let Some(Need::File(name)) = need(&line, "session") {

@@ -130,6 +130,10 @@ async fn print_advice(
         print(&format!("{SEPARATE_KEYS}\n{lines}\n"))?;
     }
     if !broker.is_in_farm() {
+        let group = &config.ssh.group;
+        print(&format!(
+            "If clients reach the brokers over SSH, add their users to the group {group} on this host, too\n"
+        ))?;
         print("Add the address of this host to the name that clients use\n")?;
     }
     Ok(())

@@ -26,6 +26,7 @@ mod serving;
 mod sign_on;
 mod source;
 mod ssh;
+mod sshd_rules;
 #[cfg(test)]
 mod testing;
 
@@ -88,6 +89,7 @@ async fn run(options: &Setup) -> Result<()> {
             let executor = Executor::new(PROGRAM, run).await?;
             executor.finish(plan_account(host, to).await?).await
         }
+        Action::SaveSshdRules => sshd_rules::save(host).await,
         Action::WithdrawExposedKey => {
             let executor = Executor::new(PROGRAM, run).await?;
             executor

@@ -145,6 +145,10 @@ pub(crate) struct Setup {
     #[arg(long, group = "alone", hide = true)]
     withdraw_exposed_key: bool,
 
+    /// Only save sshd's rules for users, for x2gobroker-daemon-sshd.service.
+    #[arg(long, group = "alone", hide = true)]
+    save_sshd_rules: bool,
+
     /// The other end of --push.
     #[arg(long, requires = "from", hide = true)]
     pub(crate) pushed: bool,
@@ -180,6 +184,7 @@ pub(crate) enum Action<'a> {
     SignOn(&'a SignOnOptions),
     SwitchAccount(AgentAccount),
     WithdrawExposedKey,
+    SaveSshdRules,
     PrintPlan(BrokerPart),
 }
 
@@ -203,6 +208,7 @@ impl Setup {
             _ if self.separate_accounts => Action::SwitchAccount(AgentAccount::Own),
             _ if self.share_account => Action::SwitchAccount(AgentAccount::Shared),
             _ if self.withdraw_exposed_key => Action::WithdrawExposedKey,
+            _ if self.save_sshd_rules => Action::SaveSshdRules,
             _ => Action::SetUp,
         }
     }

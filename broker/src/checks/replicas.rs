@@ -53,9 +53,16 @@ impl Replicas {
             })
             .collect();
         let pam = pam_policy(self.own.origin.authservice_socket()).await;
+        let has_ssh_users = self.own.admits_ssh_users().await == Some(true);
         for (node, answer) in farm.ask_others().await {
             let found = match answer {
                 Ok(answer) => {
+                    if has_ssh_users && answer.admits_ssh_users == Some(false) {
+                        let text = "this broker lets nobody in over SSH, but other brokers do";
+                        problems.push(
+                            Problem::new(Code::SshAccessDiffers, text).on_host(node.as_str()),
+                        );
+                    }
                     if let Some((own, theirs)) = pam.as_ref().zip(answer.pam.as_ref()) {
                         problems.extend(missing_factors((&node, theirs), (&farm.replica, own)));
                     }

@@ -18,6 +18,7 @@ use tonic::Code;
 
 use super::last_attempt::LastAttempt;
 use super::overview::Overview;
+use super::ssh_way::SshUse;
 use crate::profiles::SessionProfiles;
 
 /// Runs the steps. The broker does, since it has the rules.
@@ -52,7 +53,7 @@ pub enum CheckError {
     Client(#[from] AddrParseError),
     #[error("there is no session profile {0} on this broker; give its ID or its name")]
     NoProfile(String),
-    #[error("the kind of client must be x2goclient or browser")]
+    #[error("the kind of client must be x2goclient, ssh or browser")]
     ClientKind,
     #[error("the default backend is disabled, so nobody can log in")]
     NoBackend,
@@ -95,6 +96,8 @@ impl Overview {
             let is_browser = LoginClient::parse(&attempt.client_kind) == Some(LoginClient::Browser);
             if request.client_kind.is_empty() && is_browser && here.shows_desktops() {
                 request.client_kind.clone_from(&attempt.client_kind);
+            } else if request.client_kind.is_empty() && attempt.is_over_ssh {
+                LoginClient::Ssh.name().clone_into(&mut request.client_kind);
             }
         }
         let own_sessions = SessionsRequest {
@@ -137,6 +140,15 @@ impl Overview {
         request: &CheckLoginRequest,
         outcome: &LastAttempt,
     ) -> Result<CheckLoginResponse, CheckError> {
+        let kind = LoginClient::parse(&request.client_kind);
+        let mut request = request.clone();
+        if kind == Some(LoginClient::Ssh) {
+            // All other steps are the same, and older brokers know no such kind.
+            LoginClient::X2GoClient
+                .name()
+                .clone_into(&mut request.client_kind);
+        }
+        let request = &request;
         let members = self.members();
         let others = members
             .live(Role::Broker)
@@ -172,8 +184,22 @@ impl Overview {
             }
             check => check?,
         };
+        let has_ssh_users = check.admits_ssh_users
+            || answers.iter().any(
+                |(_, answer)| matches!(answer, Ok(Ok(theirs)) if theirs.get_ref().admits_ssh_users),
+            );
+        let ssh = match kind {
+            Some(LoginClient::Ssh) => SshUse::Certain,
+            None if has_ssh_users => SshUse::Possible,
+            _ => SshUse::Never,
+        };
+        ssh.apply(&mut check);
+        if ssh == SshUse::Certain {
+            LoginClient::Ssh.name().clone_into(&mut check.client_kind);
+        }
         for (broker, mut answer) in answers {
             if let Ok(Ok(theirs)) = &mut answer {
+                ssh.apply(theirs.get_mut());
                 add_exclusions(theirs.get_mut(), &check);
             }
             let unknown = |why: &str| vec![Step::User.unknown(runtime::printable(why)).into()];

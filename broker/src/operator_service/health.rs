@@ -17,9 +17,10 @@ use tonic::{Code, Status};
 use super::comparison::{CODE_SEPARATOR, PROFILES};
 use super::events::ANSWER_TIMEOUT;
 use super::overview::Overview;
+use super::ssh_way;
 use crate::auth::pam::Pam;
 use crate::config::load::Origin;
-use crate::config::{OwnPart, source_file};
+use crate::config::{OwnPart, SshConfig, source_file};
 use crate::ini;
 use crate::live_config::SettingsWatch;
 
@@ -55,6 +56,7 @@ impl Overview {
 pub(crate) struct OwnHealth {
     pub(crate) profiles: ProfileFiles,
     pub(crate) origin: Origin,
+    pub(crate) ssh: SshConfig,
     /// The settings of all brokers of this daemon.
     pub(crate) settings: Vec<SettingsWatch>,
 }
@@ -66,10 +68,18 @@ impl OwnHealth {
         let reading = spawn_blocking(move || (this.read_files(), this.origin.authservice_socket()));
         // Like files that can't be read.
         let (health, authservice) = reading.await.unwrap_or_default();
+        let (pam, admits_ssh_users) =
+            tokio::join!(pam_policy(authservice), self.admits_ssh_users());
         HealthResponse {
-            pam: pam_policy(authservice).await,
+            pam,
+            admits_ssh_users,
             ..health
         }
+    }
+
+    /// See [`SshConfig::admits_anybody`].
+    pub(crate) async fn admits_ssh_users(&self) -> Option<bool> {
+        ssh_way::ask(&self.ssh, SshConfig::admits_anybody).await?
     }
 
     fn read_files(&self) -> HealthResponse {

@@ -3,7 +3,7 @@
 use proto::operator::Event;
 use proto::{Code, LoginClient, NodeId, SessionState, Step, StepResult, Username};
 
-use super::failed_starts;
+use super::failed_starts::{self, ServerLogin};
 use crate::farm::view::{FarmView, NodeView};
 
 /// The outcome of the last attempt, according to the events of all brokers.
@@ -121,39 +121,6 @@ impl LastAttempt {
             }
             _ => None,
         }
-    }
-}
-
-/// How a client logs in to a server, which decides what may have stopped it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServerLogin {
-    /// X2Go Client sends the password that the user has typed for the broker.
-    BrokerPassword,
-    /// X2Go Client asks for a password.
-    OwnPassword,
-    Key,
-    Browser,
-}
-
-impl ServerLogin {
-    /// Lists what no member can check.
-    pub(super) fn advice(self, server: &NodeId) -> String {
-        let credentials = match self {
-            Self::BrokerPassword => {
-                "the password there (usebrokerpass needs the broker's, with ASCII characters only), "
-            }
-            Self::OwnPassword => "the password there (X2Go Client needs ASCII characters), ",
-            Self::Key | Self::Browser => "",
-        };
-        let source = if self == Self::Browser {
-            "broker"
-        } else {
-            "client"
-        };
-        format!(
-            "the user may have cancelled; not checked from here: {credentials}sshd's other settings, PAM's rules, \
-             login files, x2goserver's installation, and the network from the {source}; on {server}, see: journalctl -t sshd -t sshd-session --since -1h"
-        )
     }
 }
 

@@ -339,8 +339,36 @@ fn headline(check: &CheckLoginResponse, profiles: &[ProfileVerdict]) -> String {
         names(Verdict::Missing).map(|names| format!("{user} does not see {names}.")),
         names(Verdict::Unknown).map(|names| format!("The result for {names} is not certain.")),
         names(Verdict::Works).map(|names| format!("{user} can use {names}.")),
+        refusals_over_ssh(check),
     ];
     Vec::from_iter(sentences.into_iter().flatten()).join(" ")
+}
+
+/// For a user whose way to the brokers is not known.
+fn refusals_over_ssh(check: &CheckLoginResponse) -> Option<String> {
+    let refuses = |steps: &[v1::StepResult]| {
+        let mut steps = steps.iter().cloned().map(StepResult::from);
+        steps
+            .rfind(|step| step.is_of(Step::Client) && !step.has_code(&Code::SignOnRefuses))
+            .map(|step| step.outcome.code().is_some())
+    };
+    let here = refuses(&check.steps).unwrap_or(false);
+    // Other brokers list only the steps with other results.
+    let others = check
+        .other_brokers
+        .iter()
+        .filter(|other| refuses(&other.steps).unwrap_or(here));
+    let own = here.then(|| own_name(check));
+    let names = Vec::from_iter(
+        own.into_iter()
+            .chain(others.map(|other| other.broker.as_str())),
+    );
+    (!names.is_empty()).then(|| {
+        format!(
+            "Over SSH, the login would stop on {}.",
+            first_names(names.into_iter())
+        )
+    })
 }
 
 fn assumption(check: &CheckLoginResponse) -> String {
@@ -348,7 +376,9 @@ fn assumption(check: &CheckLoginResponse) -> String {
         return "Checked for X2Go Client. This broker is too old to consider browsers or the user's last attempt.".to_owned();
     };
     let attempt = check.last_attempt.as_ref().filter(|attempt| {
-        attempt.client == check.client && attempt.client_kind == check.client_kind
+        let is_same_kind = attempt.client_kind == check.client_kind
+            || (attempt.is_over_ssh && kind == LoginClient::Ssh);
+        attempt.client == check.client && is_same_kind
     });
     let source = match attempt {
         Some(attempt) if attempt.is_refusal => ", as in the last attempt, which was refused",

@@ -20,7 +20,7 @@ use crate::access::GroupName;
 use crate::autologin::methods;
 use crate::farm::view::FarmView;
 use crate::live_config::Backend;
-use crate::operator_service::{CheckError, LastAttempt, LoginChecker, ServerLogin};
+use crate::operator_service::{CheckError, LastAttempt, LoginChecker, ServerLogin, ssh_way};
 use crate::profiles::{ProfileHost, SessionProfile, SessionProfiles};
 
 /// A profile before the agents have answered.
@@ -89,10 +89,16 @@ impl LoginChecker for Broker {
                 None => Vec::new(),
             }
         };
-        let (mut steps, profiles) = tokio::join!(
+        let name = user.to_string();
+        let (mut steps, profiles, over_ssh) = tokio::join!(
             self.authenticator.check_steps(&backend.auth, &user, client),
-            of_profiles
+            of_profiles,
+            ssh_way::ask(&settings.ssh, move |ssh| (
+                ssh.check_user(&name),
+                ssh.admits_anybody()
+            )),
         );
+        let (ssh, admits_anybody) = over_ssh.unzip();
         if found.has_code(&Code::UserUnknown) {
             // PAM does not say why it refuses, and this is the likely cause.
             for refused in steps
@@ -114,6 +120,9 @@ impl LoginChecker for Broker {
             profiles,
             client: request.client.clone(),
             client_kind: kind.name().to_owned(),
+            admits_ssh_users: admits_anybody.flatten() == Some(true)
+                || ssh.as_ref().is_some_and(|step| !step.has_failed()),
+            ssh: ssh.map(Into::into),
             ..CheckLoginResponse::default()
         })
     }

@@ -84,34 +84,6 @@ pub(super) fn against_keys(settings: &SshdSettings) -> Option<String> {
     })
 }
 
-pub(super) fn names_groups(settings: &SshdSettings) -> bool {
-    settings.value("AllowGroups").is_some() || settings.value("DenyGroups").is_some()
-}
-
-/// Returns the keyword that excludes a user from every address.
-pub(super) fn refusal(
-    settings: &SshdSettings,
-    user: &str,
-    groups: &[String],
-) -> Option<&'static str> {
-    let has_group = |pattern: &str| groups.iter().any(|group| matches(pattern, group));
-    // The part after the last @ is for the address of the client.
-    let may_be_user =
-        |pattern: &str| matches(pattern.rsplit_once('@').map_or(pattern, |it| it.0), user);
-    let is_user = |pattern: &str| !pattern.contains('@') && matches(pattern, user);
-    let denies = |keyword, is_meant: &dyn Fn(&str) -> bool| {
-        settings.values(keyword).any(is_meant).then_some(keyword)
-    };
-    let omits = |keyword, is_meant: &dyn Fn(&str) -> bool| {
-        let mut patterns = settings.values(keyword).peekable();
-        (patterns.peek().is_some() && !patterns.any(is_meant)).then_some(keyword)
-    };
-    denies("DenyUsers", &is_user)
-        .or_else(|| omits("AllowUsers", &may_be_user))
-        .or_else(|| denies("DenyGroups", &has_group))
-        .or_else(|| omits("AllowGroups", &has_group))
-}
-
 fn line_if(
     settings: &SshdSettings,
     keyword: &str,
@@ -119,25 +91,6 @@ fn line_if(
 ) -> Option<String> {
     let value = settings.values(keyword).find(|value| is_meant(value))?;
     Some(format!("{keyword} {value}"))
-}
-
-/// Matches a pattern with `*` and `?`, byte by byte as sshd does.
-fn matches(pattern: &str, name: &str) -> bool {
-    // For each length: whether the pattern so far matches that many bytes of the name.
-    let mut matched: Vec<bool> = (0..=name.len()).map(|length| length == 0).collect();
-    for wanted in pattern.bytes() {
-        matched = if wanted == b'*' {
-            let first = matched.iter().position(|it| *it);
-            (0..=name.len())
-                .map(|length| first.is_some_and(|first| length >= first))
-                .collect()
-        } else {
-            let longer = matched.iter().zip(name.bytes());
-            let longer = longer.map(|(before, byte)| *before && (wanted == b'?' || wanted == byte));
-            std::iter::once(false).chain(longer).collect()
-        };
-    }
-    matched.last() == Some(&true)
 }
 
 const OF_CONNECTION: [&str; 6] = [
@@ -164,7 +117,7 @@ const KEY_BITS: u32 = 3072;
 
 #[cfg(test)]
 mod tests {
-    use super::{Conditions, SshdSettings, against_keys, against_sessions, refusal};
+    use super::{Conditions, SshdSettings, against_keys, against_sessions};
 
     #[test]
     fn block_that_only_concerns_passwords_is_no_condition() {
@@ -182,28 +135,6 @@ mod tests {
         ] {
             let written = format!("Port 22\nMatch Address *\n{lines}");
             assert_eq!(Conditions::of(&written), expected, "{lines}");
-        }
-    }
-
-    #[test]
-    fn user_is_refused_only_if_sshd_would_refuse_every_address() {
-        let groups = ["users".to_owned(), "domain users@corp.example".to_owned()];
-        for (printed, expected) in [
-            ("port 22", None),
-            ("allowgroups admins", Some("AllowGroups")),
-            ("allowgroups admins\nallowgroups domain users@*", None),
-            ("allowgroups Users", Some("AllowGroups")),
-            ("allowgroups users\ndenygroups *@corp.*", Some("DenyGroups")),
-            ("allowusers a?n@10.*", None),
-            ("allowusers an\nallowusers *x", Some("AllowUsers")),
-            ("denyusers ann@10.*", None),
-            ("allowusers ann\ndenyusers *", Some("DenyUsers")),
-        ] {
-            assert_eq!(
-                refusal(&SshdSettings::parse(printed), "ann", &groups),
-                expected,
-                "{printed}"
-            );
         }
     }
 

@@ -172,7 +172,13 @@ impl Entry {
                 }
             },
             client: client.to_string(),
-            client_kind: client_kind.map_or("", LoginClient::name).to_owned(),
+            client_kind: match client_kind {
+                // Scripts know only this name.
+                Some(LoginClient::Ssh) => LoginClient::X2GoClient.name(),
+                other => other.map_or("", LoginClient::name),
+            }
+            .to_owned(),
+            is_over_ssh: *client_kind == Some(LoginClient::Ssh),
             is_refusal: *access != Access::LoggedIn,
             ..Event::default()
         }

@@ -80,8 +80,8 @@ pub(super) struct CheckPage {
 }
 
 impl CheckPage {
-    fn is_for_browser(&self) -> bool {
-        LoginClient::parse(&self.check.client_kind) == Some(LoginClient::Browser)
+    fn is_for(&self, kind: LoginClient) -> bool {
+        LoginClient::parse(&self.check.client_kind) == Some(kind)
     }
 
     fn broker_failures(&self) -> Vec<&StepRow> {
