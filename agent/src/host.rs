@@ -10,6 +10,7 @@ pub mod display;
 pub mod faults;
 pub mod load;
 pub mod local_socket;
+pub(crate) mod mounts;
 pub mod programs;
 pub mod sockets;
 
@@ -209,7 +210,8 @@ pub(crate) async fn is_member(user: &Username, group: &str) -> Option<bool> {
     tokio::time::timeout(LOOK_UP_TIMEOUT, found).await.ok()??
 }
 
-fn look_up_member(user: &Username, group: &str) -> Option<bool> {
+/// Like [`is_member`], but it may block.
+pub(crate) fn look_up_member(user: &Username, group: &str) -> Option<bool> {
     let Some(user) = User::from_name(user.as_str()).ok()? else {
         return Some(false);
     };

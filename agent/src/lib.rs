@@ -24,6 +24,7 @@ pub mod app;
 mod check;
 pub mod cli;
 pub mod config;
+mod escapes;
 pub mod expiry;
 pub mod host;
 pub mod inventory;

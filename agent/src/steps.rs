@@ -11,8 +11,10 @@
 pub(crate) mod account;
 mod cleaner;
 mod folders;
+mod homes;
 mod limit;
 mod needs;
+mod process_limit;
 mod sshd;
 mod user_files;
 mod users;
@@ -102,6 +104,7 @@ impl Steps {
             return None;
         }
         self.0.logins.send_replace(());
+        let target = target.with_ports_of_sshd(&self.0.sshd.ports());
         let deadline = Instant::now() + ADMISSION_TIMEOUT;
         let methods = target.methods.as_ref();
         let without_method = methods.and_then(|methods| self.0.sshd.without_method(methods));
@@ -171,6 +174,7 @@ impl Steps {
             name_service,
             ..
         } = &*self.0;
+        let target = target.with_ports_of_sshd(&sshd.ports());
         let (methods, is_for_browser) = (target.methods.clone(), target.is_for_browser);
         let (mut results, of_target, keys, cleaner) = tokio::join!(
             self.of_user(user),
@@ -293,8 +297,19 @@ impl Steps {
         };
         self.0.name_service.note(&account.name);
         self.0.folders.note_home(&account.dir);
-        let admitted = self.0.sshd.of_user(&account).await;
-        (Some(account), vec![found, admitted])
+        let (user, checked, mounts) =
+            (user.clone(), account.clone(), self.0.folders.mounts.clone());
+        let (admitted, local) = tokio::join!(
+            self.0.sshd.of_user(&account),
+            host::ask(move || (
+                process_limit::check(&user, &checked),
+                mounts.check_home(&checked.dir)
+            )),
+        );
+        let (limit, unmounted) = local.unwrap_or_default();
+        let mut results = vec![limit.unwrap_or(found), admitted];
+        results.extend(unmounted);
+        (Some(account), results)
     }
 
     /// Returns whether the user's home is certainly full or read-only.
@@ -313,7 +328,8 @@ impl Steps {
         let Ok((account, mut results)) = quick else {
             return vec![Step::Account.unknown("the name service does not answer")];
         };
-        let Some(account) = account else {
+        let is_unmounted = results.iter().any(|result| result.is_of(Step::Home));
+        let Some(account) = account.filter(|_| !is_unmounted) else {
             return results;
         };
         let Shared { shim, probing, .. } = &*self.0;
@@ -336,7 +352,8 @@ impl Steps {
                 .missing_role(user)
                 .await);
         } else if home.answer() == Some(&FolderState::Missing) {
-            failure = self.0.folders.missing_role(user).await;
+            failure = self.0.folders.unmountable(&account.dir).await;
+            failure = failure.or(self.0.folders.missing_role(user).await);
         }
         results
             .push(failure.unwrap_or_else(|| folders::of_home(&account.dir, &home, !ages.hangs())));

@@ -113,6 +113,7 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
     (
         "agent/src",
         &[
+            "escapes",
             "inventory",
             "shim_client",
             "host",

@@ -14,8 +14,10 @@ use shim::folder_state::FolderState;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::homes::HomeMounts;
 use super::limit::STEP_TIMEOUT;
 use crate::config::Config;
+use crate::host;
 use crate::inventory::Backend;
 use crate::shim_client::{ShimClient, ShimError};
 
@@ -28,6 +30,7 @@ pub(super) struct Folders {
     of_database: Option<String>,
     /// The homes of the last users.
     homes: Mutex<VecDeque<PathBuf>>,
+    pub(super) mounts: HomeMounts,
     last_room: Mutex<StepResult>,
 }
 
@@ -50,6 +53,7 @@ impl Folders {
                 .filter(|it| it.starts_with('/'))
                 .map(str::to_owned),
             homes: Mutex::default(),
+            mounts: HomeMounts::default(),
             last_room: Mutex::new(Step::Room.unknown("the agent has just started")),
         }
     }
@@ -78,11 +82,39 @@ impl Folders {
             folders.extend(self.of_database.clone());
         }
         let states = self.states(&folders).await;
+        // After the look at the folders, which makes the automounter mount them.
+        self.mounts.refresh().await;
         let mut found = folders.iter().map(String::as_str).zip(states);
         let of_homes: Vec<_> = found.by_ref().take(n_of_homes).collect();
         let room = of_room(&found.collect::<Vec<_>>());
         locked(&self.last_room).clone_from(&room);
-        [of_all_homes(&of_homes), room]
+        let unmounted = self.all_unmounted(&of_homes).await;
+        [unmounted.unwrap_or_else(|| of_all_homes(&of_homes)), room]
+    }
+
+    /// Returns a failure if none of these folders with homes is mounted.
+    async fn all_unmounted(&self, states: &[(&str, Probed<FolderState>)]) -> Option<StepResult> {
+        let states = states.iter().map(|(folder, state)| {
+            let state = state.answer().copied().unwrap_or(FolderState::Usable);
+            (PathBuf::from(folder), state)
+        });
+        let (states, mounts) = (Vec::from_iter(states), self.mounts.clone());
+        let faults = host::look(move || {
+            let faults = states
+                .iter()
+                .map(|(folder, state)| mounts.fault(folder, *state));
+            faults.collect::<Option<BTreeSet<String>>>()
+        });
+        let faults = timeout(STEP_TIMEOUT, faults).await.ok()???;
+        Some(Step::Home.failed(Code::HomeNotMounted, Vec::from_iter(faults).join(", ")))
+    }
+
+    /// Returns a failure if a home that was not found is one for the automounter.
+    pub(super) async fn unmountable(&self, home: &Path) -> Option<StepResult> {
+        self.mounts.refresh().await;
+        let (home, mounts) = (home.to_owned(), self.mounts.clone());
+        let failure = host::look(move || mounts.check_missing_home(&home));
+        timeout(STEP_TIMEOUT, failure).await.ok()??
     }
 
     /// Returns a failure if x2goserver uses PostgreSQL, and has no password for a user whose home works.

@@ -61,6 +61,16 @@ pub(crate) fn port_of(number: u32) -> Option<u16> {
 }
 
 impl Target {
+    /// For a browser, the broker connects to a port on which sshd is set to listen, whatever the profile says.
+    pub(super) fn with_ports_of_sshd(self, ports: &BTreeSet<u16>) -> Self {
+        let is_replaced =
+            self.is_for_browser && self.port.is_some_and(|port| !ports.contains(&port));
+        Self {
+            port: ports.first().copied().filter(|_| is_replaced).or(self.port),
+            ..self
+        }
+    }
+
     /// Blocks.
     pub(super) fn steps(self) -> Vec<StepResult> {
         let needs = Needs {

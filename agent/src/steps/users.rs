@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::{Code, Problem, StepResult, Username};
+use proto::{Code, Problem, Step, StepResult, Username};
 use tokio::time::Instant;
 
 /// Each user with the step, and the time of the last attempt.
@@ -38,7 +38,9 @@ impl StoppedUsers {
     /// of an existing account count.
     pub(super) fn examined_on_request(&mut self, user: &Username, results: &[StepResult]) {
         let first_failure = results.iter().find(|result| result.has_failed());
-        if self.0.contains_key(user) || first_failure.is_some_and(is_slow) {
+        let is_own =
+            |failure: &StepResult| is_slow(failure) || failure.has_code(&Code::ProcessLimit);
+        if self.0.contains_key(user) || first_failure.is_some_and(is_own) {
             self.examined(user, results);
         }
     }
@@ -73,7 +75,10 @@ impl StoppedUsers {
         });
         self.0
             .iter()
-            .map(|(user, (failure, _))| (user.clone(), is_slow(failure)))
+            // The quick steps never find that a home is fine.
+            .map(|(user, (failure, _))| {
+                (user.clone(), is_slow(failure) || failure.is_of(Step::Home))
+            })
             .collect()
     }
 

@@ -97,6 +97,8 @@ impl Hint {
             Code::AccountExpired => Self::Anywhere("account expired"),
             Code::UserFileWrong => Self::Anywhere("problem with your files"),
             Code::DatabaseRoleMissing => Self::Anywhere("account not set up"),
+            Code::ProcessLimit => Self::Anywhere("too many processes"),
+            Code::HomeNotMounted => Self::OnAllServers("home not available"),
             Code::AccountMissing => Self::OnAllServers("no account on the server"),
             Code::AccountUnsupported => Self::OnAllServers("account not supported"),
             Code::SshdRefuses | Code::SshdForbidsSessions => {

@@ -30,6 +30,7 @@ use crate::web::common::{BrowserSocket, ServerMessage};
 use ending::{EndReason, ServerFailure};
 pub use gate::{DesktopGate, DesktopLimits, DesktopRequest, DesktopServices, PromptOutcome};
 use opening::Opening;
+pub(super) use ssh::connect;
 
 impl<G: DesktopGate> DesktopServices<G> {
     /// Serves the WebSocket of a page until its desktop ends. `on_admission` runs once the desktop counts for its limits.
@@ -112,6 +113,15 @@ impl<G: DesktopGate> DesktopServices<G> {
     /// Asks the agent for the cause of a failure, with the steps of `x2gobrokerctl check-login`.
     async fn find_cause(&self, failure: &mut ServerFailure, desktop: &Desktop) {
         let view = self.feed.view();
+        if let Some(server) = view.node(&desktop.node)
+            && server.reachability.is_streaming()
+            && server
+                .problems
+                .iter()
+                .all(|problem| problem.code != proto::Code::SshPortClosed)
+        {
+            failure.note_listening_sshd();
+        }
         let Some(agent) = view.link(&desktop.node).filter(|_| failure.needs_check()) else {
             return;
         };

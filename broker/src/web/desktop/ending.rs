@@ -53,6 +53,8 @@ pub(super) struct ServerFailure {
     symptom: Symptom,
     /// The step of the login that explains it.
     cause: Option<StepResult>,
+    /// What no step can check, but the symptom suggests.
+    suspicion: Option<&'static str>,
 }
 
 /// What the broker has seen. The texts are for operators.
@@ -174,6 +176,7 @@ impl EndReason {
             command: desktop.options.command.clone(),
             symptom,
             cause,
+            suspicion: None,
         }))
     }
 
@@ -310,6 +313,17 @@ impl ServerFailure {
         }
     }
 
+    /// Notes that the agent is reachable, and has found sshd listening.
+    pub(super) fn note_listening_sshd(&mut self) {
+        let is_blocked = matches!(
+            self.symptom,
+            Symptom::Screen(ScreenError::Connection(
+                russh::Error::IO(_) | russh::Error::Elapsed(_) | russh::Error::Disconnect
+            ))
+        );
+        self.suspicion = is_blocked.then_some(BLOCKED);
+    }
+
     /// Takes the cause from the results of these steps.
     pub(super) fn explain(&mut self, results: Vec<StepResult>) {
         let suspects = self.symptom.possible_causes();
@@ -326,9 +340,10 @@ impl ServerFailure {
     /// Returns the symptom and the cause, for operators.
     pub(super) fn details(&self) -> String {
         let symptom = runtime::chain_text(&self.symptom);
-        match &self.cause {
-            Some(cause) => format!("{symptom}: {}", cause.text),
-            None => symptom,
+        match (&self.cause, self.suspicion) {
+            (Some(cause), _) => format!("{symptom}: {}", cause.text),
+            (None, Some(suspicion)) => format!("{symptom}; {suspicion}"),
+            (None, None) => symptom,
         }
     }
 
@@ -336,7 +351,7 @@ impl ServerFailure {
     fn stuck(&self) -> Option<StuckSession<'_>> {
         let is_stuck = match &self.symptom {
             Symptom::Screen(ScreenError::Hangs) | Symptom::Interrupted(ScreenError::Hangs) => true,
-            _ => self.is_about_home(),
+            _ => self.is_about_home() || self.is_at_process_limit(),
         };
         Some(StuckSession {
             server: self.node.as_str(),
@@ -349,7 +364,14 @@ impl ServerFailure {
             cause.is_of(Step::Home)
                 && !cause.has_code(&Code::UserFileWrong)
                 && !cause.has_code(&Code::DatabaseRoleMissing)
+                && !cause.has_code(&Code::HomeNotMounted)
         })
+    }
+
+    fn is_at_process_limit(&self) -> bool {
+        self.cause
+            .as_ref()
+            .is_some_and(|cause| cause.has_code(&Code::ProcessLimit))
     }
 
     fn advice_after_early_end(&self) -> String {
@@ -382,6 +404,14 @@ impl ServerFailure {
             );
         }
         match &self.symptom {
+            _ if self.is_at_process_limit() => {
+                let offer = self.stuck().map(|_| format!(" Ending your session frees its processes. {LOSS}"));
+                format!(
+                    "You have reached your limit of processes on {server}{why}. Wait until some have ended, or ask your \
+                     administrator.{}",
+                    offer.unwrap_or_default()
+                )
+            }
             Symptom::NoKey => format!(
                 "{server} could not prepare your login{why}; if this happens again, tell your administrator."
             ),
@@ -483,6 +513,8 @@ pub(super) fn last_notice(view: &FarmView, node: &NodeId) -> u64 {
     last.copied().unwrap_or_default()
 }
 
+/// All logins of browsers come from the few addresses of the brokers.
+const BLOCKED: &str = "sshd is listening, so a firewall, its rate limit or fail2ban may block the address of this broker";
 const LOSS: &str = "Unsaved work is lost if you end it.";
 /// A desktop that is missing or crashes has gone from the page before this time. On a busy server, x2goserver's scripts
 /// alone take 15 s to end its session. An agent waits less, because it draws conclusions about the whole server.

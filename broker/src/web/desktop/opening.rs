@@ -375,7 +375,15 @@ impl<'a, G: DesktopGate, S: AsyncRead + AsyncWrite + Unpin> Opening<'a, G, S> {
     async fn next_report(&mut self, screen: &mut Screen) -> Result<Report, EndReason> {
         let text = &opening(&self.choice.desktop);
         let mut report = pin!(screen.next_report());
-        let waited = self.browser.wait_for(text, &mut report).await;
+        let usual = pin!(timeout(USUAL_START, &mut report));
+        let waited = match self.browser.wait_for(text, usual).await {
+            Ok(Ok(report)) => Ok(report),
+            Ok(Err(_elapsed)) => {
+                let text = &still_opening(&self.choice.desktop);
+                self.browser.wait_for(text, &mut report).await
+            }
+            Err(disconnected) => Err(disconnected),
+        };
         if waited.is_err() {
             let _for_nobody = report.await;
         }
@@ -468,6 +476,14 @@ fn opening(desktop: &Desktop) -> String {
     format!("{verb} your {}…", desktop.options.kind.noun())
 }
 
+fn still_opening(desktop: &Desktop) -> String {
+    format!(
+        "This takes longer than usual. {} may be busy, or may be waiting for your home folder or a login script. Waiting for up \
+         to three more minutes…",
+        desktop.node.short()
+    )
+}
+
 fn logging_in(desktop: &Desktop) -> String {
     format!("Logging in to {}…", desktop.node.short())
 }
@@ -482,6 +498,8 @@ fn find_sshd(view: &FarmView, desktop: &Desktop) -> Option<(Routes, PublicKey)> 
     ))
 }
 
+/// A start takes a few seconds once it has its turn.
+const USUAL_START: Duration = Duration::from_secs(20);
 /// A login starts again if another tab has started a session meanwhile, or its server has been drained.
 const MAX_ATTEMPTS: usize = 5;
 /// A small server starts some hundred desktops in this time.
