@@ -16,6 +16,7 @@ mod postgres;
 mod processes;
 mod profiles;
 mod reading;
+mod shutdown;
 mod source;
 mod sqlite;
 mod state;

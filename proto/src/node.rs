@@ -196,6 +196,8 @@ pub struct NodeState {
     pub demand: Option<Demand>,
     /// Whether the server accepts new sessions.
     pub readiness: Readiness,
+    /// The time of a scheduled shutdown or reboot, as Unix time. The server stays ready.
+    pub shutdown_at: Option<u64>,
 }
 
 /// A message with a missing or invalid field.
@@ -275,6 +277,7 @@ impl From<NodeState> for v1::NodeState {
             load: state.load,
             demand: state.demand.as_ref().map(demand_to_wire),
             readiness: Some(state.readiness.into()),
+            shutdown_at: state.shutdown_at,
         }
     }
 }
@@ -295,6 +298,7 @@ impl TryFrom<v1::NodeState> for NodeState {
             load: wire.load,
             demand: wire.demand.as_ref().map(demand_from_wire),
             readiness: readiness.into(),
+            shutdown_at: wire.shutdown_at,
         })
     }
 }
@@ -369,6 +373,7 @@ mod tests {
                 }),
                 ..Drain::new("new disks")
             }),
+            shutdown_at: None,
         };
         let mut wire = v1::NodeState::from(state.clone());
         assert_eq!(NodeState::try_from(wire.clone()), Ok(state));

@@ -220,6 +220,7 @@ impl SimServer {
             } else {
                 Readiness::Ready
             },
+            shutdown_at: None,
         }
     }
 

@@ -1,9 +1,9 @@
-//! Warns the users whom the deadline of a drain affects: when the drain begins, and shortly before the deadline.
+//! Warns the users whom the deadline of a drain or a scheduled shutdown affects: at once, and shortly before that time.
 
 use std::time::Duration;
 
 use proto::notice::{Cause, Kind, Notice};
-use proto::{AtDeadline, Drain, Readiness, Session};
+use proto::{AtDeadline, Drain, Session};
 use runtime::Clock;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -17,15 +17,15 @@ pub async fn run(inventory: Inventory, clock: Clock, stop: CancellationToken) {
     loop {
         let now = clock.since_epoch();
         let snapshot = inventory.snapshot();
-        let wanted = match &snapshot.state.readiness {
-            Readiness::Draining(drain) => {
+        let wanted = match &snapshot.maintenance {
+            // The warnings of the last agent process stay until its sessions are known.
+            _ if snapshot.lacks_x2go_sessions => None,
+            Some(drain) => {
                 let sessions = snapshot.sessions.values();
                 let warnings = sessions.filter_map(|session| warning(drain, session, now));
                 Some((warnings.collect(), last_reminder(drain, now)))
             }
-            Readiness::Ready | Readiness::Full => Some((Vec::new(), Duration::ZERO)),
-            // These hide a drain.
-            Readiness::NotReady { .. } | Readiness::Leaving => None,
+            None => Some((Vec::new(), Duration::ZERO)),
         };
         if wanted != last {
             if let Some((warnings, reminder)) = wanted.clone() {

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::demand::{LiveSession, Measurement};
 use super::logins::Host;
 use super::reading::{Owner, Reading};
+use super::shutdown::Shutdown;
 use super::state::admission::{LoginStage, Request, Verdict};
 use super::state::{Browsers, KnownKinds, Now, Snapshot, State};
 use super::{drain, profiles};
@@ -413,6 +414,9 @@ impl Inventory {
                 .starts
                 .set_software(host.software_changed, now.instant);
             state.barrier = host.barrier;
+            // The file stays if an inhibitor has prevented the shutdown.
+            let is_ahead = |shutdown: &Shutdown| shutdown.at > now.since_epoch.as_secs();
+            state.shutdown = host.shutdown.clone().filter(is_ahead);
         });
     }
 

@@ -6,6 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use runtime::distribution::X2GOSERVER_FOLDERS;
 
+use super::shutdown::Shutdown;
+
 /// What these files say.
 #[derive(Debug)]
 pub(super) struct Host {
@@ -13,6 +15,7 @@ pub(super) struct Host {
     pub(super) software_changed: Option<Duration>,
     /// The file that keeps all users except root from logging in, if it exists: pam_nologin(8).
     pub(super) barrier: Option<&'static str>,
+    pub(super) shutdown: Option<Shutdown>,
 }
 
 impl Host {
@@ -26,6 +29,7 @@ impl Host {
         Self {
             software_changed: folders.filter_map(changed).max(),
             barrier: BARRIERS.into_iter().find(|file| Path::new(file).exists()),
+            shutdown: Shutdown::read(),
         }
     }
 }

@@ -26,6 +26,7 @@ use super::history::{Asked, History};
 use super::notices::NoticeBook;
 use super::profiles::Profiles;
 use super::reading::{self, Reading};
+use super::shutdown::Shutdown;
 use blame::Sign;
 pub use blame::{Blame, Culprit};
 use calls::Calls;
@@ -68,6 +69,7 @@ pub(super) struct State {
     pub(super) read_error: Option<String>,
     /// The file that keeps users from logging in, if there is one.
     pub(super) barrier: Option<&'static str>,
+    pub(super) shutdown: Option<Shutdown>,
     /// Whether a step of the login fails for all users.
     pub(super) logins_would_fail: bool,
     pub(super) is_leaving: bool,
@@ -123,6 +125,8 @@ impl Now {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Snapshot {
     pub state: NodeState,
+    /// The drain or shutdown of which users are warned.
+    pub maintenance: Option<Drain>,
     /// Numbers of sessions and reservations of profiles.
     pub profiles: BTreeMap<SessionProfileId, u32>,
     /// The sessions of X2Go and xpra.
@@ -406,7 +410,9 @@ impl State {
                 load: self.load(),
                 demand: self.demand(now.instant),
                 readiness: self.readiness(now),
+                shutdown_at: self.shutdown.as_ref().map(|shutdown| shutdown.at),
             },
+            maintenance: self.maintenance(now),
             profiles: self.count_by_profile(),
             sessions: x2go
                 .chain(xpra)
@@ -531,6 +537,27 @@ impl State {
             Some(max) if n_sessions >= max => Readiness::Full,
             _ => Readiness::Ready,
         }
+    }
+
+    /// Of a drain and a shutdown, returns the one that first takes the users' sessions away.
+    fn maintenance(&self, now: Now) -> Option<Drain> {
+        let drain = self
+            .drain
+            .clone()
+            .filter(|drain| drain.due(now.since_epoch).is_none());
+        let Some(shutdown) = &self.shutdown else {
+            return drain;
+        };
+        let comes_first = |drain: &Drain| {
+            drain
+                .deadline
+                .is_some_and(|it| it.action != AtDeadline::Accept && it.at <= shutdown.at)
+        };
+        Some(
+            drain
+                .filter(comes_first)
+                .unwrap_or_else(|| shutdown.as_drain()),
+        )
     }
 
     /// Returns the failed starts because of which users should get other servers now. From time to time, one user may try.

@@ -226,9 +226,11 @@ mod tests {
             counts: Counts::default(),
             load: None,
             readiness: Readiness::Ready,
+            shutdown_at: None,
         };
         Arc::new(Snapshot {
             shortage: None,
+            maintenance: None,
             lacks_x2go_sessions: false,
             state,
             profiles: BTreeMap::new(),

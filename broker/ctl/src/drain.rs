@@ -285,6 +285,7 @@ mod tests {
                 },
                 load: None,
                 readiness,
+                shutdown_at: None,
             };
             progress(Some(&state))
                 .ok()

@@ -20,6 +20,7 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         load,
         demand: _,
         readiness,
+        shutdown_at,
     } = NodeState::try_from(state)?;
     let mut text = format!(
         "{}: {}\nagent {}, generation {}, version {}\n",
@@ -33,6 +34,9 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         "sessions: {} running, {} suspended, {} started in the last 30 s, {} reserved\n",
         counts.active, counts.suspended, counts.recently_started, counts.reserved
     );
+    if let Some(at) = shutdown_at {
+        text += &format!("shutdown: scheduled for {}\n", runtime::local_time(at));
+    }
     if let Some(load) = load {
         text += &format!(
             "{} cores of {} MHz, {} of {} MB used, load {:.2} {:.2}\n",

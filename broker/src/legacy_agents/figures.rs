@@ -72,6 +72,7 @@ pub(super) fn state(load: Option<Load>, n_sessions: u32, in_flight: u32) -> Node
         load: Some(load.unwrap_or_else(|| estimated_load(n_sessions))),
         demand: None,
         readiness: Readiness::Ready,
+        shutdown_at: None,
     }
 }
 

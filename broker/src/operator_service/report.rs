@@ -202,6 +202,10 @@ fn server(node: &NodeView, now: Moment) -> Server {
         certificate_end: certificate_end(member),
         version: member.advert.software.clone(),
         labels: member.advert.labels.to_string(),
+        shutdown: state
+            .shutdown_at
+            .filter(|_| node.reachability.is_live())
+            .unwrap_or_default(),
         ..with_state
     }
 }

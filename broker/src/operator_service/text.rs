@@ -8,7 +8,7 @@ use proto::{Code, Problem, Subject};
 
 use crate::farm::names::first_names;
 
-/// Returns why a server is in its state, and what happens at the deadline of a drain: the text after the
+/// Returns why a server is in its state, and what happens at the deadline of a drain or at a shutdown: the text after the
 /// state, such as ` "new disks", suspends in 2 hours (2026-12-28 18:00 UTC)`.
 pub fn details(server: &Server, now: u64) -> String {
     let reason = match server.reason.as_str() {
@@ -20,14 +20,12 @@ pub fn details(server: &Server, now: u64) -> String {
         "terminate" => "terminates",
         _ => "ends",
     };
-    // Without a deadline, it is 0.
-    match server.deadline.checked_sub(now) {
-        Some(left) => {
-            let date = runtime::local_time(server.deadline);
-            format!("{reason}, {action} in {} ({date})", span(left))
-        }
-        None => reason,
-    }
+    // A time that is not set is 0.
+    let times = [(action, server.deadline), ("shuts down", server.shutdown)].map(|(what, at)| {
+        let left = span(at.checked_sub(now)?);
+        Some(format!(", {what} in {left} ({})", runtime::local_time(at)))
+    });
+    reason + &String::from_iter(times.into_iter().flatten())
 }
 
 /// Returns what a session of a profile needs, such as `1.5 GB, 0.20 cores`.

@@ -83,7 +83,7 @@ struct Pool<'s> {
 #[derive(Clone, Debug)]
 struct Candidate<'s> {
     near: Near<'s>,
-    /// An index in [`Placement::pools`], or one beyond them if its pool has failed.
+    /// An index in [`Placement::pools`], or one beyond them if its pool has failed or it will shut down.
     pool: usize,
     /// After a refusal, computed from the state in the answer.
     score: Score,
@@ -146,7 +146,44 @@ impl<'s> Placement<'s> {
         }
         placement.add_pool(None, sample.others, context.bounds);
         placement.assume_usual_growth();
+        placement.postpone_shutdowns();
         placement
+    }
+
+    /// Moves servers with a scheduled shutdown behind all others, if one of those has room. A whole farm may have the same
+    /// hour, and then nothing changes.
+    fn postpone_shutdowns(&mut self) {
+        let states = self.candidates.iter().map(|it| it.near.server.state);
+        let mut states = states.chain(self.reserve.iter().map(|(near, _)| near.server.state));
+        let is_better = |state: &NodeState| {
+            state.shutdown_at.is_none()
+                && is_below_overflow(state, self.profile, self.estimates)
+                && self.score(state).drawback().is_none()
+        };
+        if states.clone().all(|state| state.shutdown_at.is_none()) || !states.any(is_better) {
+            return;
+        }
+        let beyond = self.last_pool() + 1;
+        let of_reserve = self.reserve.iter_mut().map(|(near, pool)| (&*near, pool));
+        let of_candidates = self
+            .candidates
+            .iter_mut()
+            .map(|it| (&it.near, &mut it.pool));
+        for (near, pool) in of_reserve.chain(of_candidates) {
+            if near.server.state.shutdown_at.is_some() {
+                *pool = beyond;
+            }
+        }
+    }
+
+    /// Returns why a candidate comes after others with a higher load.
+    fn drawback(&self, candidate: &Candidate<'_>) -> Option<&'static str> {
+        let is_postponed =
+            candidate.pool > self.last_pool() && candidate.near.server.state.shutdown_at.is_some();
+        candidate
+            .score
+            .drawback()
+            .or(is_postponed.then_some("shutdown scheduled"))
     }
 
     fn add_pool(
@@ -362,7 +399,7 @@ impl<'s> Placement<'s> {
     /// concurrent logins would all find the same best server.
     fn add_best_servers_if_needed(&mut self) {
         let best = self.best(Candidate::is_not_asked);
-        let is_good = |best: &Candidate<'_>| best.score.drawback().is_none() && !best.is_over_share;
+        let is_good = |best: &Candidate<'_>| self.drawback(best).is_none() && !best.is_over_share;
         if best.is_some_and(|best| self.scanned || is_good(best)) {
             return;
         }

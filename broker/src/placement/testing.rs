@@ -18,6 +18,7 @@ pub(super) fn ready(counts: Counts, load: Load) -> NodeState {
         load: Some(load),
         demand: Some([].into()),
         readiness: Readiness::Ready,
+        shutdown_at: None,
     }
 }
 

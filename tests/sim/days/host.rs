@@ -140,6 +140,7 @@ impl<'m> Host<'m> {
             load: Some(self.measurement.load),
             demand: Some(self.measurement.demand(sessions, reserved)),
             readiness: Readiness::Ready,
+            shutdown_at: None,
         };
         v1::NodeState::from(state).try_into().unwrap()
     }

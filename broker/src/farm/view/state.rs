@@ -487,6 +487,7 @@ fn unknown_state() -> NodeState {
         readiness: Readiness::NotReady {
             reason: "this broker is not connected to its agent yet".to_owned(),
         },
+        shutdown_at: None,
     }
 }
 

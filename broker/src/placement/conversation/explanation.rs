@@ -97,7 +97,7 @@ impl fmt::Display for Placement<'_> {
             let node = candidate.near.server.node;
             write!(f, "{lead}{node} {:.2}", candidate.score.load())?;
             let over_share = candidate.is_over_share.then_some("over its share");
-            if let Some(drawback) = candidate.score.drawback().or(over_share) {
+            if let Some(drawback) = self.drawback(candidate).or(over_share) {
                 write!(f, " ({drawback})")?;
             }
         }

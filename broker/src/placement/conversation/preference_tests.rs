@@ -17,6 +17,32 @@ fn loaded(cores_in_use: &[u32]) -> Vec<Member> {
     cores_in_use.iter().enumerate().map(member).collect()
 }
 
+#[test]
+fn server_with_a_shutdown_gets_sessions_only_if_no_other_has_room() {
+    for (cores_in_use, shutdowns, preferred, expected) in [
+        (&[0, 8][..], &[0][..], &[][..], "s1"),
+        (&[0, 8], &[0], &[0], "s1"),
+        (&[0, 15], &[0], &[], "s0"),
+        (&[0, 8], &[0, 1], &[], "s0"),
+        (&[0, 8], &[0, 1], &[1], "s1"),
+        // More servers than are candidates.
+        (&[0, 0, 0, 0, 0, 0, 0, 8], &[0, 1, 2, 3, 4, 5, 6], &[], "s7"),
+    ] {
+        let mut members = loaded(cores_in_use);
+        for idx in shutdowns {
+            let member: &mut Member = &mut members[*idx];
+            member.state.shutdown_at = Some(1);
+        }
+        let entries = Vec::from_iter((!preferred.is_empty()).then_some(preferred));
+        let (asked, explanation, _) = talk(&members, &entries, "");
+        assert_eq!(asked.trim_end_matches('!'), expected, "{explanation}");
+    }
+    let mut members = loaded(&[0, 8]);
+    members[0].state.shutdown_at = Some(1);
+    assert!(talk(&members, &[], "").1.ends_with("(shutdown scheduled)"));
+    assert_eq!(talk(&members, &[], "t").0, "s1 s0");
+}
+
 /// Answers successive requests: `c` refused as crowded, `w` since the login would fail, `o` as crowded with a state that has
 /// no room, `t` timed out. The next server admits the session. Returns the servers asked, the explanation, and how many
 /// servers were looked at.

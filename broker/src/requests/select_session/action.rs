@@ -58,6 +58,10 @@ pub(super) enum Call<'a> {
 
 /// The result of a [`Call`].
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most answers are admissions, and a login holds one at a time"
+)]
 pub(super) enum Answer<'a> {
     Admit(Result<Admission, AskError>),
     Suspend(Result<(), AskError>),

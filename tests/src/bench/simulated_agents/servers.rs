@@ -78,6 +78,7 @@ impl Server {
             load: Some(self.load.unwrap_or(load)),
             demand: Some(demand()),
             readiness: Readiness::Ready,
+            shutdown_at: None,
         }
     }
 }

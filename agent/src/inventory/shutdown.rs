@@ -1,0 +1,85 @@
+//! The shutdown or reboot that logind has scheduled, as after `shutdown -r +20`.
+
+use std::fs;
+
+use proto::{AtDeadline, Deadline, Drain, MAX_DRAIN_MESSAGE_BYTES};
+
+use crate::escapes::unescape;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Shutdown {
+    /// Unix time.
+    pub(super) at: u64,
+    message: String,
+}
+
+impl Shutdown {
+    pub(super) fn read() -> Option<Self> {
+        Self::parse(&fs::read_to_string(FILE).ok()?)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
+        // `shutdown -k` only sends messages.
+        if value("MODE=")?.starts_with("dry-") {
+            return None;
+        }
+        let message = unescape(value("WALL_MESSAGE=").unwrap_or_default());
+        let mut message = String::from_utf8_lossy(&message).replace(char::is_control, " ");
+        while message.len() > MAX_DRAIN_MESSAGE_BYTES {
+            message.pop();
+        }
+        Some(Self {
+            at: value("USEC=")?.parse::<u64>().ok()? / 1_000_000,
+            message,
+        })
+    }
+
+    /// Returns the drain that would mean the same for the users who work here.
+    pub(super) fn as_drain(&self) -> Drain {
+        Drain {
+            deadline: Some(Deadline {
+                at: self.at,
+                action: AtDeadline::Terminate,
+            }),
+            ..Drain::default()
+                .with_message(&self.message)
+                .unwrap_or_default()
+        }
+    }
+}
+
+/// Only root can write it.
+const FILE: &str = "/run/systemd/shutdown/scheduled";
+
+#[cfg(test)]
+mod tests {
+    use super::{MAX_DRAIN_MESSAGE_BYTES, Shutdown};
+
+    #[test]
+    fn only_a_real_shutdown_counts_and_its_message_fits_a_warning() {
+        let long = "ä".repeat(MAX_DRAIN_MESSAGE_BYTES);
+        for (lines, expected) in [
+            ("MODE=reboot", Some("")),
+            ("MODE=poweroff\nWALL_MESSAGE=New disks", Some("New disks")),
+            (
+                "MODE=halt\nWALL_MESSAGE=Sp\\303\\244ter\\n\\\"a\\\\b\\q",
+                Some("Später \"a\\b\\q"),
+            ),
+            (
+                &format!("MODE=kexec\nWALL_MESSAGE={long}"),
+                long.get(..MAX_DRAIN_MESSAGE_BYTES / 2 * 2),
+            ),
+            ("MODE=dry-reboot", None),
+            ("", None),
+        ] {
+            let found = Shutdown::parse(&format!("USEC=1799000000123456\nWARN_WALL=1\n{lines}\n"));
+            let found = found.map(|shutdown| (shutdown.at, shutdown.as_drain().message));
+            assert_eq!(
+                found,
+                expected.map(|it| (1_799_000_000, it.to_owned())),
+                "{lines}"
+            );
+        }
+    }
+}
