@@ -95,6 +95,7 @@ mod swapped;
 mod units;
 mod user_page;
 mod values;
+mod verdicts;
 mod versions;
 mod watchdog;
 mod week;

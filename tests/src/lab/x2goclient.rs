@@ -158,10 +158,15 @@ impl<'a> Desktop<'a> {
     /// Waits until the client shows a message, or its nxproxy has ended.
     pub fn wait_until_failed(&mut self) -> anyhow::Result<()> {
         let failed = wait_for(SEEN_TIMEOUT, || {
-            let has_ended = !self.log_lines(&["Session: Session terminated"]).is_empty();
-            Progress::when(has_ended || self.refuse_messages().is_err(), String::new)
+            Progress::when(self.has_failed(), String::new)
         });
         failed.with_context(|| self.diagnostics())
+    }
+
+    /// Returns whether the client shows a message, or its nxproxy has ended.
+    pub fn has_failed(&mut self) -> bool {
+        let has_ended = !self.log_lines(&["Session: Session terminated"]).is_empty();
+        has_ended || self.refuse_messages().is_err()
     }
 
     /// Returns whether the session has refused the client's connection.
