@@ -27,7 +27,7 @@ use super::vnc_server::VncServer;
 use super::window::{self, Fit};
 use super::{openbox, proxy};
 use crate::workarounds::stacking::{OldOrder, follow_active_window};
-use crate::workarounds::{kdrive, randr};
+use crate::workarounds::{kdrive, randr, root_state};
 
 /// A screen that is ready for a session of this kind.
 pub(super) struct Presentation {
@@ -88,6 +88,7 @@ impl Presentation {
                 _ = proxy.wait() => return Err(proxy::error(*kind, vnc)),
             }
             if matches!(kind, SessionKind::Rootless | SessionKind::Published) {
+                root_state::replace(session.display.clone()).await;
                 *fit = randr::follow(vnc.screen.display.clone(), session.display.clone(), size);
             } else if kind.is_rootless() {
                 follow_active_window(vnc.screen.display.clone(), session.display.clone());

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::commands::SYSTEM_PATH;
 use super::login::{self, quote};
-use super::session::program_environment;
+use super::sound;
 use crate::workarounds::QUIET_PERL;
 use desktop_entry::{command_of, program_of, translated_value_of, value_of};
 use entry_files::EntryFiles;
@@ -78,7 +78,7 @@ impl Application {
             "X2GO_SESSION={} {} DISPLAY=:{display} setsid sh -c {} &>/dev/null & sleep 1; kill -0 $! 2>/dev/null || wait $! || \
              case $? in 127) echo it is not installed ;; *) echo it has ended with an error ;; esac",
             quote(&[session.as_str()]),
-            program_environment(session, SessionKind::Published),
+            sound::environment(session, SessionKind::Published),
             quote(&[&self.command]),
         );
         let why = login::run(&self.name, &line, folder).await?;

@@ -20,7 +20,7 @@ use super::session_id::folder_of;
 use super::sound;
 use super::x11::Display;
 use crate::workarounds::resume::{self, allow_other_displays, forget_sshd};
-use crate::workarounds::{JAVA_WITHOUT_FRAMES, QUIET_PERL, WITH_SHORTCUTS, kdrive, spool};
+use crate::workarounds::{QUIET_PERL, WITH_SHORTCUTS, kdrive, spool};
 
 /// A session of the user on this server.
 pub(super) struct Session {
@@ -148,7 +148,7 @@ impl Session {
         } = self;
         let display = self.display.number;
         let id = quote(&[self.id.as_str()]);
-        let environment = program_environment(&self.id, kind);
+        let environment = sound::environment(&self.id, kind);
         // x2goruncommand does not care which X server runs.
         let kind = match kind {
             SessionKind::KDrive => SessionKind::Desktop,
@@ -274,16 +274,6 @@ impl ClientState {
         }
         Self::read(id) == Self::Suspended
     }
-}
-
-/// Returns the assignments in bash that the programs of a session need.
-pub(super) fn program_environment(session: &SessionId, kind: SessionKind) -> String {
-    let for_java = if kind.is_rootless() {
-        JAVA_WITHOUT_FRAMES
-    } else {
-        ""
-    };
-    format!("{} {for_java}", sound::environment(session, kind))
 }
 
 /// Returns a line of bash that looks for the program of a command. Only a login shell knows the user's search path.

@@ -15,6 +15,7 @@ pub(crate) mod randr;
 pub(crate) mod resize;
 pub(crate) mod resize_relay;
 pub(crate) mod resume;
+pub(crate) mod root_state;
 pub(crate) mod screen_saver;
 pub(crate) mod selections;
 pub(crate) mod splash;
@@ -29,8 +30,3 @@ pub(crate) const WITH_SHORTCUTS: &str = "/usr/lib/x2gobroker/with-shortcuts";
 ///
 /// Symptom: every start fails with "Unable to find free display port". Affects x2goserver 4.1.0.3 and 4.1.0.6.
 pub(crate) const QUIET_PERL: &str = "PERL_BADLANG=0";
-
-/// Java waits for a window manager to put its windows into frames, but that of a rootless session is on the client's display.
-///
-/// Symptom: a Swing program draws only a part of its window, and takes no keys. Affects OpenJDK 21.
-pub(crate) const JAVA_WITHOUT_FRAMES: &str = "_JAVA_AWT_WM_NONREPARENTING=1";
