@@ -174,6 +174,8 @@ impl Steps {
             name_service,
             ..
         } = &*self.0;
+        // An operator often checks right after an edit.
+        let _or_as_before = timeout(REFRESH_TIMEOUT, sshd.refresh()).await;
         let target = target.with_ports_of_sshd(&sshd.ports());
         let (methods, is_for_browser) = (target.methods.clone(), target.is_for_browser);
         let (mut results, of_target, keys, cleaner) = tokio::join!(
@@ -398,6 +400,8 @@ const ON_SERVER: [Step; 9] = [
     Step::Cleaner,
     Step::Desktop,
 ];
+/// sshd tells its settings within milliseconds.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Brokers wait 250 ms for the answer.
 const ADMISSION_TIMEOUT: Duration = Duration::from_millis(150);
 

@@ -1,5 +1,6 @@
 //! The way to a broker over SSH, as a step of a login. Its refusals never reach the daemon, so only a check can show them.
 
+use std::mem::take;
 use std::time::Duration;
 
 use proto::operator::CheckLoginResponse;
@@ -24,19 +25,34 @@ impl SshUse {
     pub(super) fn apply(self, check: &mut CheckLoginResponse) {
         let step = match (self, check.ssh.take().map(StepResult::from)) {
             (Self::Never, _) | (Self::Possible, None) => return,
-            (Self::Possible, Some(step)) => match step.outcome {
-                Outcome::Failed(code) => StepResult {
-                    outcome: Outcome::Warning(code),
-                    ..step
-                },
-                _ => step,
-            },
+            (Self::Possible, Some(step)) => as_warning(step),
             (Self::Certain, step) => step.unwrap_or_else(|| {
                 Step::Client.unknown("this broker has not checked the way over SSH")
             }),
         };
-        check.would_work &= !step.has_failed();
-        check.steps.push(step.into());
+        let steps = take(&mut check.steps).into_iter().map(StepResult::from);
+        // sshd checks the password itself.
+        let steps = steps.map(|step| {
+            if self == Self::Certain && step.is_of(Step::Password) {
+                as_warning(step)
+            } else {
+                step
+            }
+        });
+        let steps = Vec::from_iter(steps.chain([step]));
+        check.would_work = !steps.iter().any(StepResult::has_failed)
+            && check.profiles.iter().any(|profile| profile.would_work);
+        check.steps = steps.into_iter().map(Into::into).collect();
+    }
+}
+
+fn as_warning(step: StepResult) -> StepResult {
+    match step.outcome {
+        Outcome::Failed(code) => StepResult {
+            outcome: Outcome::Warning(code),
+            ..step
+        },
+        _ => step,
     }
 }
 
@@ -64,6 +80,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests {
     use proto::Code;
+    use proto::operator::ProfileCheck;
 
     use super::SshUse::{Certain, Never, Possible};
     use super::{CheckLoginResponse, Step, StepResult};
@@ -81,6 +98,10 @@ mod tests {
             let mut check = CheckLoginResponse {
                 ssh,
                 would_work: true,
+                profiles: vec![ProfileCheck {
+                    would_work: true,
+                    ..ProfileCheck::default()
+                }],
                 ..CheckLoginResponse::default()
             };
             usage.apply(&mut check);
