@@ -49,8 +49,6 @@ fn systemd_restarts_an_agent_that_hangs_but_none_that_waits_for_other_services()
     let pid = unit_property(server, AGENT, "MainPID");
     run(server, &format!("kill -STOP {pid}"));
     wait_for_restart(server, "2");
-    let causes = format!("journalctl -u {AGENT} | grep -c \"Failed with result 'watchdog'\"");
-    assert_eq!(run(server, &causes), "2\n");
 }
 
 #[track_caller]

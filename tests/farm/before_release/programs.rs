@@ -39,6 +39,12 @@ fn application_lasts_while_it_has_a_window_in_either_client() {
             user.does(&format!("click('Resume'), desktop(), {order}"));
         }
         as_alice(&host, "pkill -f 'T greete[r]'");
+        let is_gone = format!(
+            "runuser -l alice -c 'DISPLAY=:{display} xwininfo -root -children' | grep -c greeter || :"
+        );
+        wait_for(&host, &is_gone, |n| n == "0");
+        // KDrive notices that a covered window has closed only when something is drawn.
+        as_alice(&host, "echo >/proc/$(pgrep -f '^sh -c cat >second')/fd/0");
         user.does("wait(lambda: windows() == '[second]', 'one window')");
         if profile == "Launcher" {
             minimise_in_x2go_client(&host, &user);
@@ -95,13 +101,13 @@ fn java_libreoffice_and_the_entries_of_a_menu_work_in_a_browser() {
     let lab = up(1, 0);
     let host = set_up_programs(&lab, "programs-13");
     let user = start_chromium(&lab);
-    let type_in_jedit = "wait(lambda: 'Help' in windows() and 'Untitled' in windows(), 'jEdit', 180), \
-        js(\"[...document.querySelectorAll('#windows button')].find((it) => it.innerText.includes('Untitled')).click()\"), \
-        see_window('Untitled'), wait(lambda: click_desktop(900, 600) or press('a') or 'modified' in windows(), 'the key')";
+    let type_in_jedit = "wait(lambda: 'Untitled' in windows(), 'jEdit', 180), see_window('Untitled'), \
+        wait(lambda: click_desktop(900, 600) or press('a') or 'modified' in windows(), 'the key')";
+    as_alice(&host, WITHOUT_HELP);
     user.does(&format!("click('jEdit'), {type_in_jedit}"));
     user.picture("jedit");
     end_sessions(&host, &user);
-    as_alice(&host, "rm -rf .jedit");
+    as_alice(&host, WITHOUT_HELP);
 
     user.does("browser.driver.execute_cdp_cmd('Emulation.setUserAgentOverride', {'userAgent': '', 'acceptLanguage': 'de-AT'})");
     user.does(&format!(
@@ -174,6 +180,9 @@ fn set_up_programs<'a>(lab: &'a Lab, system: &str) -> Host<'a> {
     host.restart("x2gobroker-daemon");
     host
 }
+
+/// At its first start, jEdit opens its manual, which this system lacks.
+const WITHOUT_HELP: &str = "rm -rf .jedit; mkdir .jedit; { echo firstTime=false; echo tip.show=false; } >.jedit/properties";
 
 /// The launcher has no `#!` line, and its program loads for longer than a session without processes waits.
 const SET_UP: &str = r#"

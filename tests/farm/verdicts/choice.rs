@@ -33,6 +33,18 @@ fn lost_homes_and_scheduled_shutdowns_are_noticed_and_close_no_farm() {
     };
     wait_until_healthy();
 
+    let lacks_method = "x2gobrokerctl doctor | grep 's1: .*sshd takes no passwords'";
+    shell(
+        &s1,
+        "echo PasswordAuthentication no >/etc/ssh/sshd_config.d/cloud.conf; systemctl reload ssh",
+    );
+    wait_for(&broker, lacks_method);
+    shell(
+        &broker,
+        "echo broker-session-autologin=true >>/etc/x2go/broker/x2gobroker-sessionprofiles.conf",
+    );
+    wait_for(&broker, "! x2gobrokerctl doctor | grep -E 's[12]'");
+
     shell(&s1, DECLARE_HOMES);
     wait_for(
         &broker,
