@@ -73,13 +73,12 @@ fn troubled_neighbours_cost_a_start_at_most_15_seconds() {
         }
         ["untune", "tune"].map(|command| {
             site.script(SERVER, command);
-            // An untuned server does not hold up X2Go Client for browsers either.
-            let client = if command == "tune" {
-                client
+            // Without the tuning, simultaneous starts can pick the same display and fail. A start alone is the stricter measure.
+            let took = if command == "tune" {
+                time_start_beside(&site, &healthy, &neighbours, client)
             } else {
-                Client::X2Go
+                time_start(&site, &healthy)
             };
-            let took = time_start_beside(&site, &healthy, &neighbours, client);
             let all = format!("{},{healthy}", neighbours.join(","));
             wait_for(&site, &format!("! pkill -KILL -u {all}"));
             site.script(SERVER, FORGET_SESSIONS);
@@ -116,7 +115,7 @@ fn troubled_neighbours_cost_a_start_at_most_15_seconds() {
     site.agent(SERVER).signal("STOP").unwrap();
     rows.push(("a stopped agent", measure(":", Client::X2Go)));
     for (name, [untuned, tuned]) in &rows {
-        println!("FIGURE beside {name}: {tuned:.1?}, and {untuned:.1?} without the tuning");
+        println!("FIGURE beside {name}: {tuned:.1?}, and {untuned:.1?} alone on an untuned server");
     }
     rows.retain(|(_, [untuned, tuned])| *tuned > *untuned + Duration::from_secs(15));
     assert_eq!(rows, []);
