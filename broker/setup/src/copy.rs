@@ -3,17 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use broker::config::{HttpsConfig, PAM_FILE, pam_access_files};
+use broker::config::edit::Settings;
+use broker::config::{HttpsConfig, OwnSettings, PAM_FILE, pam_access_files};
 use provision::{Change, Content, FileFacts, Host, Owner};
 use runtime::Clock;
 use runtime::files::{PRIVATE, directory_of};
 
 use crate::bundle::{Bundle, distribution, ensure_only_root_writes};
-use crate::edit::Settings;
 use crate::facts::PREVIOUS_FILES;
 use crate::history::{History, Revision};
 use crate::https::inspect;
-use crate::own_settings::OwnSettings;
 
 /// The files that differ from the other broker's.
 pub(crate) struct Differences {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use broker::auth::pam::Pam;
-use broker::config::{BROKER_FOLDER, PAM_FILE, load};
+use broker::config::{BROKER_FOLDER, OwnSettings, PAM_FILE, load};
 use pki::{CaCopy, CaLocation, ROOTS, Role, member_directory};
 use provision::systemd::{self, CA_UNIT};
 use provision::{CA_PROGRAM, Executor, Host, Plan, RunOptions, TokenSource};
@@ -16,7 +16,6 @@ use crate::history::History;
 use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::options::Setup;
 use crate::output::{PROGRAM, warn};
-use crate::own_settings::OwnSettings;
 use crate::{factors, ssh};
 
 pub(crate) async fn run(host: &Host, options: &Setup) -> Result<()> {

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use anyhow::{Result, ensure};
 use broker::cli::options::SourceOptions;
 use broker::cli::sources::{self, without_warnings};
-use broker::config::Config;
 use broker::config::load::Origin;
+use broker::config::{Config, OwnSettings};
 use pki::{NodeName, ROOTS, Role, member_directory};
 use provision::systemd::{self, BROKER_UNIT, CA_UNIT, UnitAction};
 use provision::{
@@ -14,8 +14,6 @@ use provision::{
     Plan, TokenSource, Tuning, plan_join,
 };
 use runtime::files;
-
-use crate::own_settings::OwnSettings;
 
 pub(crate) struct BrokerFacts {
     pub(crate) node: NodeName,

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use broker::cli::sources::without_warnings;
 use broker::cli::terminal::print;
-use broker::config::{Config, OwnPart};
+use broker::config::{Config, OwnPart, OwnSettings};
 use pki::{CaCopy, CaLocation, ROOTS, Role, StoredCa, member_directory};
 use provision::{
     CA_PROGRAM, Change, Executor, Host, JoinFacts, OnFailure, Plan, SpareFacts, TokenSource,
@@ -21,7 +21,6 @@ use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::https::{self, CertificateRequest, HttpsFacts, own_names};
 use crate::options::Setup;
 use crate::output::{PROGRAM, print_client_settings, warn};
-use crate::own_settings::OwnSettings;
 use crate::{known_hosts, serving, sign_on, source, ssh};
 
 struct CopyFacts {

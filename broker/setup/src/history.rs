@@ -8,12 +8,11 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use broker::config::{Digest, OwnSettings};
 use provision::{Change, Host, STATE_DIRECTORY};
 use runtime::Clock;
 use runtime::files::PRIVATE;
 use serde::{Deserialize, Serialize};
-
-use crate::own_settings::{Digest, OwnSettings};
 
 /// Empty before the first copy. Later versions read it.
 #[derive(Default, Serialize, Deserialize)]

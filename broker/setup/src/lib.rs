@@ -18,7 +18,6 @@ mod known_hosts;
 mod mode;
 mod options;
 mod output;
-mod own_settings;
 mod permissions;
 mod push;
 mod retire;

@@ -4,26 +4,26 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use broker::config::OwnPart;
-use broker::config_keys::{ENV, MAY_DIFFER, OWN_KEYS};
 use logins::sign_on::{SETTINGS_FILE, SignOnSettings};
 use runtime::network::address_on_route;
 use serde::{Deserialize, Serialize};
 
-use crate::edit::{Key, Settings};
+use super::edit::{Key, Settings};
+use super::own_parts::OwnPart;
+use crate::config_keys::{ENV, MAY_DIFFER, OWN_KEYS};
 
-#[derive(Clone)]
-pub(crate) struct OwnSettings {
-    pub(crate) config_file: PathBuf,
-    pub(crate) defaults_file: PathBuf,
-    pub(crate) parts: Vec<OwnPart>,
+#[derive(Clone, Debug)]
+pub struct OwnSettings {
+    pub config_file: PathBuf,
+    pub defaults_file: PathBuf,
+    pub parts: Vec<OwnPart>,
     /// Whole files, such as a certificate.
-    pub(crate) files: Vec<PathBuf>,
+    pub files: Vec<PathBuf>,
 }
 
 /// The digest of one setting. Without a key, it stands for the rest of its file.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Digest {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest {
     section: String,
     key: String,
     value: String,
@@ -31,7 +31,7 @@ pub(crate) struct Digest {
 
 impl OwnSettings {
     /// Returns the other broker's file with the values of this one, and describes these in `kept`.
-    pub(crate) fn merge(
+    pub fn merge(
         &self,
         path: &Path,
         theirs: Vec<u8>,
@@ -78,7 +78,7 @@ impl OwnSettings {
     }
 
     /// A missing file has none.
-    pub(crate) fn digests(&self, path: &Path, content: Option<&[u8]>) -> Vec<Digest> {
+    pub fn digests(&self, path: &Path, content: Option<&[u8]>) -> Vec<Digest> {
         let Some(content) = content else {
             return Vec::new();
         };
@@ -101,7 +101,7 @@ impl OwnSettings {
     }
 
     /// Returns whether a file of this broker differs from another version in more than what belongs to this broker.
-    pub(crate) fn differs(&self, path: &Path, content: Option<&[u8]>, other: &[Digest]) -> bool {
+    pub fn differs(&self, path: &Path, content: Option<&[u8]>, other: &[Digest]) -> bool {
         let settings = Settings(content.unwrap_or_default().to_vec());
         let is_own = |&key: &Key<'_>| {
             self.keeps(key)
@@ -120,7 +120,7 @@ impl OwnSettings {
     }
 
     /// Returns whether `keep-own` applies to more settings in a file than with `other`.
-    pub(crate) fn keeps_more_in(&self, path: &Path, other: &Self) -> bool {
+    pub fn keeps_more_in(&self, path: &Path, other: &Self) -> bool {
         let count = |own: &Self| own.keys_in(path).count() + usize::from(own.keeps_proxy_in(path));
         count(self) > count(other)
     }
