@@ -31,6 +31,7 @@ use runtime::{Clock, after, files};
 
 use crate::name::{FarmName, NodeName, Role};
 use crate::renewal_schedule::RENEWABLE_FOR;
+use crate::revocation::Ban;
 use crate::store::{self, ISSUING_CERTIFICATE};
 use authority::{Authority, Cause, ISSUED};
 use issued::REVOKED;
@@ -107,6 +108,17 @@ pub struct Revoked {
     pub tokens: Vec<StoredToken>,
 }
 
+/// Lets brokers use a revoked host as one without an agent.
+pub fn release(dir: &Path, node: &NodeName, clock: &Clock) -> Result<()> {
+    let mut authority = Authority::open(dir, clock.now())?;
+    ensure!(
+        authority.revoked_hosts().any(|(host, _)| host == node),
+        "{node} is not revoked, or has joined again; check that the name is right"
+    );
+    authority.published.exclusions.set_ban(node, Ban::Released);
+    Ok(authority.save()?)
+}
+
 /// Revokes all certificates of a host, and removes the tokens that it could use. Its next certificates,
 /// after it has joined again, are valid.
 ///
@@ -115,6 +127,7 @@ pub struct Revoked {
 pub fn revoke(dir: &Path, node: &NodeName, may_be_unknown: bool, clock: &Clock) -> Result<Revoked> {
     let mut authority = Authority::open(dir, clock.now())?;
     let revoked = authority.exclude(node, Cause::Revoked);
+    authority.published.exclusions.set_ban(node, Ban::Lasting);
     // Lines that are not understood can be about this host, too.
     let mut has_unclear = false;
     for line in &mut authority.unclear {
@@ -125,7 +138,7 @@ pub fn revoke(dir: &Path, node: &NodeName, may_be_unknown: bool, clock: &Clock) 
     }
     ensure!(
         may_be_unknown || has_unclear || !revoked.is_empty(),
-        "{node} has no valid certificate; x2gobroker-ca members lists those that have one. If the \
+        "{node} has no valid certificate; x2gobrokerctl members lists those that have one. If the \
          CA was promoted, or restored from a backup, add --unknown"
     );
     // If the tokens can't be removed, the certificates are revoked nevertheless.

@@ -134,7 +134,7 @@ pub enum Departure {
     Revoked,
 }
 
-/// Returns the X2Go servers that have lately left the farm. The CA tells only brokers.
+/// Returns the X2Go servers that have lately left the farm, and the revoked hosts. The CA tells only brokers.
 pub fn departed_servers(identity: &Path) -> Result<BTreeMap<String, Departure>, FileError> {
     let text = files::read_optional(&identity.join(DEPARTED))?;
     if text.is_empty() {

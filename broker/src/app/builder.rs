@@ -90,7 +90,10 @@ impl Builder<'_> {
         // A host that has left its farm must treat the servers there like hosts without agents.
         if !self.is_standalone {
             let remembered = RememberedServers::load(&config.state_directory, self.clock.clone());
-            farm_view.restore(remembered.servers());
+            // The task below reports a list that can't be read.
+            let departed = pki::departed_servers(&config.identity).unwrap_or_default();
+            let revoked = departed::revoked_among(&departed);
+            farm_view.restore(remembered.servers(&revoked), revoked);
             has_peers_for = (!remembered.is_empty()).then(|| remembered.peers_remembered_for());
             let members = self.mesh.members.clone();
             let keeping = remembered.keep(feed.clone(), members, self.parts.stop_token());

@@ -40,12 +40,16 @@ pub(crate) async fn forget(
     }
 }
 
-fn apply(feed: &FeedHandle, departed: &BTreeMap<String, Departure>) {
-    let revoked: BTreeSet<_> = departed
+pub(crate) fn revoked_among(departed: &BTreeMap<String, Departure>) -> BTreeSet<NodeId> {
+    departed
         .iter()
         .filter(|(_, departure)| **departure == Departure::Revoked)
         .filter_map(|(name, _)| NodeId::parse(name).ok())
-        .collect();
+        .collect()
+}
+
+fn apply(feed: &FeedHandle, departed: &BTreeMap<String, Departure>) {
+    let revoked = revoked_among(departed);
     // First, while the view still has the names of these servers.
     if !feed.view().revoked().eq(&revoked) {
         feed.report(FarmEvent::Revoked(revoked));

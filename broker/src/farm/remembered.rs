@@ -6,7 +6,7 @@
 //! The file has a JSON object in each line, the first one with the version of the format, and the day on which another
 //! broker was last seen. Lines and fields of later versions are ignored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -88,8 +88,8 @@ impl RememberedServers {
         }
     }
 
-    /// Returns the servers in the file that were seen within the last week.
-    pub(crate) fn servers(&self) -> Vec<RememberedServer> {
+    /// Returns the servers in the file that were seen within the last week, or are revoked.
+    pub(crate) fn servers(&self, revoked: &BTreeSet<NodeId>) -> Vec<RememberedServer> {
         let today = today(&self.clock);
         self.saved
             .iter()
@@ -101,7 +101,7 @@ impl RememberedServers {
                 is_stopped: line.stopped,
                 was_drained: line.drained,
             })
-            .filter(|server| server.silent_for < REMEMBERED_FOR)
+            .filter(|it| it.silent_for < REMEMBERED_FOR || revoked.contains(&it.member.node))
             .collect()
     }
 
@@ -253,7 +253,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (clock, manual) = Clock::manual(UnixTime::since_unix_epoch(DAY * 20_000));
         let mut remembered = RememberedServers::load(folder.path(), clock.clone());
-        assert_eq!(remembered.servers(), []);
+        assert_eq!(remembered.servers(&[].into()), []);
         let gossip = [true, false]
             .map(|is_live| Members::from_iter([member("s1", true), member("s2", is_live)]));
         let leaving = NodeState {
@@ -272,7 +272,7 @@ mod tests {
             manual.advance(DAY * days);
             let loaded = RememberedServers::load(folder.path(), clock.clone());
             assert_eq!(loaded.peers_remembered_for().is_zero(), expected.is_empty());
-            let servers = loaded.servers();
+            let servers = loaded.servers(&[].into());
             let are_stopped: Vec<bool> = servers.iter().map(|server| server.is_stopped).collect();
             assert_eq!(are_stopped, expected, "after {days} more days");
         }
@@ -316,7 +316,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("servers")).unwrap();
         let remembered = RememberedServers::load(folder.path(), Clock::system());
-        assert_eq!(remembered.servers(), []);
+        assert_eq!(remembered.servers(&[].into()), []);
     }
 
     #[test]
@@ -339,7 +339,7 @@ mod tests {
         };
         let lines = (0..=gossip::MAX_SERVERS).map(line).collect();
         std::fs::write(&remembered.path, to_text(remembered.head, &lines)).unwrap();
-        let servers = RememberedServers::load(folder.path(), clock).servers();
+        let servers = RememberedServers::load(folder.path(), clock).servers(&[].into());
         assert_eq!(servers.len(), gossip::MAX_SERVERS);
     }
 }

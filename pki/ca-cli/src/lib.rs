@@ -17,8 +17,8 @@ use runtime::{Clock, DAY, OwnerGroups, become_owner, process};
 
 use pki::ca::{
     CaCopy, IssueRequest, ServeOptions, Superseded, TokenRequest, absent_members, create_token,
-    host_and_port, init_ca, issue, key_holders, members, own_address, revoke, rotate, serve,
-    with_port,
+    host_and_port, init_ca, issue, key_holders, members, own_address, release, revoke, rotate,
+    serve, with_port,
 };
 use pki::store::{self, FIRST_CA_DIR, ca_dir};
 use pki::{FarmName, NodeName, Role};
@@ -97,10 +97,10 @@ enum Command {
     /// Members that can reach the CA service reject the revoked certificates within 10 seconds and
     /// close existing connections. Hosts with manually installed certificates receive no
     /// revocations. All join tokens that the host could use are deleted and listed, even if the host
-    /// has left the farm; create a new token to let the host rejoin.
+    /// has left the farm; create a new token to let the host rejoin. Until then, or until `release`, the host gets no users.
     ///
-    /// Revoke the certificates of a retired host, unless it has given them up with x2gobroker-retire or
-    /// `x2gobroker-agentd --leave`. Otherwise its key can be used to rejoin the farm for up to 90 days after the
+    /// Revoke the certificates of a retired host, unless it has given them up with x2gobrokerctl retire or
+    /// `x2gobrokerctl leave`. Otherwise its key can be used to rejoin the farm for up to 90 days after the
     /// certificate expires.
     Revoke {
         /// Host name of the member.
@@ -110,6 +110,15 @@ enum Command {
         /// After a restore, an unrecorded certificate is revoked only when its host next contacts the CA service.
         #[arg(long)]
         unknown: bool,
+    },
+    /// Let brokers send users to a revoked host again, as a host without an agent.
+    ///
+    /// Otherwise, a session profile that names a revoked host gets no users for it until that name joins as an X2Go server
+    /// again. The host's certificates stay revoked.
+    Release {
+        /// Name of the revoked host.
+        #[arg(value_name = "NAME", value_parser = NodeName::parse)]
+        node: NodeName,
     },
     /// Replace the root CA and the issuing CA.
     ///
@@ -160,7 +169,7 @@ struct TokenArgs {
           value_parser = clap::value_parser!(u16).range(1..))]
     uses: u16,
     /// With --any-node, also allow the names of X2Go servers that have left the farm with
-    /// `x2gobroker-agentd --leave`. Use this for the token in a server image.
+    /// `x2gobrokerctl leave`. Use this for the token in a server image.
     #[arg(long, conflicts_with = "node")]
     reuse_names: bool,
     /// Token lifetime: a number followed by s, m, h or d.
@@ -298,6 +307,10 @@ pub fn execute(cli: Cli, clock: &Clock) -> anyhow::Result<String> {
             let revoked = revoke(&dir, &node, unknown, clock)?;
             report::revoke(&node, &revoked)
                 + &report::revoked_holder(&node, &key_holders(&dir)?, &dir)
+        }
+        Command::Release { node } => {
+            release(&dir, &node, clock)?;
+            format!("Profiles that name {node} can use it again. Its certificates stay revoked.\n")
         }
         Command::Rotate => {
             let begin = rotate(&dir, clock)?;

@@ -1,6 +1,6 @@
 //! The gRPC service that issues certificates to new hosts and renews those of members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use proto::v1::{
     RenewRequest, RevocationList, Roster, WatchRevocationsRequest,
 };
 use rcgen::PublicKey;
-use runtime::{Clock, LogLimit, after, rfc3339};
+use runtime::{Clock, LogLimit, UnixTime, after, rfc3339};
 use tokio::sync::{Semaphore, watch};
 use tokio_stream::wrappers::WatchStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -31,6 +31,7 @@ use crate::certificate::create::requested_key;
 use crate::identity::IdentityWatch;
 use crate::name::{NodeName, Role, Subject};
 use crate::renewal_schedule::RENEWABLE_FOR;
+use crate::revocation::Ban;
 use crate::tls::{HandshakeFailure, PeerIdentity};
 
 /// The peer of a connection to the CA service.
@@ -199,9 +200,17 @@ impl CaService {
         let left = authority
             .departed()
             .map(|leaf| (&leaf.node, leaf.not_after));
+        let revoked = BTreeMap::from_iter(authority.revoked_hosts());
+        let is_announced = |(node, time): &(&NodeName, UnixTime)| {
+            let ban = authority.published.exclusions.ban_of(node);
+            match ban.filter(|_| revoked.contains_key(node)) {
+                Some(ban) => ban == Ban::Lasting,
+                None => authority.now <= after(*time, ANNOUNCED_FOR),
+            }
+        };
         let departed: BTreeSet<_> = left
             .chain(authority.revoked_hosts())
-            .filter(|(_, time)| authority.now <= after(*time, ANNOUNCED_FOR))
+            .filter(is_announced)
             .map(|(node, _)| node.to_string())
             .collect();
         let next = Roster {
@@ -406,7 +415,7 @@ fn parse_key(request: &[u8]) -> anyhow::Result<PublicKey> {
     requested_key(request).context("a certificate request is not usable")
 }
 
-/// Brokers remember a server that is down for a week.
+/// For a server that has left, or that a version up to 0.5.0 has revoked. Brokers remember one that is down for a week.
 const ANNOUNCED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 /// A broker host needs two certificates.
 const MAX_REQUESTS: usize = 4;

@@ -288,7 +288,7 @@ pub(super) fn remove_for(
 }
 
 pub(super) const UNUSABLE: &str =
-    "the token is unknown, used up or expired; create a new one with x2gobroker-ca token";
+    "the token is unknown, used up or expired; create a new one with x2gobrokerctl token";
 const TOKENS: &str = "tokens";
 const ANY_NODE: &str = "*";
 /// Earlier versions take this word for the digest of a request, and keep it.
@@ -425,7 +425,7 @@ mod tests {
         let one = create_token(dir, &request(Role::Broker, Some("b1"), 1), &clock).unwrap();
         let two = create_token(dir, &request(Role::Agent, None, 2), &clock).unwrap();
         let unknown = "the token is unknown, used up or expired; create a new one with \
-                       x2gobroker-ca token";
+                       x2gobrokerctl token";
         let both = [Role::Broker, Role::Auth];
         for (secret, node, roles, expected) in [
             (&[0; 16], "s1", &[Role::Agent][..], unknown),

@@ -23,11 +23,20 @@ pub(crate) struct Exclusion {
     pub(crate) has_left: bool,
 }
 
+/// Whether brokers keep users from a revoked host. Up to version 0.5.0, a revocation has none, and they do so for a week.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Ban {
+    Lasting,
+    Released,
+}
+
 /// The last exclusion of each member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Exclusions {
     /// Without a role, it applies to all roles of the host.
     last: BTreeMap<(NodeName, Option<Role>), Exclusion>,
+    /// Each applies only to the exclusion of its whole host that has this stamp.
+    bans: BTreeMap<NodeName, (Stamp, Ban)>,
     /// The newest of those that were dropped for lack of room.
     forgotten: Option<Stamp>,
 }
@@ -36,6 +45,23 @@ impl Exclusions {
     pub(crate) fn add(&mut self, node: &NodeName, role: Option<Role>, exclusion: Exclusion) {
         let last = self.last.entry((node.clone(), role)).or_insert(exclusion);
         *last = exclusion.max(*last);
+    }
+
+    /// Does nothing unless the whole host is excluded.
+    pub(crate) fn set_ban(&mut self, node: &NodeName, ban: Ban) {
+        if let Some(last) = self.last.get(&(node.clone(), None)) {
+            self.add_ban(node.clone(), (last.stamp, ban));
+        }
+    }
+
+    fn add_ban(&mut self, node: NodeName, ban: (Stamp, Ban)) {
+        let last = self.bans.entry(node).or_insert(ban);
+        *last = ban.max(*last);
+    }
+
+    pub(crate) fn ban_of(&self, node: &NodeName) -> Option<Ban> {
+        let (stamp, ban) = self.bans.get(node)?;
+        (self.last.get(&(node.clone(), None))?.stamp == *stamp).then_some(*ban)
     }
 
     /// Returns when a host was last excluded in this role.
@@ -88,12 +114,24 @@ impl Exclusions {
         stamps.sort_unstable();
         let dropped = stamps.into_iter().nth_back(MAX_EXCLUSIONS);
         self.last.retain(|_, last| Some(last.stamp) > dropped);
+        for (node, ban) in &other.bans {
+            self.add_ban(node.clone(), *ban);
+        }
+        self.bans
+            .retain(|node, _| self.last.contains_key(&(node.clone(), None)));
         self.forgotten = self.forgotten.max(other.forgotten).max(dropped);
     }
 
     /// Adds one of [`Self::lines`]. Returns None for any other line.
     pub(super) fn add_line(&mut self, line: &str) -> Option<()> {
-        match Vec::from_iter(line.split(' ')).as_slice() {
+        match Vec::from_iter(line.split([' ', '/'])).as_slice() {
+            [kind @ ("banned" | "released"), node, stamp] => {
+                let ban = match *kind {
+                    "banned" => Ban::Lasting,
+                    _ => Ban::Released,
+                };
+                self.add_ban(NodeName::parse(node).ok()?, (Stamp::parse(stamp)?, ban));
+            }
             ["forgotten", stamp] => self.forgotten = self.forgotten.max(Some(Stamp::parse(stamp)?)),
             [kind @ ("excluded" | "left"), role, node, stamp] => {
                 let role = match *role {
@@ -120,7 +158,13 @@ impl Exclusions {
                 last.stamp
             )
         });
-        of_members.chain(self.forgotten.map(|stamp| format!("forgotten {stamp}")))
+        // Earlier versions pass on an unknown line without a space. With a space, they refuse a promotion.
+        let bans = self.bans.iter().map(|(node, (stamp, ban))| match ban {
+            Ban::Lasting => format!("banned/{node}/{stamp}"),
+            Ban::Released => format!("released/{node}/{stamp}"),
+        });
+        let forgotten = self.forgotten.map(|stamp| format!("forgotten {stamp}"));
+        of_members.chain(bans).chain(forgotten)
     }
 }
 

@@ -10,21 +10,22 @@ use proto::v1::{
     CertificateRequest, IssuedCertificate, JoinRequest, RenewRequest, WatchRevocationsRequest,
 };
 use rcgen::KeyPair;
-use runtime::{Clock, DAY, LogLimit};
+use runtime::{Clock, DAY, LogLimit, after};
 use rustls_pki_types::UnixTime;
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, watch};
 
-use super::{CaService, Caller, MAX_LEAVES};
+use super::{Authority, CaService, Caller, MAX_LEAVES};
 use crate::ca::{
     IssueRequest, Issued, TokenRequest, absent_members, create_token, init_ca, issue, members,
-    revoke, write_member,
+    release, revoke, write_member,
 };
 use crate::certificate::Issuance;
 use crate::certificate::create::{new_key, signing_request};
 use crate::identity::{IdentityPublisher, load_identity, load_renewable_identity};
 use crate::name::{FarmName, NodeName, Role};
 use crate::signature::RENEWAL;
+use crate::store::REVOCATIONS;
 use crate::tls::PeerIdentity;
 
 /// A CA service with the member s1, as released versions list it.
@@ -412,6 +413,43 @@ fn host_that_joins_again_loses_its_earlier_certificates() {
 }
 
 /// Returns the serial numbers in a list of revocations, without the entries for hosts.
+#[test]
+fn revoked_server_gets_no_users_until_it_joins_again_or_is_released() {
+    let (here, service, _s1) = service();
+    let (dir, clock) = (&service.dir, &service.clock);
+    let s1 = NodeName::parse("s1").unwrap();
+    // Now, and after a week.
+    let is_announced = || {
+        [0, 8].map(|n_days| {
+            let authority = Authority::open(dir, after(clock.now(), DAY * n_days)).unwrap();
+            service.publish(&authority);
+            service.roster.borrow().departed == ["s1"]
+        })
+    };
+    release(dir, &s1, clock).unwrap_err();
+    revoke(dir, &s1, false, clock).unwrap();
+    assert_eq!(is_announced(), [true, true]);
+
+    let list = dir.join("service").join(REVOCATIONS);
+    let text = fs::read_to_string(&list).unwrap();
+    let ban = text.lines().find(|line| line.starts_with("banned"));
+    assert!(!ban.unwrap().contains(' '), "0.5.0 would refuse to promote");
+    fs::write(&list, text.replace(&format!("{}\n", ban.unwrap()), "")).unwrap();
+    assert_eq!(is_announced(), [true, false], "as 0.5.0 has revoked it");
+    fs::write(&list, &text).unwrap();
+
+    release(dir, &s1, clock).unwrap();
+    // A host that has missed the release passes on both lines.
+    fs::write(&list, fs::read_to_string(&list).unwrap() + &text).unwrap();
+    assert_eq!(is_announced(), [false, false]);
+    assert!(members(dir, clock).unwrap().is_empty());
+    revoke(dir, &s1, true, clock).unwrap();
+    assert_eq!(is_announced(), [true, true]);
+    let request = IssueRequest::new(Role::Agent, s1);
+    issue(dir, &request, &here.path().join("again"), clock).unwrap();
+    assert_eq!(is_announced(), [false, false]);
+}
+
 fn serials(list: &str) -> Vec<&str> {
     list.lines().filter(|line| !line.contains('@')).collect()
 }
