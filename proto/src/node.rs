@@ -198,6 +198,8 @@ pub struct NodeState {
     pub readiness: Readiness,
     /// The time of a scheduled shutdown or reboot, as Unix time. The server stays ready.
     pub shutdown_at: Option<u64>,
+    /// When an operator has ordered the current drain, as Unix time. Absent for agents of earlier versions.
+    pub drained_at: Option<u64>,
 }
 
 /// A message with a missing or invalid field.
@@ -278,6 +280,7 @@ impl From<NodeState> for v1::NodeState {
             demand: state.demand.as_ref().map(demand_to_wire),
             readiness: Some(state.readiness.into()),
             shutdown_at: state.shutdown_at,
+            drained_at: state.drained_at,
         }
     }
 }
@@ -299,6 +302,7 @@ impl TryFrom<v1::NodeState> for NodeState {
             demand: wire.demand.as_ref().map(demand_from_wire),
             readiness: readiness.into(),
             shutdown_at: wire.shutdown_at,
+            drained_at: wire.drained_at,
         })
     }
 }
@@ -374,6 +378,7 @@ mod tests {
                 ..Drain::new("new disks")
             }),
             shutdown_at: None,
+            drained_at: None,
         };
         let mut wire = v1::NodeState::from(state.clone());
         assert_eq!(NodeState::try_from(wire.clone()), Ok(state));

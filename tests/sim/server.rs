@@ -221,6 +221,7 @@ impl SimServer {
                 Readiness::Ready
             },
             shutdown_at: None,
+            drained_at: None,
         }
     }
 

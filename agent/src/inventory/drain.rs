@@ -7,6 +7,7 @@
 //! reason. The optional last line is the message for users: `message TEXT`.
 
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use proto::{Deadline, Drain};
@@ -38,6 +39,12 @@ pub(super) fn load(path: &Path) -> Option<Drain> {
          x2gobrokerctl undrain"
     );
     Some(Drain::new(text.trim_end()))
+}
+
+/// Returns when the file was written, as Unix time.
+pub(super) fn stored_at(path: &Path) -> Option<u64> {
+    let modified = path.metadata().ok()?.modified().ok()?;
+    Some(modified.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
 /// Writes the file, or removes it if `drain` is `None`. Blocks.

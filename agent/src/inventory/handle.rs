@@ -67,7 +67,8 @@ impl Inventory {
         let profiles_file = state_directory.join("profiles");
         let saved = profiles::load(&profiles_file);
         let drain = drain::load(&drain_file);
-        let state = State::new(generation, max_sessions, saved, drain, clock.now());
+        let mut state = State::new(generation, max_sessions, saved, drain, clock.now());
+        state.drained_at = drain::stored_at(&drain_file);
         Self(Arc::new(Shared {
             published: watch::Sender::new(Arc::new(state.snapshot(clock.now()))),
             state: Mutex::new(state),
@@ -213,10 +214,11 @@ impl Inventory {
                 }
                 Err(error) => return Err(error),
             };
-            inventory.change(|state, _| {
+            inventory.change(|state, now| {
                 if drain.is_none() {
                     state.starts.forgive();
                 }
+                state.drained_at = drain.as_ref().map(|_| now.since_epoch.as_secs());
                 state.drain = drain;
             });
             Ok(())

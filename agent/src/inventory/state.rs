@@ -61,6 +61,8 @@ pub(super) struct State {
     /// The maximum number of sessions, including suspended ones and reservations.
     max_sessions: Option<u32>,
     pub(super) drain: Option<Drain>,
+    /// When it was ordered, as Unix time.
+    pub(super) drained_at: Option<u64>,
     /// Whether the session database was read at least once.
     was_read: bool,
     /// Whether the xpra sessions were set at least once.
@@ -201,6 +203,7 @@ impl State {
             profiles: profiles.of_sessions,
             history: profiles.history,
             drain,
+            drained_at: None,
             ..Self::default()
         };
         for (user, (profile, until)) in profiles.reserved {
@@ -411,6 +414,7 @@ impl State {
                 demand: self.demand(now.instant),
                 readiness: self.readiness(now),
                 shutdown_at: self.shutdown.as_ref().map(|shutdown| shutdown.at),
+                drained_at: self.drained_at,
             },
             maintenance: self.maintenance(now),
             profiles: self.count_by_profile(),

@@ -227,6 +227,7 @@ mod tests {
             load: None,
             readiness: Readiness::Ready,
             shutdown_at: None,
+            drained_at: None,
         };
         Arc::new(Snapshot {
             shortage: None,

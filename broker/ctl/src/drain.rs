@@ -286,6 +286,7 @@ mod tests {
                 load: None,
                 readiness,
                 shutdown_at: None,
+                drained_at: None,
             };
             progress(Some(&state))
                 .ok()

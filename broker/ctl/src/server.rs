@@ -21,6 +21,7 @@ pub(crate) fn describe(status: &StatusResponse) -> Result<String> {
         demand: _,
         readiness,
         shutdown_at,
+        drained_at: _,
     } = NodeState::try_from(state)?;
     let mut text = format!(
         "{}: {}\nagent {}, generation {}, version {}\n",

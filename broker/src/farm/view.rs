@@ -325,7 +325,7 @@ impl FarmView {
         self.hosts.look_up(host) == Resolved::Unknown && !self.is_revoked(host)
     }
 
-    /// The servers that the CA has lately revoked, sorted by name.
+    /// The servers that the CA lists as revoked, sorted by name.
     pub fn revoked(&self) -> impl Iterator<Item = &NodeId> {
         self.revoked.names.keys()
     }

@@ -73,6 +73,7 @@ pub(super) fn state(load: Option<Load>, n_sessions: u32, in_flight: u32) -> Node
         demand: None,
         readiness: Readiness::Ready,
         shutdown_at: None,
+        drained_at: None,
     }
 }
 

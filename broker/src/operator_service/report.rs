@@ -213,6 +213,11 @@ fn server(node: &NodeView, now: Moment) -> Server {
 /// Returns since when a server has its state, as Unix time; 0 if unknown. For a server that was ready
 /// before this replica started, that is the start of its agent.
 fn since(node: &NodeView, now: Moment) -> u64 {
+    if let (Readiness::Draining(_), Some(time)) = (&node.state.readiness, node.state.drained_at)
+        && node.reachability.is_live()
+    {
+        return time.min(now.unix);
+    }
     if let Some(changed_at) = node.reachability.changed_at() {
         let ago = now.instant.saturating_duration_since(changed_at);
         return now.unix.saturating_sub(ago.as_secs());

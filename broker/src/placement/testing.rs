@@ -19,6 +19,7 @@ pub(super) fn ready(counts: Counts, load: Load) -> NodeState {
         demand: Some([].into()),
         readiness: Readiness::Ready,
         shutdown_at: None,
+        drained_at: None,
     }
 }
 

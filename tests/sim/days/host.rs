@@ -141,6 +141,7 @@ impl<'m> Host<'m> {
             demand: Some(self.measurement.demand(sessions, reserved)),
             readiness: Readiness::Ready,
             shutdown_at: None,
+            drained_at: None,
         };
         v1::NodeState::from(state).try_into().unwrap()
     }

@@ -57,7 +57,7 @@ pub(crate) enum FarmEvent {
     Flush(oneshot::Sender<()>),
     /// An operator or the CA says that a server is gone.
     Forget(NodeId),
-    /// All servers that the CA has lately revoked.
+    /// All servers that the CA lists as revoked.
     Revoked(BTreeSet<NodeId>),
 }
 

@@ -9,10 +9,12 @@
 //! logins (FarmEvent) ───▶┘
 //! ```
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use gossip::Members;
+use proto::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -143,8 +145,9 @@ impl Feed {
     }
 
     /// Adds the servers that an earlier run of this broker has known.
-    pub(crate) fn restore(&mut self, servers: Vec<RememberedServer>) {
+    pub(crate) fn restore(&mut self, servers: Vec<RememberedServer>, revoked: BTreeSet<NodeId>) {
         self.state.restore(servers, Instant::now());
+        self.state.set_revoked(revoked);
         self.published
             .send_replace(Arc::new(self.state.view().clone()));
     }

@@ -78,6 +78,8 @@ pub(super) enum Event {
     /// Another broker knows when the agent last reported, and this one has never heard from it.
     LastReport(Option<Instant>),
     ReadinessChanged,
+    /// It has counted as down only because this broker was starting.
+    NeverAway,
     /// Time has passed.
     Tick,
     /// Checks whether the server [is lost](Reachability::is_lost).
@@ -202,6 +204,7 @@ impl Reachability {
                 }
             }
             Event::ReadinessChanged => self.changed_at = Some(now),
+            Event::NeverAway => self.changed_at = None,
             // An idle server sends no reports, so its open stream has to do.
             Event::Tick if self.is_streaming() => {
                 if has_passed(self.suspect_until, STREAM_CHECKED) {

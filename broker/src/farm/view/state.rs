@@ -25,11 +25,14 @@ use crate::farm::agents::AgentLink;
 use crate::farm::history::History;
 use crate::farm::names::HostIndex;
 use crate::placement::{CapacityBounds, Estimates};
-use record::NodeRecord;
+use record::{Arrival, NodeRecord};
 
 mod notices;
 mod record;
 mod reports;
+
+/// A remembered server that reports within this time after the broker's start has never been away.
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The view, and the data that is needed only to update it.
 #[derive(Debug)]
@@ -71,8 +74,12 @@ impl FarmState {
             if remembered.is_stopped {
                 server.state.readiness = Readiness::Leaving;
             }
-            self.restored.push(server.node.clone());
+            let node = server.node.clone();
             self.add(server);
+            if !remembered.is_stopped {
+                self.record(&node).arrival = Arrival::Expected(now + FIRST_REPORT_TIMEOUT);
+            }
+            self.restored.push(node);
         }
         self.reindex();
     }
@@ -116,7 +123,7 @@ impl FarmState {
         let Some(mut next) = self.node(&member.node) else {
             if member.live {
                 Arc::make_mut(&mut self.view.forgotten).remove(&member.node);
-                self.record(&member.node).is_joining = true;
+                self.record(&member.node).note_arrival();
             } else if self.view.forgotten.contains(&member.node) {
                 return false;
             }
@@ -127,7 +134,7 @@ impl FarmState {
         };
         let is_back = member.live && !next.reachability.is_live();
         if is_back {
-            self.record(&member.node).is_joining = true;
+            self.record(&member.node).note_arrival();
         }
         next.member = Arc::clone(member);
         next.reachability.apply(Event::Gossip(gossip), now);
@@ -488,6 +495,7 @@ fn unknown_state() -> NodeState {
             reason: "this broker is not connected to its agent yet".to_owned(),
         },
         shutdown_at: None,
+        drained_at: None,
     }
 }
 

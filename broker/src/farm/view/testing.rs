@@ -91,6 +91,7 @@ pub(crate) fn state(generation: u64, version: u64, active: u32) -> NodeState {
         demand: None,
         readiness: Readiness::Ready,
         shutdown_at: None,
+        drained_at: None,
     }
 }
 

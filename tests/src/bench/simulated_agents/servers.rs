@@ -79,6 +79,7 @@ impl Server {
             demand: Some(demand()),
             readiness: Readiness::Ready,
             shutdown_at: None,
+            drained_at: None,
         }
     }
 }

@@ -7,10 +7,20 @@ use proto::Username;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
+/// What the next report of a server's load means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Arrival {
+    #[default]
+    Reported,
+    /// It has joined or returned.
+    Joining,
+    /// It was not stopped when the last run of this broker ended. If it reports before this time, it has never been away.
+    Expected(Instant),
+}
+
 #[derive(Debug, Default)]
 pub(super) struct NodeRecord {
-    /// Whether it has joined or returned, and has not reported its load since.
-    pub(super) is_joining: bool,
+    pub(super) arrival: Arrival,
     /// The task that follows the server ends when this is dropped.
     pub(super) follower: Option<DropGuard>,
     /// The users whom this broker sent there lately, and when; the latest last.
@@ -24,6 +34,12 @@ pub(super) struct NodeRecord {
 }
 
 impl NodeRecord {
+    pub(super) fn note_arrival(&mut self) {
+        if self.arrival == Arrival::Reported {
+            self.arrival = Arrival::Joining;
+        }
+    }
+
     /// Counts a user whom this broker sent to the server. Returns the number of users of the last minute.
     pub(super) fn place(&mut self, user: &Username, now: Instant) -> u32 {
         self.placed.retain(|(placed, _)| placed != user);

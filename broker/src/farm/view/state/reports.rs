@@ -6,6 +6,7 @@ use proto::{Generation, Load, NodeId, NodeState, Readiness, Revision};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::record::Arrival;
 use super::{FarmState, NodeView};
 use crate::farm::view::event::{
     Admitted, Changes, FailedStart, PeerReport, UpdateKind, WatchUpdate,
@@ -31,7 +32,7 @@ impl FarmState {
             if !update.kind.is_snapshot() || update.state.readiness == Readiness::Leaving {
                 return false;
             }
-            self.record(node).is_joining = true;
+            self.record(node).note_arrival();
         }
         if update.kind.is_snapshot() {
             next.reachability.apply(Event::Opened(next.route()), now);
@@ -55,7 +56,7 @@ impl FarmState {
         }
         // An agent that has just started does not know its load yet, so it gets no sessions.
         if next.state.load.is_some() {
-            self.log_joined(&next, now);
+            self.log_joined(&mut next, now);
         }
         next.max_sessions = update.max_sessions;
         next.installs_keys = update.installs_keys;
@@ -224,16 +225,22 @@ impl FarmState {
     }
 
     /// Logs that a server has joined or returned, once.
-    fn log_joined(&mut self, server: &NodeView, now: Instant) {
+    fn log_joined(&mut self, server: &mut NodeView, now: Instant) {
         let node = &server.node;
         let record = self.record(node);
-        if !record.is_joining {
-            return;
+        let was_away = match std::mem::take(&mut record.arrival) {
+            Arrival::Reported => return,
+            Arrival::Joining => true,
+            Arrival::Expected(until) => until < now,
+        };
+        if !was_away {
+            server.reachability.apply(Event::NeverAway, now);
         }
-        record.is_joining = false;
         if record.claim_log_line(now) {
             info!(%node, address = %server.address, "member joined");
-            self.history.server_changed(node, "joined".to_owned());
+            if was_away {
+                self.history.server_changed(node, "joined".to_owned());
+            }
         }
     }
 }

@@ -468,3 +468,25 @@ fn hosts_of_remembered_servers_are_not_outside_the_mesh() {
     farm.apply_members(&Members::from_iter([member("s1", true)]), now);
     assert!(!is_outside(&farm, "s1"));
 }
+
+#[test]
+fn start_of_the_broker_is_no_change_of_a_server_that_reports_in_time() {
+    for (is_stopped, delay, has_changed) in [(false, 2, false), (false, 60, true), (true, 2, true)]
+    {
+        let start = Instant::now();
+        let mut farm = empty_farm(start);
+        let remembered = RememberedServer {
+            member: member("s1", false),
+            silent_for: Duration::ZERO,
+            is_stopped,
+            was_drained: false,
+        };
+        farm.restore(vec![remembered], start);
+        let now = start + Duration::from_secs(delay);
+        gossip(&mut farm, true, now);
+        farm.watched(&node("s1"), snapshot(1, 1, vec![]), now);
+        let changed_at = s1(&farm).reachability.changed_at();
+        assert_eq!(changed_at.is_some(), has_changed, "{is_stopped}, {delay} s");
+        assert_eq!(farm.history.len(), usize::from(has_changed));
+    }
+}
