@@ -360,7 +360,7 @@ fn sign_on(host: &Host) -> Option<Problem> {
         return is_set_up.then(|| {
             Problem::new(Code::SettingWrong, text)
                 .as_warning()
-                .with_remedy("run: x2gobroker-setup sign-on --off")
+                .with_remedy("run: x2gobrokerctl sign-on --off")
         });
     }
     if let Some(conflict) = configs.iter().find_map(Config::sign_on_conflict) {

@@ -78,7 +78,7 @@ const GLOBAL: &[KeyDoc] = &[
     key("default-user-db", "libnss", "libnss", "User database. Only NSS is supported."),
     key("default-group-db", "libnss", "libnss", "Group database. Only NSS is supported."),
     key("default-agent-query-mode", "MESH, SSH, LOCAL or NONE", "MESH", "How the broker queries X2Go servers for their sessions and state. See SERVERS WITHOUT X2GOBROKER-AGENTD."),
-    key("keep-own", "list of certificate, proxy or ssh-host-keys", "", "What this broker does not share with the others. It is neither copied nor compared; see x2gobroker-setup(8)."),
+    key("keep-own", "list of certificate, proxy, ssh-host-keys or keepalived", "", "What this broker does not share with the others. It is neither copied nor compared; see x2gobroker-setup(8)."),
     key("default-agent-hostkey-policy", "RejectPolicy, WarningPolicy or AutoAddPolicy", "RejectPolicy", "Policy for unknown SSH host keys of servers that have a legacy agent."),
     key("default-session-autologin", "yes or no", "no", "Let clients log in to X2Go servers with temporary SSH keys."),
     key("keys-may-skip-factors", "yes or no", "no", "Accept that temporary keys get around a second factor that a server's sshd asks for and the brokers do not. This only turns off the warning factor-skipped."),

@@ -7,6 +7,7 @@ mod check_login;
 pub(crate) mod comparison;
 pub mod events;
 pub(crate) mod failed_starts;
+mod failover;
 pub(crate) mod health;
 mod last_attempt;
 mod overview;
@@ -159,12 +160,11 @@ impl Operator for OperatorService {
         request: Request<CompareFilesRequest>,
     ) -> Result<Response<CompareFilesResponse>, Status> {
         self.check(&request, &[Role::Operator])?;
-        let (own, others) = tokio::join!(self.health.read(), self.farm.ask_others());
-        let others = others
-            .into_iter()
-            .filter_map(|(node, answer)| Some((node, answer.ok()?)));
-        let brokers = others.chain([(self.farm.replica.clone(), own)]).collect();
-        let mut notes = comparison::notes_on_files(&brokers);
+        let brokers = self.farm.ask_all(&self.health).await;
+        let proto::Findings {
+            problems,
+            mut notes,
+        } = self.farm.compare(&brokers);
         if let Some(note) = comparison::note_on_host_keys(&brokers) {
             let origin = self.health.origin.clone();
             let is_in_use = spawn_blocking(move || {
@@ -174,7 +174,12 @@ impl Operator for OperatorService {
             });
             notes.extend(is_in_use.await.unwrap_or(true).then_some(note));
         }
-        Ok(Response::new(CompareFilesResponse { notes }))
+        let problems = problems.into_iter().map(Into::into).collect();
+        Ok(Response::new(CompareFilesResponse {
+            notes,
+            problems,
+            knows_problems: true,
+        }))
     }
 
     async fn simulate(

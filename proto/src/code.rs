@@ -123,7 +123,7 @@ codes! {
     /// `x2gobroker-renew` cannot reach the CA.
     CaUnreachable = "ca-unreachable", Warning, stops_logins: false,
         Always("start x2gobroker-ca there; if the CA has moved, run x2gobroker-join with a new token; if its host is lost, \
-                run on the broker with the spare: x2gobroker-ca promote");
+                run on the broker with the spare: x2gobrokerctl promote");
     /// The certificate of a member has expired.
     CertificateExpired = "certificate-expired", Error, stops_logins: false,
         General("on this host, see: journalctl -eu x2gobroker-renew");
@@ -135,10 +135,10 @@ codes! {
         General("run x2gobrokerctl doctor on both hosts");
     /// A member presents a revoked certificate.
     CertificateRevoked = "certificate-revoked", Error, stops_logins: false,
-        General("let this host join again, with a new token from x2gobroker-ca token");
+        General("let this host join again, with a new token from x2gobrokerctl token");
     /// A member's own certificate is missing, unreadable, or for another name or role.
     CertificateUnusable = "certificate-unusable", Error, stops_logins: false,
-        General("restore the files, or let this host join again, with a new token from x2gobroker-ca token");
+        General("restore the files, or let this host join again, with a new token from x2gobrokerctl token");
     /// A health check has crashed.
     CheckFailed = "check-failed", Warning, stops_logins: false,
         General("this is a bug; report it with the log of the service");
@@ -184,6 +184,9 @@ codes! {
     /// The brokers' PAM service has a second factor, but a password alone is enough.
     FactorUnreached = "factor-unreached", Warning, stops_logins: false,
         Always("move the line for passwords that says sufficient into a file, and include that with auth substack");
+    /// Only one broker runs keepalived with a floating address.
+    FailoverMissing = "failover-missing", Warning, stops_logins: false,
+        Always("set up keepalived on another broker, see /usr/share/doc/x2gobroker-common/docs/brokers.md; if the address is not for clients of the broker, set keep-own = keepalived");
     /// `doctor` could not query any broker.
     FarmUnknown = "farm-unknown", Error, stops_logins: false,
         General("check the operator certificate, and that a broker is running");
@@ -219,16 +222,16 @@ codes! {
         General("remove the permissions of other users with chmod o=");
     /// sshd runs the helper for temporary keys with the agent's account.
     KeysAccount = "keys-account", Warning, stops_logins: false,
-        Always("set AuthorizedKeysCommandUser x2gobroker-keys, or run: x2gobroker-agentd --set-up-sshd");
+        Always("set AuthorizedKeysCommandUser x2gobroker-keys, or run: x2gobrokerctl set-up-sshd");
     /// Brokers request temporary keys in a file whose name sshd cannot express.
     KeysFileInvalid = "keys-file-invalid", Error, stops_logins: false,
         Always("change default-authorized-keys or broker-authorized-keys on the brokers");
     /// sshd does not understand a file name in `01-x2gobroker.conf`, and drops connections.
     KeysHarmful = "keys-harmful", Error, stops_logins: false,
-        Always("run: x2gobroker-agentd --set-up-sshd");
+        Always("run: x2gobrokerctl set-up-sshd");
     /// `01-x2gobroker.conf` overrides the site's own sshd settings for keys.
     KeysHidden = "keys-hidden", Error, stops_logins: false,
-        Always("run: x2gobroker-agentd --set-up-sshd");
+        Always("run: x2gobrokerctl set-up-sshd");
     /// Temporary keys do not work in a user's home directory. Only in `check-login`.
     KeysInHome = "keys-in-home", Warning, stops_logins: false,
         Always("keep temporary keys outside the homes with keys = \"command\", see /usr/share/doc/x2gobroker-common/docs/directories.md");
@@ -249,7 +252,7 @@ codes! {
         Always("add the key file or command of 01-x2gobroker.conf to this block");
     /// sshd does not look for temporary keys where the agent installs them.
     KeysUnread = "keys-unread", Error, stops_logins: false,
-        Always("run: x2gobroker-agentd --set-up-sshd");
+        Always("run: x2gobrokerctl set-up-sshd");
     /// An agent cannot write its journal of temporary keys.
     KeysUnsaved = "keys-unsaved", Error, stops_logins: false,
         General("check that the agent can write to its state_directory, and that the disk has room");
@@ -297,7 +300,7 @@ codes! {
         Always("install a package of the broker that includes noVNC, or set novnc-directory in [http]");
     /// A member presents a certificate from another CA.
     OtherFarm = "other-farm", Error, stops_logins: false,
-        General("let this host join again, with a new token from x2gobroker-ca token");
+        General("let this host join again, with a new token from x2gobrokerctl token");
     /// The PAM service `x2gobroker` refers to a missing module or file.
     PamServiceIncomplete = "pam-service-incomplete", Error, stops_logins: false,
         General("install what is missing, or remove its line");
@@ -324,7 +327,7 @@ codes! {
         Always("write the name of its section in the session profiles");
     /// Two brokers have had different session profiles for ten minutes.
     ProfilesDiffer = "profiles-differ", Warning, stops_logins: false,
-        Always("on the broker with the right ones, run: x2gobroker-setup --push");
+        Always("on the broker with the right ones, run: x2gobrokerctl push");
     /// The program that a profile starts is not installed on a server.
     ProgramMissing = "program-missing", Error, stops_logins: true,
         Always("install them, or correct command or host of these profiles");
@@ -337,6 +340,9 @@ codes! {
     /// Within the last minute, an agent has refused the proof that a user has logged in.
     ProofRefused = "proof-refused", Warning, stops_logins: false,
         Always("for the cause, see on that server: journalctl -u x2gobroker-agentd -g 'refused to act'");
+    /// A broker lacks a change of the session profiles that another broker has pushed.
+    PushMissed = "push-missed", Warning, stops_logins: false,
+        Always("on the broker with the right profiles, run: x2gobrokerctl push");
     /// A broker cannot reach any server, and refuses clients.
     ReplicaCutOff = "replica-cut-off", Error, stops_logins: false,
         Always("check its network and its firewall");
@@ -351,7 +357,7 @@ codes! {
         General("run x2gobrokerctl doctor on this host");
     /// A broker's authservice or directory has failed, so it leaves its clients to another broker.
     ReplicaWithoutLogins = "replica-without-logins", Error, stops_logins: false,
-        Always("on this host, see: x2gobroker check-config");
+        Always("on this host, see: x2gobrokerctl check-config");
     /// A hook script is missing or cannot be run.
     ScriptUnusable = "script-unusable", Error, stops_logins: false,
         Always("install it, or remove its name from x2gobroker.conf");
@@ -406,7 +412,7 @@ codes! {
         General("correct the file as the message describes");
     /// Two brokers have had different settings or files for ten minutes.
     SettingsDiffer = "settings-differ", Warning, stops_logins: false,
-        Always("on the broker with the right ones, run: x2gobroker-setup --push");
+        Always("on the broker with the right ones, run: x2gobrokerctl push");
     /// An agent cannot run the setuid helper.
     SetuidProgramUnusable = "setuid-program-unusable", Error, stops_logins: false,
         General("check that this program is installed with owner root, the group of the agent and mode 4750");
@@ -415,7 +421,7 @@ codes! {
         General("see /usr/share/doc/x2gobroker-common/docs/single-sign-on.md");
     /// Single sign-on has no `--group`, and a broker has local accounts with sudo and without a password.
     SignOnOpensAdmins = "sign-on-opens-admins", Warning, stops_logins: false,
-        Always("repeat x2gobroker-setup sign-on with --group and the group of your users");
+        Always("repeat x2gobrokerctl sign-on with --group and the group of your users");
     /// A user is in none of the groups to which single sign-on is limited.
     SignOnRefuses = "sign-on-refuses", Error, stops_logins: false,
         General("add the user to the group if they need single sign-on");
@@ -439,7 +445,7 @@ codes! {
         Always("change this in /etc/ssh/sshd_config or sshd_config.d, and reload sshd");
     /// sshd accepts none of the authentication methods that a session profile uses.
     SshdLacksMethod = "sshd-lacks-method", Error, stops_logins: false,
-        Always("set broker-session-autologin = true in the profile, and run on the server: x2gobroker-agentd --set-up-sshd; or allow passwords in sshd; if users have keys of their own, set autologin = true");
+        Always("set broker-session-autologin = true in the profile, and run on the server: x2gobrokerctl set-up-sshd; or allow passwords in sshd; if users have keys of their own, set autologin = true");
     /// The settings of sshd exclude a user.
     SshdRefuses = "sshd-refuses", Warning, stops_logins: false,
         Always("change this in the settings of sshd, or let other users only see these profiles");

@@ -280,19 +280,19 @@ async fn farm_problems(options: &MemberOptions) -> Result<(Findings, Vec<Replica
             .into_iter()
             .map(|(hosts, note)| format!("note: {hosts}: {note}")),
     );
-    if status.replicas.len() > 1 {
-        let comparing = replicas
-            .ask(async |mut replica: Client| replica.compare_files(CompareFilesRequest {}).await);
-        let time_left = DEADLINE.saturating_sub(begun.elapsed() + PAUSE);
-        // Older and silent brokers leave it to the warnings that follow after ten minutes.
-        if let Ok(Ok(compared)) = timeout(COMPARISON_TIMEOUT.min(time_left), comparing).await {
-            notes.extend(
-                compared
-                    .notes
-                    .iter()
-                    .map(|note| format!("note: {}", runtime::printable(note))),
-            );
+    let comparing = replicas
+        .ask(async |mut replica: Client| replica.compare_files(CompareFilesRequest {}).await);
+    let time_left = DEADLINE.saturating_sub(begun.elapsed() + PAUSE);
+    // Older and silent brokers leave it to the warnings that the status gets later.
+    if let Ok(Ok(compared)) = timeout(COMPARISON_TIMEOUT.min(time_left), comparing).await {
+        let current = compared.problems.into_iter().map(Problem::from);
+        // The status can have ones that the last push has solved.
+        if compared.knows_problems {
+            problems.retain(|old| !matches!(old.code, Code::PushMissed | Code::FailoverMissing));
         }
+        problems.extend(current);
+        let printable = compared.notes.iter().map(|note| runtime::printable(note));
+        notes.extend(printable.map(|note| format!("note: {note}")));
     }
     let replicas = status.replicas.into_iter().map(|status| status.replica);
     Ok((Findings { problems, notes }, replicas.collect()))

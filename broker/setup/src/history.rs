@@ -8,11 +8,14 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use broker::config::{Digest, OwnSettings};
-use provision::{Change, Host, STATE_DIRECTORY};
+use broker::config::{Digest, OwnSettings, PublishedFile, PublishedRevisions, REVISIONS_FILE};
+use provision::{Change, Content, Executor, Host, Plan, RunOptions, STATE_DIRECTORY};
 use runtime::Clock;
-use runtime::files::PRIVATE;
+use runtime::files::{PRIVATE, directory_of};
 use serde::{Deserialize, Serialize};
+
+use crate::output::{PROGRAM, warn};
+use crate::permissions::Permissions;
 
 /// Empty before the first copy. Later versions read it.
 #[derive(Default, Serialize, Deserialize)]
@@ -86,6 +89,11 @@ impl History {
             .then_some(last)
     }
 
+    /// Returns whether the source has a revision that this host has never had.
+    pub(crate) fn lacks_last_of(&self, path: &Path, theirs: &[Revision]) -> bool {
+        !theirs.is_empty() && !self.descends_from(path, theirs)
+    }
+
     pub(crate) fn descends_from(&self, path: &Path, theirs: &[Revision]) -> bool {
         let both = self.files.get(path).zip(theirs.last());
         both.is_some_and(|(file, last)| file.revisions.contains(last))
@@ -130,6 +138,54 @@ impl History {
             Change::write(HISTORY_FILE, serde_json::to_vec(self)?, PRIVATE),
         ])
     }
+}
+
+/// Tells the daemon the revisions, for `doctor`. A copy is complete without that.
+pub(crate) async fn publish(run: &RunOptions) {
+    let publishing = async {
+        let executor = Executor::new(PROGRAM, run).await?;
+        executor.finish(plan_publication(&run.host())?).await
+    };
+    if !run.dry_run
+        && let Err(error) = publishing.await
+    {
+        warn(format!(
+            "doctor may name the wrong broker as behind: {error:#}"
+        ));
+    }
+}
+
+/// With a digest, the daemon could guess the secret in a file that it can't read.
+fn plan_publication(host: &Host) -> Result<Plan> {
+    let mut plan = Plan::default();
+    let history = History::read(host)?;
+    if history.is_empty() {
+        return Ok(plan);
+    }
+    let owner = host.root_with_group("x2gobroker")?;
+    let owner = owner.context("there is no group x2gobroker")?;
+    let publish = |(path, file): (PathBuf, FileHistory)| {
+        let is_readable = Permissions::for_copy(&host.path(&path))
+            .is_ok_and(|permissions| permissions.lets_group_read(owner.group));
+        let published = PublishedFile {
+            ids: file.revisions.iter().map(|revision| revision.id).collect(),
+            digests: (is_readable || file.digests.is_empty()).then_some(file.digests),
+        };
+        (path, published)
+    };
+    let published = PublishedRevisions(history.files.into_iter().map(publish).collect());
+    let directory = Change::CreateDirectory {
+        path: directory_of(REVISIONS_FILE.as_ref()).into(),
+        mode: 0o755,
+    };
+    let file = Change::Write {
+        path: REVISIONS_FILE.into(),
+        content: Content(serde_json::to_vec(&published)?),
+        mode: 0o640,
+        owner: Some(owner),
+    };
+    plan.apply([directory, file], "");
+    Ok(plan)
 }
 
 impl FileHistory {

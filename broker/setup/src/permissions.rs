@@ -24,6 +24,11 @@ impl Permissions {
         })
     }
 
+    /// Returns whether an account that has only this group can read the file.
+    pub(crate) fn lets_group_read(self, gid: u32) -> bool {
+        self.mode & if self.gid == gid { 0o040 } else { 0o004 } != 0
+    }
+
     fn read(path: &Path) -> Result<Self, FileError> {
         let metadata = fs::metadata(path).map_err(cannot("read", path))?;
         let mut acl = Vec::with_capacity(MAX_ATTRIBUTE_BYTES);

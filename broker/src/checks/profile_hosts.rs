@@ -20,7 +20,12 @@ pub(crate) fn unknown(file: &str, settings: &Settings, view: &FarmView) -> Vec<P
         .filter(|(host, _)| view.never_had_agent(host) || view.is_revoked(host));
     for (host, profile) in unknown.take(MAX_UNKNOWN) {
         let servers = view.nodes().map(|server| server.node.as_str());
-        problems.push(unknown_host(file, profile, &host.name, servers));
+        let problem = unknown_host(file, profile, &host.name, servers);
+        problems.push(if view.is_revoked(host) {
+            problem.with_remedy(REVOKED)
+        } else {
+            problem
+        });
     }
     for profile in backend.profiles.iter() {
         if profile.lacks_labelled() {
@@ -120,6 +125,7 @@ fn host_problem(
     }
 }
 
+const REVOKED: &str = "it was revoked, and gets no users: remove it from the profile, let it join again, or run on the CA host: x2gobrokerctl release NAME";
 /// Each is compared with the names of all servers.
 const MAX_UNKNOWN: usize = 100;
 

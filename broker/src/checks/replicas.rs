@@ -1,4 +1,5 @@
-//! Whether this replica can reach the others, and whether they agree about the time, the settings and the session profiles.
+//! Whether this replica can reach the others, and whether they agree about the time, the settings, the session profiles
+//! and the floating addresses.
 
 use std::sync::Arc;
 
@@ -10,7 +11,9 @@ use tokio::runtime::Handle;
 use tonic::Status;
 
 use crate::operator_service::Overview;
-use crate::operator_service::comparison::{differing_settings, have_other_profiles};
+use crate::operator_service::comparison::{
+    differing_settings, have_other_profiles, is_push_missed,
+};
 use crate::operator_service::health::{OwnHealth, pam_policy};
 use crate::operator_service::text::span;
 
@@ -36,6 +39,12 @@ impl Replicas {
             Schedule::NORMAL.report_after(ROLLOUT),
             move || runtime.block_on(replicas.differences()),
         );
+        let runtime = Handle::current();
+        let replicas = Arc::clone(self);
+        checks.add("pushes and failover", Schedule::NORMAL, move || {
+            let Self { farm, own } = &*replicas;
+            farm.compare(&runtime.block_on(farm.ask_all(own))).problems
+        });
     }
 
     /// Returns the replicas that are down or can't be reached, and those with another time or fewer factors.
@@ -83,7 +92,7 @@ impl Replicas {
         for (node, answer) in self.farm.ask_others().await {
             let Ok(answer) = answer else { continue };
             let [first, second] = sorted(&self.farm.replica, &node);
-            if have_other_profiles(&own, &answer) {
+            if have_other_profiles(&own, &answer) && !is_push_missed(&own, &answer) {
                 let text = format!("the session profiles of {first} and {second} differ");
                 problems.push(Problem::new(Code::ProfilesDiffer, text).on_host(node.as_str()));
             }

@@ -1,6 +1,7 @@
 //! Changes single keys of a configuration file. All other bytes stay as they are.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use anyhow::{Result, ensure};
 
@@ -14,6 +15,21 @@ pub type Key<'a> = (&'a str, &'a str);
 /// The content of `x2gobroker.conf` or `defaults.conf`.
 #[derive(Clone, Debug)]
 pub struct Settings(pub Vec<u8>);
+
+/// A key that two files set differently. It is displayed without its values, which can be secret.
+#[expect(missing_debug_implementations, reason = "the values can be secret")]
+pub struct KeyDifference {
+    section: String,
+    pub name: String,
+    pub own: Option<String>,
+    pub other: Option<String>,
+}
+
+impl fmt::Display for KeyDifference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "[{}] {}", self.section, self.name)
+    }
+}
 
 impl Settings {
     pub fn get(&self, key: Key<'_>) -> Option<String> {
@@ -57,20 +73,24 @@ impl Settings {
         Ok(())
     }
 
-    /// Returns the keys whose values differ in another file. Values can be secret.
-    pub fn differences(&self, other: &Self) -> Vec<String> {
+    /// Returns the keys whose values differ in another file.
+    pub fn differences(&self, other: &Self) -> Vec<KeyDifference> {
         let (own, theirs) = (self.values(), other.values());
-        let added = theirs.keys().filter(|name| !own.contains_key(*name));
-        let changed = own
-            .keys()
-            .filter(|name| own.get(*name) != theirs.get(*name));
-        changed.chain(added).cloned().collect()
+        let added = theirs.keys().filter(|key| !own.contains_key(*key));
+        let changed = own.keys().filter(|key| own.get(*key) != theirs.get(*key));
+        let describe = |key: &(String, String)| KeyDifference {
+            section: key.0.clone(),
+            name: key.1.clone(),
+            own: own.get(key).cloned(),
+            other: theirs.get(key).cloned(),
+        };
+        changed.chain(added).map(describe).collect()
     }
 
-    fn values(&self) -> BTreeMap<String, String> {
+    fn values(&self) -> BTreeMap<(String, String), String> {
         let entries = self.entries().into_iter();
         entries
-            .map(|(section, entry)| (format!("[{section}] {}", entry.key), entry.value))
+            .map(|(section, entry)| ((section, entry.key), entry.value))
             .collect()
     }
 

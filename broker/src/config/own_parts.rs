@@ -8,6 +8,8 @@ pub enum OwnPart {
     /// The reverse proxy, and the proxy for single sign-on.
     Proxy,
     SshHostKeys,
+    /// Its addresses serve something else than the broker.
+    Keepalived,
 }
 
 impl OwnPart {
@@ -16,8 +18,9 @@ impl OwnPart {
             "certificate" => Ok(Self::Certificate),
             "proxy" => Ok(Self::Proxy),
             "ssh-host-keys" => Ok(Self::SshHostKeys),
+            "keepalived" => Ok(Self::Keepalived),
             _ => Err(format!(
-                "{word:?} is none of certificate, proxy and ssh-host-keys"
+                "{word:?} is none of certificate, proxy, ssh-host-keys and keepalived"
             )),
         }
     }
@@ -35,7 +38,7 @@ impl OwnPart {
                 ("http", "trusted-proxies"),
                 ("http", "forwarded-header"),
             ],
-            Self::SshHostKeys => &[],
+            Self::SshHostKeys | Self::Keepalived => &[],
         }
     }
 }

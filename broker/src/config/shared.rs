@@ -192,6 +192,14 @@ impl Origin {
         files
     }
 
+    /// Returns the files with the session profiles of all brokers.
+    pub fn profile_files(&self) -> Vec<PathBuf> {
+        let brokers = self.all_brokers().into_iter();
+        brokers
+            .map(|(.., config)| config.inifile.session_profiles)
+            .collect()
+    }
+
     /// Returns the main broker and those in `[brokers]`, as far as their files can be used, with a suffix for messages.
     fn all_brokers(&self) -> Vec<(String, Self, Config)> {
         let Ok((main, _warnings)) = self.read() else {

@@ -1,26 +1,29 @@
 //! What the replicas of the farm say about themselves when this one asks them.
 
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use logins::pam_stack::CODE_SEPARATOR_FILE;
 use logins::sign_on::SETTINGS_FILE;
 use pki::Role;
-use proto::operator::{HealthRequest, HealthResponse};
-use proto::{NodeId, PamPolicy};
+use proto::operator::{FileRevisions, HealthRequest, HealthResponse, SourceFile};
+use proto::{Findings, NodeId, PamPolicy};
 use runtime::sha256;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use super::comparison::{CODE_SEPARATOR, PROFILES};
+use super::comparison::{self, CODE_SEPARATOR, PROFILES};
 use super::events::ANSWER_TIMEOUT;
 use super::overview::Overview;
-use super::ssh_way;
+use super::{failover, ssh_way};
 use crate::auth::pam::Pam;
 use crate::config::load::Origin;
-use crate::config::{OwnPart, SshConfig, source_file};
+use crate::config::{
+    OwnPart, OwnSettings, PublishedRevisions, REVISIONS_FILE, SshConfig, keepalived, source_file,
+};
 use crate::ini;
 use crate::live_config::SettingsWatch;
 
@@ -48,6 +51,29 @@ impl Overview {
             !is_older
         });
         answers
+    }
+
+    /// Returns what this replica and the others that answer say about themselves.
+    pub(crate) async fn ask_all(&self, own: &OwnHealth) -> BTreeMap<NodeId, HealthResponse> {
+        let (own, others) = tokio::join!(own.read(), self.ask_others());
+        let others = others
+            .into_iter()
+            .filter_map(|(node, answer)| Some((node, answer.ok()?)));
+        others.chain([(self.replica.clone(), own)]).collect()
+    }
+
+    /// Compares the files and the floating addresses in the result of [`Self::ask_all`].
+    pub(crate) fn compare(&self, brokers: &BTreeMap<NodeId, HealthResponse>) -> Findings {
+        let replicas = self.replicas();
+        let silent = replicas.iter().map(|replica| (replica.node.as_str(), None));
+        let answered = brokers
+            .iter()
+            .map(|(node, health)| (node.as_str(), health.keepalived.as_ref()));
+        let mut found = comparison::compare_files(brokers);
+        let floating = failover::compare(&silent.chain(answered).collect());
+        found.problems.extend(floating.problems);
+        found.notes.extend(floating.notes);
+        found
     }
 }
 
@@ -84,10 +110,9 @@ impl OwnHealth {
 
     fn read_files(&self) -> HealthResponse {
         let mut shared = self.origin.shared_settings();
-        let newest = self
-            .profiles
-            .0
-            .iter()
+        let profile_files = self.profiles.0.iter();
+        let newest = profile_files
+            .clone()
             .map(|path| source_file(path))
             .max_by_key(|file| file.modified);
         shared
@@ -101,10 +126,8 @@ impl OwnHealth {
                 .sources
                 .insert(name.to_owned(), source_file(path.as_ref()));
         }
-        let shares_keys = self
-            .origin
-            .read()
-            .is_ok_and(|(config, _)| !config.own_parts.contains(&OwnPart::SshHostKeys));
+        let own_parts = self.origin.read().ok().map(|(config, _)| config.own_parts);
+        let shares = |part| own_parts.as_ref().is_some_and(|own| !own.contains(&part));
         let states = self
             .settings
             .iter()
@@ -112,15 +135,39 @@ impl OwnHealth {
             .map(|settings| settings.state());
         HealthResponse {
             profiles: self.profiles.digest(),
+            profile_files: Vec::from_iter(profile_files.map(|path| path.display().to_string())),
+            revisions: self.revisions(own_parts.clone().unwrap_or_default(), &shared.sources),
             settings: shared.digests,
             sources: shared.sources,
-            ssh_host_keys: shares_keys
+            ssh_host_keys: shares(OwnPart::SshHostKeys)
                 .then(host_keys_digest)
                 .flatten()
                 .unwrap_or_default(),
+            keepalived: own_parts
+                .as_ref()
+                .map(|own| keepalived::read(Path::new("/"), own)),
             config_state: states.max().unwrap_or_default().into(),
             ..HealthResponse::default()
         }
+    }
+
+    fn revisions(
+        &self,
+        parts: Vec<OwnPart>,
+        sources: &HashMap<String, SourceFile>,
+    ) -> HashMap<String, FileRevisions> {
+        let Some(published) = PublishedRevisions::read(REVISIONS_FILE.as_ref()) else {
+            return HashMap::new();
+        };
+        let own = OwnSettings {
+            config_file: self.origin.config_file.clone(),
+            defaults_file: self.origin.defaults_file.clone(),
+            parts,
+            files: Vec::new(),
+        };
+        let paths = sources.values().map(|file| Path::new(&file.path));
+        let paths = BTreeSet::from_iter(paths.chain(self.profiles.0.iter().map(PathBuf::as_path)));
+        published.of_files(&own, paths.into_iter())
     }
 }
 

@@ -410,7 +410,7 @@ fn broker_steps(check: &CheckLoginResponse) -> Vec<StepRow> {
 }
 
 const UNCHECKED: &str = "Not checked: passwords, and whether the client reaches the broker and trusts its certificate or host key.";
-const PUSH: &str = "on the broker with the right profiles, run: x2gobroker-setup --push";
+const PUSH: &str = "on the broker with the right profiles, run: x2gobrokerctl push";
 
 #[cfg(test)]
 mod tests {

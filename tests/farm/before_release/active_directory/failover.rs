@@ -27,6 +27,8 @@ fn clients_get_profiles_after_a_stop_a_lost_directory_and_a_power_cut() {
 
     wait_until_home();
     log_in_after(&lab, "no fault", || {});
+    check_doctor(first, second);
+    wait_until_home();
     log_in_after(&lab, "a stop", || {
         shell(first, "systemctl stop x2gobroker-daemon");
     });
@@ -43,6 +45,21 @@ fn clients_get_profiles_after_a_stop_a_lost_directory_and_a_power_cut() {
     );
     wait_until_home();
     log_in_after(&lab, "a power cut", || lab.cut_off(FIRST).unwrap());
+}
+
+fn check_doctor(first: &Booted<'_>, second: &Booted<'_>) {
+    let wait_for_doctor = |warns: bool| {
+        let doctor = || shell(first, "x2gobrokerctl doctor || :");
+        let is_expected = |said: String| {
+            said.contains("only broker1 can hold") == warns && said.contains("floating") == warns
+        };
+        wait_until(|| Progress::when(is_expected(doctor()), doctor));
+    };
+    wait_for_doctor(false);
+    shell(second, "systemctl stop keepalived");
+    wait_for_doctor(true);
+    shell(second, "systemctl start keepalived");
+    wait_for_doctor(false);
 }
 
 fn set_up(lab: &Lab, brokers: [&Booted<'_>; 2], server: &Booted<'_>) {
