@@ -28,7 +28,7 @@
 		for account in x2gobroker-gateway x2gobroker-oidc x2gobroker; do
 			! getent passwd $account >/dev/null || ! give_up_files_of $account || userdel $account || true
 		done
-		! give_up_files_of x2gobroker-users || groupdel x2gobroker-users || true
+		! getent group x2gobroker-users >/dev/null || ! give_up_files_of x2gobroker-users || groupdel x2gobroker-users || true
 	fi
 	for folder in /etc/x2go/broker /etc/x2go/pki /etc/x2go; do
 		[ ! -d "$folder" ] || rmdir --ignore-fail-on-non-empty "$folder"

@@ -76,5 +76,5 @@ pub use tls::{
     MeshListener, MeshStream, PeerIdentity, channel_binding_client_config, connect_until_accepted,
     https_certificate_names, https_certificate_pem, https_certificate_validity,
     https_chain_problem, https_client_config, https_client_config_from_pem, https_server_config,
-    keep_alive, mesh_channel, mesh_channel_over, mesh_connect, mesh_server,
+    is_self_signed, keep_alive, mesh_channel, mesh_channel_over, mesh_connect, mesh_server,
 };

@@ -75,8 +75,43 @@ pub enum CertificateStatus {
     Unusable,
 }
 
-/// Fails if the CA service does not answer.
+/// Fails if the CA service does not answer. Right after a promotion, waits until `x2gobroker-renew` has found the new one.
 pub async fn certificate_status(dir: &Path, clock: &Clock) -> anyhow::Result<CertificateStatus> {
+    let asked = ca_address(dir).ok();
+    let status = ask_for_status(dir, clock).await;
+    if status.is_ok() {
+        return status;
+    }
+    let roots = read_certificates(&dir.join(ROOTS))?;
+    let generation = Revocations::read(dir)?.generation;
+    let deadline = Instant::now() + SEARCH_PAUSE * 6;
+    while Instant::now() < deadline
+        && find_promoted(dir, &roots, generation, clock)
+            .await
+            .is_some()
+    {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    if ca_address(dir).ok() == asked {
+        return status;
+    }
+    ask_for_status(dir, clock).await
+}
+
+/// Returns the address of a CA after this generation, unless the member in `dir` has stored it.
+async fn find_promoted(
+    dir: &Path,
+    roots: &[CertificateDer<'_>],
+    generation: u64,
+    clock: &Clock,
+) -> Option<String> {
+    let last = ca_address(dir).ok()?;
+    let higher = generation.saturating_add(1);
+    let found = find_newest(around_member(dir, &last), roots, higher, clock).await?;
+    Some(found.address.to_string()).filter(|address| *address != last)
+}
+
+async fn ask_for_status(dir: &Path, clock: &Clock) -> anyhow::Result<CertificateStatus> {
     if !files::exists(&dir.join(LEAF_CERTIFICATE))? {
         return Ok(CertificateStatus::Missing);
     }
@@ -143,7 +178,7 @@ async fn connect_member(dir: &Path, clock: &Clock) -> anyhow::Result<CaClient> {
     ensure!(
         files::exists(&dir.join(CA_ADDRESS))?,
         "the certificate of this host was copied by hand, so the host knows no CA service; revoke it with \
-         x2gobroker-ca revoke"
+         x2gobrokerctl revoke"
     );
     let member = Member {
         dir: dir.to_owned(),
@@ -178,16 +213,8 @@ impl Member {
     /// The other tasks report files that can't be read.
     async fn switch_to_promoted(&self) -> Option<()> {
         let identity = load_renewable_identity(&self.dir, &self.clock).ok()?;
-        let last = ca_address(&self.dir).ok()?;
-        let higher = identity.revocations().generation.saturating_add(1);
-        let found = find_newest(
-            around_member(&self.dir, &last),
-            identity.roots(),
-            higher,
-            &self.clock,
-        )
-        .await?;
-        let address = Some(found.address.to_string()).filter(|address| *address != last)?;
+        let generation = identity.revocations().generation;
+        let address = find_promoted(&self.dir, identity.roots(), generation, &self.clock).await?;
         stored(set_ca_address(&self.dir, &address))?;
         tracing::warn!(dir = %self.dir.display(), address, "switching to a promoted CA");
         Some(())

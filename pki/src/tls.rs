@@ -12,7 +12,7 @@ mod problem;
 mod server_trust;
 mod stream;
 
-pub use chain::https_chain_problem;
+pub use chain::{https_chain_problem, is_self_signed};
 pub use client::connect_until_accepted;
 pub use client::{
     ChannelLimits, ConnectError, Expect, mesh_channel, mesh_channel_over, mesh_connect, mesh_server,

@@ -1,6 +1,7 @@
 //! The commands that change a host are previewed, repeated, interrupted after each step, and undone.
 
 mod brokers;
+mod certificates;
 mod copies;
 mod host_keys;
 mod retirement;

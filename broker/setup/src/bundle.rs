@@ -46,6 +46,8 @@ pub(crate) struct Bundle {
     /// The destinations for ssh of the other brokers, by their names.
     #[serde(default)]
     pub(crate) brokers: BTreeMap<String, String>,
+    /// None unless keepalived runs there.
+    pub(crate) floating_addresses: Option<Vec<String>>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -101,6 +103,11 @@ impl Bundle {
         own.is_empty()
             || self.roots.is_empty()
             || theirs.any(|root| root.contains("BEGIN") && own.contains(root.trim()))
+    }
+
+    /// For messages.
+    pub(crate) fn source_name(&self) -> &str {
+        self.host.as_deref().unwrap_or("the other broker")
     }
 
     /// A missing file is like an empty one.

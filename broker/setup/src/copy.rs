@@ -3,16 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use broker::config::edit::Settings;
+use broker::config::edit::{KeyDifference, Settings};
 use broker::config::{HttpsConfig, OwnSettings, PAM_FILE, pam_access_files};
 use provision::{Change, Content, FileFacts, Host, Owner};
 use runtime::Clock;
-use runtime::files::{PRIVATE, directory_of};
+use runtime::files::directory_of;
+use runtime::printable;
 
+use crate::backup;
 use crate::bundle::{Bundle, distribution, ensure_only_root_writes};
-use crate::facts::PREVIOUS_FILES;
+use crate::certified::{Certified, Replacement};
 use crate::history::{History, Revision};
-use crate::https::inspect;
 
 /// The files that differ from the other broker's.
 pub(crate) struct Differences {
@@ -23,6 +24,10 @@ pub(crate) struct Differences {
     pub(crate) missed: Vec<String>,
     /// What stays as it is, for the operator.
     kept: Vec<String>,
+    /// Whether the source has a change that this broker has never had, so that the reverse copy would undo one.
+    pub(crate) brings_news: bool,
+    /// Of the HTTPS certificate.
+    pub(crate) replacement: Option<Replacement>,
 }
 
 struct Difference {
@@ -33,6 +38,14 @@ struct Difference {
     mode: u32,
     owner: Owner,
     undoes: Option<Revision>,
+    is_renewed: bool,
+}
+
+/// The hosts at the ends of a copy, for messages.
+#[derive(Clone, Copy)]
+pub(crate) struct Ends<'a> {
+    pub(crate) source: &'a str,
+    pub(crate) target: &'a str,
 }
 
 impl Differences {
@@ -42,6 +55,8 @@ impl Differences {
             copied: Vec::new(),
             missed: Vec::new(),
             kept: Vec::new(),
+            brings_news: false,
+            replacement: None,
         };
         for file in &bundle.files {
             let path = file.path.clone();
@@ -102,6 +117,7 @@ impl Differences {
                     mode,
                     owner,
                     undoes: None,
+                    is_renewed: false,
                 });
             }
         }
@@ -133,7 +149,10 @@ impl Differences {
                 .iter_mut()
                 .find(|file| file.path == *path && own.differs(path, old, &digests));
             match changed {
-                Some(file) => file.undoes = history.unknown_to_source(path, theirs).cloned(),
+                Some(file) => {
+                    file.undoes = history.unknown_to_source(path, theirs).cloned();
+                    self.brings_news |= theirs.is_none_or(|it| history.lacks_last_of(path, it));
+                }
                 // A change was made and taken back here. A third broker may still have it.
                 None if history.descends_from(path, theirs.unwrap_or_default()) => continue,
                 None => {}
@@ -167,11 +186,10 @@ impl Differences {
         https: Option<&HttpsConfig>,
     ) -> Result<()> {
         let now = Clock::system().now();
-        let mut renewed = Vec::new();
         for file in &self.files {
             let Some(old) = &file.old else { continue };
-            let Some((old, new)) =
-                inspect(host, &old.content)?.zip(inspect(host, &file.content.0)?)
+            let Some((old, new)) = Certified::inspect(host, &old.content)?
+                .zip(Certified::inspect(host, &file.content.0)?)
             else {
                 continue;
             };
@@ -180,19 +198,23 @@ impl Differences {
                 "{} of the other broker has expired, and the one here has not",
                 file.path.display()
             );
-            if let Some(https) = https.filter(|https| https.certificate == file.path)
-                && new.names == old.names
-                && new.validity.start > old.validity.start
-            {
-                renewed = vec![&https.certificate, &https.key];
+            if https.is_some_and(|https| https.certificate == file.path) {
+                self.replacement = Some(new.replacing(&old));
             }
         }
+        let renewed = https.filter(|_| self.replacement == Some(Replacement::Renewal));
+        let renewed = Vec::from_iter(
+            renewed
+                .into_iter()
+                .flat_map(|it| [&it.certificate, &it.key]),
+        );
         for file in self
             .files
             .iter_mut()
             .filter(|file| renewed.contains(&&file.path))
         {
             file.undoes = None;
+            file.is_renewed = true;
         }
         Ok(())
     }
@@ -222,28 +244,33 @@ impl Differences {
         self.files.iter().any(|file| file.old.is_some())
     }
 
-    /// Lists the changes, without values.
-    pub(crate) fn describe(&self) -> String {
+    /// Lists the changes. The only values that it shows are those of `acl-` and `host` lines in the session profiles.
+    pub(crate) fn describe(&self, profile_files: &[PathBuf], ends: Ends<'_>) -> String {
         let mut text = String::new();
         for Difference {
             path, old, content, ..
         } in &self.files
         {
+            let has_profiles = profile_files.contains(path);
+            let has_keys = has_profiles || path.extension().is_some_and(|ending| ending == "conf");
+            let mut lines = String::new();
             let what = match old {
                 None => "new".to_owned(),
                 Some(old) if *old.content == content.0 => "group or mode".to_owned(),
-                Some(old) if path.extension().is_some_and(|ending| ending == "conf") => {
+                Some(old) if has_keys => {
                     let keys =
                         Settings(old.content.to_vec()).differences(&Settings(content.0.clone()));
+                    let shown = keys.iter().filter(|key| has_profiles && is_shown(key));
+                    lines.extend(shown.map(|key| describe_values(key, ends)));
                     if keys.is_empty() {
                         "no setting".to_owned()
                     } else {
-                        keys.join(", ")
+                        Vec::from_iter(keys.iter().map(ToString::to_string)).join(", ")
                     }
                 }
                 Some(_) => "content".to_owned(),
             };
-            text += &format!("Change in {}: {what}\n", path.display());
+            text += &format!("Change in {}: {what}\n{lines}", path.display());
         }
         if self.is_empty() {
             text += "The files of this broker are up to date\n";
@@ -256,27 +283,18 @@ impl Differences {
         text
     }
 
-    /// Saves the files that [`Self::changes`] replaces. One whose change is undone also gets a name that no later copy reuses.
+    /// Saves the files that [`Self::changes`] replaces. An undone change stays for good, and so do keys and certificates,
+    /// unless they are renewed.
     pub(crate) fn backups(&self) -> Vec<Change> {
         let mut changes = Vec::new();
         for file in &self.files {
-            let Some((old, path)) = file.old.as_ref().zip(file.path.strip_prefix("/").ok()) else {
-                continue;
-            };
-            let saved = Path::new(PREVIOUS_FILES).join(path);
-            changes.push(Change::CreateDirectory {
-                path: directory_of(&saved).into(),
-                mode: 0o700,
-            });
-            if file.undoes.is_some() {
-                let digest = runtime::hex(&runtime::sha256::<4>(&old.content));
-                changes.push(Change::write(
-                    format!("{}.{digest}", saved.display()),
-                    old.content.as_slice(),
-                    PRIVATE,
-                ));
+            let Some(old) = &file.old else { continue };
+            let is_pem = String::from_utf8_lossy(&old.content).contains("-----BEGIN ");
+            let is_replaced = is_pem && !file.is_renewed && *old.content != file.content.0;
+            if file.undoes.is_some() || is_replaced {
+                changes.extend(backup::lasting(&file.path, &old.content));
             }
-            changes.push(Change::write(saved, old.content.as_slice(), PRIVATE));
+            changes.extend(backup::latest(&file.path, &old.content));
         }
         changes
     }
@@ -292,6 +310,23 @@ impl Differences {
             owner: Some(file.owner),
         })
     }
+}
+
+/// These keys decide who gets which server, and hold no secret.
+fn is_shown(key: &KeyDifference) -> bool {
+    let name = key.name.to_ascii_lowercase();
+    name == "host" || name.starts_with("acl-")
+}
+
+fn describe_values(key: &KeyDifference, ends: Ends<'_>) -> String {
+    let line = |host: &str, value: &Option<String>| match value {
+        Some(value) => format!(
+            "  {host}: {key} = {}\n",
+            printable(&value.replace('\n', " "))
+        ),
+        None => format!("  {host}: no {key}\n"),
+    };
+    line(ends.target, &key.own) + &line(ends.source, &key.other)
 }
 
 /// Returns the innermost folder above a file that exists.

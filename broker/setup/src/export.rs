@@ -5,14 +5,14 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use broker::auth::pam::Pam;
-use broker::config::{BROKER_FOLDER, OwnSettings, PAM_FILE, load};
+use broker::config::{BROKER_FOLDER, OwnSettings, PAM_FILE, keepalived, load};
 use pki::{CaCopy, CaLocation, ROOTS, Role, member_directory};
 use provision::systemd::{self, CA_UNIT};
 use provision::{CA_PROGRAM, Executor, Host, Plan, RunOptions, TokenSource};
 
 use crate::bundle::Bundle;
 use crate::facts::{ROLES, configuration, origin, own_settings, stored_address};
-use crate::history::History;
+use crate::history::{self, History};
 use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::options::Setup;
 use crate::output::{PROGRAM, warn};
@@ -73,7 +73,7 @@ pub(crate) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
     });
     ensure!(
         !has_errors,
-        "the session profiles of this broker have errors; see x2gobroker check-config"
+        "the session profiles of this broker have errors; see x2gobrokerctl check-config"
     );
     let origin = origin(host)?;
     let others = [origin.named_files(), vec![PAM_FILE.into()]].concat();
@@ -88,6 +88,9 @@ pub(crate) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
     });
     let history = current_history(host, &bundle, &own_settings(host, &origin, &config))?;
     bundle.revisions = Some(history.revisions());
+    bundle.floating_addresses = Some(keepalived::read(host.root(), &config.own_parts))
+        .filter(|state| state.is_running)
+        .map(|state| state.addresses);
     bundle.host = Some(host.name()?.to_string());
     let mut plan = Plan::default();
     plan.apply(history.store()?, "");
@@ -97,6 +100,7 @@ pub(crate) async fn collect(host: &Host, run: &RunOptions) -> Result<Bundle> {
     {
         warn(format!("the next copy may need --overwrite: {error:#}"));
     }
+    history::publish(run).await;
     Ok(bundle)
 }
 

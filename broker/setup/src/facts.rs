@@ -172,5 +172,3 @@ pub(crate) const ROLES: [Role; 3] = [Role::Broker, Role::Operator, Role::Agent];
 pub(crate) const RESTART: &str = "restart";
 pub(crate) const BROKER_SOCKET: &str = "x2gobroker-daemon.socket";
 pub(crate) const ADDRESS_FILE: &str = "/var/lib/x2gobroker-setup/address";
-/// The files that the last `--from` has replaced.
-pub(crate) const PREVIOUS_FILES: &str = "/var/lib/x2gobroker-setup/previous";

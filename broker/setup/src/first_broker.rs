@@ -282,7 +282,7 @@ async fn idle_roles(host: &Host, node: &NodeName) -> String {
         };
         if !has_certificate || !is_running {
             text += &format!(
-                "The role {role} is off on this host, and stays off. To change that, join with: x2gobroker-ca token \
+                "The role {role} is off on this host, and stays off. To change that, join with: x2gobrokerctl token \
                  --role {role} --node {node}\n"
             );
         }

@@ -1,22 +1,25 @@
 //! `--from`: makes this host a copy of another broker.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use broker::cli::sources::without_warnings;
 use broker::cli::terminal::print;
-use broker::config::{Config, OwnPart, OwnSettings};
+use broker::config::{Config, OwnPart, OwnSettings, keepalived};
 use pki::{CaCopy, CaLocation, ROOTS, Role, StoredCa, member_directory};
 use provision::{
     CA_PROGRAM, Change, Executor, Host, JoinFacts, OnFailure, Plan, SpareFacts, TokenSource,
     Transaction, plan_spare,
 };
+use runtime::printable;
 
+use crate::backup::PREVIOUS_FILES;
 use crate::bundle::Bundle;
-use crate::copy::Differences;
+use crate::certified::Replacement;
+use crate::copy::{Differences, Ends};
 use crate::factors::{self, FactorFacts};
-use crate::facts::{BrokerFacts, PREVIOUS_FILES, RESTART, own_settings, require, start_ca};
-use crate::history::History;
+use crate::facts::{BrokerFacts, RESTART, own_settings, require, start_ca};
+use crate::history::{self, History};
 use crate::host_keys::{HostKeyFacts, ensure_shareable};
 use crate::https::{self, CertificateRequest, HttpsFacts, own_names};
 use crate::options::Setup;
@@ -26,6 +29,7 @@ use crate::{known_hosts, serving, sign_on, source, ssh};
 struct CopyFacts {
     broker: BrokerFacts,
     files: Differences,
+    profile_files: Vec<PathBuf>,
     /// As it is after the copy.
     history: History,
     protection: Protection,
@@ -58,7 +62,10 @@ pub(crate) async fn run(options: &Setup, source: &str) -> Result<()> {
     factors::add_separator(host, &mut bundle);
     sign_on::turn_off_unless_in(host, &mut bundle);
     let facts = CopyFacts::read(host, &bundle, options).await?;
-    executor.finish(plan(&facts, &bundle, options)?).await?;
+    let copied = executor.finish(plan(&facts, &bundle, options)?).await;
+    // A later step can fail after the files have changed.
+    history::publish(&options.run).await;
+    copied?;
     if options.run.dry_run {
         return check_complete(&facts, options);
     }
@@ -133,7 +140,18 @@ async fn print_advice(
         print(&format!(
             "If clients reach the brokers over SSH, add their users to the group {group} on this host, too\n"
         ))?;
-        print("Add the address of this host to the name that clients use\n")?;
+    }
+    let runs_keepalived = keepalived::read(host.root(), &[]).is_running;
+    match &bundle.floating_addresses {
+        Some(addresses) if !runs_keepalived => print(&format!(
+            "{} runs keepalived ({}), and this host does not, so it can't take over. {SET_UP_KEEPALIVED}\n",
+            bundle.source_name(),
+            printable(&addresses.join(", "))
+        ))?,
+        None if !broker.is_in_farm() => print(
+            "Add the address of this host to the name that clients use, unless you give that name floating addresses\n",
+        )?,
+        _ => {}
     }
     Ok(())
 }
@@ -211,6 +229,13 @@ impl CopyFacts {
             config: config_after_copy(host, &broker, bundle, &files).context(KEEPS_FILES)?,
             factors: FactorFacts::read(host, &broker.config, &files).await?,
             spare: SpareFacts::read(host).await?,
+            profile_files: Vec::from_iter(
+                broker
+                    .origin
+                    .profile_files()
+                    .iter()
+                    .map(|it| host.name_of(it)),
+            ),
             history,
             protection,
             host_keys,
@@ -296,8 +321,13 @@ fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
     }
     let needs_restart = broker.config.changes_for_a_restart(config).next().is_some()
         || broker.journal.is_unfinished(RESTART);
-    plan.say(files.describe());
-    plan.append(plan_protection(facts));
+    let ends = Ends {
+        source: bundle.source_name(),
+        target: broker.node.as_str(),
+    };
+    plan.say(files.describe(&facts.profile_files, ends));
+    plan.append(plan_protection(facts, ends));
+    plan.append(plan_replacement(files, ends, options));
     plan.add(Transaction {
         changes: files.backups(),
         summary: Some(String::new()),
@@ -351,17 +381,38 @@ fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
     Ok(plan)
 }
 
-fn plan_protection(facts: &CopyFacts) -> Plan {
+/// A push asks before it spreads a certificate that was probably installed by mistake.
+fn plan_replacement(files: &Differences, ends: Ends<'_>, options: &Setup) -> Plan {
+    let mut plan = Plan::default();
+    let Some(text) = files.replacement.as_ref().and_then(Replacement::warning) else {
+        return plan;
+    };
+    let loses_names = matches!(files.replacement, Some(Replacement::LosesNames(_)));
+    if loses_names && options.pushed && !options.overwrite {
+        let Ends { source, target } = ends;
+        plan.fail(format!(
+            "nothing was changed on {target}, because {text}. If the certificate of {source} is right, add --overwrite"
+        ));
+    } else {
+        plan.warn(text);
+    }
+    plan
+}
+
+fn plan_protection(facts: &CopyFacts, Ends { source, target }: Ends<'_>) -> Plan {
     let mut plan = Plan::default();
     let undone = facts.files.undone();
     match facts.protection {
         _ if undone.is_empty() => {}
-        Protection::Refuse => plan.fail(format!(
-            "nothing was changed on {}, because the other broker lacks changes that this copy would undo:{undone}\n\
-             Copy in the other direction, or repeat these changes on the other broker. To replace the files anyway, add --overwrite",
-            facts.broker.node
+        Protection::Refuse if facts.files.brings_news => plan.fail(format!(
+            "nothing was changed on {target}, because both {source} and {target} have changed, and this copy would undo changes \
+             that {source} lacks:{undone}\nRepeat those changes on {source}, and then add --overwrite"
         )),
-        Protection::Warn => plan.warn(format!("this copy undoes changes that the other broker lacks:{undone}")),
+        Protection::Refuse => plan.fail(format!(
+            "nothing was changed on {target}, because this copy would undo changes that {source} lacks:{undone}\n\
+             To keep them, run on {target}: x2gobrokerctl push. To undo them, add --overwrite"
+        )),
+        Protection::Warn => plan.warn(format!("this copy undoes changes on {target} that {source} lacks:{undone}")),
         Protection::Unknown if facts.broker.is_in_farm() => {
             plan.warn("this broker has no record of an earlier copy, so this one may undo changes that were made here");
         }
@@ -392,7 +443,9 @@ fn tokens(
 
 const SEPARATE_KEYS: &str = "The brokers have different SSH host keys. If clients reach them over SSH under one name, run this \
     command\nagain with --ssh-host-keys, or add these lines to each client's known_hosts:";
+const SET_UP_KEEPALIVED: &str = "Set it up here, and enter this\nhost's address and name in keepalived.conf on all brokers; see \
+    /usr/share/doc/x2gobroker-common/docs/brokers.md";
 const KEEPS_FILES: &str = "this broker keeps its earlier files";
 const NO_CA: &str = "the other broker has sent no CA; name the host on which it runs with --ca, or add --spare-ca to --export";
 const NO_TOKEN: &str = "the other broker has sent no token; name the host of the CA with --ca, or add --with-tokens there; if \
-    the CA is lost, first run on the broker with the spare: x2gobroker-ca promote";
+    the CA is lost, first run on the broker with the spare: x2gobrokerctl promote";

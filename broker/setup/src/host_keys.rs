@@ -22,6 +22,8 @@ pub(crate) struct HostKeyFacts {
     needs_reload: bool,
     /// The content of [`SHARING_MARKER`].
     marker: String,
+    /// The content of [`RECEIVED_KEYS`]. None up to version 0.5.0.
+    received: Option<String>,
 }
 
 struct KeyPair {
@@ -53,9 +55,29 @@ impl HostKeyFacts {
             pairs,
             has_certificates: settings.has_host_certificate(),
             marker: host.text(SHARING_MARKER)?,
+            received: host
+                .exists(RECEIVED_KEYS)
+                .then(|| host.text(RECEIVED_KEYS))
+                .transpose()?,
             has_agent: host.exists(AGENT_PROGRAM),
             needs_reload: Journal::read(host)?.is_unfinished(RELOAD),
         })
+    }
+
+    /// Returns whether a key is in place of this host's own one. Not so if the admin has made a new key since.
+    fn is_received(&self, KeyPair { private, public }: &KeyPair) -> bool {
+        let key = public_key(&public.current);
+        let is_listed = self.received.as_ref().map_or_else(
+            // Setup writes no comment, unlike ssh-keygen.
+            || String::from_utf8_lossy(&public.current.content).trim() == key,
+            |list| list.lines().any(|line| line == key),
+        );
+        // After an interruption, only the private key is replaced.
+        let is_unchanged = public
+            .original
+            .as_ref()
+            .is_none_or(|old| public_key(old) == key);
+        private.original.is_some() && (is_listed || is_unchanged)
     }
 
     pub(crate) fn export(&self, with_private: bool) -> Vec<HostKey> {
@@ -103,20 +125,26 @@ impl HostKeyFacts {
             "sshd has host keys of the types {here} here, and {there} there; make the HostKey lines equal"
         );
         let mut changes = Vec::new();
-        for KeyPair { private, public } in &self.pairs {
+        for pair @ KeyPair { private, public } in &self.pairs {
             let own = public_key(&public.current);
             let Some(key) = of_same_type(theirs, &own).filter(|key| key.public != own) else {
                 continue;
             };
             ensure!(key.private.is_some() || is_dry_run, NO_KEYS);
+            let is_own = !self.is_received(pair);
             changes.extend(
                 key.private
                     .iter()
-                    .flat_map(|content| private.replace(&content.0)),
+                    .flat_map(|content| private.replace(&content.0, is_own)),
             );
             // Last, since it tells a later run that this pair is done.
-            changes.extend(public.replace(format!("{}\n", key.public).as_bytes()));
+            changes.extend(public.replace(format!("{}\n", key.public).as_bytes(), is_own));
         }
+        let received = self.pairs.iter().filter(|pair| self.is_received(pair));
+        let received = received
+            .map(|pair| public_key(&pair.public.current))
+            .chain(theirs.iter().map(|key| key.public.clone()));
+        let received = String::from_iter(BTreeSet::from_iter(received.map(|key| key + "\n")));
         let mut plan = Plan::default();
         if !changes.is_empty() || self.needs_reload {
             plan.say(ANNOUNCEMENT);
@@ -125,6 +153,7 @@ impl HostKeyFacts {
                 [
                     Change::begin(RELOAD),
                     Change::write(SHARING_MARKER, self.marker.as_str(), PRIVATE),
+                    Change::write(RECEIVED_KEYS, received, PRIVATE),
                 ],
             );
             changes.push(Change::ReloadSshd { edited_at: None });
@@ -145,10 +174,7 @@ impl HostKeyFacts {
 
     /// Notes that another broker gets the keys.
     pub(crate) fn plan_export(&self) -> Plan {
-        let are_own = self
-            .pairs
-            .iter()
-            .any(|pair| pair.private.original.is_none());
+        let are_own = self.pairs.iter().any(|pair| !self.is_received(pair));
         let mut plan = Plan::default();
         plan.apply(
             are_own.then(|| Change::write(SHARING_MARKER, GAVE_OWN_KEYS, PRIVATE)),
@@ -162,9 +188,17 @@ impl HostKeyFacts {
         if self.marker == GAVE_OWN_KEYS {
             plan.warn("other brokers have got this host's own SSH host keys, which stay here; replace them here, or erase the disk");
         }
-        let files = self
-            .pairs
-            .iter()
+        let (received, own): (Vec<_>, Vec<_>) =
+            self.pairs.iter().partition(|pair| self.is_received(pair));
+        for pair in own.iter().filter(|pair| pair.private.original.is_some()) {
+            plan.say(format!(
+                "Kept the SSH host key {}, which is newer than the shared one; the key from before is beside it, with the \
+                 ending {ORIGINAL}\n",
+                pair.private.current.target.display()
+            ));
+        }
+        let files = received
+            .into_iter()
             .flat_map(|pair| [&pair.private, &pair.public]);
         let replaced =
             Vec::from_iter(files.filter_map(|file| Some((&file.current, file.original.as_ref()?))));
@@ -196,7 +230,8 @@ impl KeyFile {
         })
     }
 
-    fn replace(&self, content: &[u8]) -> impl Iterator<Item = Change> + use<> {
+    /// Saves the present file if it is this host's own key.
+    fn replace(&self, content: &[u8], is_own: bool) -> impl Iterator<Item = Change> + use<> {
         let save = || {
             Change::write(
                 path_of_original(&self.current),
@@ -204,8 +239,9 @@ impl KeyFile {
                 PRIVATE,
             )
         };
-        self.original
-            .is_none()
+        // An interrupted run may have replaced it already.
+        let is_new = is_own && *self.current.content != content;
+        (self.original.is_none() || is_new)
             .then(save)
             .into_iter()
             .chain(Change::edit(&self.current, content))
@@ -252,6 +288,8 @@ fn type_of(public: &str) -> &str {
 
 /// Exists on a host that has given or taken SSH host keys.
 pub(crate) const SHARING_MARKER: &str = "/var/lib/x2gobroker-setup/shares-host-keys";
+/// The public halves of the keys that this host has taken.
+pub(crate) const RECEIVED_KEYS: &str = "/var/lib/x2gobroker-setup/received-host-keys";
 const GAVE_OWN_KEYS: &str = "source\n";
 const ORIGINAL: &str = ".before-x2gobroker";
 /// The task of telling sshd and the agent.

@@ -1,17 +1,19 @@
 //! The certificate and the settings for HTTPS of a new broker.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::HttpsConfig;
 use pki::{EXPOSED_KEYS, NodeName, WebCertificate};
-use provision::{Change, Content, FileFacts, Host, Journal, Owner, Plan, groups_of};
+use provision::{Change, Content, FileFacts, Host, Journal, Owner, Plan, Transaction, groups_of};
+use runtime::Clock;
 use runtime::files::{self, PRIVATE, PUBLIC, directory_of, write_file};
-use runtime::{Clock, UnixTime};
 use tokio::time::timeout;
+
+use crate::backup::{self, PREVIOUS_FILES};
+use crate::certified::{Certified, Replacement, covers};
 
 /// The files that setup writes for HTTPS, and the account of the daemon, which reads them.
 pub(crate) struct HttpsFiles {
@@ -39,18 +41,13 @@ pub(crate) struct HttpsFacts {
     files: HttpsFiles,
     /// A checked certificate that is not installed yet.
     new: Option<WebCertificate>,
+    replacement: Replacement,
     /// Whether the broker has the usual files, rather than others or none.
     uses_own_files: bool,
     /// Whether the broker gets HTTPS, and so needs a restart.
     pub(crate) writes_defaults: bool,
     /// The name of the broker for clients. Empty without HTTPS.
     pub(crate) name: String,
-}
-
-/// What a certificate says.
-pub(crate) struct Certified {
-    pub(crate) names: Vec<String>,
-    pub(crate) validity: Range<UnixTime>,
 }
 
 impl HttpsFiles {
@@ -132,6 +129,34 @@ impl HttpsFiles {
         plan
     }
 
+    fn replacement(&self, host: &Host, new: Option<&WebCertificate>) -> Result<Replacement> {
+        let Some((old, new)) = self.certificate.as_ref().zip(new) else {
+            return Ok(Replacement::Other);
+        };
+        let old = Certified::inspect(host, &old.content)?;
+        let both = old.zip(Certified::inspect(host, &new.certificate)?);
+        Ok(both.map_or(Replacement::Other, |(old, new)| new.replacing(&old)))
+    }
+
+    /// The target of a link stays where it is.
+    fn plan_backup(&self) -> Plan {
+        let files = [(KEY, &self.key), (CERTIFICATE, &self.certificate)];
+        let backups = files.into_iter().filter_map(|(path, file)| {
+            let file = file.as_ref().filter(|file| !file.is_link)?;
+            Some(backup::lasting(path.as_ref(), &file.content))
+        });
+        let mut plan = Plan::default();
+        plan.add(Transaction {
+            changes: backups.flatten().collect(),
+            report: format!("The earlier certificate and its key are in {PREVIOUS_FILES}\n"),
+            summary: Some(format!(
+                "Save the certificate and its key in {PREVIOUS_FILES}\n"
+            )),
+            ..Transaction::default()
+        });
+        plan
+    }
+
     /// After a purge of the packages, the daemon can't read its key.
     fn is_readable(&self, file: &FileFacts) -> bool {
         let read_permission = if file.owner.user == self.daemon_user {
@@ -194,6 +219,7 @@ impl HttpsFacts {
                 return Ok(Self {
                     files,
                     new: None,
+                    replacement: Replacement::Other,
                     uses_own_files,
                     writes_defaults,
                     name: String::new(),
@@ -239,6 +265,7 @@ impl HttpsFacts {
             }
         };
         Ok(Self {
+            replacement: files.replacement(host, new.as_ref())?,
             files,
             new,
             uses_own_files,
@@ -251,6 +278,12 @@ impl HttpsFacts {
         let files = &self.files;
         let mut plan = files.plan_withdrawal();
         if let Some(new) = &self.new {
+            if let Some(text) = self.replacement.warning() {
+                plan.warn(text);
+            }
+            if self.replacement != Replacement::Renewal && files.certificate.is_some() {
+                plan.append(files.plan_backup());
+            }
             let certificate = Change::write(CERTIFICATE, new.certificate.clone(), PUBLIC);
             plan.apply(
                 [
@@ -317,17 +350,6 @@ pub(crate) fn check_contents(host: &Host, certificate: &[u8], key: &[u8]) -> Res
     usable_names(&certificate_file, &key_file).map(drop)
 }
 
-/// Returns None unless this is the content of a certificate file.
-pub(crate) fn inspect(host: &Host, content: &[u8]) -> Result<Option<Certified>> {
-    let folder = tempfile::tempdir_in(host.path("/run")).context("can't write in /run")?;
-    let file = folder.path().join("certificate");
-    write_file(&file, content, PRIVATE)?;
-    let found = pki::https_certificate_names(&file)
-        .ok()
-        .zip(pki::https_certificate_validity(&file).ok());
-    Ok(found.map(|(names, validity)| Certified { names, validity }))
-}
-
 /// Returns the full name of this host, if it has one, and its short name.
 pub(crate) async fn own_names(host: &Host, node: &NodeName) -> Vec<NodeName> {
     let printed = timeout(LOOKUP_TIMEOUT, host.run("hostname", &["--fqdn"])).await;
@@ -354,14 +376,8 @@ fn usable_names(certificate: &Path, key: &Path) -> Result<Vec<String>> {
 /// Returns a name that clients accept for a certificate with these names.
 fn name_for_clients(certified: &[String], wanted: &CertificateRequest<'_>) -> Result<String> {
     let is_certified = |name: &&str| {
-        let pattern = name
-            .split_once('.')
-            .map(|(_, domain)| format!("*.{domain}"));
         // Without alternative names, clients compare the common name, which is not checked here.
-        certified.is_empty()
-            || certified
-                .iter()
-                .any(|it| it == name || Some(it) == pattern.as_ref())
+        certified.is_empty() || certified.iter().any(|it| covers(it, name))
     };
     let listed = certified.join(", ");
     let mut names = wanted.names.iter().map(NodeName::as_str);

@@ -3,7 +3,9 @@
 //! Each action reads facts, plans, and lets [`provision`] apply the plan. A second run completes an interrupted one.
 
 mod accounts;
+mod backup;
 mod bundle;
+mod certified;
 mod copy;
 mod edit;
 mod export;
@@ -89,6 +91,10 @@ async fn run(options: &Setup) -> Result<()> {
             executor.finish(plan_account(host, to).await?).await
         }
         Action::SaveSshdRules => sshd_rules::save(host).await,
+        Action::PublishRevisions => {
+            history::publish(run).await;
+            Ok(())
+        }
         Action::WithdrawExposedKey => {
             let executor = Executor::new(PROGRAM, run).await?;
             executor

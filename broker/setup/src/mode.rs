@@ -59,7 +59,7 @@ pub(crate) fn decide(
         CaLocation::Here => Mode::JoinOwnCa,
         CaLocation::Elsewhere(member) => bail!(
             "this host is a member of a farm whose CA is elsewhere; to copy another broker, add --from BROKER; \
-             to leave that farm, run x2gobroker-retire, or, if its CA is gone, remove {}",
+             to leave that farm, run x2gobrokerctl retire, or, if its CA is gone, remove {}",
             member.display()
         ),
     };

@@ -63,7 +63,7 @@ pub(crate) struct Setup {
     #[arg(long)]
     pub(crate) browser_desktops: bool,
 
-    /// On a new X2Go server, do not run `x2gobroker-agentd --tune-x2goserver`, which prepares it for simultaneous starts.
+    /// On a new X2Go server, do not run `x2gobrokerctl tune-x2goserver`, which prepares it for simultaneous starts.
     #[arg(long)]
     no_tuning: bool,
 
@@ -83,7 +83,7 @@ pub(crate) struct Setup {
     #[arg(long, value_name = "HOST", requires = "from")]
     pub(crate) ca: Option<String>,
 
-    /// With --from, also keep a copy of the CA, for `x2gobroker-ca promote` if the CA host is lost; see SPARE CA.
+    /// With --from, also keep a copy of the CA, for `x2gobrokerctl promote` if the CA host is lost; see SPARE CA.
     /// With --export on the CA host, add that copy.
     #[arg(long, requires = "transfer")]
     pub(crate) spare_ca: bool,
@@ -111,7 +111,8 @@ pub(crate) struct Setup {
     )]
     pub(crate) ssh_user: Option<String>,
 
-    /// With --from or --push, replace files even if that undoes a change that their source lacks.
+    /// With --from or --push, replace files even if that undoes a change that their source lacks, or if the new HTTPS
+    /// certificate has none of the old names.
     #[arg(long, requires = "copy")]
     pub(crate) overwrite: bool,
 
@@ -149,6 +150,10 @@ pub(crate) struct Setup {
     #[arg(long, group = "alone", hide = true)]
     save_sshd_rules: bool,
 
+    /// Only tell the daemon the revisions of the shared files, for the package scripts.
+    #[arg(long, group = "alone", hide = true)]
+    publish_revisions: bool,
+
     /// The other end of --push.
     #[arg(long, requires = "from", hide = true)]
     pub(crate) pushed: bool,
@@ -185,6 +190,7 @@ pub(crate) enum Action<'a> {
     SwitchAccount(AgentAccount),
     WithdrawExposedKey,
     SaveSshdRules,
+    PublishRevisions,
     PrintPlan(BrokerPart),
 }
 
@@ -209,6 +215,7 @@ impl Setup {
             _ if self.share_account => Action::SwitchAccount(AgentAccount::Shared),
             _ if self.withdraw_exposed_key => Action::WithdrawExposedKey,
             _ if self.save_sshd_rules => Action::SaveSshdRules,
+            _ if self.publish_revisions => Action::PublishRevisions,
             _ => Action::SetUp,
         }
     }

@@ -3,15 +3,18 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
+use broker::config::{REVISIONS_FILE, keepalived};
 use logins::sign_on::SETTINGS_FILE;
 use provision::systemd::{self, BROKER_UNIT, UnitAction};
 use provision::{AGENT_PROGRAM, Change, Host, Plan};
 use runtime::AgentAccount;
+use runtime::files::directory_of;
 
 use crate::accounts::{self, AccountFacts};
-use crate::facts::{ADDRESS_FILE, BROKER_SOCKET, PREVIOUS_FILES, configuration};
+use crate::backup::PREVIOUS_FILES;
+use crate::facts::{ADDRESS_FILE, BROKER_SOCKET, configuration};
 use crate::history::HISTORY_FILE;
-use crate::host_keys::{HostKeyFacts, SHARING_MARKER};
+use crate::host_keys::{HostKeyFacts, RECEIVED_KEYS, SHARING_MARKER};
 use crate::https::HttpsFiles;
 
 pub(crate) struct RetireFacts {
@@ -23,16 +26,26 @@ pub(crate) struct RetireFacts {
     /// Further files of setup that exist.
     files: Vec<&'static str>,
     accounts: Option<AccountFacts>,
+    /// Those in keepalived's configuration, unless it serves only the broker, and is among `units`.
+    floating_addresses: Vec<String>,
 }
 
 impl RetireFacts {
     pub(crate) async fn read(host: &Host) -> Result<Self> {
         let has_agent = host.exists(AGENT_PROGRAM) && systemd::is_booted(host);
-        let https = configuration(host)
-            .ok()
-            .and_then(|config| config.http.https);
+        let config = configuration(host).ok();
+        let own_parts = config.as_ref().map_or(&[][..], |config| &config.own_parts);
+        let mut floating_addresses = keepalived::read(host.root(), own_parts).addresses;
+        let mut units = UNITS.to_vec();
+        // Once the other brokers have a new peer, this host would hear none of them, and take all addresses.
+        if host.exists(KEEPALIVED_DROP_IN) {
+            units.insert(0, "keepalived.service");
+            floating_addresses.clear();
+        }
+        let https = config.and_then(|config| config.http.https);
         Ok(Self {
-            units: systemd::in_use(host, &UNITS).await?,
+            units: systemd::in_use(host, &units).await?,
+            floating_addresses,
             https: HttpsFiles::read(host).await?,
             host_keys: match HostKeyFacts::read(host).await {
                 Err(_) if !host.exists(SHARING_MARKER) => HostKeyFacts::default(),
@@ -44,6 +57,8 @@ impl RetireFacts {
                 PREVIOUS_FILES,
                 ADDRESS_FILE,
                 HISTORY_FILE,
+                REVISIONS_FILE,
+                RECEIVED_KEYS,
                 SHARING_MARKER,
             ]
             .into_iter()
@@ -66,6 +81,12 @@ pub(crate) fn plan(facts: RetireFacts) -> Plan {
             format!("Disabled {unit}\n"),
         );
     }
+    if !facts.floating_addresses.is_empty() {
+        plan.warn(format!(
+            "keepalived can still take {} from the other brokers; disable it, or remove the addresses from keepalived.conf",
+            facts.floating_addresses.join(", ")
+        ));
+    }
     if let Some(mut accounts) = facts
         .accounts
         .filter(|accounts| !accounts.is_complete(AgentAccount::Shared))
@@ -78,9 +99,13 @@ pub(crate) fn plan(facts: RetireFacts) -> Plan {
     for file in facts.files {
         plan.apply([Change::Delete(file.into())], format!("Deleted {file}\n"));
     }
+    let revisions = directory_of(REVISIONS_FILE.as_ref());
+    plan.apply([Change::RemoveIfEmpty(revisions.into())], "");
     plan
 }
 
+/// The manual has the admin install it if keepalived serves nothing else.
+const KEEPALIVED_DROP_IN: &str = "/etc/systemd/system/keepalived.service.d/x2gobroker.conf";
 /// In the order in which they stop. The broker's last clients still need the authservice.
 const UNITS: [&str; 6] = [
     BROKER_SOCKET,

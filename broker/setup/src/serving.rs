@@ -37,7 +37,7 @@ pub(crate) async fn wait(host: &Host, run: &RunOptions) -> Result<()> {
     }
     ensure!(
         state == ConfigState::Current,
-        "this broker does not use its files; see: x2gobroker check-config"
+        "this broker does not use its files; see: x2gobrokerctl check-config"
     );
     Ok(())
 }

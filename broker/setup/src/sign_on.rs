@@ -186,7 +186,7 @@ impl SignOnOptions {
     ) -> Result<()> {
         // Whatever the mode of the file: a secret that was exposed is the usual reason to run this again.
         let earlier = SignOnSettings::parse(&host.text(SETTINGS_FILE)?).with_context(|| {
-            format!("correct {SETTINGS_FILE}, or first run: x2gobroker-setup sign-on --off")
+            format!("correct {SETTINGS_FILE}, or first run: x2gobrokerctl sign-on --off")
         })?;
         let Some(earlier) = earlier else {
             return Ok(());
@@ -215,7 +215,7 @@ impl SignOnOptions {
         }
         ensure!(
             dropped.is_empty(),
-            "the current settings have {}; repeat that, or first run: x2gobroker-setup sign-on --off",
+            "the current settings have {}; repeat that, or first run: x2gobrokerctl sign-on --off",
             dropped.join(" ")
         );
         Ok(())
@@ -290,10 +290,10 @@ fn read_secret() -> Result<String> {
     Ok(secret.to_owned())
 }
 
-const KEY: edit::Key<'static> = ("http", "sign-on");
+const KEY: broker::config::edit::Key<'static> = ("http", "sign-on");
 const HEADING: &str = "# Single sign-on; see x2gobroker-setup(8). Only root may read this file.\n";
 const TURNED_OFF: &str = "# Single sign-on is off; see x2gobroker-setup(8).\n";
-const NEXT_STEP: &str = "If you have further brokers, run: x2gobroker-setup --push\n";
+const NEXT_STEP: &str = "If you have further brokers, run: x2gobrokerctl push\n";
 const SCREEN_LOCK: &str = "A desktop's screen lock asks for the Unix password. If your users have none, turn the lock off for them; \
     see \"Screen locks\" in /usr/share/doc/x2gobroker-common/docs/single-sign-on.md\n";
 const MAX_SECRET_BYTES: usize = 1024;

@@ -33,7 +33,7 @@ pub(crate) fn refuse_missing(host: &Host, dir: &Path) -> Result<()> {
     if let Some(place) = place_of_other_ca(host, dir) {
         bail!(
             "this host has no CA. The CA of its farm is {place}; run the command there. If that CA is lost, run on the broker \
-             with the spare: x2gobroker-ca promote"
+             with the spare: x2gobrokerctl promote"
         );
     }
     Ok(())

@@ -88,13 +88,13 @@ fn describe(promoted: &Promoted, known: &Knowledge, clock: &Clock) -> String {
         }
         None => "It may know only the revocations up to the copy.".to_owned(),
     };
-    text += " Repeat later ones with: x2gobroker-ca revoke --unknown HOST\n";
+    text += " Repeat later ones with: x2gobrokerctl revoke --unknown HOST\n";
     for member in &promoted.excluded {
         text += &format!("Revoked, replaced or gone since the copy: {member}\n");
     }
     if promoted.cancels_rotation {
         text +=
-            "The copy is older than the last rotation. Repeat that with: x2gobroker-ca rotate\n";
+            "The copy is older than the last rotation. Repeat that with: x2gobrokerctl rotate\n";
     }
     if let Some(previous) = &promoted.previous {
         text += &format!(
@@ -110,4 +110,5 @@ const NEXT_STEPS: &str = "\
 Started x2gobroker-ca.service. Hosts that reach its port, by default 7467, find it within a minute.
 To replace the lost broker and get a new spare, run on its successor:
   x2gobroker-setup --from THIS-HOST --replace --spare-ca
+If the brokers share their SSH host keys, add --ssh-host-keys. If they have floating addresses, set up keepalived there, too.
 ";

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use provision::retire::root_login_advice;
 use runtime::{after, rfc3339};
 use rustls_pki_types::UnixTime;
 
@@ -15,9 +16,11 @@ use pki::{FarmName, NodeName, Role, Subject};
 pub(crate) fn init(farm: &FarmName, dir: &Path) -> String {
     let mut start = "systemctl enable --now x2gobroker-ca".to_owned();
     let mut option = String::new();
+    let mut program = "x2gobrokerctl";
     if dir != Path::new(DEFAULT_CA_DIR) {
         option = format!(" --dir {}", dir.display());
         start = format!("x2gobroker-ca serve{option}");
+        program = "x2gobroker-ca";
     }
     let dir = dir.display();
     format!(
@@ -26,8 +29,8 @@ Anyone who has its issuing.key can join the farm.
 Next, start the CA service on this host:
   {start}
 Then create a token for each new host here. The output has the command for that host:
-  x2gobroker-ca token --role broker --any-node{option}
-  x2gobroker-ca token --role agent --any-node{option}
+  {program} token --role broker --any-node{option}
+  {program} token --role agent --any-node{option}
 "
     )
 }
@@ -89,7 +92,14 @@ pub(crate) fn revoke(node: &NodeName, revoked: &Revoked) -> String {
     }
     if revoked.leaves.iter().any(|leaf| leaf.role == Role::Broker) {
         text += &format!(
-            "If other brokers have the same SSH host keys as {node}, replace those keys; see x2gobroker-setup(8).\n"
+            "If other brokers have the same SSH host keys as {node}, replace those keys; see x2gobroker-setup(8).\n\
+             Warning: {}. If these have floating addresses, also correct keepalived.conf there.\n",
+            root_login_advice(node.as_str())
+        );
+    }
+    if revoked.leaves.iter().any(|leaf| leaf.role == Role::Agent) {
+        text += &format!(
+            "{node} gets no users until it joins again. To use it as a host without an agent, run: x2gobrokerctl release {node}\n"
         );
     }
     if revoked.leaves.is_empty() {
@@ -117,7 +127,7 @@ pub(crate) fn revoked_holder(node: &NodeName, holders: &BTreeSet<String>, dir: &
     let mut text = key_holders(holders);
     if holders.contains(node.as_str()) {
         text += &format!(
-            "Warning: with that key, {node} can still issue certificates. Run x2gobroker-retire there, which deletes a spare \
+            "Warning: with that key, {node} can still issue certificates. Run x2gobrokerctl retire there, which deletes a spare \
              or a superseded CA, or erase its disk. Then remove its line from {}. If the host was stolen, create a new CA.\n",
             dir.join(KEY_HOLDERS).display()
         );

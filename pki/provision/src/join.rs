@@ -25,14 +25,14 @@ use pki::{JoinToken, TokenSyntaxError};
 #[derive(Debug, Parser)]
 #[command(name = "x2gobroker-join", version = runtime::version(), after_help = AFTER_HELP)]
 pub struct Cli {
-    /// Join token, as printed by `x2gobroker-ca token` on the CA host. Specify - to read the token
+    /// Join token, as printed by `x2gobrokerctl token` on the CA host. Specify - to read the token
     /// from standard input, which keeps it out of the process list.
     #[arg(required = true)]
     token: Vec<String>,
     /// Name of this host [default: the output of hostname].
     #[arg(long, value_name = "NAME", value_parser = NodeName::parse)]
     node: Option<NodeName>,
-    /// On a new X2Go server, do not run `x2gobroker-agentd --tune-x2goserver`, which prepares it for simultaneous starts.
+    /// On a new X2Go server, do not run `x2gobrokerctl tune-x2goserver`, which prepares it for simultaneous starts.
     #[arg(long)]
     no_tuning: bool,
     #[command(flatten)]
@@ -93,7 +93,7 @@ fn parse_token(words: &[String]) -> Result<JoinToken, TokenSyntaxError> {
     text.parse()
 }
 
-/// More than the output of `x2gobroker-ca token`, with the longest host names.
+/// More than the output of `x2gobrokerctl token`, with the longest host names.
 const MAX_INPUT_BYTES: u64 = 1024;
 /// `EX_TEMPFAIL` of sysexits.h.
 const TEMPORARY_FAILURE: u8 = 75;

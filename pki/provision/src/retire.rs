@@ -20,7 +20,7 @@ use pki::store::{DEFAULT_NODE_DIR, ROOTS};
 
 /// Take this host out of its X2Go farm for good.
 ///
-/// Run this as root on the host itself. An X2Go server is drained first, as with `x2gobroker-agentd --leave`. Then the command
+/// Run this as root on the host itself. An X2Go server is drained first, as with `x2gobrokerctl leave`. Then the command
 /// disables all services, undoes the changes of x2gobroker-join and x2gobroker-setup, deletes a spare or superseded CA, and has
 /// the host's certificates revoked. Your configuration files and the farm's join tokens stay.
 ///
@@ -222,6 +222,9 @@ fn plan(facts: &RetireFacts) -> Result<Plan> {
         plan.apply([Change::Delete(dir)], "");
     }
     plan.apply([Change::RemoveIfEmpty(DEFAULT_NODE_DIR.into())], "");
+    if facts.roles.iter().any(|(role, _)| *role == Role::Broker) {
+        plan.warn(root_login_advice("this host"));
+    }
     let tasks = facts
         .journal
         .tasks()
@@ -232,6 +235,15 @@ fn plan(facts: &RetireFacts) -> Result<Plan> {
         "This host is retired. You can now remove its x2gobroker packages\n",
     );
     Ok(plan)
+}
+
+/// Brokers log in to each other as root, with keys that the admin has installed.
+#[must_use]
+pub fn root_login_advice(host: &str) -> String {
+    format!(
+        "{host} may still log in as root to the other brokers and to the CA host. On each of these, remove its key from \
+         /root/.ssh/authorized_keys, and from any account that it has used with sudo"
+    )
 }
 
 fn duration(text: &str) -> Result<String, String> {
@@ -250,8 +262,8 @@ const ROLES: [Role; 5] = [
 ];
 const RETIRE: &str = "retire";
 const UNCHANGED: &str = "nothing was changed";
-const REVOKE: &str = "If x2gobroker-ca members still lists this host, and no other host has taken its name, run there: \
-    x2gobroker-ca revoke HOST";
+const REVOKE: &str = "If x2gobrokerctl members still lists this host, and no other host has taken its name, run there: \
+    x2gobrokerctl revoke HOST";
 const NOT_DRAINED: &str = "sessions on this server go on, and its usage is not exported; a purge deletes the usage history";
 const SECRETS_OF_BROKER: &str = "x2gobroker-daemon is not installed, so the broker's HTTPS key, its sign-on.toml and shared \
     SSH host keys stay; delete those that are left in /etc/x2go/broker and /etc/ssh";

@@ -49,7 +49,7 @@ pub fn plan_spare(facts: &SpareFacts, copy: &CaCopy, roots: &str) -> Result<Plan
         ]);
     }
     let place = spare.directory().display();
-    plan.apply(changes, format!("Stored a spare CA in {place}. If the CA host is lost, run here: x2gobroker-ca promote\n"));
+    plan.apply(changes, format!("Stored a spare CA in {place}. If the CA host is lost, run here: x2gobrokerctl promote\n"));
     Ok(plan)
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use proto::{Code, Problem};
+use runtime::files::FileError;
 use runtime::printable;
 use x509_parser::error::X509Error;
 use x509_parser::oid_registry::OID_PKIX_AUTHORITY_INFO_ACCESS;
@@ -49,6 +50,13 @@ pub fn https_chain_problem(certificate: &Path) -> Option<Problem> {
             .in_file(certificate)
             .with_remedy(Code::WebChainIncomplete.remedy()),
     )
+}
+
+/// Returns whether the first certificate in a file is its own issuer.
+pub fn is_self_signed(certificate: &Path) -> Result<bool, FileError> {
+    let (chain, _facts) = read_chain(certificate)?;
+    let own = chain.first().map(|der| X509Certificate::from_der(der));
+    Ok(own.is_some_and(|own| own.is_ok_and(|(_, own)| has_issued(&own, &own))))
 }
 
 /// A CA can keep its name when it gets a new key. With an algorithm that is not supported, the name decides.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use pki::{NodeName, WebCertificate};
 use runtime::UnixTime;
+use tests::lab::WebCa;
 use tests::site::LoopbackSite;
 use tests::soak;
 
@@ -204,6 +205,58 @@ fn removal_is_a_change_too_and_a_broker_without_a_record_only_warns() {
 }
 
 #[test]
+fn refusal_tells_a_broker_that_is_ahead_from_a_conflict() {
+    let site = LoopbackSite::create();
+    let [first, second, _third] = &three_brokers(&site);
+    second.run(&format!("echo acl-users-deny=bob >>{PROFILES}"));
+    let said = first.try_run(PUSH).unwrap_err();
+    assert!(
+        said.contains("run on 127.0.0.2: x2gobrokerctl push"),
+        "{said}"
+    );
+    first.run(&format!(
+        "printf 'acl-users-deny=eve\nname=Secret\n' >>{PROFILES}"
+    ));
+    for (source, both) in [
+        (first, "127.0.0.1 and 127.0.0.2"),
+        (second, "127.0.0.2 and 127.0.0.1"),
+    ] {
+        let said = source.try_run(PUSH).unwrap_err();
+        for part in [
+            &format!("both {both} have changed"),
+            "127.0.0.1: [farm] acl-users-deny = eve",
+            "127.0.0.2: [farm] acl-users-deny = bob",
+            "[farm] name",
+        ] {
+            assert!(said.contains(part), "{part}: {said}");
+        }
+        assert!(!said.contains("Secret"), "{said}");
+    }
+}
+
+#[test]
+fn daemon_gets_revisions_but_no_digest_of_a_secret() {
+    let site = LoopbackSite::create();
+    let hosts = three_brokers(&site);
+    hosts[0].run(&format!(
+        "echo \"{PROVIDER}\" | install -m 600 /dev/stdin {SIGN_ON}; {PUSH}"
+    ));
+    for host in &hosts {
+        let published = host.run("cat var/lib/x2gobroker-revisions/revisions.json");
+        let published: serde_json::Value = serde_json::from_str(&published).unwrap();
+        let [secret, readable] = [SIGN_ON, PROFILES].map(|path| &published[format!("/{path}")]);
+        assert!(
+            secret["ids"].is_array() && secret["digests"].is_null(),
+            "{published}"
+        );
+        assert!(
+            readable["digests"][0] != serde_json::Value::Null,
+            "{published}"
+        );
+    }
+}
+
+#[test]
 fn copy_from_a_version_without_revisions_undoes_nothing_and_is_not_undone() {
     let site = LoopbackSite::create();
     let [first, second, third] = &three_brokers(&site);
@@ -233,21 +286,18 @@ fn copy_from_a_version_without_revisions_undoes_nothing_and_is_not_undone() {
 #[test]
 fn push_brings_a_missed_renewal_and_fails_at_a_link_with_other_contents() {
     let site = LoopbackSite::create();
-    let [first, second, _third] = &three_brokers(&site);
-    let now = runtime::Clock::system().since_epoch();
-    for (host, age) in [(second, 1000), (first, 0)] {
-        let issued = UnixTime::since_unix_epoch(now.saturating_sub(Duration::from_secs(age)));
-        let renewed = WebCertificate::self_signed(&[NodeName::localhost()], issued).unwrap();
+    let [first, second, third] = &three_brokers(&site);
+    let ca = WebCa::new("Web CA").unwrap();
+    for host in [second, first] {
+        let renewed = ca.issue("desktops").unwrap();
         let path = host.root.join(CERTIFICATE);
         fs::write(&path, &renewed.certificate).unwrap();
         fs::write(path.with_extension("key"), &renewed.key).unwrap();
+        // The third broker gets the first of these certificates.
+        if host.root == second.root {
+            third.run(&copy_from(1));
+        }
     }
-    assert!(
-        first
-            .try_run(&copy_from(1))
-            .unwrap_err()
-            .contains("would undo")
-    );
     second.run(&format!(
         "mv {PROFILES} etc/profiles; ln -sr etc/profiles {PROFILES}"
     ));

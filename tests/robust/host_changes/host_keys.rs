@@ -43,17 +43,31 @@ fn host_keys_are_shared_only_on_request_and_come_back_at_retirement() {
             ));
         }
     }
-    assert!(
-        first
-            .run("x2gobroker-ca revoke 127.0.0.3")
-            .contains("replace those keys")
-    );
+    let said = first.run("x2gobroker-ca revoke 127.0.0.3");
+    for part in ["replace those keys", "127.0.0.3 may still log in as root"] {
+        assert!(said.contains(part), "{said}");
+    }
     second.run("x2gobroker-retire; ! grep -r secret- etc var");
     assert_eq!(second.run(KEYS), own);
     assert_eq!(
         second.run("ls etc/ssh/key*"),
         "etc/ssh/key\netc/ssh/key.pub\n"
     );
+}
+
+#[test]
+fn host_keys_that_the_admin_has_made_since_are_kept_at_retirement() {
+    // Version 0.5.0 has noted no received keys.
+    for before in [":", "rm var/lib/x2gobroker-setup/received-host-keys"] {
+        let site = LoopbackSite::create();
+        let [_first, second, _third] = &with_keys(&site);
+        second.run(&format!("{} --ssh-host-keys; {before}", copy_from(0)));
+        second.run("echo ssh-ed25519 fresh root@second >etc/ssh/key.pub; echo fresh | tee etc/ssh/key >state/ssh.service");
+        let fresh = second.run(KEYS);
+        let said = second.run("x2gobroker-retire");
+        assert!(said.contains("Kept the SSH host key"), "{said}");
+        assert_eq!(second.run(KEYS), fresh);
+    }
 }
 
 #[test]

@@ -29,10 +29,30 @@ fn retirement_deletes_a_key_of_the_ca_only_while_that_ca_answers_elsewhere() {
 fn retired_broker_has_no_key_and_is_no_member() {
     let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
     report_key(&hosts);
-    hosts.second.run(RETIRE);
+    let said = hosts.second.run(RETIRE);
+    assert!(said.contains("may still log in as root"), "{said}");
     assert_no_key(&hosts.second);
     let members = hosts.first.run(MEMBERS);
     assert!(!members.contains("second"), "{members}");
+}
+
+#[test]
+fn retirement_stops_a_keepalived_that_serves_only_the_broker_and_names_another_one() {
+    let drop_in = "install -D /dev/null etc/systemd/system/keepalived.service.d/x2gobroker.conf";
+    for (step, keeps_running) in [(drop_in, false), (":", true)] {
+        let hosts = TwoHosts::prepare(BROKER_WITH_SPARE);
+        let said = hosts.second.run(&format!(
+            "mkdir etc/keepalived; echo 'virtual_ipaddress {{ 192.0.2.9 }}' >etc/keepalived/keepalived.conf
+            touch usr/sbin/keepalived state/keepalived.service; {step}; {RETIRE}"
+        ));
+        let unit = hosts.second.root.join("state/keepalived.service");
+        assert_eq!(unit.exists(), keeps_running);
+        assert_eq!(
+            said.contains("can still take 192.0.2.9"),
+            keeps_running,
+            "{said}"
+        );
+    }
 }
 
 #[test]

@@ -101,6 +101,7 @@ impl RootedHost {
                 || name.ends_with("address")
                 || name.ends_with("root-id")
                 || name.ends_with("history.json")
+                || name.ends_with("revisions.json")
             {
                 text.truncate(text.find(' ').unwrap());
             }

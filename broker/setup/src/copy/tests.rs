@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use provision::Plan;
 use tempfile::TempDir;
 
-use super::{Bundle, Change, Differences, Host, OwnSettings, PREVIOUS_FILES};
+use super::{Bundle, Change, Differences, Ends, Host, OwnSettings};
+use crate::backup::PREVIOUS_FILES;
 use crate::testing::apply;
 
 /// The files of the source are in one folder, and those of this broker at the same path below another one.
@@ -74,8 +75,12 @@ impl Brokers {
         plan.apply(differences.backups(), "");
         plan.apply(differences.changes().chain(last), "");
         apply(&Host::below(self.root.path()), plan)?;
+        let ends = Ends {
+            source: "b1",
+            target: "b2",
+        };
         Ok(differences
-            .describe()
+            .describe(&[self.theirs("profiles")], ends)
             .replace(self.source.path().to_str().unwrap(), ""))
     }
 }
@@ -192,6 +197,32 @@ fn broker_gets_all_but_the_name_and_addresses_and_is_told_no_value() {
     assert!(!brokers.own("scripts/first~").exists());
     assert!(!brokers.own("identity").exists());
     assert!(brokers.differences().is_empty());
+}
+
+#[test]
+fn copy_shows_only_the_access_rules_and_hosts_of_profiles() {
+    let brokers = Brokers::new();
+    let theirs = "[cad]\nACL-users-allow = alice,\n  bob\nhost = s1\ncommand = s3cret\nacl-any-order = deny-allow\n";
+    let own = "[cad]\nacl-users-allow = bob\nhost = s1\ncommand = x\n[old]\nhost = s2\n";
+    for name in ["profiles", "hook.conf"] {
+        write(&brokers.theirs(name), theirs, 0o644);
+        write(&brokers.own(name), own, 0o644);
+    }
+    let keys = "[cad] acl-users-allow, [cad] command, [old] host, [cad] acl-any-order";
+    assert_eq!(
+        brokers.copy(),
+        format!(
+            "Change in /hook.conf: {keys}
+Change in /profiles: {keys}
+  b2: [cad] acl-users-allow = bob
+  b1: [cad] acl-users-allow = alice, bob
+  b2: [old] host = s2
+  b1: no [old] host
+  b2: no [cad] acl-any-order
+  b1: [cad] acl-any-order = deny-allow
+"
+        )
+    );
 }
 
 #[test]
