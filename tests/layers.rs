@@ -49,7 +49,16 @@ const OURS: &[(&str, &[&str])] = &[
     ("broker/oidc", &["logins", "pki", "proto", "runtime"]),
     (
         "broker/ctl",
-        &["broker", "gossip", "pki", "proto", "provision", "runtime"],
+        &[
+            "broker",
+            "ca-cli",
+            "gossip",
+            "pki",
+            "proto",
+            "provision",
+            "runtime",
+            "setup",
+        ],
     ),
     ("broker/gateway", &["broker", "pki", "proto", "runtime"]),
     (

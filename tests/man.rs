@@ -46,7 +46,7 @@ fn root() -> PathBuf {
 /// Returns the clap commands of all programs except [`NOT_GENERATED`].
 fn programs() -> impl Iterator<Item = Command> {
     let others = [
-        ctl::Ctl::command(),
+        ctl::command(),
         gateway::cli::GatewayOptions::command(),
         agent::cli::authorized_keys::Cli::command(),
         agent::cli::agentd::Cli::command(),

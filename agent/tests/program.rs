@@ -120,7 +120,7 @@ fn check_reports_all_problems_and_fails() {
     let lines: Vec<&str> = message.lines().collect();
     assert!(
         matches!(lines[..], [certificate, program]
-            if certificate.contains("x2gobroker-ca token --role agent --node s1")
+            if certificate.contains("x2gobrokerctl token --role agent --node s1")
                 && program.contains("not ready for take-over and autologin: /nowhere: ")),
         "{message}"
     );

@@ -49,7 +49,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Settings or session profiles in the files of {{ $labels.instance }} can't be used
-          description: x2gobrokerctl status, or x2gobroker check-config on this host
+          description: x2gobrokerctl status, or x2gobrokerctl check-config on this host
 
       - alert: X2GoUsersGetNoServer
         expr: sum by (instance) (increase(x2gobroker_requests_total{answer="no server"}[5m])) > 0
@@ -79,7 +79,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The CA at {{ $labels.ca }} can't be reached; logins at a broker stop at {{ $value | humanizeTimestamp }}
-          description: "Start x2gobroker-ca there. If its host is lost, run on the broker with the spare: x2gobroker-ca promote"
+          description: "Start x2gobroker-ca there. If its host is lost, run on the broker with the spare: x2gobrokerctl promote"
 
       # Servers that are down, and a CA that is, have alerts of their own.
       - alert: X2GoProblem

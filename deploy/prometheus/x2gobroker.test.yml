@@ -144,4 +144,4 @@ tests:
           - exp_labels: { severity: critical, ca: "broker1:7467" }
             exp_annotations:
               summary: The CA at broker1:7467 can't be reached; logins at a broker stop at 1970-01-21 00:00:00 +0000 UTC
-              description: "Start x2gobroker-ca there. If its host is lost, run on the broker with the spare: x2gobroker-ca promote"
+              description: "Start x2gobroker-ca there. If its host is lost, run on the broker with the spare: x2gobrokerctl promote"

@@ -98,6 +98,7 @@ X2Go servers and drain them.
 %package ca
 Summary: X2Go session broker: certification authority of a farm
 Requires(pre): systemd
+Recommends: x2gobroker-common
 
 %description ca
 Issues the certificates with which the brokers and X2Go servers of a farm
@@ -151,6 +152,8 @@ fi
 systemd-tmpfiles --create x2gobroker-daemon.conf || :
 # x2gobroker-setup 0.2.0 could copy the private key into the certificate file, which all users can read.
 x2gobroker-setup --withdraw-exposed-key || :
+# Version 0.5.0 records the revisions of shared files only for root.
+x2gobroker-setup --publish-revisions || :
 # The authservice must not stop before the broker has answered its last clients. They would read "Access denied".
 was_active=
 if [ $1 -gt 1 ] && systemctl is-active --quiet x2gobroker-daemon.service; then

@@ -22,7 +22,7 @@ pub struct JoinToken {
 
 /// The text is not a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a complete token; copy the whole output of x2gobroker-ca token")]
+#[error("this is not a complete token; copy the whole output of x2gobrokerctl token")]
 pub struct TokenSyntaxError;
 
 impl FromStr for JoinToken {

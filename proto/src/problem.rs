@@ -414,7 +414,7 @@ mod tests {
     #[test]
     fn server_does_not_choose_what_operators_run() {
         for (code, remedy) in [
-            ("keys-unread", "run: x2gobroker-agentd --set-up-sshd"),
+            ("keys-unread", "run: x2gobrokerctl set-up-sshd"),
             ("invented", "on this server, run: x2gobrokerctl doctor"),
         ] {
             let sent = wire(code, "error", "it is broken; run: rm -r /a", "rm -r /b");

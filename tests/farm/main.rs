@@ -92,6 +92,7 @@ mod sshd_penalties;
 mod sshd_settings;
 mod start_queue;
 mod swapped;
+mod tasks;
 mod units;
 mod user_page;
 mod values;

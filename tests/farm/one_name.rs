@@ -81,10 +81,7 @@ fn check_ssh_clients(lab: &Lab, operator: &Booted<'_>) {
 
 fn check_push(first: &Booted<'_>, second: &Booted<'_>) {
     let push = |edit: &str| {
-        println!(
-            "{}",
-            shell(first, &format!("{edit}; x2gobroker-setup --push"))
-        );
+        println!("{}", shell(first, &format!("{edit}; x2gobrokerctl push")));
     };
     push(&format!(
         "printf '[cad]\nhost=@all\nacl-users-allow=alice\n' >>{PROFILES}"
@@ -103,7 +100,7 @@ fn check_push(first: &Booted<'_>, second: &Booted<'_>) {
         "x2gobrokerctl check-login alice --profile cad 2>&1 || :",
         "The brokers disagree about ",
     );
-    let said = shell(second, "! x2gobroker-setup --push 2>&1");
+    let said = shell(second, "! x2gobrokerctl push 2>&1");
     assert!(said.contains("were missed: broker1"), "{said}");
     // This one needs a restart.
     push("printf '[status]\nbind = 127.0.0.1:7470\n' >>/etc/x2go/x2gobroker.conf");

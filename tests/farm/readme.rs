@@ -6,7 +6,7 @@ use tests::wait::{Progress, wait_until};
 use crate::notices::assert_notified;
 use crate::packaged_hosts::{boot, shell, start_x2goserver, system, up, wait_until_ready};
 use crate::repository::{self, URL, from_the_lab};
-use crate::{keys_and_tokens, second_broker, separate_accounts};
+use crate::{keys_and_tokens, second_broker, separate_accounts, tasks};
 
 #[test]
 #[ignore = "needs root and X2Go software"]
@@ -76,6 +76,7 @@ pub(crate) fn follow_the_readme(lab: &Lab, mate: Mate) {
         let add_repository = format!("wget -qO- {URL}/install.sh | sh -s");
         shell(host, &from_the_lab(&add_repository));
     }
+    tasks::check_tasks(&first, &server);
     separate_accounts::check_both_directions(&first);
     check_journal_limit(&first);
     check_package_scripts(lab, &first, &server);

@@ -97,6 +97,8 @@ const MODULE_ORDER: &[(&str, &[&str])] = &[
             "operate",
             "simulate",
             "usage",
+            "sudo",
+            "tasks",
         ],
     ),
     (

@@ -104,7 +104,7 @@ fn daemon_refuses_foreign_certificates_and_ports_in_use() {
         let config = site.write("x2gobroker.conf", text);
         check_refused(&site, what, &mut site.daemon(&config), words);
     };
-    let how = "x2gobroker-ca token --role broker --node broker1";
+    let how = "x2gobrokerctl token --role broker --node broker1";
     let with = |identity: &str| {
         good.clone()
             .set("mesh", "identity", site.path(identity).display())
@@ -165,7 +165,7 @@ fn agent_reports_startup_errors_and_exits() {
         &with("nowhere"),
         &["nowhere", "leaf.crt", "No such file", "--role agent"],
     );
-    let how = "x2gobroker-ca token --role agent --node s1";
+    let how = "x2gobrokerctl token --role agent --node s1";
     site.issue("agent", "s2");
     refused(
         "another node",

@@ -167,7 +167,7 @@ async fn check_once(address: SocketAddr, identity: Option<&IdentityWatch>) -> Re
         let pki::Subject { role, node, .. } = identity.borrow().subject().clone();
         return Err(problem.with_remedy(format!(
             "run x2gobrokerctl doctor there; if this host was revoked and is to join again, run on the host of the CA: \
-             x2gobroker-ca token --role {role} --node {node}"
+             x2gobrokerctl token --role {role} --node {node}"
         )));
     }
     Err(problem)

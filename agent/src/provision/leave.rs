@@ -263,6 +263,7 @@ mod tests {
                 load: None,
                 readiness,
                 shutdown_at: None,
+                drained_at: None,
             };
             let found = reason_to_wait(Some(&state)).ok();
             assert_eq!(found.map(|reason| reason.is_none()), is_empty, "{state:?}");

@@ -219,7 +219,7 @@ fn advice_for_unread(file: &KeyFile) -> String {
     }
     format!(
         "the agent reports temporary keys in {file}, which sshd does not read. If you have configured this file on \
-         the brokers, run: x2gobroker-agentd --set-up-sshd --key-file FILE. Otherwise, don't add it: anyone who can \
+         the brokers, run: x2gobrokerctl set-up-sshd --key-file FILE. Otherwise, don't add it: anyone who can \
          write it could log in"
     )
 }

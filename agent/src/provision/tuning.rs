@@ -98,13 +98,13 @@ pub(crate) fn notes() -> Vec<String> {
     let mut notes = Vec::new();
     if settings(AGENT_OPTIONS).is_some_and(|lines| !lines.iter().any(|line| line.contains(TUNING)))
     {
-        notes.push("X2Go Client could start sooner, and simultaneous starts can fail; run: x2gobroker-agentd --tune-x2goserver".to_owned());
+        notes.push("X2Go Client could start sooner, and simultaneous starts can fail; run: x2gobrokerctl tune-x2goserver".to_owned());
     }
     if settings(SERVER_SETTINGS).is_some_and(|lines| lines.iter().any(|line| line == DEFAULT_TIME))
     {
         notes.push(format!(
             "x2goserver forgets starts that take over 10 s, as on a busy server; to set {RAISED_TIME}, run: \
-             x2gobroker-agentd --tune-x2goserver"
+             x2gobrokerctl tune-x2goserver"
         ));
     }
     notes

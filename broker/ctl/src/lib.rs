@@ -1,7 +1,8 @@
 //! `x2gobrokerctl`: shows the farm, drains servers, and suspends or terminates sessions.
 //!
 //! Replicas answer most questions about the farm, such as where a session runs. Drains, messages and changes
-//! of sessions go to the agents. All requests use the certificate of the operator.
+//! of sessions go to the agents. All requests use the certificate of the operator. Commands that change a host hand over
+//! to the program for that job.
 
 mod agent;
 mod check_login;
@@ -18,9 +19,12 @@ mod output;
 mod report;
 mod server;
 mod simulate;
+mod sudo;
+mod tasks;
 mod usage;
 mod when;
 
+use std::env;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -28,7 +32,8 @@ use anyhow::{Context, Result, ensure};
 use broker::cli::program::{block_on, end_tool};
 use broker::cli::terminal::print;
 use broker::telemetry::log::Log;
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use pki::IdentityWatch;
 use proto::BrokerUser;
@@ -46,9 +51,12 @@ use runtime::Clock;
 /// x2gobrokerctl shows the state of servers, brokers and sessions, diagnoses problems, drains
 /// servers, and suspends or terminates sessions. Run it as root on a host that has joined the farm
 /// with the operator role.
+///
+/// The commands from `check-config` on act on the host where you run them, and need no operator
+/// role. Each hands over to another program; see COMMANDS FOR THIS HOST.
 #[derive(Debug, Parser)]
 #[command(name = PROGRAM, version = runtime::version(), next_help_heading = "Global options")]
-pub struct Ctl {
+struct Ctl {
     #[command(flatten)]
     members: MemberOptions,
 
@@ -69,7 +77,7 @@ enum Command {
     /// operator certificate, this command lists the reported problems and any unreachable members.
     ///
     /// It also checks the local host directly and reports services that are not running. On a
-    /// broker host, it runs the checks of `x2gobroker check-config` and tests the connections to
+    /// broker host, it runs the checks of `x2gobrokerctl check-config` and tests the connections to
     /// the other brokers. On an X2Go server, it runs the checks of `x2gobroker-agentd --check`. Run
     /// it as root.
     ///
@@ -164,8 +172,30 @@ enum Command {
     },
 }
 
+/// Returns the command line, also for the man page.
+pub fn command() -> clap::Command {
+    let mut command = Ctl::command().override_help(include_str!("help.txt"));
+    // This copies the global options to the subcommands. Those that hand over must not get them.
+    command.build();
+    command.subcommands(tasks::all().into_iter().map(|task| {
+        let name = format!("{PROGRAM} {}", task.command.get_name());
+        task.command.bin_name(name)
+    }))
+}
+
 pub fn ctl() -> ExitCode {
-    let ctl = Ctl::parse();
+    let words = Vec::from_iter(env::args_os().skip(1));
+    let matches = command().get_matches();
+    let name = matches.subcommand_name().unwrap_or_default();
+    let mut tasks = tasks::all().into_iter();
+    if let Some(task) = tasks.find(|task| task.command.get_name() == name) {
+        let Some((_, typed)) = words.split_first().filter(|(first, _)| *first == name) else {
+            let text = format!("{name} acts on this host, and takes no option before its name\n");
+            clap::Error::raw(ErrorKind::ArgumentConflict, text).exit();
+        };
+        return end_tool(PROGRAM, task.hand_over(typed).map(|never| match never {}));
+    }
+    let ctl = Ctl::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let _log = Log::start("error");
     end_tool(PROGRAM, run(&ctl).map(|()| ExitCode::SUCCESS))
 }
@@ -180,7 +210,7 @@ pub async fn state_of(identity: &Path, node: &str) -> Result<String> {
 fn run(ctl: &Ctl) -> Result<()> {
     if let Command::Completion { shell } = ctl.command {
         let mut script = Vec::new();
-        clap_complete::generate(shell, &mut Ctl::command(), PROGRAM, &mut script);
+        clap_complete::generate(shell, &mut command(), PROGRAM, &mut script);
         return print(&String::from_utf8(script)?);
     }
     if let Command::Doctor(options) = &ctl.command {

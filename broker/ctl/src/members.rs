@@ -62,7 +62,7 @@ impl MemberOptions {
         let dir = &self.identity;
         ensure!(
             dir.exists(),
-            "there is no certificate in {}; on the host of the CA, run: x2gobroker-ca token --role \
+            "there is no certificate in {}; on the host of the CA, run: x2gobrokerctl token --role \
              operator --node {}",
             dir.display(),
             host_name()?

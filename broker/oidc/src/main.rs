@@ -30,7 +30,7 @@ fn main() -> ExitCode {
 async fn run() -> Result<()> {
     ensure!(
         std::env::args_os().len() == 1 && !io::stdin().is_terminal(),
-        "this is an internal program of x2gobroker-authservice; see: x2gobroker-setup sign-on --help"
+        "this is an internal program of x2gobroker-authservice; see: x2gobrokerctl sign-on --help"
     );
     // The processes for other users have the same account.
     nix::sys::prctl::set_dumpable(false)?;

@@ -81,6 +81,6 @@ impl Authenticator {
     }
 }
 
-const NOT_CHECKED: &str = "not checked; x2gobroker-testauth does that";
+const NOT_CHECKED: &str = "not checked; x2gobrokerctl check-password does that";
 /// SSSD can need seconds to fetch the groups of a user and the group policies.
 const DEADLINE: Duration = Duration::from_secs(13);

@@ -55,7 +55,7 @@ pub fn without_warnings(read: Result<(Config, Vec<Problem>), Vec<Problem>>) -> R
                 .map(ToString::to_string)
                 .collect();
             Err(anyhow!(
-                "the configuration is invalid; see x2gobroker check-config: {}",
+                "the configuration is invalid; see x2gobrokerctl check-config: {}",
                 errors.join("; ")
             ))
         }

@@ -76,7 +76,7 @@ fn ca_problem(dir: &Path, role: Role, node: Option<&NodeName>, clock: &Clock) ->
 fn unusable(dir: &Path, role: Role, node: Option<&NodeName>, error: FileError) -> FileError {
     let text = format!(
         "the certificate in {} can't be used; where there is none yet, run on the host of the CA: \
-         x2gobroker-ca token --role {role} --node {}",
+         x2gobrokerctl token --role {role} --node {}",
         dir.display(),
         node.map_or("HOST", NodeName::as_str)
     );
@@ -100,7 +100,7 @@ fn check(
     };
     Err(FileError::new(format!(
         "the certificate in {} is for {}/{}, but this is {role}/{node}; {first_advice}run on \
-         the host of the CA: x2gobroker-ca token --role {role} --node {node}",
+         the host of the CA: x2gobrokerctl token --role {role} --node {node}",
         dir.display(),
         found.role,
         found.node

@@ -39,7 +39,7 @@ impl ConnectError {
 fn advice(failure: &HandshakeFailure, role: Role, node: &str) -> (Code, String) {
     let join = || {
         format!(
-            "to let this host join again, run on the host of the CA: x2gobroker-ca token --role {role} \
+            "to let this host join again, run on the host of the CA: x2gobrokerctl token --role {role} \
              --node {node}"
         )
     };

@@ -61,7 +61,7 @@ fn farm_outlives_the_host_of_its_ca() {
             "curl -sS localhost:7466/metrics | grep 'ca_outage_deadline_seconds{ca=\"broker1:7467'",
         );
         shell(&s2, "systemctl stop x2gobroker-renew");
-        type_in(&second, "x2gobroker-ca promote");
+        type_in(&second, "x2gobrokerctl promote");
         shell(&s2, "systemctl start x2gobroker-renew");
         assert!(shell(&older, &join_command(&second, "--any-node")).contains("already a member"));
         shell(&s3, &join_command(&second, "--any-node"));

@@ -112,7 +112,7 @@ const IN_FILES: [Fault; 14] = [
         "brokers have different profiles",
         B2,
         "printf '\\n[second]\\nname=Second\\nhost=s2\\n' >>$profiles",
-        &["profiles", "broker1", "x2gobroker-setup --push"],
+        &["profiles", "broker1", "x2gobrokerctl push"],
         Command("cp /root/x2gobroker-sessionprofiles.conf $profiles"),
     ),
     Fault::new(
@@ -128,8 +128,8 @@ const IN_FILES: [Fault; 14] = [
         "rm /etc/ssh/sshd_config.d/01-x2gobroker.conf
         systemctl reload ssh
         log_in_here bob",
-        &["sshd", "x2gobroker-agentd --set-up-sshd"],
-        Printed("x2gobroker-agentd --set-up-sshd"),
+        &["sshd", "x2gobrokerctl set-up-sshd"],
+        Printed("x2gobrokerctl set-up-sshd"),
     ),
     Fault::new(
         "a unit of the administrator hides that of the package",
