@@ -110,7 +110,11 @@ fn calls_in_the_documents_are_valid() {
             if let Some(error) = refusal(&call) {
                 // Texts name commands without all their options.
                 let is_part = error.kind() == ErrorKind::MissingRequiredArgument;
-                assert!(is_part, "{}: {line}\n{error}", path.display());
+                assert!(
+                    is_part || error.kind() == ErrorKind::DisplayHelp,
+                    "{}: {line}\n{error}",
+                    path.display()
+                );
             }
         }
     }

@@ -314,8 +314,7 @@ impl Differences {
 
 /// These keys decide who gets which server, and hold no secret.
 fn is_shown(key: &KeyDifference) -> bool {
-    let name = key.name.to_ascii_lowercase();
-    name == "host" || name.starts_with("acl-")
+    key.name == "host" || key.name.starts_with("acl-")
 }
 
 fn describe_values(key: &KeyDifference, ends: Ends<'_>) -> String {

@@ -326,8 +326,21 @@ fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
         target: broker.node.as_str(),
     };
     plan.say(files.describe(&facts.profile_files, ends));
+    // Before any refusal, because --overwrite overrides them all.
+    if let Some(text) = files.replacement.as_ref().and_then(Replacement::warning) {
+        plan.warn(text);
+    }
     plan.append(plan_protection(facts, ends));
-    plan.append(plan_replacement(files, ends, options));
+    // A push does not spread a certificate that was probably installed by mistake.
+    if matches!(files.replacement, Some(Replacement::LosesNames(_)))
+        && options.pushed
+        && !options.overwrite
+    {
+        let Ends { source, target } = ends;
+        plan.fail(format!(
+            "nothing was changed on {target}. If the HTTPS certificate of {source} has the right names, add --overwrite"
+        ));
+    }
     plan.add(Transaction {
         changes: files.backups(),
         summary: Some(String::new()),
@@ -379,24 +392,6 @@ fn plan(facts: &CopyFacts, bundle: &Bundle, options: &Setup) -> Result<Plan> {
         );
     }
     Ok(plan)
-}
-
-/// A push asks before it spreads a certificate that was probably installed by mistake.
-fn plan_replacement(files: &Differences, ends: Ends<'_>, options: &Setup) -> Plan {
-    let mut plan = Plan::default();
-    let Some(text) = files.replacement.as_ref().and_then(Replacement::warning) else {
-        return plan;
-    };
-    let loses_names = matches!(files.replacement, Some(Replacement::LosesNames(_)));
-    if loses_names && options.pushed && !options.overwrite {
-        let Ends { source, target } = ends;
-        plan.fail(format!(
-            "nothing was changed on {target}, because {text}. If the certificate of {source} is right, add --overwrite"
-        ));
-    } else {
-        plan.warn(text);
-    }
-    plan
 }
 
 fn plan_protection(facts: &CopyFacts, Ends { source, target }: Ends<'_>) -> Plan {

@@ -65,7 +65,7 @@ impl HostKeyFacts {
     }
 
     /// Returns whether a key is in place of this host's own one. Not so if the admin has made a new key since.
-    fn is_received(&self, KeyPair { private, public }: &KeyPair) -> bool {
+    fn is_received(&self, pair @ KeyPair { private, public }: &KeyPair) -> bool {
         let key = public_key(&public.current);
         let is_listed = self.received.as_ref().map_or_else(
             // Setup writes no comment, unlike ssh-keygen.
@@ -73,11 +73,7 @@ impl HostKeyFacts {
             |list| list.lines().any(|line| line == key),
         );
         // After an interruption, only the private key is replaced.
-        let is_unchanged = public
-            .original
-            .as_ref()
-            .is_none_or(|old| public_key(old) == key);
-        private.original.is_some() && (is_listed || is_unchanged)
+        private.original.is_some() && (is_listed || pair.has_original_public_key())
     }
 
     pub(crate) fn export(&self, with_private: bool) -> Vec<HostKey> {
@@ -142,6 +138,7 @@ impl HostKeyFacts {
         }
         let received = self.pairs.iter().filter(|pair| self.is_received(pair));
         let received = received
+            .filter(|pair| !pair.has_original_public_key())
             .map(|pair| public_key(&pair.public.current))
             .chain(theirs.iter().map(|key| key.public.clone()));
         let received = String::from_iter(BTreeSet::from_iter(received.map(|key| key + "\n")));
@@ -215,6 +212,13 @@ impl HostKeyFacts {
             "Restored this host's own SSH host keys; whoever knows it by the shared ones will see a changed key\n",
         );
         plan
+    }
+}
+
+impl KeyPair {
+    fn has_original_public_key(&self) -> bool {
+        let (current, original) = (&self.public.current, self.public.original.as_ref());
+        original.is_none_or(|old| public_key(old) == public_key(current))
     }
 }
 

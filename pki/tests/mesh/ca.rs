@@ -56,7 +56,7 @@ fn init_creates_a_ca_once() {
     for part in [
         "Created the CA of the farm office in HERE/ca.\n",
         "x2gobroker-ca serve --dir HERE/ca",
-        "x2gobrokerctl token --role broker --any-node --dir HERE/ca",
+        "x2gobroker-ca token --role broker --any-node --dir HERE/ca",
     ] {
         assert!(out.contains(part), "{out}");
     }

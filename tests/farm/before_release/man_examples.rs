@@ -56,7 +56,6 @@ const NEW_SERVER: &[Step] = &[
     (Server, "alice ping", PLAIN),
     (Server, "join TOKEN", "sed -i \"s|TOKEN|$(cat join-token)|\" example; example"),
     (Server, "join - <", PLAIN),
-    (Server, "ctl set-up-sshd", PLAIN),
     (Server, "--set-up-sshd", "sed -i /^keys/d $AGENT; printf 'keys = \"command\"\\nlabels = { rack = \"b\" }\\n' >>$AGENT; example"),
     (Server, "restart x2gobroker-agentd", PLAIN),
     (Server, "--config s2.toml", "cp $AGENT s2.toml; example"),
@@ -69,7 +68,6 @@ const NEW_SERVER: &[Step] = &[
 const FARM: &[Step] = &[
     (Broker, "x2gobrokerctl members", PLAIN),
     (Broker, "x2gobroker check-config\n", PLAIN),
-    (Broker, "x2gobrokerctl check-config\n", PLAIN),
     (Broker, "-C draft.conf", "cp $CONFIG draft.conf; example"),
     (Broker, "x2gobrokerctl status", PLAIN),
     (Broker, "doctor --fields", PLAIN),

@@ -202,7 +202,7 @@ fn broker_gets_all_but_the_name_and_addresses_and_is_told_no_value() {
 #[test]
 fn copy_shows_only_the_access_rules_and_hosts_of_profiles() {
     let brokers = Brokers::new();
-    let theirs = "[cad]\nACL-users-allow = alice,\n  bob\nhost = s1\ncommand = s3cret\nacl-any-order = deny-allow\n";
+    let theirs = "[cad]\nacl-users-allow = alice,\n  bob\nhost = s1\ncommand = s3cret\nacl-any-order = deny-allow\n";
     let own = "[cad]\nacl-users-allow = bob\nhost = s1\ncommand = x\n[old]\nhost = s2\n";
     for name in ["profiles", "hook.conf"] {
         write(&brokers.theirs(name), theirs, 0o644);
