@@ -217,7 +217,10 @@ fn users_log_in_while_cas_and_servers_are_replaced() {
     renewals[1].kill().unwrap();
     let begun = now();
     let revoked = ca.run("revoke", &["s2"]);
-    let (_, serial) = revoked.lines().next().unwrap().rsplit_once(' ').unwrap();
+    let (_, serial) = revoked
+        .lines()
+        .find_map(|line| line.split_once(", serial "))
+        .unwrap();
     let ready = UnixDatagram::bind(ca.folder.join("notify")).unwrap();
     ready.set_read_timeout(Some(TIMEOUT)).unwrap();
     renewals[1] = ca.renew("s1", "notify");
